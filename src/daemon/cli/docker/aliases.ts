@@ -1,10 +1,10 @@
 /** The commands that users of docker type first. Each covers the whole cluster. */
-import { Option, type Command } from "commander";
-import { withJson, type CliContext, type CommandTable } from "../kit/context.ts";
+import { InvalidArgumentError, Option, type Command } from "commander";
+import { collect, withJson, type CliContext, type CommandTable } from "../kit/context.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
 import { addPullFlags } from "../sandboxes/run-flags.ts";
-import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";
+import type { PullFlags } from "../pull/pull-many.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
 import { registerExec, registerLogs } from "../sandboxes/sandbox-exec.ts";
 import {
@@ -66,18 +66,46 @@ function registerWait(program: Command, context: CliContext): void {
     });
 }
 
+function parallelFlag(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) >= 1 && Number(text) <= 1_000) return Number(text);
+  throw new InvalidArgumentError("must be a whole number from 1 to 1000.");
+}
+
 function registerPull(program: Command, context: CliContext): void {
   addPullFlags(program.command("pull"))
     .addOption(platformOption("of the image (default: those of the nodes)"))
-    .description("convert the newest version of an image for run, and print its template's id")
-    .argument("<image>", "as in docker pull, or a local image")
-    .option("-q, --quiet", "print no progress")
-    .action(async (image: string, flags: ImageFlags, command: Command) => {
+    .description("convert images for run, and print the ids of their templates")
+    .argument("[images...]", "as in docker pull, or local images")
+    .option(
+      "-f, --file <file>",
+      "with an image in each line; - is standard input (repeat)",
+      collect,
+    )
+    .addOption(
+      new Option(
+        "--pull <when>",
+        "when to look for a newer version (default: always for one image and for local images, else missing)",
+      ).choices(["missing", "always"]),
+    )
+    .option("--parallel <n>", "images in progress at once (default: 8 for each node)", parallelFlag)
+    .option("--failed-file <file>", "write the images that are not ready to this file, for --file")
+    .option("-q, --quiet", "print no progress, and only the ids")
+    .option("--json", "print the result of each image as JSON")
+    .action(async (images: string[], flags: PullFlags, command: Command) => {
+      const { io } = context;
+      const [image, ...others] = images;
+      const { file, json, failedFile, pull = "always" } = flags;
+      if (image === undefined && file === undefined)
+        command.error("error: missing required argument 'image', or --file");
+      if (image === undefined || others.length > 0 || (file ?? json ?? failedFile) !== undefined) {
+        const { pullMany } = await import("../pull/pull-many.ts");
+        return context.withClient(command, (client) => pullMany(io, client, images, flags));
+      }
       const { prepareImage } = await import("../../../client/sandboxes/run-target.ts");
       const { template_id } = await context.withClient(command, (client) =>
-        prepareImage(context.io, client, image, { flags: { ...flags, pull: "always" } }),
+        prepareImage(io, client, image, { flags: { ...flags, pull } }),
       );
-      context.io.out(`${template_id}\n`);
+      io.out(`${template_id}\n`);
     });
 }
 

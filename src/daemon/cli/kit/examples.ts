@@ -41,7 +41,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   restart: ["@ web", "@ -t 60 db"],
   wait: ["@ job", "@ job-1 job-2"],
   attach: ["@ shell", "@ --no-stdin job"],
-  pull: ["@ python:3.13", "@ -q oci:./image:v1"],
+  pull: ["@ python:3.13", "@ -q oci:./image:v1", "@ --file images.txt --failed-file failed.txt"],
   "port-forward": ["@ db 5432", "@ web 8080:80 :443", "@ --stdio work 22"],
   "docker-api": ["@ --socket docker.sock --detach", "@ --socket docker.sock --memory 4g"],
   create: ["@ --name job python:3.13 python /job.py"],
