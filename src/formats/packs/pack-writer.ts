@@ -23,6 +23,7 @@ import {
   verifyRecord,
 } from "./pack-file.ts";
 
+/** For conversions. A node may have hundreds of other writers, which write each chunk at once. */
 const BUFFER_BYTES = 1024 * 1024;
 
 export class PackWriter {
@@ -58,10 +59,9 @@ export class PackWriter {
   put(hash: Uint8Array, chunk: Uint8Array): void {
     const key = toKey(hash);
     if (this.#buffered.has(key) || this.#known.has(key) || this.#reuse(hash, chunk)) return;
-    if (this.#bufferedBytes + MAX_RECORD_BYTES > BUFFER_BYTES) this.#drain();
-    const rest = (this.#buffer ??= Buffer.allocUnsafeSlow(BUFFER_BYTES)).subarray(
-      this.#bufferedBytes,
-    );
+    this.#buffer ??= Buffer.allocUnsafeSlow(this.#ticket.reuses ? BUFFER_BYTES : MAX_RECORD_BYTES);
+    if (this.#bufferedBytes + MAX_RECORD_BYTES > this.#buffer.length) this.#drain();
+    const rest = this.#buffer.subarray(this.#bufferedBytes);
     const length = encodeRecord(rest, hash, chunk);
     this.#buffered.set(key, rest.subarray(0, length));
     this.#bufferedBytes += length;

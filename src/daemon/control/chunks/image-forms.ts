@@ -2,8 +2,7 @@
  * Brings the images on this node into the form that its driver needs. On-demand images that are
  * whole files, as those of 0.3.0, move into packs. A driver that reads only files gets them back.
  */
-import type { ArtifactRecord, PackedArtifacts } from "../../../domain/index.ts";
-import { isAppError } from "../../../domain/index.ts";
+import { isAppError, type ArtifactRecord, type PackedArtifacts } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import { guestReserveBytes, type Space } from "../disk/space.ts";
@@ -23,7 +22,7 @@ export function startImageForms(deps: ImageFormDeps): WorkQueue {
   const { store, packed, space, meter, log, clock } = deps;
   /** The digests that some on-demand template uses, as of the last listing. */
   const wanted = new Set<string>();
-  /** Packed images that are known to have no file any more, so that a listing reads no disk. */
+  /** Packed images that are known to have no file any more, so that a listing reads less. */
   const finished = new Set<string>();
   const packedAt = new Map<string, number>();
 
@@ -37,11 +36,11 @@ export function startImageForms(deps: ImageFormDeps): WorkQueue {
     });
 
   const findChange = (digest: string): "pack" | "dropFile" | "unpack" | undefined => {
-    const found = finished.has(digest) ? undefined : store.findDigest(digest);
+    const found = store.findDigest(digest);
     if (found === undefined || store.isSuspect(digest)) return undefined;
     if (found.isPacked !== true) return wanted.has(digest) ? "pack" : undefined;
     if (!packed.isEnabled) return "unpack";
-    if (packed.hasFile(digest)) return "dropFile";
+    if (!finished.has(digest) && packed.hasFile(digest)) return "dropFile";
     finished.add(digest);
     return undefined;
   };
@@ -66,6 +65,7 @@ export function startImageForms(deps: ImageFormDeps): WorkQueue {
         return log.info("an image was made a whole file for this node's driver", { digest });
       }
       if (change === "pack") {
+        finished.delete(digest);
         await packed.pack(digest, { signal, reserve });
         packedAt.set(digest, clock.monotonic());
         log.info("an image was moved into the chunk store", { digest });

@@ -85,6 +85,10 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     return template?.desired_nodes.includes(facts.nodeId) === true;
   };
   const hex = (name: string): string => `sha256:${name}`;
+  const byDigest = {
+    isKnown: (name: string) => isHeld(hex(name)),
+    whyKept: (name: string) => whyBytes(hex(name)),
+  };
   const FOLDERS = new Set(["sha256", "staging", "partial", "damaged", CHUNK_STORE_FOLDER]);
 
   return {
@@ -105,11 +109,13 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     },
     layout: [
       { folder: "artifacts", isKnown: (name) => FOLDERS.has(name) },
-      ...["sha256", `${CHUNK_STORE_FOLDER}/${CHUNK_FOLDERS.held}`].map((folder) => ({
-        folder: `artifacts/${folder}`,
-        isKnown: (name: string) => isHeld(hex(name)),
-        whyKept: (name: string) => whyBytes(hex(name)),
-      })),
+      { folder: "artifacts/sha256", ...byDigest },
+      // A packed image's manifest exists a moment before its folder.
+      {
+        folder: `artifacts/${CHUNK_STORE_FOLDER}/${CHUNK_FOLDERS.held}`,
+        ...byDigest,
+        quietMs: SCRATCH_MS,
+      },
       { folder: "artifacts/staging", isKnown: () => false },
       {
         folder: "artifacts/damaged",
