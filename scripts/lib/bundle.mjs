@@ -22,6 +22,7 @@ export const ENTRIES = [
   "daemon/host/bulk/bulk-thread.ts",
   "daemon/images/rootfs-thread.ts",
   "daemon/runtime/nbd/main.ts",
+  "daemon/runtime/nbd/serving-thread.ts",
   "daemon/proxy/proxy-thread.ts",
   "daemon/start/refs-thread.ts",
   "gossip/channels/thread.ts",

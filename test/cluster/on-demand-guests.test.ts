@@ -3,15 +3,21 @@ import { createHash, randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { isCachePack } from "../../src/domain/index.ts";
+import { ChunkReader } from "../../src/formats/packs/chunk-reader.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { damageChunk, listStoredChunks } from "../support/packs.ts";
 
 /** Files that no start reads, so a guest has to fetch each of them when it is asked to. */
 const FILES = Object.fromEntries(
-  ["first", "second", "third"].map((name) => [name, randomBytes(3 * 1024 ** 2).toString("hex")]),
+  ["first", "second", "third", "damaged"].map((name) => [
+    name,
+    randomBytes(3 * 1024 ** 2).toString("hex"),
+  ]),
 );
 const nodes = new Map<string, TestDaemon>();
 const node = (name: string) => nodes.get(name) as TestDaemon;
@@ -134,6 +140,25 @@ it("runs an image in one command on each of the nodes", async () => {
   }
   const made = await node("a").items("/v1/templates?label=templatecenter.run");
   expect(made).toMatchObject([{ on_demand: true, desired_nodes: { length: 2 } }]);
+});
+
+it("gives a holder's guest a damaged chunk from the other holder, and repairs the copy", async () => {
+  const store = join(node("b").dataDir, "artifacts/chunks");
+  const reader = new ChunkReader(store);
+  onTestFinished(() => reader.close());
+  const content = Buffer.from(FILES["damaged"]!);
+  const hash = listStoredChunks(store, "packs")
+    .map(({ name }) => Buffer.from(name, "hex"))
+    .find((one) => content.includes(reader.read(one)!))!;
+  await start("b", "plain", { name: "at-holder" });
+  damageChunk(store, hash.toString("hex"));
+  expect(reader.read(hash)).toBeUndefined();
+
+  await expectFile("b", "at-holder", "damaged");
+  await node("b").says("a damaged artifact was repaired with chunks of other nodes");
+  expect(content.includes(reader.read(hash)!)).toBe(true);
+  expect(isCachePack(reader.locate(hash)!.pack)).toBe(false);
+  await cli("b", "sandbox", "delete", "at-holder");
 });
 
 it("keeps its sandboxes reading when a holder is lost, and takes that holder's place", async () => {

@@ -1,11 +1,15 @@
 /** Real guests whose root file system is served on demand, under faults and in every operation. */
 import { execFileSync } from "node:child_process";
 import { hash, randomBytes } from "node:crypto";
-import { mkdirSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
+import { packPath } from "../../../src/domain/index.ts";
+import { decodeEntry } from "../../../src/formats/packs/entries.ts";
+import { scanPack } from "../../../src/formats/packs/pack-file.ts";
 import { MIB, openChunkNode } from "../../support/chunks.ts";
 import { guestAssets, makeGuestRootfs, webGuest } from "../../support/guest.ts";
+import { listPacks, measurePacks } from "../../support/packs.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { Guests, warmBase } from "./guests.ts";
 import { DROP_CACHES, OnDemand } from "./on-demand.ts";
@@ -73,7 +77,7 @@ test("100 kills of the disk server and the loss of a holder change no byte", asy
   expect(lazy.disks.status().restarts - before).toBeGreaterThanOrEqual(80);
   expect(await kernelErrors("one")).toBe("");
   expect(lazy.node.cache.evictedBytes).toBeGreaterThan(0);
-  expect(lazy.node.files().length * 65_536).toBeLessThanOrEqual(LIMIT_BYTES);
+  expect(measurePacks(lazy.node.cache.dir, "cache")).toBeLessThanOrEqual(LIMIT_BYTES);
 });
 
 test("without a holder a guest waits with a note, can be deleted, and goes on later", async () => {
@@ -128,8 +132,14 @@ test("damaged chunks and a lost manifest are fetched again before a guest sees t
   const { dir } = lazy.node.cache;
   await lazy.closeDaemon();
   await lazy.killServer();
-  for (const [n, name] of lazy.node.files().entries()) {
-    writeFileSync(join(dir, "data", name.slice(0, 2), name), Buffer.alloc(n % 2 ? 65_536 : 0));
+  for (const [n, pack] of listPacks(dir, "cache").entries()) {
+    // The records keep their headers, or the pack is cut off as after a power cut.
+    const bytes = readFileSync(packPath(dir, pack));
+    for (const entry of scanPack(dir, pack)) {
+      const { offset, length } = decodeEntry(entry);
+      bytes.writeUInt8(~bytes.readUInt8(offset + length - 1) & 0xff, offset + length - 1);
+    }
+    writeFileSync(packPath(dir, pack), n % 2 ? bytes : bytes.subarray(0, 100));
   }
   rmSync(join(dir, "images"), { recursive: true });
   await lazy.openDaemon();

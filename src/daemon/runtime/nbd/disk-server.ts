@@ -34,6 +34,8 @@ export const SERVER_NAME = "templatecenter-disks";
 const ENTRY = fileURLToPath(new URL("./main.js", import.meta.url));
 /** Its buffers die young, and a small heap is collected quickly. */
 const NODE_OPTIONS = ["--max-semi-space-size=2"];
+/** As many reads may wait for the disk at once. */
+const ENVIRONMENT = { UV_THREADPOOL_SIZE: "16" };
 
 const PING_MS = 5_000;
 /** Counted in periods, not in time, so that a stall of the daemon itself does not count. */
@@ -202,7 +204,7 @@ export class DiskServer {
         argv0: SERVER_NAME,
         cwd: this.#dir,
         detached: true,
-        env: {},
+        env: ENVIRONMENT,
         stdio: ["ignore", "pipe", errors.fd],
       });
       child.unref();

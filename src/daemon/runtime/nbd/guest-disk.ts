@@ -1,12 +1,14 @@
 /**
- * Serves one VM its disk. The server connects to the VM, and not the other way round: a confined
- * QEMU can open no Unix socket, and so it has no way to ask for another disk.
+ * One connection that serves a VM its disk. The server connects to the VM, and not the other way
+ * round: a confined QEMU can open no Unix socket, and so it has no way to ask for another disk.
  */
 import { connect, type Socket } from "node:net";
-import { MAX_START_CHUNKS, digestToHex, isHole } from "../../../domain/core.ts";
+import { MAX_START_CHUNKS, digestToHex } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
+import { findHash, listChunks } from "./compact-manifest.ts";
 import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
-import { NbdSession, REPLY_HEAD_BYTES, createReply, type NbdEvent } from "./protocol.ts";
+import { NbdSession, createReply, type NbdEvent } from "./protocol.ts";
+import type { ReadBuffers } from "./read-buffers.ts";
 import type { ServedImage } from "./served-image.ts";
 
 /**
@@ -17,18 +19,24 @@ const MAX_OPEN_REPLIES = 20;
 /** The reads of this time from a guest's first one are its start. */
 const START_MS = 30_000;
 
+export interface GuestDiskDeps {
+  readonly image: ServedImage;
+  readonly buffers: ReadBuffers;
+  readonly report: (message: FromServer) => void;
+}
+
 export class GuestDisk {
-  readonly guest: ServedGuest;
-  readonly #report: (message: FromServer) => void;
+  readonly #guest: ServedGuest;
+  readonly #deps: GuestDiskDeps;
   /** The times at which the unanswered reads began. */
   readonly #reads = new Set<{ readonly since: number }>();
-  /** The chunks that a new guest has read, until its start is over. */
-  #start: Set<number> | undefined;
+  /** The chunks that the guest has read, until its start is over. */
+  #start: Set<number> | undefined = new Set();
   #startTimer: { cancel(): void } | undefined;
 
-  constructor(guest: ServedGuest, report: (message: FromServer) => void) {
-    this.guest = guest;
-    this.#report = report;
+  constructor(guest: ServedGuest, deps: GuestDiskDeps) {
+    this.#guest = guest;
+    this.#deps = deps;
   }
 
   /** The time at which the oldest unanswered read began. */
@@ -36,29 +44,16 @@ export class GuestDisk {
     return this.#reads.values().next().value?.since ?? Infinity;
   }
 
-  /** Call this for a VM that has not read yet. Others were served by an earlier server. */
-  recordStart(): void {
-    this.#start = new Set();
-  }
-
-  endStart(): void {
-    this.#startTimer?.cancel();
-    const indexes = [...(this.#start ?? [])];
-    this.#start = undefined;
-    if (indexes.length > 0) this.#report({ kind: "started", digest: this.guest.digest, indexes });
-  }
-
   /**
-   * Makes one connection, and serves it until it closes.
+   * Makes the connection, and serves it until it closes.
    * @returns whether the VM has read on it
    */
-  serve(image: ServedImage): Promise<boolean> {
+  async serve(): Promise<boolean> {
     // The working directory is the VM's folder, whatever it has been renamed to.
-    const socket = connect({ path: `/proc/${this.guest.pid}/cwd/${DISK_SOCKET}` });
-    const { sizeBytes } = image.manifest;
-    const session = new NbdSession({ name: digestToHex(image.digest), sizeBytes });
+    const socket = connect({ path: `/proc/${this.#guest.pid}/cwd/${DISK_SOCKET}` });
+    const { digest, manifest } = this.#deps.image;
+    const session = new NbdSession({ name: digestToHex(digest), sizeBytes: manifest.sizeBytes });
     let openReplies = 0;
-    let hasRead = false;
     const onReplied = () => {
       openReplies--;
       pump();
@@ -69,9 +64,8 @@ export class GuestDisk {
         if (event === undefined) return void socket.resume();
         if (event.kind === "close") return this.#close(socket, event.problem);
         openReplies++;
-        hasRead ||= event.kind === "read";
         if (event.kind === "send") socket.write(event.bytes, onReplied);
-        else void this.#read(image, event, socket).then((reply) => reply(onReplied));
+        else void this.#reply(event, socket).then(onReplied);
       }
       socket.pause();
     };
@@ -81,40 +75,59 @@ export class GuestDisk {
       pump();
     });
     socket.on("error", () => undefined);
-    return new Promise((resolve) => socket.once("close", () => resolve(hasRead)));
+    await new Promise((resolve) => socket.once("close", resolve));
+    this.#endStart();
+    return this.#startTimer !== undefined;
   }
 
   #close(socket: Socket, problem: string | undefined): void {
     socket.destroy();
     if (problem !== undefined)
-      this.#report({ kind: "problem", pid: this.guest.pid, text: problem });
+      this.#deps.report({ kind: "problem", pid: this.#guest.pid, text: problem });
   }
 
-  async #read(
-    image: ServedImage,
-    { cookie, offset, length }: Extract<NbdEvent, { kind: "read" }>,
-    socket: Socket,
-  ): Promise<(onReplied: () => void) => void> {
-    if (this.#start !== undefined) this.#record(this.#start, image, offset, length);
-    const reply = createReply(cookie, length);
+  async #reply(request: Extract<NbdEvent, { kind: "read" }>, socket: Socket): Promise<void> {
+    const { image, buffers } = this.#deps;
+    const indexes = listChunks(request.offset, request.length);
+    if (this.#start !== undefined) this.#record(this.#start, indexes);
+    const scratch = buffers.take(indexes.length);
     const read = { since: clock.monotonic() };
     this.#reads.add(read);
-    await image.read(reply.subarray(REPLY_HEAD_BYTES), offset, () => !socket.destroyed);
+    const parts = await image.read(request, scratch, () => !socket.destroyed);
     this.#reads.delete(read);
-    // A read that was given up has left parts of the reply uninitialized.
-    return (onReplied) => {
-      if (!socket.destroyed) socket.write(reply, onReplied);
-    };
+    // A read that was given up lacks chunks.
+    if (!socket.destroyed) await writeTogether(socket, [createReply(request.cookie), ...parts]);
+    buffers.giveBack(scratch);
   }
 
-  #record(start: Set<number>, image: ServedImage, offset: number, length: number): void {
+  #record(start: Set<number>, indexes: readonly number[]): void {
+    const { image, report } = this.#deps;
     if (this.#startTimer === undefined) {
-      this.#startTimer = clock.after(START_MS, () => this.endStart());
-      this.#report({ kind: "reading", digest: image.digest });
+      this.#startTimer = clock.after(START_MS, () => this.#endStart());
+      report({ kind: "reading", digest: image.digest });
     }
-    for (const index of image.chunksOf(offset, length)) {
-      if (!isHole(image.manifest, index)) start.add(index);
-      if (start.size === MAX_START_CHUNKS) return this.endStart();
+    for (const index of indexes) {
+      if (findHash(image.manifest, index) !== undefined) start.add(index);
+      if (start.size === MAX_START_CHUNKS) return this.#endStart();
     }
   }
+
+  #endStart(): void {
+    const { image, report } = this.#deps;
+    this.#startTimer?.cancel();
+    const indexes = [...(this.#start ?? [])];
+    this.#start = undefined;
+    if (indexes.length > 0) report({ kind: "started", digest: image.digest, indexes });
+  }
+}
+
+/** Takes one system call, and copies nothing. Resolves when the socket no longer needs the parts. */
+function writeTogether(socket: Socket, parts: readonly Buffer[]): Promise<unknown> {
+  return new Promise((resolve) => {
+    socket.cork();
+    for (const [n, part] of parts.entries()) {
+      socket.write(part, n === parts.length - 1 ? resolve : undefined);
+    }
+    socket.uncork();
+  });
 }

@@ -28,7 +28,7 @@ const EXPORT_FLAGS = 3;
 const FLAGS_BYTES = 4;
 const OPTION_HEAD_BYTES = 16;
 const REQUEST_BYTES = 28;
-export const REPLY_HEAD_BYTES = 16;
+const REPLY_HEAD_BYTES = 16;
 /** An export's name has at most 4,096 bytes. */
 const MAX_OPTION_BYTES = 8_192;
 /** QEMU sends a handful. */
@@ -53,9 +53,9 @@ export type NbdEvent =
   /** The last event. `problem` is absent when the client has said that it is done. */
   | { readonly kind: "close"; readonly problem?: string };
 
-/** Creates a reply with room for `length` bytes after its head, which are not initialized. */
-export function createReply(cookie: bigint, length: number, error = 0): Buffer {
-  const reply = Buffer.allocUnsafe(REPLY_HEAD_BYTES + length);
+/** Creates the head of a reply. The bytes of a successful read follow it. */
+export function createReply(cookie: bigint, error = 0): Buffer {
+  const reply = Buffer.allocUnsafe(REPLY_HEAD_BYTES);
   reply.writeUInt32BE(REPLY_MAGIC, 0);
   reply.writeUInt32BE(error, 4);
   reply.writeBigUInt64BE(cookie, 8);
@@ -199,7 +199,7 @@ export class NbdSession {
       command === COMMAND.read &&
       length <= MAX_READ_BYTES &&
       offset + BigInt(length) <= BigInt(this.#export.sizeBytes);
-    if (!isValid) return { kind: "send", bytes: createReply(cookie, 0, EINVAL) };
+    if (!isValid) return { kind: "send", bytes: createReply(cookie, EINVAL) };
     return { kind: "read", cookie, offset: Number(offset), length };
   }
 }

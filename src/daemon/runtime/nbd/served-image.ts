@@ -2,98 +2,77 @@
  * Reads one artifact for the disk server: from packs, or from the whole file if the node
  * has got that meanwhile. A read never fails: it waits until the daemon has supplied its chunks.
  */
-import { hash } from "node:crypto";
-import { open, readFile, utimes } from "node:fs/promises";
-import {
-  backoffMs,
-  chunkHash,
-  decodeChunkManifest,
-  digestToHex,
-  heldManifestPath,
-  isCachePack,
-  isHole,
-  manifestPath,
-  packPath,
-  wholeFilePath,
-  type ChunkManifest,
-} from "../../../domain/core.ts";
-import { ChunkReader } from "../../../formats/packs/chunk-reader.ts";
-import { readRecords, verifyRecord } from "../../../formats/packs/pack-file.ts";
+import { CHUNK_SIZE_BYTES, backoffMs } from "../../../domain/core.ts";
+import { MAX_RECORD_BYTES } from "../../../formats/packs/pack-file.ts";
 import { realClock as clock } from "../../../system/clock.ts";
+import { findHash, listChunks, type CompactManifest } from "./compact-manifest.ts";
 import type { FromServer } from "./messages.ts";
+import type { ReadChunk, StoredChunks } from "./stored-chunks.ts";
 
-/** A cached pack's time of last use is written at most this often. */
-const TOUCH_SECONDS = 10;
 /** Waiting reads look for their chunks this often, also without word from the daemon. */
 const RECHECK_MS = 1_000;
 const RESUPPLY = { firstMs: 10, maxMs: 1_000 };
+const HOLE = Buffer.alloc(CHUNK_SIZE_BYTES);
 
 type Need = Extract<FromServer, { kind: "need" }>;
 
 export class ServedImage {
   readonly digest: string;
-  readonly manifest: ChunkManifest;
-  readonly #dir: string;
+  readonly manifest: CompactManifest;
+  readonly #chunks: StoredChunks;
   readonly #onNeed: (need: Need) => void;
-  readonly #chunks: ChunkReader;
-  readonly #touchedAt = new Map<number, number>();
   /** Chunks that the daemon was asked for, and those that it is about to be asked for. */
   readonly #requested = new Set<number>();
   #unsent: { indexes: number[]; damaged: number[] } | undefined;
   readonly #waiting = new Map<number, (() => void)[]>();
 
-  private constructor(
-    dir: string,
+  constructor(
     digest: string,
-    manifest: ChunkManifest,
+    manifest: CompactManifest,
+    chunks: StoredChunks,
     onNeed: (need: Need) => void,
   ) {
-    this.#dir = dir;
     this.digest = digest;
     this.manifest = manifest;
+    this.#chunks = chunks;
     this.#onNeed = onNeed;
-    this.#chunks = new ChunkReader(dir);
-  }
-
-  /** @throws Error when the manifest is missing or damaged */
-  static async open(dir: string, digest: string, onNeed: (need: Need) => void) {
-    const read = async (path: string) => {
-      const bytes = await readFile(path);
-      if (hash("sha256", bytes) !== digestToHex(digest)) throw new Error("its manifest is damaged");
-      return decodeChunkManifest(bytes);
-    };
-    const manifest = await read(heldManifestPath(dir, digest)).catch(() =>
-      read(manifestPath(dir, digest)),
-    );
-    return new ServedImage(dir, digest, manifest, onNeed);
-  }
-
-  close(): void {
-    this.#chunks.close();
-  }
-
-  /** The indexes of the chunks that a range touches. */
-  *chunksOf(offset: number, length: number): Generator<number> {
-    const size = this.manifest.chunkSizeBytes;
-    for (let index = Math.floor(offset / size); index * size < offset + length; index++) {
-      yield index;
-    }
   }
 
   /**
-   * Fills `target` with the bytes from `offset` on.
-   * @param isWanted when this turns false, the read ends with `target` incomplete
+   * Returns the bytes of a range in parts, which the caller must not change.
+   * @param scratch has `MAX_RECORD_BYTES` for each chunk of the range. The parts may lie in it
+   * @param isWanted when this turns false, the read ends with zeros for the missing chunks
    */
-  async read(target: Buffer, offset: number, isWanted: () => boolean): Promise<void> {
-    const size = this.manifest.chunkSizeBytes;
-    const parts: Promise<void>[] = [];
-    for (const index of this.chunksOf(offset, target.length)) {
-      const start = Math.max(offset, index * size);
-      const part = target.subarray(start - offset, (index + 1) * size - offset);
-      if (isHole(this.manifest, index)) part.fill(0);
-      else parts.push(this.#readChunk(index, start - index * size, part, isWanted));
+  async read(
+    { offset, length }: { offset: number; length: number },
+    scratch: Buffer,
+    isWanted: () => boolean,
+  ): Promise<Buffer[]> {
+    const indexes = listChunks(offset, length);
+    const chunks = new Map<number, Buffer>();
+    const data = indexes.flatMap((index) => {
+      const hash = findHash(this.manifest, index);
+      return hash === undefined ? [] : [{ index, hash }];
+    });
+    let lacking = await this.#readPresent(data, scratch, chunks);
+    for (let supplies = 0; lacking.length > 0 && isWanted();) {
+      // A chunk that is supplied but cannot be read must not keep both processes busy.
+      if (lacking.some(({ index }) => !this.#requested.has(index)) && ++supplies > 2) {
+        await clock.sleep(backoffMs(RESUPPLY, supplies - 2));
+      }
+      for (const { index, fault } of lacking) this.#request(index, fault === "damaged");
+      await Promise.all(lacking.map(({ index }) => this.#awaitChange(index)));
+      const room = Buffer.allocUnsafeSlow(lacking.length * MAX_RECORD_BYTES);
+      lacking = await this.#readPresent(lacking, room, chunks);
     }
-    await Promise.all(parts);
+    return indexes.map((index) => {
+      const start = index * CHUNK_SIZE_BYTES;
+      const end = Math.min(CHUNK_SIZE_BYTES, offset + length - start);
+      const chunk = chunks.get(index) ?? HOLE;
+      // A manifest may name a short chunk anywhere, and a reply must have its announced length.
+      const whole = chunk.length < end ? Buffer.concat([chunk], end) : chunk;
+      return whole.subarray(Math.max(0, offset - start), end);
+    });
   }
 
   onSupplied(indexes: readonly number[]): void {
@@ -108,62 +87,24 @@ export class ServedImage {
     this.onSupplied([...this.#requested]);
   }
 
-  async #readChunk(index: number, from: number, target: Buffer, isWanted: () => boolean) {
-    for (let supplies = 0; isWanted();) {
-      const packed = await this.#readPacked(index);
-      const chunk = typeof packed === "string" ? await this.#readFile(index) : packed;
-      if (chunk !== undefined) return void chunk.copy(target, 0, from);
-      // A chunk that is supplied but cannot be read must not keep both processes busy.
-      if (!this.#requested.has(index) && ++supplies > 2) {
-        await clock.sleep(backoffMs(RESUPPLY, supplies - 2));
-      }
-      this.#request(index, packed === "damaged");
-      await this.#awaitChange(index);
-    }
-  }
-
-  async #readPacked(index: number): Promise<Buffer | "missing" | "damaged"> {
-    const wanted = chunkHash(this.manifest, index);
-    try {
-      // The collector may move the chunk during the first attempt.
-      for (let attempts = 2; attempts > 0; attempts--) {
-        const location = this.#chunks.locate(wanted);
-        if (location === undefined) return "missing";
-        const [record] = await readRecords(this.#dir, [location]);
-        const chunk = record && verifyRecord(record, wanted);
-        if (chunk !== undefined) {
-          if (isCachePack(location.pack)) this.#touch(location.pack);
-          return chunk;
-        }
-        this.#chunks.refresh();
-      }
-    } catch {
-      // The daemon reads the chunk itself before it fetches it again.
-    }
-    return "damaged";
-  }
-
-  /** Undefined unless the node has got the whole file meanwhile, and the chunk is intact there. */
-  async #readFile(index: number): Promise<Buffer | undefined> {
-    const { chunkSizeBytes, sizeBytes } = this.manifest;
-    const start = index * chunkSizeBytes;
-    try {
-      const file = await open(wholeFilePath(this.#dir, this.digest), "r");
-      const chunk = Buffer.alloc(Math.min(chunkSizeBytes, sizeBytes - start));
-      await file.read(chunk, 0, chunk.length, start).finally(() => file.close());
-      const isIntact = hash("sha256", chunk, "buffer").equals(chunkHash(this.manifest, index));
-      return isIntact ? chunk : undefined;
-    } catch {
-      return undefined;
-    }
-  }
-
-  #touch(pack: number): void {
-    const seconds = clock.now() / 1_000;
-    if (Math.abs(seconds - (this.#touchedAt.get(pack) ?? 0)) < TOUCH_SECONDS) return;
-    this.#touchedAt.set(pack, seconds);
-    // On a read-only disk the pack only looks older than it is.
-    utimes(packPath(this.#dir, pack), seconds, seconds).catch(() => undefined);
+  /** Puts the chunks that the node has into `chunks`, by index. @returns the others */
+  async #readPresent(
+    wanted: readonly { index: number; hash: Buffer }[],
+    scratch: Buffer,
+    chunks: Map<number, Buffer>,
+  ) {
+    const hashes = wanted.map(({ hash }) => hash);
+    const packed = await this.#chunks.read(hashes, scratch);
+    const lacking: { index: number; hash: Buffer; fault: Exclude<ReadChunk, Buffer> }[] = [];
+    const reads = wanted.map(async ({ index, hash }, n) => {
+      const found = packed[n] ?? "missing";
+      if (typeof found !== "string") return void chunks.set(index, found);
+      const chunk = await this.#chunks.readFromFile(this.digest, index, hash);
+      if (chunk === undefined) lacking.push({ index, hash, fault: found });
+      else chunks.set(index, chunk);
+    });
+    await Promise.all(reads);
+    return lacking.sort((a, b) => a.index - b.index);
   }
 
   /** Collects the chunks that the reads of this turn lack into one message. */

@@ -11,33 +11,46 @@ import { join } from "node:path";
 import { backoffMs, errorText } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import { isAlive } from "../../host/process-id.ts";
-import { GuestDisk } from "./guest-disk.ts";
+import { readCompactManifest, type CompactManifest } from "./compact-manifest.ts";
 import {
   SERVER_FILES,
   openChannel,
   parseGuest,
   type FromServer,
+  type ServedGuest,
   type ToServer,
 } from "./messages.ts";
-import { ServedImage } from "./served-image.ts";
+import { RecentValues } from "./recent-values.ts";
+import { ServingThreads } from "./serving-threads.ts";
 
 /** Quick at first: a new VM waits for its disk, and has its socket after a few milliseconds. */
 const RECONNECT = { firstMs: 2, maxMs: 500 };
 const TICK_MS = 500;
-/** A guest is reported when a read has taken this long. */
-const WAITING_MS = 2_000;
-/** Without guests the server ends after this time. */
-const IDLE_MS = 30_000;
+/** Of manifests that are kept for later guests. An image of 1 GB has 0.5 MB. */
+const MAX_RECENT_BYTES = 8 * 1024 * 1024;
+/** Without guests the server ends after this time. Its next start delays a guest of the pool. */
+const IDLE_MS = 10 * 60_000;
 /** The same without a daemon: long enough for the one that has started the server to connect. */
 const ALONE_MS = 2_000;
+
+interface Attached {
+  readonly guest: ServedGuest;
+  /** True until its start is reported. A VM that an earlier server has served is not new. */
+  isNew: boolean;
+}
 
 /** Runs in the server's folder. */
 export class NbdServer {
   readonly #dir: string;
   readonly #identity: string;
-  readonly #guests = new Map<string, GuestDisk>();
-  readonly #images = new Map<string, ServedImage>();
-  readonly #opening = new Map<string, Promise<ServedImage>>();
+  readonly #threads: ServingThreads;
+  readonly #guests = new Map<string, Attached>();
+  /** By digest: those of the guests, and those that were used last. */
+  readonly #manifests = new Map<string, Promise<CompactManifest>>();
+  readonly #recent = new RecentValues<CompactManifest>(
+    MAX_RECENT_BYTES,
+    ({ pages, hashes }) => pages.byteLength + hashes.byteLength,
+  );
   #daemon: { socket: Socket; send: (message: FromServer) => void } | undefined;
   #usedAt = clock.monotonic();
   #reportedWaiting = "";
@@ -47,6 +60,7 @@ export class NbdServer {
   constructor(dir: string, identity: string) {
     this.#dir = dir;
     this.#identity = identity;
+    this.#threads = new ServingThreads({ dir, report: this.#report });
   }
 
   /** Resolves when the server is no longer needed. */
@@ -74,36 +88,43 @@ export class NbdServer {
     });
     send({ kind: "hello", identity: this.#identity });
     this.#reportedWaiting = "";
-    for (const image of this.#images.values()) image.onNewDaemon();
+    this.#threads.sendToAll({ kind: "new-daemon" });
   }
 
   #hear(message: ToServer): void {
     switch (message.kind) {
       case "attach":
-        return this.#attach(message.guest)?.recordStart();
+        return this.#attach(message.guest, true);
       case "supplied":
-        return this.#images.get(message.digest)?.onSupplied(message.indexes);
+        return this.#threads.sendToAll(message);
       case "ping":
         return this.#report({ kind: "pong" });
     }
   }
 
-  #attach(name: string): GuestDisk | undefined {
+  #attach(name: string, isNew = false): void {
+    // A server that was started for this VM has found its file already.
+    const known = this.#guests.get(name);
+    if (known !== undefined) return void (known.isNew = isNew);
     const guest = parseGuest(name);
-    if (guest === undefined || this.#guests.has(name)) return this.#guests.get(name);
-    const disk = new GuestDisk(guest, this.#report);
-    this.#guests.set(name, disk);
-    void this.#serveWhileAlive(disk).then(() => this.#detach(name, disk));
-    return disk;
+    if (guest === undefined) return;
+    const attached = { guest, isNew };
+    this.#guests.set(name, attached);
+    void this.#serveWhileAlive(attached).then(() => this.#detach(name, guest));
   }
 
-  async #serveWhileAlive(disk: GuestDisk): Promise<void> {
-    const { guest } = disk;
+  async #serveWhileAlive(attached: Attached): Promise<void> {
+    const { guest } = attached;
+    const report = (message: FromServer): void => {
+      if (message.kind === "problem" || attached.isNew) this.#report(message);
+      if (message.kind === "started") attached.isNew = false;
+    };
     let reported = "";
     // A process that cannot be checked may well be alive.
     for (let failures = 0; await isAlive(guest).catch(() => true);) {
       try {
-        failures = (await disk.serve(await this.#openImage(guest.digest))) ? 1 : failures + 1;
+        const manifest = await this.#loadManifest(guest.digest);
+        failures = (await this.#threads.serve(guest, manifest, report)) ? 1 : failures + 1;
       } catch (error) {
         failures++;
         const text = `the image cannot be served: ${errorText(error)}`;
@@ -116,24 +137,25 @@ export class NbdServer {
     }
   }
 
-  async #openImage(digest: string): Promise<ServedImage> {
-    const known = this.#images.get(digest) ?? this.#opening.get(digest);
+  #loadManifest(digest: string): Promise<CompactManifest> {
+    const known = this.#manifests.get(digest);
     if (known !== undefined) return known;
-    const opening = ServedImage.open(this.#dir, digest, this.#report);
-    this.#opening.set(digest, opening);
-    const image = await opening.finally(() => this.#opening.delete(digest));
-    this.#images.set(digest, image);
-    return image;
+    const loading = Promise.resolve(
+      this.#recent.get(digest) ?? readCompactManifest(this.#dir, digest),
+    );
+    this.#manifests.set(digest, loading);
+    loading.then(
+      (manifest) => this.#recent.set(digest, manifest),
+      () => this.#manifests.delete(digest),
+    );
+    return loading;
   }
 
-  async #detach(name: string, disk: GuestDisk): Promise<void> {
-    disk.endStart();
+  async #detach(name: string, { digest }: ServedGuest): Promise<void> {
     await rm(join(SERVER_FILES.guests, name), { force: true }).catch(() => undefined);
     this.#guests.delete(name);
-    const { digest } = disk.guest;
     if (![...this.#guests.values()].some(({ guest }) => guest.digest === digest)) {
-      this.#images.get(digest)?.close();
-      this.#images.delete(digest);
+      this.#manifests.delete(digest);
       this.#report({ kind: "unused", digest });
     }
   }
@@ -143,9 +165,7 @@ export class NbdServer {
     if (this.#guests.size > 0) this.#usedAt = now;
     const idleMs = this.#daemon === undefined ? ALONE_MS : IDLE_MS;
     if (now - this.#usedAt > idleMs) return this.#onUnused();
-    const guests = [...this.#guests.values()]
-      .filter(({ waitingSince }) => now - waitingSince >= WAITING_MS)
-      .map(({ guest }) => guest);
+    const guests = this.#threads.poll();
     const pids = guests.map(({ pid }) => pid).join();
     if (pids !== this.#reportedWaiting) this.#report({ kind: "waiting", guests });
     this.#reportedWaiting = pids;
