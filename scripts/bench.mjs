@@ -14,6 +14,7 @@ const parts = {
   "image-tools": async () => (await import("./bench/image-speed.mjs")).benchImageTools(),
   "image-family": async (groups) =>
     (await import("./bench/image-family.mjs")).benchImageFamily(groups),
+  "image-fleet": async (count) => (await import("./bench/image-fleet.mjs")).benchImageFleet(count),
   phases: async () => (await import("./bench/phases.mjs")).benchPhases(),
   start: async () => (await import("./bench/start.mjs")).benchStart(),
   sandboxes: async () => (await import("./bench/sandboxes.mjs")).benchSandboxes(),
@@ -57,7 +58,8 @@ const names = Object.keys(parts).join(", ");
 if (wanted.includes("--help") || wanted.includes("-h")) {
   console.log(
     `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}\n` +
-      "image-family=GROUP,... measures some of pulls, equal-files, builds, large-builds, sequential, starts",
+      "image-family=GROUP,... measures some of pulls, equal-files, builds, large-builds, sequential, starts\n" +
+      "image-fleet=COUNT pulls that many images in place of 500",
   );
   process.exit(0);
 }

@@ -106,19 +106,21 @@ function timeRelease(images, { flags, main }) {
   });
 }
 
-async function readCachedBytes(daemon) {
-  const { items } = await daemon.call("GET", "/v1/storage?refresh=true");
-  return items.find(({ node_id }) => node_id === "empty").chunk_store?.bytes ?? 0;
+/** The size of the cache would be less, because packs deflate metadata. */
+async function readFetchedBytes({ url }) {
+  const text = await (await fetch(`${url}/metrics`)).text();
+  const samples = text.matchAll(/^templatecenter_chunk_fetched_bytes_total\{.*\} (\S+)$/gm);
+  return [...samples].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
 }
 
 /** Starts a sandbox at the empty node, and runs Python there. */
 async function startPython(empty, template_id) {
-  const before = await readCachedBytes(empty);
+  const before = await readFetchedBytes(empty);
   const began = performance.now();
   const sandbox = await empty.call("POST", "/v1/sandboxes", { template_id, node: "empty" });
   await runCommand(empty, sandbox, ...PYTHON);
   const ms = performance.now() - began;
-  return { sandbox, ms, fetchedBytes: (await readCachedBytes(empty)) - before };
+  return { sandbox, ms, fetchedBytes: (await readFetchedBytes(empty)) - before };
 }
 
 /** Removes the chunks, but leaves the node its base snapshot. */
@@ -161,15 +163,15 @@ function measureOurs(images) {
     const template_id = await createAtHolder(pair, images.large);
     await emptyCache(empty);
     const { sandbox, ms } = await startPython(empty, template_id);
-    const whole = await holder.call("POST", "/v1/sandboxes", { template_id, node: "holder" });
+    const held = await holder.call("POST", "/v1/sandboxes", { template_id, node: "holder" });
     const began = performance.now();
-    await runCommand(holder, whole, ...PYTHON);
+    await runCommand(holder, held, ...PYTHON);
     const pythonMs = performance.now() - began;
-    const [cached, plain] = await timeReads([
+    const [cached, atHolder] = await timeReads([
       [empty, sandbox],
-      [holder, whole],
+      [holder, held],
     ]);
-    return { imageBytes, fetchedBytes, ms, pythonMs, cached, plain };
+    return { imageBytes, fetchedBytes, ms, pythonMs, cached, atHolder };
   });
 }
 
@@ -178,7 +180,7 @@ export async function benchOnDemand() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {
     const images = await assembleImages(work);
-    const { imageBytes, fetchedBytes, ms, pythonMs, cached, plain } = await measureOurs(images);
+    const { imageBytes, fetchedBytes, ms, pythonMs, cached, atHolder } = await measureOurs(images);
     const rows = [
       printRow({
         name: "Share of a Debian image that an empty node fetches until Python's first output",
@@ -191,10 +193,10 @@ export async function benchOnDemand() {
       printRow({
         name: `Reading cached chunks in a guest, ${FILLERS.mebibytes} MiB, median of ${READS}`,
         ours: `${cached.toFixed(0)} MiB/s`,
-        reference: `${plain.toFixed(0)} MiB/s from a plain file`,
-        ratio: (cached / plain).toFixed(2),
+        reference: `${atHolder.toFixed(0)} MiB/s at a holder`,
+        ratio: (cached / atHolder).toFixed(2),
         target: "at least 0.8",
-        met: cached >= plain * 0.8,
+        met: cached >= atHolder * 0.8,
       }),
     ];
     const theirs = await timeRelease(images, release);
@@ -208,7 +210,7 @@ export async function benchOnDemand() {
         met: ms <= theirs / 10,
       }),
     );
-    console.log(`  Python alone, from a plain file: ${(pythonMs / 1_000).toFixed(1)} s`);
+    console.log(`  Python alone, at a holder: ${(pythonMs / 1_000).toFixed(1)} s`);
     return rows;
   } finally {
     rmSync(work, { recursive: true, force: true });

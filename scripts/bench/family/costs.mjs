@@ -7,7 +7,8 @@ import { readChildrenCpuS, readCpuS } from "../processor-time.mjs";
 /** Longer than the pauses before the warm pool is filled again and before chunks are collected. */
 const QUIET_MS = 2_500;
 const SAMPLE_MS = 250;
-const QUIET_CORES = 0.15;
+const QUIET_CORES = 0.2;
+const MAX_WAIT_MS = 60_000;
 
 export const mib = (bytes) => `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 export const seconds = (ms) => `${(ms / 1_000).toFixed(2)} s`;
@@ -26,11 +27,13 @@ export function readAllCpuMs() {
 }
 
 /** Waits for the end of background work, so that the next measurement does not pay for it. */
-export async function untilQuiet(quietMs = QUIET_MS) {
+export async function untilQuiet({ quietMs = QUIET_MS, cores = QUIET_CORES } = {}) {
+  const end = performance.now() + MAX_WAIT_MS;
   for (let since = performance.now(); performance.now() - since < quietMs;) {
+    if (performance.now() > end) return console.log("  (background work has not ended)");
     const before = readAllCpuMs();
     await sleep(SAMPLE_MS);
-    if (readAllCpuMs() - before > SAMPLE_MS * QUIET_CORES) since = performance.now();
+    if (readAllCpuMs() - before > SAMPLE_MS * cores) since = performance.now();
   }
 }
 

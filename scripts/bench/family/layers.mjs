@@ -1,5 +1,5 @@
 // Makes the layers of the benches of related images. Large ones are made once, in the cache.
-import { randomBytes } from "node:crypto";
+import { hash, randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
@@ -110,12 +110,12 @@ export const fillerLayers = () =>
   );
 
 /** The files /task/0, /task/1 and so on, which neither compress nor share anything. */
-export function randomLayer(count, mebibytes) {
+export async function randomLayer(count, mebibytes) {
   const files = Array.from({ length: count }, (_, n) => ({
     path: `task/${n}`,
     content: randomBytes(mebibytes * 2 ** 20),
   }));
-  return makeLayer(toEntries(files), 0);
+  return { ...(await makeLayer(toEntries(files), 0)), firstMd5: hash("md5", files[0].content) };
 }
 
 /** What each image of a family adds to the base. */

@@ -1,29 +1,32 @@
 // Compares guests that read packs through the disk server with guests of the last release whose
 // holders kept whole files. The two take turns, and the host has all files in memory.
+import { join } from "node:path";
 import { run, startDaemon } from "../daemon-process.mjs";
 import { prepareRelease } from "../release.mjs";
 import { LOOPBACK, convertImage, time } from "../sandbox-measures.mjs";
 import { median, printRow } from "../table.mjs";
+import { listProcesses } from "../warm-pool.mjs";
 import { readAllCpuMs, seconds, untilQuiet } from "./costs.mjs";
 import { debianLayer, randomLayer, taskLayer } from "./layers.mjs";
 
 const RELEASE = "19376bf9";
 const GUESTS = 20;
 const FILES = { count: 5, mebibytes: 64 };
-const ROUNDS = { python: 2, run: 7 };
+const ROUNDS = { python: 2, run: 5 };
 const DROP_CACHES = "echo 3 >/proc/sys/vm/drop_caches";
-/** Longer than the pause before the warm pool is filled again. */
-const QUIET_MS = 750;
+/** Longer than the pause before the warm pool is filled again, and more than 40 idle guests use. */
+const QUIET = { quietMs: 750, cores: 0.4 };
 
 /** Downloads the release, which is not possible in the bench's namespaces. */
 export const prepareWholeFiles = () => prepareRelease(RELEASE);
 
 /** @returns the median time and processor time of each side */
-async function alternate(sides, rounds, work) {
+async function alternate(sides, rounds, work, prepare = undefined) {
   const results = sides.map(() => []);
   for (let round = 0; round < rounds; round++) {
     for (const [at, side] of sides.entries()) {
-      await untilQuiet(QUIET_MS);
+      prepare?.(side);
+      await untilQuiet(QUIET);
       const before = readAllCpuMs();
       const ms = await time(() => work(side, round));
       results[at].push({ ms, cpuMs: readAllCpuMs() - before });
@@ -66,14 +69,23 @@ async function* compareSequential(sides, image) {
   for (const { daemon } of sides) await daemon.deleteSandboxes();
 }
 
+/** As after a long time without guests. */
+function endDiskServer({ daemon }) {
+  for (const pid of listProcesses(join(daemon.dataDir, "artifacts/chunks/server"))) {
+    process.kill(Number(pid));
+  }
+}
+
 async function* compareStarts(sides, images) {
   for (const side of sides) {
     side.requests = await Promise.all(images.map((image) => convertImage(side.daemon, image)));
   }
-  const runs = await alternate(sides, ROUNDS.run, ({ daemon }, n) =>
-    daemon.cli("run", "--rm", images[n], "true"),
-  );
+  const runImage = ({ daemon }, n) => daemon.cli("run", "--rm", images[n], "true");
+  const runs = await alternate(sides, ROUNDS.run, runImage);
   yield compare(`run --rm IMAGE true, median of ${ROUNDS.run} images`, runs);
+  const runNext = (side, n) => runImage(side, ROUNDS.run + n);
+  const first = await alternate(sides, ROUNDS.run, runNext, endDiskServer);
+  yield compare("The same, when the disk server has to start", first);
   for (const side of sides) {
     side.guests = [];
     for (const request of side.requests) {
