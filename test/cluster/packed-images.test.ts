@@ -17,6 +17,7 @@ const daemons: TestDaemon[] = [];
 let node: TestDaemon;
 let dir: string;
 let artifact: Row;
+let create: string[];
 
 async function startNode(): Promise<TestDaemon> {
   const daemon = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
@@ -46,9 +47,9 @@ beforeAll(async () => {
   dir = await mkdtemp(join(tmpdir(), "tc-packed-"));
   const { reference } = await assembleDemoImage(join(dir, "image"), { pages: { text: TEXT } });
   node = await startNode();
-  const create = ["tpl", "create-from-image", "--image", reference, "--on-demand", "--wait"];
-  const size = ["--writable-layer-size", "64Mi", "--cpu", "1000", "--memory", "128"];
-  await cli(node, ...create, ...size, "--name", "tools");
+  create = ["tpl", "create-from-image", "--image", reference, "--wait"];
+  create.push("--writable-layer-size", "64Mi", "--cpu", "1000", "--memory", "128");
+  await cli(node, ...create, "--on-demand", "--name", "tools");
   [artifact = {}] = await node.items("/v1/artifacts");
 });
 
@@ -93,25 +94,37 @@ it.each(["bundle", "backup"])("gives a packed image to another cluster in a %s",
   await other.remove();
 });
 
-it("packs a whole file again under a running and a paused sandbox", async () => {
+it("unpacks an image for the previous release, and packs it again across a kill", async () => {
+  await cli(node, "run", "-d", "--name", "reader", "tools");
   await node.stop();
   expect(await cli(node, "guest", "unpack-images")).toContain(hex());
   expect((await verifyImage(wholeFile(node))).digest).toBe(artifact["digest"]);
   expect(measurePacks(join(node.dataDir, "artifacts/chunks"))).toBe(0);
 
   await node.start();
-  for (const name of ["running", "paused"]) await cli(node, "run", "-d", "--name", name, "tools");
-  await cli(node, "sandbox", "pause", "paused");
   await node.says("an image was moved into the chunk store", 120_000);
   await node.kill();
   await node.start();
-  await waitFor("the image to be packed", () => isPacked(node), 120_000);
-  await cli(node, "sandbox", "resume", "paused");
+  await waitFor("the image to be packed", () => isPacked(node));
+  expect(await cli(node, "sandbox", "exec", "reader", "--", ...READ)).toContain(SUM);
+  await cli(node, "sandbox", "delete", "reader");
+  expect((await leftovers(node)).filter((text) => /^\S*\/artifacts\//.test(text))).toEqual([]);
+});
+
+it("packs the file under a running and a paused sandbox of a booted template", async () => {
+  const other = await startNode();
+  await cli(other, ...create, "--name", "booted");
+  for (const name of ["running", "paused"]) await cli(other, "run", "-d", "--name", name, "booted");
+  await cli(other, "sandbox", "pause", "paused");
+  expect(existsSync(wholeFile(other))).toBe(true);
+  await cli(other, ...create, "--name", "tools", "--on-demand");
+  await waitFor("the image to be packed", () => isPacked(other));
+  await cli(other, "sandbox", "resume", "paused");
   for (const name of ["running", "paused"]) {
-    expect(await cli(node, "sandbox", "exec", name, "--", ...READ)).toContain(SUM);
-    await cli(node, "sandbox", "delete", name);
+    expect(await cli(other, "sandbox", "exec", name, "--", ...READ)).toContain(SUM);
   }
-  expect((await leftovers(node)).filter((text) => text.includes("/artifacts/"))).toEqual([]);
+  expect(await cli(other, "run", "--rm", "booted", ...READ)).toContain(SUM);
+  await other.remove();
 });
 
 it("gives all space back when the image is deleted", async () => {
