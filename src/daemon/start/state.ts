@@ -449,7 +449,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     projects,
     quotas,
     templateSizes,
-    templateQuota: createTemplateQuota(quotas, templateSizes),
+    templateQuota: createTemplateQuota(quotas, templateSizes, node),
     auditTrail,
     onDemand: new OnDemandIndex(catalog),
     coverage: createCoverage(node),

@@ -67,7 +67,12 @@ export class RestoredFiles {
     const path = `${staged.path}.link`;
     await folders.link(staged.path, path);
     try {
-      await adoptArtifact(this.#deps, portableArtifact(artifact), { ...staged, path });
+      await adoptArtifact(
+        this.#deps,
+        portableArtifact(artifact),
+        { ...staged, path },
+        artifact.parts,
+      );
     } finally {
       await folders.remove(path);
     }

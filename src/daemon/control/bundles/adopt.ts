@@ -43,6 +43,7 @@ export function assertAdoptable(
  * Publishes the bytes under their digest, then writes the record and the holding fact. If that
  * fails or the process dies in between, garbage collection removes the rest like any unreferenced
  * artifact.
+ * @param parts only from a backup: in a bundle they would let a project claim a discount
  * @returns the record, and whether it was not READY before
  * @throws AppError bundle_conflict, artifact_not_ready, artifact_corrupt, no_quorum
  */
@@ -50,6 +51,7 @@ export function adoptArtifact(
   { records, facts, store, files, clock, random }: AdoptDeps,
   wanted: PortableArtifact,
   staged: StagedFile,
+  parts?: ArtifactRecord["parts"],
 ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> {
   const { artifact_id: id, digest, ext4_size_bytes } = wanted;
   return files.run(id, async () => {
@@ -62,6 +64,7 @@ export function adoptArtifact(
     const gc_deadline = Math.floor((clock.now() + LIMITS.artifactTtlMs) / 1_000);
     const made: ArtifactRecord = {
       ...takeProvenance(wanted),
+      ...(parts && { parts }),
       status: "READY",
       last_error: "",
       gc_deadline,

@@ -1,6 +1,7 @@
 /** Checks the disk quota wherever a project gets a template or a snapshot. */
 import {
   findRefusal,
+  isAppError,
   parseMemoryMib,
   portableTemplateSchema,
   sumAmounts,
@@ -10,6 +11,7 @@ import {
   type GuestSize,
   type JobRecord,
 } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Demand } from "./claims.ts";
 import { templateHolding } from "./holdings.ts";
 import type { Quotas } from "./quotas.ts";
@@ -21,7 +23,7 @@ export interface NewTemplate {
   readonly templateId: string;
   /** Bytes besides the guest's memory: 0 while they are not known yet. */
   readonly dataBytes: number;
-  /** The root filesystem that has these bytes. They count only once in a project. */
+  /** The root filesystem whose files are among these bytes. Its parts count once in a project. */
   readonly artifactId?: string | undefined;
   readonly memoryMib: number;
   /** It starts from the nodes' base snapshot, so its memory takes no disk space. */
@@ -55,28 +57,45 @@ export function toNewTemplate(
   return { project: job.project, templateId: job.template_id, dataBytes, memoryMib, usesBase };
 }
 
-export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): TemplateQuota {
-  const toDemand = ({
-    project,
-    templateId,
-    dataBytes,
-    artifactId,
-    memoryMib,
-    usesBase = false,
-  }: NewTemplate): Demand => {
-    const isPaid =
-      project !== undefined &&
-      artifactId !== undefined &&
-      sizes.countsArtifact(project, artifactId);
-    return {
-      holdings: [
-        templateHolding(
-          templateId,
-          (isPaid ? 0 : dataBytes) + sizes.memoryBytes(usesBase ? 0 : memoryMib),
-        ),
-      ],
-    };
+/** Time for a simultaneous template with the same base to get its record. */
+const SHARING_MS = 500;
+
+export function createTemplateQuota(
+  quotas: Quotas,
+  sizes: TemplateSizes,
+  { clock, catchUp }: NodeDeps<"clock" | "catchUp">,
+): TemplateQuota {
+  const countBytes = (template: NewTemplate): number => {
+    const { project, dataBytes, artifactId, memoryMib, usesBase = false } = template;
+    const isKnown = project !== undefined && artifactId !== undefined;
+    const { added = 0, whole = 0 } =
+      (isKnown ? sizes.countRootfs(project, artifactId) : undefined) ?? {};
+    return Math.max(0, dataBytes - whole) + added + sizes.memoryBytes(usesBase ? 0 : memoryMib);
   };
+  const toDemand = (template: NewTemplate, bytes = countBytes(template)): Demand => ({
+    holdings: [templateHolding(template.templateId, bytes)],
+  });
+
+  /** Simultaneous claims each include a common base, until the first of them has its record. */
+  async function within<T>(template: NewTemplate, work: () => Promise<T>): Promise<T> {
+    for (;;) {
+      const bytes = countBytes(template);
+      const attempt = { isGranted: false };
+      try {
+        return await quotas.within(template.project, toDemand(template, bytes), () => {
+          attempt.isGranted = true;
+          return work();
+        });
+      } catch (error) {
+        const mayShare = template.artifactId !== undefined && !attempt.isGranted;
+        if (!mayShare || !isAppError(error, "quota_exceeded")) throw error;
+        await clock.sleep(SHARING_MS);
+        await catchUp();
+        if (countBytes(template) >= bytes) throw error;
+      }
+    }
+  }
+
   return {
     defaultSize(project) {
       const { max_cpus, max_memory_mib } = quotas.limits(project);
@@ -86,7 +105,7 @@ export function createTemplateQuota(quotas: Quotas, sizes: TemplateSizes): Templ
         memoryMib: Math.max(MIN_GUEST_MEMORY_MIB, Math.min(memoryMib, max_memory_mib ?? memoryMib)),
       };
     },
-    within: (template, work) => quotas.within(template.project, toDemand(template), work),
+    within,
     async assertFits(template) {
       const { project = "", memoryMib: memory_mib } = template;
       // Its guest boots on every node, and no sandbox of it could ever start.

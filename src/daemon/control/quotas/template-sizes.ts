@@ -1,12 +1,14 @@
 /**
  * Computes how much disk the templates and snapshots of a project count for. Each counts once,
- * however many nodes hold it: the operator decides about the number of copies.
+ * however many nodes hold it: the operator decides about the number of copies. So does each part
+ * that several of the project's images share.
  */
 import {
   CLUSTER,
   nodeCapabilities,
   toGuestSpec,
   startsFromBase,
+  type ArtifactRecord,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -20,6 +22,34 @@ export interface TemplateSize {
 }
 
 export type TemplateSizeDeps = NodeDeps<"catalog" | "nodes">;
+
+/** Adds up root filesystems, of which each part counts only the first time. */
+class RootfsCount {
+  readonly #keys = new Set<string>();
+  /** The digests of artifacts without parts, which are the first part of what is built on them. */
+  readonly #wholes: ReadonlySet<string>;
+
+  constructor(all: readonly (ArtifactRecord | undefined)[]) {
+    this.#wholes = new Set(all.flatMap((one) => (one && !one.parts ? one.digest : [])));
+  }
+
+  /** @returns the bytes that it adds */
+  add(artifact: ArtifactRecord | undefined): number {
+    if (artifact === undefined) return 0;
+    const { artifact_id, data_bytes, parts = [{ key: artifact_id, bytes: data_bytes }] } = artifact;
+    let added = 0;
+    for (const { key, bytes } of parts) {
+      if (!this.#keys.has(key) && !this.#wholes.has(key)) added += bytes;
+      this.#keys.add(key);
+    }
+    return added;
+  }
+}
+
+/** Templates come first, and then the oldest, so that all nodes charge a part to the same one. */
+const byPrecedence = (a: TemplateRecord, b: TemplateRecord): number =>
+  Number(a.kind === "snapshot") - Number(b.kind === "snapshot") ||
+  (a.created_at + a.template_id < b.created_at + b.template_id ? -1 : 1);
 
 export class TemplateSizes {
   readonly #deps: TemplateSizeDeps;
@@ -40,14 +70,23 @@ export class TemplateSizes {
     return runsGuests ? memoryMib * MIB : 0;
   }
 
-  /** Reports whether the project pays for that root filesystem already. */
-  countsArtifact(project: string, artifactId: string): boolean {
-    return this.#records(project).some(
-      (one) =>
-        one.artifact_id === artifactId &&
-        one.artifact_released !== true &&
-        !this.#runsOnShared(one),
-    );
+  /** Says what a root filesystem would add to the project's use, and the size of its files. */
+  countRootfs(project: string, artifactId: string): { added: number; whole: number } | undefined {
+    const artifact = this.#findArtifact(artifactId);
+    if (artifact === undefined) return undefined;
+    const paid = this.#records(project).map((record) => this.#findPaidRootfs(record));
+    const count = new RootfsCount(paid);
+    for (const one of paid) count.add(one);
+    return { added: count.add(artifact), whole: artifact.data_bytes };
+  }
+
+  #findArtifact(id = ""): ArtifactRecord | undefined {
+    return this.#deps.catalog.get(CLUSTER, "artifact", id)?.value;
+  }
+
+  #findPaidRootfs(record: TemplateRecord): ArtifactRecord | undefined {
+    const isFree = record.artifact_released === true || this.#runsOnShared(record);
+    return isFree ? undefined : this.#findArtifact(record.artifact_id);
   }
 
   #records(project: string): TemplateRecord[] {
@@ -62,15 +101,9 @@ export class TemplateSizes {
     const records = this.#records(project);
     if (records.length === 0) return [];
     const bytesPerMib = this.memoryBytes(1);
-    // A root filesystem counts for the first object that keeps it, and templates come first.
-    const counted = new Set<string>();
-    const rootfsBytes = ({ artifact_id: id = "" }: TemplateRecord): number => {
-      if (counted.has(id)) return 0;
-      counted.add(id);
-      return this.#deps.catalog.get(CLUSTER, "artifact", id)?.value?.data_bytes ?? 0;
-    };
-    records.sort((a, b) => Number(a.kind === "snapshot") - Number(b.kind === "snapshot"));
-    return records.map((record) => {
+    const paid = records.sort(byPrecedence).map((record) => this.#findPaidRootfs(record));
+    const count = new RootfsCount(paid);
+    return records.map((record, at) => {
       const { template_id: id, kind } = record;
       if (record.artifact_released === true) return { id, kind, bytes: 0 };
       const memory = startsFromBase(record)
@@ -79,7 +112,7 @@ export class TemplateSizes {
       // The size in an imported snapshot's record is only what its bundle claims.
       const isMeasured = kind === "snapshot" && record.job_id !== undefined;
       const own = (isMeasured ? record.rootfs_size_bytes_at_snapshot : undefined) ?? memory;
-      return { id, kind, bytes: own + (this.#runsOnShared(record) ? 0 : rootfsBytes(record)) };
+      return { id, kind, bytes: own + count.add(paid[at]) };
     });
   }
 
