@@ -64,6 +64,7 @@ export type * from "./catalog/artifact-store.ts";
 export type * from "./catalog/catalog.ts";
 export * from "./catalog/carried.ts";
 export * from "./catalog/entry.ts";
+export * from "./catalog/layer-states.ts";
 export * from "./catalog/status-counts.ts";
 export * from "./cluster/cluster.ts";
 export * from "./cluster/liveness.ts";

@@ -9,6 +9,7 @@ export {
 } from "./catalog.ts";
 export { PackCache } from "./chunks/cache.ts";
 export { ChunkImages } from "./chunks/images.ts";
+export { FileLayerStates } from "./chunks/layer-states.ts";
 export { PackStore } from "./chunks/pack-store.ts";
 export { adoptSingleFiles } from "./chunks/single-files.ts";
 export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";

@@ -36,6 +36,7 @@ import {
   openPackedImage,
   readPackedChunks,
 } from "./chunks/packed-image.ts";
+import { PackedPartial } from "./chunks/packed-partial.ts";
 import { DIGEST } from "./digest.ts";
 import { syncFile, syncFolder } from "./durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
@@ -69,7 +70,7 @@ export class PackedArtifactStore implements PackedArtifacts {
   readonly packs: PackStore;
   readonly #folders: ArtifactFolderStore;
   readonly #check: PackedImageCheck;
-  readonly #otherRoots: (() => Promise<readonly ChunkRoot[]>)[] = [];
+  readonly #otherRoots: Parameters<PackedArtifacts["addRoots"]>[0][] = [];
   #isWanted: ((artifact: ArtifactRecord) => boolean) | undefined;
   #collected: Collected | undefined;
   #problem: string | undefined;
@@ -91,11 +92,16 @@ export class PackedArtifactStore implements PackedArtifacts {
 
   isWanted = (artifact: ArtifactRecord): boolean => this.#isWanted?.(artifact) === true;
   list = (): string[] => this.#folders.listPacked();
-  begin = (): PackSession => this.packs.begin({ reuses: true });
+  begin = (options = {}): PackSession => this.packs.begin({ ...options, reuses: true });
   onChange = (listener: () => void): (() => void) => this.packs.onChange(listener);
   ownBytes = (digest: string): number | undefined => this.#collected?.ownBytes.get(digest);
 
-  addRoots(list: () => Promise<readonly ChunkRoot[]>): void {
+  receive(digest: string, manifest: ChunkManifest, publish: () => Promise<void>) {
+    const release = () => undefined;
+    return PackedPartial.open({ store: this.packs, digest, manifest, publish, release });
+  }
+
+  addRoots(list: Parameters<PackedArtifacts["addRoots"]>[0]): void {
     this.#otherRoots.push(list);
   }
 
@@ -224,9 +230,9 @@ export class PackedArtifactStore implements PackedArtifacts {
     }
   }
 
-  async #listRoots(): Promise<ChunkRoot[]> {
+  async #listRoots(isThorough: boolean): Promise<ChunkRoot[]> {
     // These come first: an image that is completed meanwhile moves from there to `held`.
-    const others = await Promise.all(this.#otherRoots.map((list) => list()));
+    const others = await Promise.all(this.#otherRoots.map((list) => list({ isThorough })));
     const names = await readdir(join(this.dir, CHUNK_FOLDERS.held)).catch(noneIfMissing);
     const digests = names.map((hex) => `sha256:${hex}`).filter((digest) => DIGEST.test(digest));
     const listed = new Set(digests);
@@ -247,7 +253,7 @@ export class PackedArtifactStore implements PackedArtifacts {
 
   async collect(options: { isThorough?: boolean; signal?: AbortSignal } = {}): Promise<number> {
     try {
-      const listRoots = () => this.#listRoots();
+      const listRoots = () => this.#listRoots(options.isThorough === true);
       this.#collected = await collectPacks(this.packs, { ...options, listRoots });
       this.#problem = undefined;
       return this.#collected.freedBytes;

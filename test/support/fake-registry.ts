@@ -50,7 +50,7 @@ export async function startFakeRegistry(tls?: ServerOptions): Promise<FakeRegist
   return registry;
 }
 
-function reply(
+export function reply(
   { blobs, manifests }: FakeRegistry,
   request: IncomingMessage,
   response: ServerResponse,

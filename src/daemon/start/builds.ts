@@ -14,12 +14,12 @@ import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
 import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/builder.ts";
-import { PackedConversions } from "../control/artifacts/packed-conversions.ts";
 import { neededBytes } from "../images/disk-space.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../images/rootfs-builder.ts";
 import { listRootfsPackages } from "../images/rootfs-packages.ts";
 import { createImageSource } from "../images/source/source.ts";
+import { createConversions } from "./conversions.ts";
 import { forModule } from "./deps.ts";
 import { sourceOptions } from "./secrets.ts";
 import type { State } from "./state.ts";
@@ -33,6 +33,7 @@ import { changeArchive, listArchive, writeArchive } from "../../formats/archives
 import { BuildsWorker } from "../control/templates/builds.ts";
 import { inspectImage } from "../control/templates/inspect-image.ts";
 import type { TemplateServiceDeps } from "../control/templates/template-service.ts";
+import type { WorkQueue } from "../control/work/work-queue.ts";
 import type { BuildDeps } from "../control/templates/job-run.ts";
 
 /** Everything that makes and removes artifacts on this node. */
@@ -45,6 +46,8 @@ export interface Work {
   readonly grace: GraceTimes;
   /** Serialises, by artifact id, whatever creates or removes its bytes. */
   readonly files: KeyedLock;
+  /** Starts to fetch the states of held images' layers. Absent without a chunk store. */
+  readonly followStates?: () => WorkQueue;
   /** Absent where no steps of builds run. */
   readonly stepCache?: StepCache;
   readonly uploads?: Uploads;
@@ -144,17 +147,13 @@ export function createBuilds(
   });
   const reserveSpace = (image: Pick<ResolvedImage, "layers">) =>
     space.reserve(neededBytes(image), "build");
-  const { packed } = state.store;
-  const conversions =
-    packed &&
-    builder.packed &&
-    new PackedConversions({ packed, builder: builder.packed, reserveSpace });
+  const layers = createConversions(state, builder, reserveSpace);
   const artifacts = createArtifacts({
     ...forModule(state, "artifacts"),
     cleanup,
     files,
     builder,
-    conversions,
+    conversions: layers?.conversions,
     reserveSpace,
     isBuilding,
     confirmBuilding: async (builder) =>
@@ -193,6 +192,7 @@ export function createBuilds(
     cleanup,
     grace,
     files,
+    ...(layers && { followStates: layers.followStates }),
     ...(stepCache === undefined ? {} : { stepCache }),
     ...(uploads === undefined ? {} : { uploads }),
   };

@@ -59,6 +59,7 @@ export async function startWorkers(
   awaitAtStop(contentWork);
   awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
   opened.push(startPackWork(state), announceCluster(state));
+  if (control.followStates) awaitAtStop(control.followStates());
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());

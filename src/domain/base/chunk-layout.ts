@@ -6,6 +6,7 @@
  *   index           finds a chunk in either folder by its hash
  *   held/<hex>      the manifest of an image that this node holds in packs
  *   images/<hex>/   the manifest of another image, and the list of the chunks of a first start
+ *   layers/<key>    the state of conversions after a layer, as a manifest
  *   server/         the disk server's socket and log, and an entry for each VM that it serves
  */
 import { chunkHash, type ChunkManifest } from "./chunk-manifest.ts";
@@ -17,6 +18,7 @@ export const CHUNK_FOLDERS = {
   cache: "cache",
   held: "held",
   images: "images",
+  layers: "layers",
   server: "server",
 } as const;
 

@@ -107,8 +107,19 @@ export interface PackedArtifacts {
   enable(isWanted: (artifact: ArtifactRecord) => boolean): void;
   /** The digests of the packed images. */
   list(): string[];
-  /** The session's ticket lets its writer reuse the chunks that the store has. */
-  begin(): PackSession;
+  /**
+   * The session's ticket lets its writer reuse the chunks that the store has.
+   * @param options.isQuiet it adds nothing, so its end is no reason for a collection
+   */
+  begin(options?: { isQuiet?: boolean }): PackSession;
+  /** Receives chunks that are no artifact. `onComplete` runs while they are still protected. */
+  receive(
+    digest: string,
+    manifest: ChunkManifest,
+    onComplete: () => Promise<void>,
+  ): Promise<PartialArtifact<void>>;
+  /** Reads verified chunks of any manifest. @throws AppError artifact_source_missing */
+  readChunks(manifest: ChunkManifest, indexes: readonly number[]): Promise<Uint8Array[]>;
   /**
    * Like `ArtifactStore.publish`, for an image whose chunks an open session has added or keeps.
    * @throws AppError artifact_corrupt if chunks are missing
@@ -119,7 +130,7 @@ export interface PackedArtifacts {
     packages?: Uint8Array,
   ): Promise<StoredArtifact>;
   /** Adds files whose chunks stay although no image has them. `list` runs for each collection. */
-  addRoots(list: () => Promise<readonly ChunkRoot[]>): void;
+  addRoots(list: (collection: { isThorough: boolean }) => Promise<readonly ChunkRoot[]>): void;
   /** @throws AppError artifact_source_missing */
   open(digest: string): Promise<ReadableArtifact>;
   /** Returns an entry for each chunk, for another thread. @throws AppError artifact_source_missing */
@@ -166,7 +177,7 @@ export interface VerifyOptions {
  * An artifact that has only some of its chunks. Chunks confirmed by a checkpoint survive a crash,
  * and `close` keeps them for the next attempt.
  */
-export interface PartialArtifact {
+export interface PartialArtifact<Result = StoredArtifact> {
   readonly digest: string;
   readonly manifest: ChunkManifest;
   /** The unfinished file, with each chunk at its final offset; with `packs`, the chunk store. */
@@ -186,7 +197,7 @@ export interface PartialArtifact {
   /**
    * Publishes it as a complete artifact. @throws AppError artifact_corrupt if chunks are missing
    */
-  finish(): Promise<StoredArtifact>;
+  finish(): Promise<Result>;
   close(): Promise<void>;
 }
 

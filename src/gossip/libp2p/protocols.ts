@@ -33,6 +33,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "copies",
   "base",
   "layers",
+  "layer-states",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

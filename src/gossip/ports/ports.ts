@@ -81,6 +81,8 @@ export type Protocol =
   /** Copies of checkpoints for the loss of a node, and takeovers. */
   | "copies"
   | "layers"
+  /** The saved states from which conversions of images continue. */
+  | "layer-states"
   /** Asks the node that has booted a template to publish its memory. */
   | "base"
   /** Scans and baselines of compat, which each node writes itself. */
@@ -397,6 +399,24 @@ export interface Swarm {
   ): Promise<void>;
   /** @throws AppError artifact_not_ready, fetch_failed; the signal's reason */
   fetchManifest(artifact: ArtifactRecord, signal: AbortSignal): Promise<ChunkManifest>;
+  /**
+   * Serves chunks of the chunk store that are no artifact, until they have not been requested for a
+   * while. @returns the manifest's digest
+   */
+  offerChunks(manifest: ChunkManifest): string;
+  /**
+   * Fetches the chunks of another node's offer that the chunk store lacks.
+   * @param options.onComplete must make the chunks a root of the store, or they are collected
+   * @throws as `fetch`
+   */
+  fetchOffered(
+    offer: { nodeId: string; digest: string; sizeBytes: number },
+    options: {
+      signal: AbortSignal;
+      onProgress: () => void;
+      onComplete: (manifest: ChunkManifest) => Promise<void>;
+    },
+  ): Promise<void>;
   /** Lets the caller fetch single chunks into the chunk cache, until it closes the result. */
   openFetcher(image: PreparedImage): ChunkFetcher;
   /**

@@ -14,7 +14,6 @@ import {
   isAppError,
   LackingChunks,
   pickRarest,
-  type ArtifactRecord,
   type BucketChunks,
   type ChunkCache,
   type ChunkManifest,
@@ -26,7 +25,7 @@ import type { Liveness, Deps } from "../ports/ports.ts";
 import { fetchChunks, type Arrival } from "./arrival.ts";
 import { BucketReads } from "./bucket-reads.ts";
 import type { Compressor } from "../channels/compression.ts";
-import { BUCKET_SOURCE, Holders } from "./holders.ts";
+import { BUCKET_SOURCE, Holders, type FetchSubject } from "./holders.ts";
 import { createRequester, findManifest, type Requester } from "./manifest.ts";
 import { decodeMessage, haveResponseSchema } from "./messages.ts";
 import { excludeSharesOfOthers, type Neighbour } from "./neighbour.ts";
@@ -45,6 +44,9 @@ const RESCUE_MS = 2_000;
 
 export interface FetchDeps extends Deps {
   readonly store: SwarmStore;
+  readonly openPartial: (manifest: ChunkManifest) => Promise<PartialArtifact<unknown>>;
+  /** Nodes that have the chunks although no fact says so. */
+  readonly sources?: readonly string[];
   readonly cache: ChunkCache | undefined;
   readonly bucket?: BucketChunks;
   readonly liveness: Pick<Liveness, "isUp">;
@@ -66,7 +68,7 @@ interface InFlight {
 }
 
 export class FetchTask {
-  readonly artifact: ArtifactRecord;
+  readonly artifact: FetchSubject;
   readonly #deps: FetchDeps;
   readonly #holders: Holders;
   readonly #requester: Requester;
@@ -84,18 +86,19 @@ export class FetchTask {
   #sink: ChunkSink | undefined;
   #bucket: BucketReads | undefined;
   manifest: ChunkManifest | undefined;
-  partial: PartialArtifact | undefined;
+  partial: PartialArtifact<unknown> | undefined;
   /** Identifies this run's log of received chunks, which is `order`. */
   readonly logId: string;
   readonly order: number[] = [];
   /** Chunks that are not holes. */
   chunkTotal = 0;
 
-  constructor(artifact: ArtifactRecord, deps: FetchDeps) {
+  constructor(artifact: FetchSubject, deps: FetchDeps) {
     this.artifact = artifact;
     this.#deps = deps;
     this.#requester = createRequester(deps.transport, this.signal);
     this.#holders = new Holders(artifact, deps, deps.rng);
+    this.#holders.addReported(deps.sources ?? []);
     this.#neighbours = new Neighbours(this.#holders, deps.clock, 0);
     this.logId = Buffer.from(deps.random.bytes(6)).toString("hex");
   }
@@ -136,7 +139,7 @@ export class FetchTask {
       known ?? (await findManifest(this.#deps, this.#holders, this.artifact, this.signal));
     this.signal.throwIfAborted();
     this.manifest = manifest;
-    const partial = await store.openPartial(this.artifact, manifest);
+    const partial = await this.#deps.openPartial(manifest);
     try {
       const holes = findHoles(manifest);
       this.chunkTotal = holes.length - holes.count;
@@ -163,7 +166,7 @@ export class FetchTask {
     }
   }
 
-  async #reuse(partial: PartialArtifact): Promise<void> {
+  async #reuse(partial: PartialArtifact<unknown>): Promise<void> {
     // What the packs have already was never counted as missing.
     const before = partial.packs === undefined ? this.#chunksLeft : this.chunkTotal;
     const { store, log } = this.#deps;
@@ -210,7 +213,7 @@ export class FetchTask {
 
   /* ---- requests ------------------------------------------------------------------------------ */
 
-  #openBucket({ have }: PartialArtifact): BucketReads | undefined {
+  #openBucket({ have }: PartialArtifact<unknown>): BucketReads | undefined {
     const { bucket, clock, rng, onReceived } = this.#deps;
     if (bucket === undefined) return undefined;
     const { digest } = this.artifact;
@@ -287,7 +290,7 @@ export class FetchTask {
   }
 
   /** Sends requests to a neighbour as far as its window allows. */
-  #fill(neighbour: Neighbour, partial: PartialArtifact): void {
+  #fill(neighbour: Neighbour, partial: PartialArtifact<unknown>): void {
     const { chunkSizeBytes } = partial.manifest;
     while (neighbour.capacity(chunkSizeBytes) > 0 && neighbour.notBefore === 0) {
       const max = neighbour.perRequest(chunkSizeBytes);
@@ -333,7 +336,7 @@ export class FetchTask {
 
   async #request(
     neighbour: Neighbour,
-    partial: PartialArtifact,
+    partial: PartialArtifact<unknown>,
     plan: { fresh: boolean; indexes: readonly number[]; count: number },
   ): Promise<void> {
     const { digest } = this.artifact;

@@ -9,6 +9,9 @@ const NO_HOLDER_MS = 60_000;
 /** Errors list at most this many missing chunks; the count they give is always complete. */
 const NAMED_CHUNKS = 100;
 
+/** What a fetch needs to know about its artifact, or about chunks that a node has offered. */
+export type FetchSubject = Pick<ArtifactRecord, "artifact_id" | "digest" | "ext4_size_bytes">;
+
 export interface Candidate {
   readonly nodeId: string;
   readonly peerId: PeerId;
@@ -25,14 +28,14 @@ export const BUCKET_SOURCE = "s3:";
 
 export class Holders {
   readonly #deps: HolderDeps;
-  readonly #artifact: ArtifactRecord;
+  readonly #artifact: FetchSubject;
   readonly #random: () => number;
   readonly #banned = new Set<string>();
   /** Nodes reported by peers; the catalog may not know them yet. */
   readonly #reported = new Set<string>();
   #lastSeenAt: number;
 
-  constructor(artifact: ArtifactRecord, deps: HolderDeps, random: () => number) {
+  constructor(artifact: FetchSubject, deps: HolderDeps, random: () => number) {
     this.#artifact = artifact;
     this.#deps = deps;
     this.#random = random;

@@ -8,12 +8,11 @@ import {
   errorText,
   isAppError,
   untilAborted,
-  type ArtifactRecord,
   type BucketChunks,
   type ChunkManifest,
 } from "../../domain/index.ts";
 import type { Deps, Transport } from "../ports/ports.ts";
-import type { Holders } from "./holders.ts";
+import type { FetchSubject, Holders } from "./holders.ts";
 import {
   decodeMessage,
   encodeMessage,
@@ -48,7 +47,7 @@ export const createRequester = (transport: Transport, signal: AbortSignal): Requ
 export async function findManifest(
   deps: Pick<Deps, "transport" | "clock" | "log"> & { rng: () => number; bucket?: BucketChunks },
   holders: Holders,
-  artifact: ArtifactRecord,
+  artifact: FetchSubject,
   signal: AbortSignal,
 ): Promise<ChunkManifest> {
   const { transport, bucket, clock, log, rng } = deps;
@@ -90,7 +89,7 @@ export async function findManifest(
 export async function fetchManifest(
   requester: Requester,
   peer: { readonly peerId: string },
-  artifact: ArtifactRecord,
+  artifact: FetchSubject,
 ): Promise<ChunkManifest> {
   const { digest, artifact_id: id } = artifact;
   // Each part is hashed and stored as it arrives, because the whole may be 64 MiB.

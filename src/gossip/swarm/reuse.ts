@@ -38,7 +38,7 @@ function hashPrefix({ hashes }: ChunkManifest, index: number): number {
 }
 
 /** Maps each hash to the missing chunks that have it: several may be equal. */
-export function lackingByHash(partial: PartialArtifact): Map<string, number[]> {
+export function lackingByHash(partial: PartialArtifact<unknown>): Map<string, number[]> {
   const lacking = new Map<string, number[]>();
   for (let i = 0; i < partial.have.length; i++) {
     if (partial.have.has(i)) continue;
@@ -53,7 +53,7 @@ export function lackingByHash(partial: PartialArtifact): Map<string, number[]> {
 interface ReuseOptions {
   readonly store: SwarmStore;
   readonly cache?: ChunkCache | undefined;
-  readonly partial: PartialArtifact;
+  readonly partial: PartialArtifact<unknown>;
   readonly lacking: Map<string, number[]>;
   readonly put: (index: number, chunk: Chunk) => Promise<void>;
   /** Copies and verifies chunks itself. Absent: it is done here. */

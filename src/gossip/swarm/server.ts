@@ -2,6 +2,7 @@
  * Serves manifests, have-maps and chunks of artifacts that are complete here or being fetched,
  * within the upload limit and fairly between peers.
  */
+import { hash } from "node:crypto";
 import {
   AppError,
   Bitfield,
@@ -52,6 +53,8 @@ interface Served {
   manifest: ChunkManifest | undefined;
   encoded: Uint8Array | undefined;
   fresh: FreshPool | undefined;
+  /** The chunks are in the chunk store, but are no artifact. */
+  isOffer?: true;
 }
 
 interface ServerDeps {
@@ -128,6 +131,16 @@ export class SwarmServer {
     }
   }
 
+  /** @returns the digest under which the manifest and its chunks are served */
+  offer(manifest: ChunkManifest): string {
+    const encoded = encodeChunkManifest(manifest);
+    const digest = `sha256:${hash("sha256", encoded)}`;
+    const known = this.#served.get(digest) ?? this.#createServed();
+    const requestedAt = this.#deps.clock.monotonic();
+    this.#served.set(digest, Object.assign(known, { manifest, encoded, requestedAt, isOffer: true }));
+    return digest;
+  }
+
   /** Forgets artifacts that no node requests any more. */
   sweep(): void {
     const now = this.#deps.clock.monotonic();
@@ -136,18 +149,22 @@ export class SwarmServer {
     }
   }
 
+  #createServed(): Served {
+    return {
+      requestedAt: this.#deps.clock.monotonic(),
+      requesters: new Map(),
+      deflater: new Deflater(this.#deps.compress),
+      manifest: undefined,
+      encoded: undefined,
+      fresh: undefined,
+    };
+  }
+
   #touch(digest: string, nodeId: string): Served {
     const now = this.#deps.clock.monotonic();
     let served = this.#served.get(digest);
     if (served === undefined) {
-      served = {
-        requestedAt: now,
-        requesters: new Map(),
-        deflater: new Deflater(this.#deps.compress),
-        manifest: undefined,
-        encoded: undefined,
-        fresh: undefined,
-      };
+      served = this.#createServed();
       // Requests for artifacts that are not here leave no trace.
       if (this.#isKnown(digest)) this.#served.set(digest, served);
     }
@@ -178,6 +195,12 @@ export class SwarmServer {
 
   #source(digest: string): Source {
     const { store, task } = this.#deps;
+    const { isOffer, manifest } = this.#served.get(digest) ?? {};
+    if (isOffer === true && manifest !== undefined && store.packed !== undefined) {
+      const { packed } = store;
+      const read = (indexes: readonly number[]) => packed.readChunks(manifest, indexes);
+      return { complete: true, path: packed.dir, locate: packed.locate, read, has: () => true };
+    }
     const whole = this.#isComplete(digest) ? store.findDigest(digest) : undefined;
     if (whole !== undefined) {
       const read = (indexes: readonly number[]) => store.readChunks(digest, indexes);

@@ -21,7 +21,7 @@ export type SwarmStore = Pick<
   | "openPartial"
   | "partialManifest"
 > & {
-  readonly packed?: Pick<PackedArtifacts, "dir" | "locate"> | undefined;
+  readonly packed?: Pick<PackedArtifacts, "dir" | "locate" | "readChunks" | "receive"> | undefined;
   /**
    * Reserves disk space until it is released. Absent: space is not checked.
    * @throws AppError disk_space_low, storage_not_writable

@@ -259,6 +259,33 @@ class NodeSwarm implements RunningSwarm {
     return findManifest({ ...this.#deps, rng: this.#rng }, holders, artifact, signal);
   }
 
+  offerChunks = (manifest: ChunkManifest): string => this.#server.offer(manifest);
+
+  fetchOffered: Swarm["fetchOffered"] = async ({ nodeId, digest, sizeBytes }, options) => {
+    const { signal, onProgress, onComplete } = options;
+    const { bucket: _bucket, ...deps } = this.#deps;
+    const { packed } = deps.store;
+    signal.throwIfAborted();
+    if (packed === undefined) throw new AppError("internal", "the swarm has no chunk store");
+    const subject = { artifact_id: digest, digest, ext4_size_bytes: sizeBytes };
+    const task = new FetchTask(subject, {
+      ...deps,
+      compress: deps.compress,
+      cache: deps.chunks?.cache,
+      pool: this.#pool,
+      rng: this.#rng,
+      sources: [nodeId],
+      openPartial: (manifest) => packed.receive(digest, manifest, () => onComplete(manifest)),
+      onReceived: (_digest, from, bytes) => this.#tallies.received(digest, from, bytes),
+      onReused: () => undefined,
+      onMismatch: () => this.#tallies.mismatch(),
+      onProgress,
+    });
+    const cancel = () => task.cancel(signal.reason);
+    signal.addEventListener("abort", cancel, { once: true });
+    await task.run().finally(() => signal.removeEventListener("abort", cancel));
+  };
+
   openFetcher(image: PreparedImage): ChunkFetcher {
     const { chunks, compress } = this.#deps;
     if (chunks === undefined) throw new AppError("internal", "the swarm has no chunk cache");
@@ -320,6 +347,7 @@ class NodeSwarm implements RunningSwarm {
       cache: this.#deps.chunks?.cache,
       pool: this.#pool,
       rng: this.#rng,
+      openPartial: (manifest) => this.#deps.store.openPartial(artifact, manifest),
       onReceived: (_digest, nodeId, bytes) => this.#tallies.received(digest, nodeId, bytes),
       onReused: (_digest, chunks) => this.#tallies.reused(digest, chunks),
       onMismatch: (_digest, nodeId, index) => {

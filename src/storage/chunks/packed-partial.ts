@@ -11,7 +11,6 @@ import {
   type ChunkManifest,
   type PackSession,
   type PartialArtifact,
-  type StoredArtifact,
 } from "../../domain/index.ts";
 import {
   decodeEntry,
@@ -23,22 +22,22 @@ import { PackWriter } from "../../formats/packs/pack-writer.ts";
 import type { PackStore } from "./pack-store.ts";
 import { locateChunks, readPackedChunks } from "./packed-image.ts";
 
-export interface PackedPartialDeps {
+export interface PackedPartialDeps<Result> {
   readonly store: PackStore;
   readonly digest: string;
   readonly manifest: ChunkManifest;
   /** Called when the store keeps all chunks. */
-  readonly publish: () => Promise<StoredArtifact>;
+  readonly publish: () => Promise<Result>;
   readonly release: () => void;
 }
 
-export class PackedPartial implements PartialArtifact {
+export class PackedPartial<Result> implements PartialArtifact<Result> {
   readonly digest: string;
   readonly manifest: ChunkManifest;
   readonly path: string;
   readonly have: Bitfield;
   readonly packs: NonNullable<PartialArtifact["packs"]>;
-  readonly #deps: PackedPartialDeps;
+  readonly #deps: PackedPartialDeps<Result>;
   readonly #session: PackSession;
   readonly #writer: PackWriter;
   /** The entries of chunks that were written since the last checkpoint, by key. */
@@ -46,7 +45,7 @@ export class PackedPartial implements PartialArtifact {
   #saving: Promise<void> | undefined;
   #closed = false;
 
-  private constructor(deps: PackedPartialDeps, session: PackSession, lacking: readonly number[]) {
+  private constructor(deps: PackedPartialDeps<Result>, session: PackSession, lacking: readonly number[]) {
     const { manifest, store } = deps;
     this.#deps = deps;
     this.#session = session;
@@ -68,7 +67,7 @@ export class PackedPartial implements PartialArtifact {
     };
   }
 
-  static async open(deps: PackedPartialDeps): Promise<PackedPartial> {
+  static async open<Result>(deps: PackedPartialDeps<Result>): Promise<PackedPartial<Result>> {
     const session = deps.store.begin();
     try {
       return new PackedPartial(deps, session, await session.keep(deps.manifest));
@@ -115,7 +114,7 @@ export class PackedPartial implements PartialArtifact {
     for (const [key] of saved) this.#unsaved.delete(key);
   }
 
-  async finish(): Promise<StoredArtifact> {
+  async finish(): Promise<Result> {
     try {
       await this.#saving;
       await this.checkpoint();

@@ -13,7 +13,6 @@ import {
   errorText,
   fingerprintInput,
   parseSizeBytes,
-  projectField,
   timestampNow,
   qualifiedName,
   type ArtifactRecord,
@@ -48,7 +47,8 @@ export interface ArtifactSpec {
   readonly artifactId: string;
   readonly fingerprint: string;
   readonly buildKey: string;
-  readonly project?: string;
+  /** Its conversion continues only from layers of this project. */
+  readonly project: string | undefined;
 }
 
 export interface EnsureHooks {
@@ -99,7 +99,7 @@ export interface ArtifactDeps extends NodeDeps<
   readonly folders: Pick<Folders, "remove">;
   readonly builder: RootfsBuilder;
   /** Absent where there is no chunk store. */
-  readonly conversions?: Pick<PackedConversions, "planParts" | "convert"> | undefined;
+  readonly conversions?: Pick<PackedConversions, "isEnabled" | "convert"> | undefined;
   readonly cleanup: Pick<Cleanup, "release">;
   readonly provenances: Pick<Provenances, "sign" | "getStatus">;
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
@@ -202,7 +202,6 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       }
       const isUsable = isAvailable(current) && !isForged;
       if (isUsable || isBuiltByOther(current, builder, ended)) return undefined;
-      const parts = request.on_demand === true ? conversions?.planParts(image, spec) : undefined;
       return {
         artifact_id: spec.artifactId,
         template_spec_fingerprint: spec.fingerprint,
@@ -213,7 +212,8 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         ext4_size_bytes: 0,
         data_bytes: 0,
         entries: 0,
-        ...(parts && { parts }),
+        // An image that is built again keeps its form, and what it counts for in a quota.
+        ...(current?.parts && { parts: current.parts }),
         writable_layer_size: request.writable_layer_size,
         image_config: { ...image.config } as NonNullable<ArtifactRecord["image_config"]>,
         status: artifactMachine.next(spec.artifactId, current?.status ?? "PENDING", "build"),
@@ -230,7 +230,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     });
 
   const ready = (
-    { builder: _ended, parts: _planned, ...claimed }: ArtifactRecord,
+    { builder: _ended, ...claimed }: ArtifactRecord,
     made: Partial<ArtifactRecord>,
   ): ArtifactRecord => ({
     ...claimed,
@@ -291,7 +291,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   };
 
   const buildBytes = (
-    claimed: ArtifactRecord,
+    { claimed, project }: Pick<Conversion, "claimed" | "project">,
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
@@ -315,9 +315,9 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       return { artifact, packages: packages?.bytes };
     };
     const options = { freeBytes: freeBytes(request), inject: injection.inputs, signal, onProgress };
-    const conversion = { ...options, claimed, image, onLog, describe };
-    const isPacked = claimed.parts !== undefined && conversions !== undefined;
-    return isPacked ? conversions.convert(conversion) : buildFile(conversion);
+    const conversion = { ...options, claimed, project, image, onLog, describe };
+    const isPacked = request.on_demand === true || claimed.parts !== undefined;
+    return isPacked && conversions?.isEnabled === true ? conversions.convert(conversion) : buildFile(conversion);
   };
 
   /** Resolves when the artifact's record has changed, or after a while. */
@@ -337,16 +337,16 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   };
 
   const make = async (
-    claimed: ArtifactRecord,
+    subject: Pick<Conversion, "claimed" | "project">,
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
     hooks: EnsureHooks,
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> => {
-    const id = claimed.artifact_id;
+    const id = subject.claimed.artifact_id;
     try {
-      const shared = await shareBytes(claimed);
-      const artifact = shared ?? (await buildBytes(claimed, image, request, injection, hooks));
+      const shared = await shareBytes(subject.claimed);
+      const artifact = shared ?? (await buildBytes(subject, image, request, injection, hooks));
       // The bytes are here. The record may already be READY without this node knowing.
       await publishHolding(artifact);
       await records.update("artifact", id, (current) => {
@@ -390,7 +390,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
           return { artifact, fresh: false };
         }
         if (claimed !== undefined && isSame(claimed.builder, hooks.builder)) {
-          const work = () => make(claimed, image, request, injection, hooks);
+          const work = () => make({ claimed, project: spec.project }, image, request, injection, hooks);
           return deps.files.run(spec.artifactId, work);
         }
         const builder = claimed?.builder;
@@ -438,7 +438,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         artifactId: toArtifactId(fingerprint),
         fingerprint,
         buildKey: hash(JSON.stringify(bytes)),
-        ...projectField(owner ?? {}),
+        project: owner?.project,
       };
     },
     ensure,

@@ -8,7 +8,7 @@ import type {
 } from "../../../domain/index.ts";
 import type { Reservation } from "../disk/space.ts";
 
-export type Parts = NonNullable<ArtifactRecord["parts"]>;
+type Parts = NonNullable<ArtifactRecord["parts"]>;
 
 /** An artifact that is ready to be stored, with its encoded list of packages. */
 interface Described {
@@ -18,8 +18,9 @@ interface Described {
 
 export interface Conversion extends RootfsBuildOptions {
   readonly signal: AbortSignal;
-  /** The BUILDING record, which lists the parts of a packed image. */
+  /** The BUILDING record. */
   readonly claimed: ArtifactRecord;
+  readonly project: string | undefined;
   readonly image: ResolvedImage;
   readonly onLog: (message: string) => void;
   readonly describe: (result: RootfsBuildResult, parts?: Parts) => Promise<Described>;

@@ -44,7 +44,7 @@ export function recordedSource(
     },
     resolveSpec(found) {
       if (found.buildKey === buildKey) {
-        return { artifactId, buildKey, fingerprint: artifact.template_spec_fingerprint };
+        return { ...found, artifactId, fingerprint: artifact.template_spec_fingerprint };
       }
       throw new AppError(
         "redo_not_allowed",

@@ -45,7 +45,7 @@ export function createProgress(deps: {
   let writtenAt = -Infinity;
   let timer: { cancel(): void } | undefined;
   let ended = false;
-  let last = { bytes: 0, at: clock.monotonic() };
+  let last: { bytes: number; at: number } | undefined;
 
   const write = () => {
     timer = undefined;
@@ -70,6 +70,8 @@ export function createProgress(deps: {
       }),
     build(progress) {
       const now = clock.monotonic();
+      // The first report counts the layers that are not downloaded.
+      last ??= { bytes: progress.downloadedBytes, at: now };
       const seconds = (now - last.at) / 1_000;
       let speed = state.pull_speed_bps;
       // When a layer is downloaded again, the byte count drops and there is no speed.

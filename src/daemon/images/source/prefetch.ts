@@ -117,7 +117,8 @@ export class LayerPrefetch {
         yield bytes;
       }
     } catch (error) {
-      this.#all.abort(error);
+      // A conversion that has stopped reading may begin again at a lower layer.
+      if (options.signal?.aborted !== true) this.#all.abort(error);
       throw error;
     } finally {
       this.#running -= 1;

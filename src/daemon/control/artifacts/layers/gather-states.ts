@@ -1,0 +1,58 @@
+/** Gathers the longest chain of states for a conversion that the cluster has or is about to have. */
+import { backoffMs, type LayerState, type PackSession } from "../../../../domain/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import type { LayerExchange } from "./layer-exchange.ts";
+import type { RunningConversion, RunningConversions } from "./running-conversions.ts";
+
+/** Pauses between two questions while another conversion reads a common layer. */
+const WAITING = { firstMs: 25, maxMs: 400 } as const;
+
+export interface GatherDeps extends NodeDeps<"nodeId" | "clock"> {
+  readonly exchange: LayerExchange;
+  readonly running: RunningConversions;
+}
+
+interface Gathering {
+  readonly conversion: RunningConversion;
+  readonly session: PackSession;
+  readonly signal: AbortSignal;
+  readonly onLog: (message: string) => void;
+}
+
+/** Afterwards the conversion counts as reading. @throws the signal's reason; errors of the disk */
+export async function gatherStates(
+  { exchange, running, clock, nodeId: self }: GatherDeps,
+  { conversion, session, signal, onLog }: Gathering,
+): Promise<LayerState[]> {
+  const { keys, artifactId } = conversion;
+  const states: LayerState[] = [];
+  /** Each node gets one attempt for each layer. */
+  const tried = new Set<string>();
+  for (let waits = 0, said = ""; ;) {
+    states.push(...(await exchange.readOwn(keys.slice(states.length), session)));
+    conversion.done = states.length;
+    conversion.noteProgress();
+    const rest = keys.slice(states.length);
+    const [next] = rest;
+    if (next === undefined) break;
+    const found = await exchange.find(rest, artifactId, signal);
+    const source = found.find(({ nodeId, count }) => count > 0 && !tried.has(`${nodeId} ${next}`));
+    if (source !== undefined) {
+      tried.add(`${source.nodeId} ${next}`);
+      if (source.nodeId === self) continue;
+      onLog(`fetching ${source.count} converted layers from ${source.nodeId}`);
+      await exchange.fetch(source.nodeId, rest, { signal, onProgress: conversion.noteProgress });
+      continue;
+    }
+    // This node is checked again, in the same turn in which the conversion begins to read.
+    const builder = running.isComing(next, artifactId)
+      ? self
+      : found.find(({ isComing }) => isComing)?.nodeId;
+    if (builder === undefined) break;
+    const message = `waiting for layer ${states.length + 1}, which is being converted on ${builder}`;
+    if (message !== said) onLog((said = message));
+    await clock.sleep(backoffMs(WAITING, ++waits), { signal });
+  }
+  conversion.isReading = true;
+  return states;
+}
