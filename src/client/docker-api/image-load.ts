@@ -12,7 +12,7 @@ import {
 } from "../../domain/index.ts";
 import { type ArchiveFiles, openArchive } from "../../formats/oci/archive.ts";
 import { computeDigest } from "../../formats/oci/digest.ts";
-import { createUpload } from "../dockerfile/archive.ts";
+import { createUpload, type Upload } from "../dockerfile/archive.ts";
 import { sendUploads } from "../dockerfile/build-calls.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
@@ -26,11 +26,13 @@ import {
   removeImage,
   shortName,
 } from "./images.ts";
+import { createThinArchive } from "./thin-archive.ts";
 
 const manifestSchema = z.array(
   z.object({
     Config: z.string(),
     RepoTags: z.array(z.string()).default([]),
+    Layers: z.array(z.string()).default([]),
     /** By the digest of the saved configuration, so that an edited image gets a new id. */
     SavedFrom: z.record(z.string(), imageIdentitySchema).default({}),
   }),
@@ -57,13 +59,13 @@ async function readDocument<T>(archive: ArchiveFiles, path: string, schema: z.Zo
 async function readEntries(archive: ArchiveFiles) {
   const entries = [];
   const manifest = await readDocument(archive, "manifest.json", manifestSchema);
-  for (const { Config, RepoTags: names, SavedFrom } of manifest.value) {
+  for (const { Config, RepoTags: names, Layers: layers, SavedFrom } of manifest.value) {
     const { digest, value } = await readDocument(archive, Config, configSchema);
     const saved = SavedFrom[digest];
     const identity = saved
       ? { id: saved.id, layers: saved.layers, unverified: true }
       : { id: digest, layers: value.rootfs.diff_ids };
-    entries.push({ names, identity });
+    entries.push({ names, identity, config: Config, layers, diffIds: value.rootfs.diff_ids });
   }
   return entries;
 }
@@ -97,21 +99,34 @@ async function loadEntry(
   return loaded;
 }
 
+async function send({ io, client }: Engine, upload: Upload): Promise<string> {
+  await sendUploads(io, client, new Map([[upload.hash, upload]]), false);
+  return upload.hash;
+}
+
 export async function loadImages(engine: Engine, call: Exchange, dir: string): Promise<void> {
   const path = join(dir, "image");
   await pipeline(call.request, createWriteStream(path));
   call.begin();
   const archive = await openArchive(path, () => open(join(dir, "plain"), "wx+"), call.signal);
-  const entries = await readEntries(archive).finally(() => archive.close());
-  const upload = await createUpload(() => createReadStream(path));
-  await sendUploads(engine.io, engine.client, new Map([[upload.hash, upload]]), false);
+  let entries: Awaited<ReturnType<typeof readEntries>>;
+  let thinHash: string | undefined;
+  try {
+    entries = await readEntries(archive);
+    const thin = await createThinArchive(engine, archive, entries);
+    thinHash = thin && (await send(engine, thin));
+  } finally {
+    await archive.close();
+  }
+  const sendWhole = async () => send(engine, await createUpload(() => createReadStream(path)));
+  let hash = thinHash ?? (await sendWhole());
   for (const [index, { names, identity }] of entries.entries()) {
-    const image = await loadEntry(
-      engine,
-      call,
-      `docker-archive:@${upload.hash}:@${index}`,
-      identity,
-    );
+    const load = () => loadEntry(engine, call, `docker-archive:@${hash}:@${index}`, identity);
+    const image = await load().catch(async (error: unknown) => {
+      if (hash !== thinHash || call.signal.aborted) throw error;
+      hash = await sendWhole();
+      return load();
+    });
     await publishImage(engine, image.template_id, names);
     for (const name of names) await call.line({ stream: `Loaded image: ${shortName(name)}\n` });
     if (names.length === 0)

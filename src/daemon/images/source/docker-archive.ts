@@ -25,6 +25,17 @@ const manifestSchema = z
       Config: z.string().min(1),
       RepoTags: z.array(z.string()).nullish(),
       Layers: z.array(z.string().min(1)).max(SOURCE_LIMITS.layers).nullish(),
+      /** Layers that `load` has left out, because their states are saved. */
+      ConvertedLayers: z
+        .array(
+          z.object({
+            path: z.string(),
+            size: z.number().int().nonnegative(),
+            compression: z.enum(["none", "gzip", "zstd", "xz", "bzip2"]),
+          }),
+        )
+        .max(SOURCE_LIMITS.layers)
+        .default([]),
     }),
   )
   .max(10_000);
@@ -32,8 +43,10 @@ type Entry = z.output<typeof manifestSchema>[number];
 
 const LAYER_TYPE = "application/vnd.oci.image.layer.v1.tar";
 
+type LayerFile = Pick<ImageFile, "sizeBytes" | "stream">;
+
 export interface DockerImage extends ImageContent {
-  readonly files: readonly ImageFile[];
+  readonly files: readonly LayerFile[];
 }
 
 /**
@@ -63,10 +76,10 @@ export async function readDockerArchive(
   }
   const { config, diffIds } = parseConfig(configBytes, platform);
   const paths = entry.Layers ?? [];
-  const files = await Promise.all(paths.map(async (path) => await archive.find(path)));
+  const files = await Promise.all(paths.map((path) => findLayer(archive, entry, path)));
   const descriptors: { mediaType: string; digest: string; size: number }[] = [];
   for (const [index, file] of files.entries()) {
-    const kind = sniffCompression(await file.start(MAGIC_BYTES)) ?? "none";
+    const { compression: kind } = file;
     const diffId = diffIds[index] ?? "";
     const known = kind === "none" ? diffId : digestInPath(paths[index] ?? "");
     descriptors.push({
@@ -80,9 +93,22 @@ export async function readDockerArchive(
   return { digest, config, layers, files };
 }
 
+async function findLayer(archive: ArchiveFiles, entry: Entry, path: string) {
+  const converted = entry.ConvertedLayers.find((one) => one.path === path);
+  if (converted === undefined) {
+    const file = await archive.find(path);
+    return { ...file, compression: sniffCompression(await file.start(MAGIC_BYTES)) ?? "none" };
+  }
+  const stream = (): never => {
+    const text = `the image archive leaves out ${path.slice(0, 200)}, which is not converted here`;
+    throw new AppError("image_not_found", `${text}: load the whole archive`);
+  };
+  return { sizeBytes: converted.size, compression: converted.compression, stream };
+}
+
 /** Returns the stored layer, limited to its size. */
 export function openDockerLayer(
-  file: ImageFile,
+  file: LayerFile,
   layer: LayerDescriptor,
   signal?: AbortSignal,
 ): AsyncGenerator<Uint8Array, void> {
