@@ -85,6 +85,7 @@ test("without a holder a guest waits with a note, can be deleted, and goes on la
   await Promise.all([read("one", 0), read("two", 0)]);
   for (const id of ["a", "b"]) await lazy.net.nodes.get(id)?.kill();
   await lazy.node.chunks.reclaim(Infinity);
+  await lazy.awaitClosedPacks();
   const reading = read("one", 1);
   read("two", 1).catch(() => undefined);
   const note =
@@ -111,6 +112,7 @@ ${DROP_CACHES}; /bin/busybox md5sum </data/f2`;
   await lazy.sh("one", `printf %s '${page}' >${path}; /bin/busybox chmod +x ${path}`);
   const get = async () => (await fetch(`http://127.0.0.1:${ports["80"]!.port}/cgi-bin/sum`)).text();
   await lazy.node.chunks.reclaim(Infinity);
+  await lazy.awaitClosedPacks();
   expect(await get()).toBe(sumOf(2));
   const servers = await lazy.servers();
 

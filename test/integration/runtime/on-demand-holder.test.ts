@@ -1,6 +1,6 @@
 /** Real guests on a node that holds their image in packs, while the chunk store changes. */
 import { hash, randomBytes } from "node:crypto";
-import { readFileSync, readdirSync, readlinkSync, statSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { afterAll, expect, test } from "vitest";
 import {
   CHUNK_SIZE_BYTES,
@@ -13,7 +13,6 @@ import { PackWriter } from "../../../src/formats/packs/pack-writer.ts";
 import { MIB } from "../../support/chunks.ts";
 import { listPacks } from "../../support/packs.ts";
 import { createManifest } from "../../support/storage.ts";
-import { scaled } from "../../support/time-scale.ts";
 import { shareGuests } from "./guests.ts";
 import { DROP_CACHES, OnDemand } from "./on-demand.ts";
 
@@ -80,12 +79,7 @@ test("guests keep reading while the collector moves their chunks and the index g
   expect(indexSizes.size).toBeGreaterThan(2);
 
   // The guests are still reading.
-  const [server] = await lazy.servers();
-  const listRemoved = () =>
-    readdirSync(`/proc/${server}/fd`)
-      .map((fd) => readlinkSync(`/proc/${server}/fd/${fd}`))
-      .filter((path) => path.endsWith("(deleted)"));
-  await expect.poll(listRemoved, { timeout: scaled(10_000) }).toEqual([]);
+  await lazy.awaitClosedPacks();
   await awaitReads();
   for (const id of GUESTS) await lazy.sh(id, ": >/tmp/end");
   const sum = `${hash("md5", readFileSync("/bin/busybox"))}  -`;

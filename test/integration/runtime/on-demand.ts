@@ -1,5 +1,6 @@
 /** Guests on a node that does not hold their root file system, beside two nodes that do. */
 import { readFileSync } from "node:fs";
+import { readdir, readlink } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { DiskServer, SERVER_NAME } from "../../../src/daemon/runtime/nbd/disk-server.ts";
 import { findProcesses } from "../../../src/daemon/host/process-id.ts";
@@ -59,6 +60,15 @@ export class OnDemand {
 
   servers = async (): Promise<number[]> =>
     (await findProcesses([this.#on.dataDir], `${SERVER_NAME}\0`)).map(({ id }) => id.pid);
+
+  /** Until then, the disk server still reads packs that were removed, and they keep their space. */
+  async awaitClosedPacks(): Promise<void> {
+    const dir = `/proc/${(await this.servers())[0]}/fd`;
+    await waitFor("the disk server to close removed files", async () => {
+      const links = (await readdir(dir)).map((fd) => readlink(join(dir, fd)).catch(() => ""));
+      return !(await Promise.all(links)).some((path) => path.endsWith("(deleted)"));
+    });
+  }
 
   /** Kills the disk server as soon as there is one. */
   async killServer(): Promise<void> {
