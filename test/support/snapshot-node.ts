@@ -41,6 +41,7 @@ import {
   type RuntimeDriver,
   type ForeignSandboxes,
 } from "../../src/domain/index.ts";
+import { runPackTask } from "../../src/formats/packs/pack-tasks.ts";
 import { openArtifactStore, openCatalog, type OpenedCatalog } from "../../src/storage/index.ts";
 import { noTemplateQuota } from "./records.ts";
 import { realClock } from "./real-clock.ts";
@@ -428,6 +429,8 @@ export async function startNode(
     random,
     log,
     store,
+    swarm,
+    bulk: { runPackTask },
     provenances: { sign: async () => undefined },
     space,
     driver,

@@ -2849,6 +2849,12 @@ export type BuildTemplateRequest = {
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
+  /** only some nodes hold the image, and store only what the steps have changed; default: on_demand_builds of the node that gets the request */
+  on_demand?: boolean | undefined;
+  /** with on_demand: nodes that hold the image whole; default 2 */
+  copies?: number | undefined;
+  /** delete the template after it has had no sandbox on any node for this many seconds */
+  expire_after_s?: number | undefined;
 };
 
 export type Caller = {
@@ -3013,6 +3019,12 @@ export type CommitTemplateRequest = {
   distribution_scope?: ReadonlyArray<string> | undefined;
   /** filesystem takes only the root disk, without memory, so the sandbox may have volumes */
   mode?: "full" | "filesystem" | undefined;
+  /** needs the mode filesystem; default: as the sandbox's template in that mode */
+  on_demand?: boolean | undefined;
+  /** with on_demand: nodes that hold the image whole; default 2 */
+  copies?: number | undefined;
+  /** delete the template after it has had no sandbox on any node for this many seconds */
+  expire_after_s?: number | undefined;
   /** create request of the template's sandboxes; overrides this sandbox's request */
   create_request?: {
     request_id?: string | undefined;
@@ -4269,6 +4281,14 @@ export type Job = {
     reason: string;
   }>;
   snapshot_mode?: string;
+  commit_storage?: {
+    /** only some nodes hold the image whole; the others fetch what their sandboxes read */
+    on_demand?: boolean;
+    /** with on_demand: nodes that hold the image whole; default 2 */
+    copies?: number;
+    /** delete the template after it has had no sandbox on any node for this many seconds */
+    expire_after_s?: number;
+  };
   snapshot_copies?: number;
   sandbox_gen?: number;
   from_id?: string;

@@ -19,6 +19,7 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
     "job_deadline",
     "artifact_grace",
     "orphan_grace",
+    "on_demand_builds",
     "on_demand_repair_after",
     "durable_repair_after",
     "storage_thresholds",

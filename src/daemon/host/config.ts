@@ -320,6 +320,10 @@ export const configSchema = z.strictObject({
   concurrent_boots: count(1, 64)
     .default(LIMITS.concurrentBoots)
     .describe("guests booted concurrently"),
+  on_demand_builds: z
+    .enum(["off", "on"])
+    .default("off")
+    .describe("on: builds that this node receives, such as E2B's, are on demand by default"),
   build_cache_size: z
     .string()
     .refine(

@@ -1,6 +1,6 @@
 /** Messages between the daemon's main thread and the threads of a build. */
 import type { MessagePort } from "node:worker_threads";
-import type { ErrorCode, ErrorMeta, LayerState, RootfsLocation } from "../../domain/index.ts";
+import type { ErrorCode, ErrorMeta, LayerState, PackageQuery } from "../../domain/index.ts";
 import { AppError, ERRORS, isAppError } from "../../domain/core.ts";
 import type { LayerFacts } from "./layers/layer-content.ts";
 import type { RunProgress, RunRequest, RunResult } from "./rootfs-run.ts";
@@ -45,7 +45,7 @@ export interface TreeInput {
 
 export interface PackagesInput {
   readonly role: "packages";
-  readonly rootfs: RootfsLocation;
+  readonly query: PackageQuery;
 }
 
 export type ThreadInput = DecoderInput | TreeInput | PackagesInput;

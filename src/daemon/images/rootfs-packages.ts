@@ -1,21 +1,24 @@
 /** Lists the packages in a root filesystem that a guest has written, in a thread of its own. */
 import { once } from "node:events";
-import type { PackageList, RootfsLocation } from "../../domain/index.ts";
+import type { PackageList, PackageQuery } from "../../domain/index.ts";
 import { THREAD_ENTRY, takeThread } from "./build-threads.ts";
 import type { PackagesInput } from "./rootfs-messages.ts";
 
-/** @throws Error if the filesystem can't be read; the signal's error */
+/**
+ * @returns undefined if the packages are those of `query.since`
+ * @throws Error if the filesystem can't be read; the signal's error
+ */
 export async function listRootfsPackages(
-  rootfs: RootfsLocation,
+  query: PackageQuery,
   signal: AbortSignal,
-): Promise<PackageList> {
+): Promise<PackageList | undefined> {
   if (THREAD_ENTRY === null) {
-    return (await import("./packages/file-packages.ts")).readFilePackages(rootfs);
+    return (await import("./packages/file-packages.ts")).answerQuery(query);
   }
   const thread = takeThread(THREAD_ENTRY, "packages");
   try {
-    thread.postMessage({ role: "packages", rootfs } satisfies PackagesInput);
-    const [list] = (await once(thread, "message", { signal })) as [PackageList];
+    thread.postMessage({ role: "packages", query } satisfies PackagesInput);
+    const [list] = (await once(thread, "message", { signal })) as [PackageList | undefined];
     return list;
   } finally {
     await thread.terminate();

@@ -9,8 +9,8 @@ async function run(): Promise<void> {
     const { runDecoder } = await import("./decoder-thread.ts");
     await runDecoder(await input());
   } else if (workerData === "packages") {
-    const { readFilePackages } = await import("./packages/file-packages.ts");
-    parentPort?.postMessage(await readFilePackages((await input<PackagesInput>()).rootfs));
+    const { answerQuery } = await import("./packages/file-packages.ts");
+    parentPort?.postMessage(await answerQuery((await input<PackagesInput>()).query));
   } else {
     const { runTree } = await import("./tree-thread.ts");
     await runTree(await input(), (message) => parentPort?.postMessage(message));

@@ -162,6 +162,7 @@ export function createControl(
     collection,
     cancelJob,
     inspectImage,
+    onDemandBuilds: config.on_demand_builds === "on",
     isAvailable: (artifact) => artifacts.isAvailable(artifact),
     checkReference: (reference) => checkReference(reference, policy),
     normalizeReference: (reference) => normalizedReference(parseReference(reference)),

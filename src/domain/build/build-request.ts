@@ -11,13 +11,14 @@ import {
   type CopyStep,
 } from "./build-steps.ts";
 import { httpProbeSchema } from "../guest/container.ts";
+import { pickFields, withoutFields } from "../base/fields.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
 import type { DriverCapability } from "../guest/capabilities.ts";
-import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
+import { copiesProblems, parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, assertNoProblems } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
-import type { CreateFromImageRequest } from "../records/request-schema.ts";
+import { STORAGE_FIELDS, type CreateFromImageRequest } from "../records/request-schema.ts";
 import { tagNameSchema } from "../records/tag.ts";
 
 /** The image without any files. */
@@ -174,13 +175,20 @@ export function assertBuild(request: BuildTemplateRequest): void {
     const detail = error.issues[0]?.message ?? "is not a valid name";
     problems.push({ pointer: `/tags/${index}`, detail });
   }
-  assertNoProblems(problems);
+  for (const field of request.as_image === true ? STORAGE_FIELDS : []) {
+    if (request[field] === undefined) continue;
+    problems.push({ pointer: `/${field}`, detail: "excludes as_image" });
+  }
+  assertNoProblems([...problems, ...copiesProblems(request)]);
 }
 
-/** Returns the stored form of the request: without password, request id and platform. */
+/**
+ * Returns the stored form of the request: without password and request id. The platform and the
+ * options for storage are in other fields of the job, because 0.3.0 refuses unknown fields here.
+ */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, platform: _job, ...stored } = request;
-  return stored;
+  return withoutFields(stored, ...STORAGE_FIELDS);
 }
 
 /** The image or template from which the result begins. */
@@ -236,6 +244,7 @@ export const toImageRequest = (
     resources: buildResources(request),
     ...(request.probe === undefined ? {} : { probe: httpProbeSchema.parse(request.probe) }),
   },
+  ...pickFields(request, STORAGE_FIELDS),
   ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
   ...(request.labels === undefined ? {} : { labels: request.labels }),
   ...(request.exposed_ports === undefined ? {} : { exposed_ports: request.exposed_ports }),

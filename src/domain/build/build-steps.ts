@@ -12,6 +12,7 @@ import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
 import { httpProbeSchema } from "../guest/container.ts";
 import { networkConfigSchema } from "../guest/network-rules.ts";
+import { storageRequestSchema } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
 
 /** A script of a here-document may be long. Its bytes are counted when it runs. */
@@ -208,5 +209,10 @@ export const buildTemplateSchema = z.strictObject({
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   cube_network_config: networkConfigSchema.optional(),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
+  ...storageRequestSchema.shape,
+  on_demand: storageRequestSchema.shape.on_demand.describe(
+    "only some nodes hold the image, and store only what the steps have changed; " +
+      "default: on_demand_builds of the node that gets the request",
+  ),
 });
 export type BuildTemplateRequest = z.infer<typeof buildTemplateSchema>;

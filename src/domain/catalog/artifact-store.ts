@@ -55,6 +55,13 @@ export interface StoredArtifact {
 export type RootfsLocation =
   { readonly path: string } | { readonly dir: string; readonly manifest: ChunkManifest };
 
+/** An image whose packages are wanted. */
+export interface PackageQuery {
+  readonly rootfs: RootfsLocation;
+  /** An image with known packages, and the indexes of the chunks in which it differs. */
+  readonly since?: { readonly rootfs: RootfsLocation; readonly changed: readonly number[] };
+}
+
 /** Where another thread writes chunks to packs, and who learns of them. */
 export interface PackTarget {
   readonly ticket: PackTicket;

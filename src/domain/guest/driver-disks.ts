@@ -76,3 +76,27 @@ export interface SaveSize {
   /** The part that needs new space on the disk. */
   readonly newBytes: number;
 }
+
+/** Adjacent chunks of a disk that were written over its root filesystem. */
+export interface ChangedRun {
+  readonly index: number;
+  readonly count: number;
+  /** Absent for zeros. `hashes` are those that a sealed layer has recorded, as in a manifest. */
+  readonly from?: {
+    readonly path: string;
+    readonly offset: number;
+    readonly hashes: Uint8Array | undefined;
+  };
+}
+
+/** Makes a new root filesystem from an earlier one and the changes to it. */
+export interface ChangeTarget {
+  /**
+   * @param parent the digest of the earlier root filesystem
+   * @returns the `rootfsPath` of the result
+   * @throws DamagedFile with the path of a run that differs from its hashes
+   */
+  store(parent: string, runs: readonly ChangedRun[]): Promise<string>;
+  /** Reads chunks of the earlier root filesystem. Is called only after `store`. */
+  readParent(parent: string, indexes: readonly number[]): Promise<readonly Uint8Array[]>;
+}

@@ -6,7 +6,7 @@ import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
-import type { DriverDisks, DriverLayers, SaveSize } from "./driver-disks.ts";
+import type { ChangeTarget, DriverDisks, DriverLayers, SaveSize } from "./driver-disks.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { DriverVolumes } from "./driver-volumes.ts";
 import type { GuestAccess, GuestFiles, GuestTrust } from "./guest-access.ts";
@@ -213,8 +213,8 @@ export interface RuntimeDriver {
    *
    * With `usesBase`, which needs the capability `baseSnapshot`, the image is neither booted nor
    * read. The result links this host's base snapshot, and each `restore` starts the command anew.
-   * Only the first call for a class of sizes takes the time of a boot. A guest with a `probe` or a
-   * `start` is booted all the same.
+   * Only the first call for a class of sizes takes the time of a boot. A guest with a `probe`, or
+   * with a program in `start`, is booted all the same.
    * @throws AppError guest_assets_missing, guest_boot_failed, guest_probe_failed, snapshot_failed
    */
   makeSnapshot(
@@ -325,6 +325,24 @@ export interface RuntimeDriver {
     },
     options?: { signal?: AbortSignal; onStep?: (step: string) => void },
   ): Promise<DriverSnapshot>;
+  /**
+   * Like `snapshotSandbox` with `sync`, but takes only the root disk. The result links this host's
+   * base snapshot, so `restore` mounts the disk and starts the command anew.
+   * @param input.isLast the sandbox is removed afterwards. Its disk becomes read-only, which leaves
+   *   no journal to replay
+   * @returns undefined, without any change, if the sandbox was not started from a base snapshot
+   * @throws AppError as `snapshotSandbox`
+   */
+  snapshotDisk?(
+    input: {
+      sandboxId: string;
+      snapshotId: string;
+      dir: string;
+      guest: GuestSpec;
+      isLast: boolean;
+    },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSnapshot | undefined>;
   /**
    * Returns a running sandbox to a snapshot, its own or any other compatible one. Restores the
    * snapshot beside the running guest, switches over, and only then drops the old guest. Id, folder
@@ -444,6 +462,20 @@ export interface RuntimeDriver {
     readonly snapshot: DriverSnapshot;
     readonly rootfs: Pick<SnapshotFile, "digest" | "manifest">;
   }>;
+  /**
+   * Like `flattenSnapshot`, but gives `target` only the chunks that were written over the root
+   * filesystem, which must be an artifact. Only drivers with `onDemand` have this.
+   * @throws AppError as `flattenSnapshot`, and those of `target`
+   */
+  flattenChanges?(
+    input: {
+      snapshot: DriverSnapshot;
+      target: ChangeTarget;
+      keep?: boolean;
+      volumePaths?: readonly (readonly string[])[];
+    },
+    options?: { signal?: AbortSignal },
+  ): Promise<DriverSnapshot>;
   /**
    * Lists the snapshot's files, whose content does not change while it exists. Reads all of them.
    * @throws AppError snapshot_not_found when it is not complete; snapshot_failed

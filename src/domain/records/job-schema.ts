@@ -4,7 +4,7 @@ import { ownerSchema } from "../access/project.ts";
 import { JOB_OPERATIONS, JOB_PHASES, JOB_STATUSES } from "./job.ts";
 import { spanContextSchema, traceIdSchema } from "../base/tracing.ts";
 import { textSchema, shortTextSchema, timestampSchema } from "../base/schema-fields.ts";
-import { createFromImageSchema } from "./request-schema.ts";
+import { createFromImageSchema, storageRequestSchema } from "./request-schema.ts";
 import { templatePurposeSchema } from "./template-purpose.ts";
 
 export const jobRecordSchema = z.looseObject({
@@ -73,6 +73,8 @@ export const jobRecordSchema = z.looseObject({
   skipped_nodes: z.array(z.object({ node_id: shortTextSchema, reason: textSchema })).optional(),
   /** Snapshots and commits only: `filesystem` leaves out the sandbox's memory. */
   snapshot_mode: shortTextSchema.optional(),
+  /** Commits only: not in `commit`, where 0.3.0 refuses unknown fields. */
+  commit_storage: storageRequestSchema.optional(),
   /** Snapshots only: the number of nodes that should hold it. */
   snapshot_copies: z.number().int().positive().optional(),
   /** Rollbacks only: the sandbox's generation afterwards. */

@@ -127,3 +127,11 @@ export const sandboxRequestSchema = z.looseObject({
 });
 export type SandboxRequest = z.infer<typeof sandboxRequestSchema>;
 export type ContainerSpec = z.infer<typeof containerSchema>;
+
+/** The fields of a request that say where its template is stored, and for how long. */
+export const STORAGE_FIELDS = ["on_demand", "copies", "expire_after_s"] as const;
+export const storageRequestSchema = z.object({
+  on_demand: createFromImageSchema.shape.on_demand,
+  copies: createFromImageSchema.shape.copies,
+  expire_after_s: createFromImageSchema.shape.expire_after_s,
+});

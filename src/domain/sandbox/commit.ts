@@ -7,12 +7,16 @@ import { sortKeys } from "../records/artifact.ts";
 import { ANNOTATIONS } from "../template/create-request.ts";
 import { AppError } from "../base/errors.ts";
 import { labelProblems } from "../base/labels.ts";
+import { withoutFields } from "../base/fields.ts";
+import { copiesProblems } from "../template/normalize.ts";
 import { containerProblems } from "../template/prepared.ts";
 import { assertNoProblems } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import {
+  STORAGE_FIELDS,
   createFromImageSchema,
+  storageRequestSchema,
   sandboxRequestSchema,
   type SandboxRequest,
 } from "../records/request-schema.ts";
@@ -33,6 +37,10 @@ export const commitTemplateSchema = z.strictObject({
     .describe(
       "filesystem takes only the root disk, without memory, so the sandbox may have volumes",
     ),
+  ...storageRequestSchema.shape,
+  on_demand: storageRequestSchema.shape.on_demand.describe(
+    "needs the mode filesystem; default: as the sandbox's template in that mode",
+  ),
   create_request: sandboxRequestSchema
     .optional()
     .describe("create request of the template's sandboxes; overrides this sandbox's request"),
@@ -44,6 +52,10 @@ export type CommitTemplateRequest = z.infer<typeof commitTemplateSchema>;
 export const assertCommit = (request: CommitTemplateRequest): void =>
   assertNoProblems([
     ...labelProblems(request.labels),
+    ...copiesProblems(request),
+    ...(request.on_demand === true && request.mode !== "filesystem"
+      ? [{ pointer: "/on_demand", detail: "needs the mode filesystem (--no-memory)" }]
+      : []),
     ...containerProblems(request.create_request ?? {}).map(({ pointer, detail }) => ({
       pointer: `/create_request${pointer}`,
       detail,
@@ -51,11 +63,12 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
   ]);
 
 /**
- * Returns the form that is stored and compared: without request ids and `wait`. The mode is a field
- * of the job, because 0.3.0 refuses unknown fields here.
+ * Returns the form that is stored and compared: without request ids and `wait`. The mode and the
+ * options for storage are fields of the job, because 0.3.0 refuses unknown fields here.
  */
 export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequest {
-  const { request_id: _id, wait: _wait, mode: _mode, ...stored } = request;
+  const { request_id: _id, wait: _wait, mode: _mode, ...others } = request;
+  const stored = withoutFields(others, ...STORAGE_FIELDS);
   const own = { ...stored.create_request };
   delete own.request_id;
   return sortKeys({
@@ -88,8 +101,9 @@ export const isTemplateJob = (job: JobRecord): boolean =>
  * @throws AppError request_id_conflict when the earlier request was different
  */
 export function assertSameCommit(earlier: JobRecord, wanted: JobRecord): void {
-  const hasSameMode = earlier.snapshot_mode === wanted.snapshot_mode;
-  if (hasSameMode && JSON.stringify(earlier.commit) === JSON.stringify(wanted.commit)) return;
+  const describe = ({ snapshot_mode, commit_storage, commit }: JobRecord) =>
+    JSON.stringify([snapshot_mode, sortKeys(commit_storage ?? {}), commit]);
+  if (describe(earlier) === describe(wanted)) return;
   throw new AppError(
     "request_id_conflict",
     `request id ${JSON.stringify(wanted.request_id)} was used before, for another request`,

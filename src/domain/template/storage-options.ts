@@ -1,4 +1,5 @@
 /** The options of a template that say where it is stored, and for how long. */
+import type { GuestSpec } from "../guest/runtime-driver.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { toGuestSpec } from "./create-request.ts";
 
@@ -15,7 +16,9 @@ export function startsFromBase({
   on_demand,
   request,
 }: Pick<TemplateRecord, "on_demand" | "request">): boolean {
-  if (on_demand !== true) return false;
-  const { probe, start } = toGuestSpec(request);
-  return probe === undefined && start === undefined;
+  return on_demand === true && !needsOwnBoot(toGuestSpec(request));
 }
+
+/** Reports whether the guest is ready only after a wait, which a saved guest has behind it. */
+export const needsOwnBoot = ({ probe, start }: Pick<GuestSpec, "probe" | "start">): boolean =>
+  (probe ?? start?.command ?? start?.ready) !== undefined;

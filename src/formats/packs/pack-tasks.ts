@@ -15,6 +15,7 @@ import {
   type ChunkManifest,
   type PackTicket,
 } from "../../domain/core.ts";
+import { applyChanges } from "./apply-changes.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { decodeEntry, splitEntries } from "./entries.ts";
 import { isLostFile, readRecordSync, recordHash, scanPack, verifyEntry } from "./pack-file.ts";
@@ -74,6 +75,7 @@ async function* readImage({ dir, manifest }: Image, withHoles: boolean, signal: 
 
 const TASKS = {
   survey: surveyPacks,
+  applyChanges,
 
   /** Returns an entry for each record of a pack. */
   list: async ({ dir, pack }: { dir: string; pack: number }) =>

@@ -21,6 +21,8 @@ const OPTIONS: Readonly<Record<string, string>> = {
   writable_layer_size: "--writable-layer-size",
   exposed_ports: "--expose",
   distribution_scope: "--node",
+  copies: "--copies",
+  expire_after_s: "--expire-after",
   registry_username: "--registry-username",
   "start/command": "--start",
   "start/ready": "--ready",

@@ -35,13 +35,14 @@ import type { CliIo } from "../../../client/api/io.ts";
 import { printJobResult, verifyName } from "../kit/job-result.ts";
 import { followLog } from "../../../client/api/job-lines.ts";
 import { readLabels } from "../kit/pair-files.ts";
+import { readStorageFlags, type StorageFlags } from "../kit/storage-flags.ts";
 import { json } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
 import { awaitRegistry, createWaitPrinter } from "../../../client/api/registry-wait.ts";
 import { newKey } from "../kit/template-args.ts";
 import { sendUploads, cancelBuild } from "../../../client/dockerfile/build-calls.ts";
 
-export interface BuildFlags {
+export interface BuildFlags extends StorageFlags {
   readonly file?: string;
   readonly name?: string;
   readonly tag?: string[];
@@ -290,6 +291,7 @@ async function buildRequest(
     memory: `${flags.memory}Mi`,
     exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
     distribution_scope: flags.node,
+    ...readStorageFlags(flags),
   };
 }
 

@@ -6,9 +6,10 @@ import { pair, port, positive } from "../kit/create-options.ts";
 import { withLabelFile } from "../kit/pair-files.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { mebibytes } from "../kit/quantities.ts";
+import { withStorageFlags } from "../kit/storage-flags.ts";
 
 export function registerBuild(group: Command, context: CliContext): void {
-  withLabelFile(withJson(group.command("build")))
+  withStorageFlags(withLabelFile(withJson(group.command("build"))))
     .addOption(platformOption("of the template (default: those of the nodes)"))
     .description("create a template from a Dockerfile, and wait for it")
     .argument("[dir]", "folder with the files that the Dockerfile copies", ".")

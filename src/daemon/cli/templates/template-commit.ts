@@ -13,9 +13,10 @@ import {
 import { withNetwork } from "../cubemastercli/shell.ts";
 import { readLabels, withLabelFile } from "../kit/pair-files.ts";
 import { seconds } from "../kit/quantities.ts";
+import { readStorageFlags, withStorageFlags, type StorageFlags } from "../kit/storage-flags.ts";
 import { newKey, showJob, withWait, type WaitFlags } from "../kit/template-args.ts";
 
-interface CommitFlags extends WaitFlags, NetworkFlags {
+interface CommitFlags extends WaitFlags, NetworkFlags, StorageFlags {
   readonly sandboxId?: string;
   readonly name?: string;
   readonly label?: string[];
@@ -27,7 +28,7 @@ interface CommitFlags extends WaitFlags, NetworkFlags {
 }
 
 export function registerCommit(group: Command, context: CliContext): void {
-  withNetwork(withLabelFile(withWait(withJson(group.command("commit")))), true)
+  withNetwork(withStorageFlags(withLabelFile(withWait(withJson(group.command("commit"))))), true)
     .description("make a template from the current memory and disk of a running sandbox")
     .argument("[sandbox]", "sandbox id")
     .option("--sandbox-id <id>", "the sandbox, as an option")
@@ -54,6 +55,7 @@ export function registerCommit(group: Command, context: CliContext): void {
           display_name: flags.name,
           labels: await readLabels(flags),
           distribution_scope: flags.node,
+          ...readStorageFlags(flags),
           create_request:
             flags.file === undefined
               ? undefined

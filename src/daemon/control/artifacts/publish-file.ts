@@ -36,7 +36,7 @@ export interface PublishedFile {
 /** Begins the build keys of root filesystems that a build's steps have made. */
 export const FROM_STEPS = "steps:";
 
-type About = Pick<ArtifactRecord, "artifact_id" | "build_key"> & Partial<ArtifactRecord>;
+export type About = Pick<ArtifactRecord, "artifact_id" | "build_key"> & Partial<ArtifactRecord>;
 
 /** Returns an unused path where a file for `publishFile` can be created. */
 export async function scratchFor(
@@ -78,7 +78,7 @@ export function describeFile(
   };
 }
 
-type Origin = Readonly<Record<string, string>>;
+export type Origin = Readonly<Record<string, string>>;
 const FROM_SANDBOX: Origin = { made_from: "sandbox" };
 
 /**
@@ -119,10 +119,11 @@ export function publishStored(
   });
 }
 
-async function publishWith(
+/** @param store makes the bytes visible on this node */
+export async function publishWith(
   deps: PublisherDeps,
   file: Omit<PublishedFile, "path">,
-  { about, origin }: { readonly about: About; readonly origin: Origin },
+  { about, origin = FROM_SANDBOX }: { readonly about: About; readonly origin?: Origin },
   store: (sidecar: ArtifactSidecar) => Promise<unknown>,
 ): Promise<ArtifactRecord> {
   const { records, facts, clock } = deps;

@@ -1,7 +1,15 @@
 /** A guest in which steps of a build run. It continues from the result of earlier steps. */
 import { join } from "node:path";
-import { type GuestAccess, assertCapability, buildGuestId } from "../../../domain/index.ts";
-import { estimateSave, type Space } from "../disk/space.ts";
+import {
+  CHUNK_HASH_BYTES,
+  CHUNK_SIZE_BYTES,
+  type DriverSnapshot,
+  type GuestAccess,
+  type SaveSize,
+  assertCapability,
+  buildGuestId,
+} from "../../../domain/index.ts";
+import { estimateSave, withSpace, type Space } from "../disk/space.ts";
 import { cacheHolding } from "../quotas/holdings.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { BuildDisks } from "./build-disks.ts";
@@ -26,6 +34,8 @@ export interface GuestDeps extends BuildSecretDeps {
   readonly buildDisks: Pick<BuildDisks, "add" | "remove">;
 
   readonly memory: GuestMemory;
+  /** Guests start from the node's base snapshot, and results have only the disk. */
+  readonly usesBase: boolean;
   /** Folder of the guests. */
   readonly sandboxesDir: string;
 
@@ -34,7 +44,14 @@ export interface GuestDeps extends BuildSecretDeps {
   readonly signal: AbortSignal;
 }
 
+type Take<T = DriverSnapshot | undefined> = (where: {
+  readonly snapshotId: string;
+  readonly dir: string;
+}) => Promise<T>;
+
 const MEBIBYTE = 1_048_576;
+/** A snapshot of the disk links the guest's files, and adds only their hashes. */
+const SEALING_SHARE = CHUNK_HASH_BYTES / CHUNK_SIZE_BYTES;
 
 export class BuildGuest {
   readonly #deps: GuestDeps;
@@ -81,26 +98,39 @@ export class BuildGuest {
   /**
    * Saves the guest's present state in the build cache.
    * @param path keys of all results that led here, the last one for this state
+   * @param isLast no further step changes files in this guest
    * @throws AppError quota_exceeded, disk_space_low, storage_not_writable, snapshot_failed
    */
-  async save(path: readonly string[]): Promise<StepResult> {
-    const { driver, cache, space, quotas, owner, guest, signal } = this.#deps;
+  async save(path: readonly string[], isLast: boolean): Promise<StepResult> {
+    const { driver, usesBase, guest, signal } = this.#deps;
+    const sandboxId = this.#id;
+    if (usesBase) {
+      const bytes = (await driver.disks?.measure(sandboxId)) ?? 0;
+      const size = { bytes, newBytes: Math.ceil(bytes * SEALING_SHARE) };
+      const saved = await this.#keep(path, size, async (where) =>
+        driver.snapshotDisk?.({ sandboxId, ...where, guest, isLast }, { signal }),
+      );
+      if (saved !== undefined) return saved;
+    }
+    return this.#keep(path, await estimateSave(driver, sandboxId, guest), (where) =>
+      // Flush the guest's file systems: the artifact is made from the disk.
+      driver.snapshotSandbox({ sandboxId, ...where, sync: true }, { signal }),
+    );
+  }
+
+  #keep(path: readonly string[], size: SaveSize, take: Take<DriverSnapshot>): Promise<StepResult>;
+  #keep(path: readonly string[], size: SaveSize, take: Take): Promise<StepResult | undefined>;
+  #keep(path: readonly string[], { bytes, newBytes }: SaveSize, take: Take) {
+    const { cache, space, quotas, owner } = this.#deps;
     const { project } = owner;
     const { id, dir } = cache.allocate();
-    const { bytes, newBytes } = await estimateSave(driver, this.#id, guest);
-    return quotas.within(project, { holdings: [cacheHolding(id, bytes)] }, async () => {
-      const reservation = await space.reserve(newBytes, "snapshot");
-      try {
-        const snapshot = await driver.snapshotSandbox(
-          // Flush the guest's file systems: the artifact is made from the disk.
-          { sandboxId: this.#id, snapshotId: id, dir, sync: true },
-          { signal },
-        );
-        return await cache.keep({ id, key: path.at(-1) ?? "", path, snapshot, project });
-      } finally {
-        reservation.release();
-      }
-    });
+    return quotas.within(project, { holdings: [cacheHolding(id, bytes)] }, () =>
+      withSpace(space, newBytes, async () => {
+        const snapshot = await take({ snapshotId: id, dir });
+        if (snapshot === undefined) return undefined;
+        return cache.keep({ id, key: path.at(-1) ?? "", path, snapshot, project });
+      }),
+    );
   }
 
   async end(): Promise<void> {

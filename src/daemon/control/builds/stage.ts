@@ -175,7 +175,7 @@ export class Stage {
         const isWhole = step.partial !== true;
         const isDue = isLast || (isWhole && (step.type === "run" || step.type === "copy"));
         if (isSaved || !isDue) continue;
-        const next = await guest.save(this.#pathTo(index, result));
+        const next = await guest.save(this.#pathTo(index, result), isLast);
         cache.release(result);
         result = next;
         isSaved = true;

@@ -3,7 +3,6 @@ import {
   AppError,
   type Archives,
   type ArtifactRecord,
-  type ArtifactStore,
   type GuestSpec,
   type ImageConfig,
   type JobLogLine,
@@ -12,8 +11,7 @@ import {
   KeyedLock,
   LIMITS,
   type PackageList,
-  type RootfsLocation,
-  type RuntimeDriver,
+  type PackageQuery,
   SCRATCH,
   type StoredArtifact,
   type StoredBuild,
@@ -35,20 +33,27 @@ import {
   toGuestSpec,
   toMachineKey,
 } from "../../../domain/index.ts";
-import type { Swarm } from "../../../gossip/index.ts";
+import {
+  canPublishChanges,
+  listParts,
+  locateRootfs,
+  publishChanges,
+  type ChangesDeps,
+  type Derived,
+} from "../artifacts/publish-changes.ts";
 import {
   FROM_STEPS,
   publishFile,
   publishStored,
   scratchFor,
-  type PublisherDeps,
+  type About,
 } from "../artifacts/publish-file.ts";
 import {
   encodePackages,
   toEncodedPackages,
   type EncodedPackages,
 } from "../artifacts/package-lists.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import { snapshotBytes } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { BuildOwner } from "./build-disks.ts";
@@ -56,16 +61,15 @@ import type { GuestMemory } from "./build-guest.ts";
 import { Stage, type StageParent, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
-export interface StepBuildDeps extends PublisherDeps, Pick<StageDeps, "egress" | "buildEgress"> {
-  readonly store: PublisherDeps["store"] &
-    Pick<ArtifactStore, "find" | "manifest" | "packages" | "packed">;
-  readonly swarm: Pick<Swarm, "fetch">;
-  readonly driver: RuntimeDriver;
+export interface StepBuildDeps extends ChangesDeps, Pick<StageDeps, "egress" | "buildEgress"> {
   readonly cache: StepCache;
   readonly archives: Archives;
-  readonly listPackages: (rootfs: RootfsLocation, signal: AbortSignal) => Promise<PackageList>;
+  /** With `since`, it returns undefined if the packages are the same as there. */
+  readonly listPackages: (
+    wanted: PackageQuery,
+    signal: AbortSignal,
+  ) => Promise<PackageList | undefined>;
   readonly upload: StageDeps["upload"];
-  readonly space: Pick<Space, "reserve">;
   readonly quotas: Pick<Quotas, "within" | "limits" | "measureDisk">;
   readonly buildDisks: StageDeps["buildDisks"];
   readonly memory: GuestMemory;
@@ -101,6 +105,7 @@ export interface StepBuilds {
 
 /** A root filesystem on this node, and what its sandboxes run. */
 interface Parent {
+  readonly artifact: ArtifactRecord;
   readonly file: StoredArtifact;
   readonly image: ImageConfig;
 }
@@ -109,6 +114,11 @@ type Fetch = (artifact: ArtifactRecord, signal: AbortSignal) => Promise<unknown>
 
 /** Length of the hash that distinguishes builds on the same parent in lists. */
 const HASH_CHARACTERS = 8;
+
+const ORIGIN = { made_from: "steps" };
+
+/** Memory that a node's base snapshot may have written, if this build is the first to need it. */
+const BASE_MIB = 256;
 
 /** Attempts at an image's root filesystem whose holders are lost one after another. */
 const FETCH_ATTEMPTS = 3;
@@ -132,6 +142,8 @@ class StepBuild {
   /** Part of all keys, so that a project finds and replaces only its own results. */
   readonly #owner: readonly string[];
   readonly #job: BuildOwner;
+  /** The result goes into packs, and the results of steps have no memory. */
+  readonly #isOnDemand: boolean;
   readonly #stages = new Map<number, Stage>();
   /** Root filesystems of the stages that begin with an image or a template. */
   readonly #parents = new Map<number, Parent>();
@@ -140,8 +152,9 @@ class StepBuild {
     deps: StepBuildDeps,
     build: StoredBuild,
     hooks: StepBuildHooks,
-    { job_id, project, architecture }: JobRecord,
+    { job_id, project, architecture, request }: JobRecord,
   ) {
+    this.#isOnDemand = request?.on_demand === true && canPublishChanges(deps);
     this.#job = { jobId: job_id, project };
     this.#owner = project === undefined ? [] : [project];
     this.#deps = deps;
@@ -162,10 +175,10 @@ class StepBuild {
     try {
       // Results that are replaced must not be found by the stages that are made from them.
       for (const stage of this.#stages.values()) if (stage.isForced) await stage.make();
-      const plain = this.#plain(this.#build.stages.length - 1);
-      const made = plain === undefined ? await last.make() : undefined;
+      const { parent, isChanged } = this.#findOrigin(this.#build.stages.length - 1);
+      const made = isChanged ? await last.make() : undefined;
       const config = builtConfig(last.parent.image, last.context, this.#build);
-      return await this.#publish(job, config, made ?? plain?.file);
+      return await this.#publish(job, config, parent, made);
     } finally {
       for (const stage of this.#stages.values()) await stage.release();
       await this.#trimCache();
@@ -187,6 +200,7 @@ class StepBuild {
       ...this.#deps,
       guest: this.#guest,
       owner: this.#job,
+      usesBase: this.#isOnDemand,
       force,
       signal: this.#hooks.signal,
       say: (message) => this.#hooks.say(message),
@@ -218,12 +232,14 @@ class StepBuild {
     return { key: stage.key, image, boot };
   }
 
-  /** The root filesystem of a stage without steps that change files. */
-  #plain(index: number): Parent | undefined {
+  /** Finds the root filesystem that a stage begins with, and whether steps change its files. */
+  #findOrigin(index: number): { parent: Parent; isChanged: boolean } {
     const { stages } = this.#build;
-    if (this.#existing(index).changesFiles) return undefined;
-    const from = findStage(stages, stages[index]?.stage ?? "", index);
-    return from === undefined ? this.#parents.get(index) : this.#plain(from);
+    const { changesFiles } = this.#existing(index);
+    const parent = this.#parents.get(index);
+    if (parent !== undefined) return { parent, isChanged: changesFiles };
+    const earlier = this.#findOrigin(findStage(stages, stages[index]?.stage ?? "", index) ?? -1);
+    return { parent: earlier.parent, isChanged: earlier.isChanged || changesFiles };
   }
 
   async #rootParent(index: number, at: string): Promise<StageParent> {
@@ -245,18 +261,22 @@ class StepBuild {
     // Snapshots only fit the versions that made them, and those are known after the trial boot.
     await driver.probe({ signal });
     const { extra, guest_support: _host, ...guestVersions } = await driver.versions();
+    const usesBase = this.#isOnDemand;
     const key = sha256([
       file.digest,
       machineConfig,
       guestVersions,
       toMachineKey(extra),
       ...this.#owner,
+      // Other builds expect the mounts of earlier steps, and 0.3.0 would leave out such a disk.
+      ...(usesBase ? [{ usesBase }] : []),
     ]);
+    const saved = { memoryMib: usesBase ? Math.min(memoryMib, BASE_MIB) : memoryMib };
     const boot = async (): Promise<StepResult> => {
       const { id, dir } = cache.allocate();
-      const reservation = await this.#deps.space.reserve(snapshotBytes(this.#guest), "snapshot");
+      const reservation = await this.#deps.space.reserve(snapshotBytes(saved), "snapshot");
       try {
-        const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir };
+        const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir, usesBase };
         const snapshot = await driver.makeSnapshot(input, { signal, onStep: say });
         return await cache.keep({ id, key, path: [key], snapshot, project: this.#job.project });
       } finally {
@@ -290,7 +310,8 @@ class StepBuild {
     };
     const { start: _before, ...config } = requireImageConfig(artifact);
     const started = start === undefined ? {} : { start };
-    return { file: await this.#deliver(artifact), image: { ...config, ...own, ...started } };
+    const file = await this.#deliver(artifact);
+    return { artifact, file, image: { ...config, ...own, ...started } };
   }
 
   /** Makes the root filesystem anew once the only node that had it is known to be lost. */
@@ -301,7 +322,8 @@ class StepBuild {
     for (let attempt = 1; ; attempt++) {
       const artifact = await image(reference);
       try {
-        return { file: await this.#deliver(artifact, fetch), image: requireImageConfig(artifact) };
+        const file = await this.#deliver(artifact, fetch);
+        return { artifact, file, image: requireImageConfig(artifact) };
       } catch (error) {
         const isLost = isAppError(error, "peer_unreachable") || isAppError(error, "fetch_failed");
         if (!isLost || attempt === FETCH_ATTEMPTS) throw error;
@@ -330,14 +352,14 @@ class StepBuild {
   async #publish(
     job: JobRecord,
     config: ImageConfig,
-    from: StepResult | StoredArtifact | undefined,
+    parent: Parent,
+    made: StepResult | undefined,
   ) {
-    const { records, store, clock } = this.#deps;
+    const { records, clock } = this.#deps;
     const { enter, isAvailable, say } = this.#hooks;
-    if (from === undefined) throw new AppError("internal", "the build has no result");
     const { request } = job;
     const size = request?.writable_layer_size ?? "";
-    const bytes = "snapshot" in from ? from.id : from.digest;
+    const bytes = made?.id ?? parent.file.digest;
     const fingerprint = sha256([bytes, config, size, ...this.#owner]);
     const id = toArtifactId(fingerprint);
     await enter("BUILDING_EXT4", { artifact_id: id, template_spec_fingerprint: fingerprint });
@@ -359,23 +381,12 @@ class StepBuild {
         writable_layer_size: size,
         image_config: config as NonNullable<ArtifactRecord["image_config"]>,
       };
-      const origin = { made_from: "steps" };
-      if (!("snapshot" in from)) {
-        const { digest, path, isPacked } = from;
-        const manifest = await store.manifest(digest);
-        const dir = isPacked === true ? store.packed?.dir : undefined;
-        const packages = await this.#packages(
-          digest,
-          dir === undefined ? { path } : { dir, manifest },
-        );
-        const stored = { digest, manifest, packages };
-        return { artifact: await publishStored(this.#deps, stored, about, origin), fresh: true };
-      }
-      const to = await scratchFor(this.#deps, id);
-      const flat = await this.#flatten(from, to);
-      const file = { path: to, ...flat.rootfs };
-      const packages = await this.#packages(file.digest, { path: to });
-      const artifact = await publishFile(this.#deps, { ...file, packages }, about, origin);
+      if (made === undefined) return { artifact: await this.#share(parent, about), fresh: true };
+      say("writing the root filesystem");
+      // The driver works in the snapshot's folder.
+      const artifact = await flattening.run(made.id, () =>
+        this.#isOnDemand ? this.#pack(made, parent, about) : this.#flatten(made, about),
+      );
       say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
       return { artifact, fresh: true };
     };
@@ -383,32 +394,68 @@ class StepBuild {
     return publishing.run(id, publish, { signal: this.#hooks.signal });
   }
 
+  /** Publishes the parent's bytes with another configuration. */
+  async #share({ artifact, file: { digest } }: Parent, about: About): Promise<ArtifactRecord> {
+    const { store } = this.#deps;
+    const manifest = await store.manifest(digest);
+    const packages = await this.#packages({
+      digest,
+      rootfs: locateRootfs(store, digest, manifest),
+    });
+    const parts = this.#isOnDemand ? { parts: listParts(artifact) } : {};
+    return publishStored(
+      this.#deps,
+      { digest, manifest, packages },
+      { ...about, ...parts },
+      ORIGIN,
+    );
+  }
+
+  async #pack({ snapshot }: StepResult, parent: Parent, about: About): Promise<ArtifactRecord> {
+    const { artifact } = await publishChanges(this.#deps, {
+      snapshot,
+      keep: true,
+      parent: parent.artifact,
+      about,
+      origin: ORIGIN,
+      listPackages: (derived) => this.#packages(derived),
+      signal: this.#hooks.signal,
+    });
+    return artifact;
+  }
+
+  async #flatten({ snapshot }: StepResult, about: About): Promise<ArtifactRecord> {
+    const { driver, space } = this.#deps;
+    const { signal } = this.#hooks;
+    const to = await scratchFor(this.#deps, about.artifact_id);
+    const reservation = await space.reserve(snapshot.bytes, "build");
+    const { rootfs } = await driver
+      .flattenSnapshot({ snapshot, to, keep: true }, { signal })
+      .finally(() => reservation.release());
+    const packages = await this.#packages({ digest: rootfs.digest, rootfs: { path: to } });
+    return publishFile(this.#deps, { path: to, ...rootfs, packages }, about, ORIGIN);
+  }
+
   /** Equal bytes share one list. A filesystem that can't be read does not fail the build. */
-  async #packages(digest: string, rootfs: RootfsLocation): Promise<EncodedPackages | undefined> {
+  async #packages({
+    digest,
+    rootfs,
+    parent,
+    changed = [],
+  }: Partial<Derived> & Pick<Derived, "digest" | "rootfs">): Promise<EncodedPackages | undefined> {
     const { store, listPackages } = this.#deps;
     const { signal, say } = this.#hooks;
     try {
       const stored = await store.packages(digest);
       if (stored !== undefined) return await toEncodedPackages(stored);
-      return await encodePackages(await listPackages(rootfs, signal));
+      const inherited = parent && (await store.packages(parent.digest));
+      const since = inherited && parent && { rootfs: parent.rootfs, changed };
+      const list = await listPackages({ rootfs, since }, signal);
+      if (list !== undefined) return await encodePackages(list);
+      return inherited && (await toEncodedPackages(inherited));
     } catch (error) {
       say(`the packages are not listed: ${errorText(error)}`, "warn");
       return undefined;
-    }
-  }
-
-  async #flatten(from: StepResult, to: string) {
-    const { driver, space } = this.#deps;
-    const { signal, say } = this.#hooks;
-    say("writing the root filesystem");
-    const reservation = await space.reserve(from.snapshot.bytes, "build");
-    try {
-      // The driver works in the snapshot's folder.
-      return await flattening.run(from.id, () =>
-        driver.flattenSnapshot({ snapshot: from.snapshot, to, keep: true }, { signal }),
-      );
-    } finally {
-      reservation.release();
     }
   }
 }

@@ -5,6 +5,8 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
+  STORAGE_FIELDS,
+  pickFields,
   assertCommit,
   assertNoOther,
   assertNodeCapability,
@@ -55,8 +57,9 @@ export async function submitCommit(
   }
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
   assertNodeCapability(nodes.get(node_id), "commit");
-  if (request.mode === "filesystem" && !nodes.get(node_id)?.features?.includes("disk_commits")) {
-    const text = `node ${node_id} runs 0.3.0, whose commits always have the memory: upgrade it`;
+  const isNewer = request.mode === "filesystem" || wanted.commit_storage !== undefined;
+  if (isNewer && !nodes.get(node_id)?.features?.includes("disk_commits")) {
+    const text = `node ${node_id} runs 0.3.0, whose commits always have the memory, and no options for storage: upgrade it`;
     throw new AppError("upgrade_incomplete", text, { meta: { nodes: [node_id] } });
   }
   assertWritable(node_id, nodes.get(node_id)?.storage);
@@ -79,6 +82,7 @@ function newJob(
   const requestId = request.request_id ?? context.requestId;
   if (requestId.trim() === "") throw new AppError("invalid_request", "requestID is required");
   const templateId = newTemplateId(random);
+  const storage = pickFields(request, STORAGE_FIELDS);
   return pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: jobDeadlineMs },
     {
@@ -93,6 +97,7 @@ function newJob(
       ...(request.display_name === undefined ? {} : { display_name: request.display_name }),
       ...(request.mode === "filesystem" && { snapshot_mode: request.mode }),
       commit: storedCommit(request),
+      ...(Object.keys(storage).length > 0 && { commit_storage: storage }),
       instance_type: "cubebox",
       phase: "SNAPSHOTTING",
     },

@@ -2,7 +2,8 @@
  * Commits a sandbox, on its node: snapshots memory and disk in one pause, writes the disk to a root
  * filesystem of its own, and publishes both. The template's record then lets every wanted node make
  * a replica. Where the snapshot fits, the guest continues from its memory; elsewhere, and after a
- * redo, it boots from the root filesystem. The mode `filesystem` publishes only the disk.
+ * redo, it boots from the root filesystem. The mode `filesystem` publishes only the disk. On an
+ * on-demand image, the root filesystem consists of that image's chunks and the changed chunks.
  */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -10,12 +11,13 @@ import {
   AppError,
   type ArtifactRecord,
   COMMITTED,
+  DEFAULT_COPIES,
   type DriverSnapshot,
   type Frozen,
   type JobPhase,
   type JobRecord,
   type Owned,
-  type RuntimeDriver,
+  type StorageOptions,
   type SandboxRequest,
   type TemplateRecord,
   committedSpec,
@@ -25,6 +27,8 @@ import {
   parseCommitRequest,
   projectField,
   sortKeys,
+  startsFromBase,
+  storageOptions,
   timestampNow,
   toArtifactId,
   toGuestSpec,
@@ -33,17 +37,21 @@ import {
   withoutFields,
 } from "../../../domain/index.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
-import { publishFile, scratchFor, type PublisherDeps } from "../artifacts/publish-file.ts";
+import {
+  canPublishChanges,
+  publishChanges,
+  type ChangesDeps,
+} from "../artifacts/publish-changes.ts";
+import { publishFile, scratchFor } from "../artifacts/publish-file.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstNodes } from "../records/nodes.ts";
 import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
-export interface CommitWorkDeps extends PublisherDeps, NodeDeps<"nodes"> {
+export interface CommitWorkDeps extends ChangesDeps, NodeDeps<"nodes"> {
   readonly templateQuota: TemplateQuota;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot" | "planSnapshot">;
-  readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve" | "assertWritable">;
   /** Folder on the filesystem of the artifacts that is emptied at the start. */
   readonly workDir: string;
@@ -101,10 +109,15 @@ export async function commitSandbox(
     templateId: id,
     memoryMib: toGuestSpec(spec).memoryMib,
   };
-  await deps.templateQuota.assertFits({ ...template, dataBytes: parentArtifact?.data_bytes ?? 0 });
+  const storage = chooseStorage(job, parent);
+  const isOnDemand = [storage, parent].some((one) => one?.on_demand === true);
+  const isPacked = canPublishChanges(deps) && (isOnDemand || parentArtifact?.parts !== undefined);
+  const copiedBytes = isPacked ? 0 : (parentArtifact?.data_bytes ?? 0);
+  const usesBase = startsFromBase({ ...storage, request: spec });
+  await deps.templateQuota.assertFits({ ...template, usesBase, dataBytes: copiedBytes });
   const reservation = await deps.space.reserve(
     // The volumes' files pass through an overlay into the root filesystem, and are also exported.
-    (parentArtifact?.data_bytes ?? 0) + 3 * volumeBytes + snapshotBytes(toGuestSpec(spec)),
+    copiedBytes + 3 * volumeBytes + snapshotBytes(toGuestSpec(spec)),
     "snapshot",
   );
   const dir = join(deps.workDir, `commit-${id}`);
@@ -131,17 +144,26 @@ export async function commitSandbox(
     );
     const warning = unsyncedWarning(frozen);
     if (warning !== "") steps.say(warning, "warn");
-    const made = await publish(deps, job, { frozen, parent, parentArtifact, spec, warning }, steps);
+    const origin = { frozen, parent, parentArtifact, spec, warning, isPacked };
+    const made = await publish(deps, job, origin, steps);
     const memoryMib = toGuestSpec(made.request).memoryMib;
+    const { artifact_id: artifactId, data_bytes } = made.artifact;
     await deps.templateQuota.within(
-      { ...template, memoryMib, dataBytes: made.artifact.data_bytes + volumeBytes },
-      () => define(deps, job, { ...made, parent, parentId, warning, owner: info }),
+      { ...template, memoryMib, usesBase, artifactId, dataBytes: data_bytes + volumeBytes },
+      () => define(deps, job, { ...made, parent, parentId, storage, warning, owner: info }),
     );
   } finally {
     reservation.release();
     // Leftovers are removed at the next start.
     if (frozen !== undefined) await driver.removeSnapshot(frozen).catch(() => undefined);
   }
+}
+
+/** Without memory to restore, the template can start from a base snapshot as its parent does. */
+function chooseStorage(job: JobRecord, parent: TemplateRecord | undefined): StorageOptions {
+  const inherited = isDiskOnly(job) && parent ? pickFields(parent, ["on_demand", "copies"]) : {};
+  const { on_demand, copies = DEFAULT_COPIES, ...others } = { ...inherited, ...job.commit_storage };
+  return storageOptions({ ...others, on_demand, copies });
 }
 
 /**
@@ -160,6 +182,8 @@ interface Origin {
   readonly spec: SandboxRequest;
   /** Blank if there is none. */
   readonly warning: string;
+  /** Only the changed chunks are stored. */
+  readonly isPacked: boolean;
 }
 
 interface Made {
@@ -172,10 +196,11 @@ interface Made {
 async function publish(
   deps: CommitWorkDeps,
   job: JobRecord,
-  { frozen, parent, parentArtifact, spec, warning }: Origin,
+  origin: Origin,
   steps: CommitSteps,
 ): Promise<Made> {
   const { resource_id: id } = job;
+  const { parent, parentArtifact, spec, warning } = origin;
   const requested = withoutFields(parseCommitRequest(job).create_request ?? {}, "saved_volumes");
   // The template's sandboxes get main commands of their own.
   const { main_command: _ofSandbox, client_data: _ofClient, egress: _ofProject, ...kept } = spec;
@@ -199,71 +224,65 @@ async function publish(
     cube_egress_ca_fingerprint: parentArtifact?.cube_egress_ca_fingerprint ?? "",
   };
   const volumePaths = spec.saved_volumes?.map(({ mounts }) => mounts.map(({ path }) => path));
+  const input = { snapshot: origin.frozen, keep: isDiskOnly(job), volumePaths };
+  const { signal } = steps;
   const to = await scratchFor(deps, artifactId);
   try {
-    const made = await (isDiskOnly(job) ? publishDisk : publishFiles)(
-      deps,
-      { id, frozen, to, about, volumePaths },
-      steps,
-    );
+    let flat: Flat;
+    if (origin.isPacked) {
+      const made = await publishChanges(deps, { ...input, parent: parentArtifact, about, signal });
+      flat = { snapshot: made.snapshot, publish: async () => made.artifact };
+    } else {
+      const { snapshot, rootfs } = await deps.driver.flattenSnapshot({ ...input, to }, { signal });
+      flat = { snapshot, publish: () => publishFile(deps, { path: to, ...rootfs }, about) };
+    }
+    const made = await (isDiskOnly(job)
+      ? publishDisk(flat, steps)
+      : publishFiles(deps, { ...flat, id, frozen: origin.frozen }, steps));
+    const { data_bytes, digest } = made.artifact;
+    steps.say(`artifact ${artifactId} published: ${data_bytes} bytes, ${digest}`);
     return { ...made, request: withArtifact(request, made.artifact) };
   } finally {
     await deps.folders.remove(to);
   }
 }
 
-interface Publication {
-  readonly id: string;
-  readonly frozen: DriverSnapshot;
-  /** Path to write the root filesystem to, before it is published. */
-  readonly to: string;
-  readonly volumePaths: string[][] | undefined;
-  readonly about: Parameters<typeof publishFile>[2];
+/** A snapshot whose disk has become a root filesystem. */
+interface Flat {
+  readonly snapshot: DriverSnapshot;
+  /** Publishes the root filesystem. A whole file then leaves the place where the snapshot has it. */
+  readonly publish: () => Promise<ArtifactRecord>;
 }
 
-async function publishDisk(
-  deps: CommitWorkDeps,
-  { frozen: snapshot, to, about }: Publication,
-  { signal, enter, say }: CommitSteps,
-): Promise<Omit<Made, "request">> {
-  const { rootfs } = await deps.driver.flattenSnapshot({ snapshot, to, keep: true }, { signal });
+async function publishDisk(flat: Flat, { enter }: CommitSteps): Promise<Omit<Made, "request">> {
   await enter("GENERATING_JSON", 65);
-  const artifact = await publishFile(deps, { path: to, ...rootfs }, about);
-  say(describePublished(artifact));
-  return { artifact };
+  return { artifact: await flat.publish() };
 }
-
-const describePublished = ({ artifact_id, data_bytes, digest }: ArtifactRecord): string =>
-  `artifact ${artifact_id} published: ${data_bytes} bytes, ${digest}`;
 
 /**
  * Publishes the root filesystem, and the files that the driver needs to restore the guest on it.
  */
 async function publishFiles(
   deps: CommitWorkDeps,
-  of: Publication,
-  { signal, enter, say }: CommitSteps,
+  flat: Flat & { readonly id: string; readonly frozen: DriverSnapshot },
+  { signal, enter }: CommitSteps,
 ): Promise<Omit<Made, "request">> {
-  const { driver } = deps;
-  const { id, to, about, volumePaths } = of;
-  const flat = await driver.flattenSnapshot({ snapshot: of.frozen, to, volumePaths }, { signal });
-  const exported = await driver.exportSnapshot(flat.snapshot, { signal });
+  const exported = await deps.driver.exportSnapshot(flat.snapshot, { signal });
   try {
     const files = exported.files.map((file) => ({
       ...file,
-      artifact_id: frozenArtifactId(id, file.name),
+      artifact_id: frozenArtifactId(flat.id, file.name),
     }));
     // Names the files in the job before they exist, so that they never count as orphans.
     await enter("GENERATING_JSON", 65, { artifact_ids: files.map((file) => file.artifact_id) });
-    const artifact = await publishFile(deps, { path: to, ...flat.rootfs }, about);
+    const artifact = await flat.publish();
     for (const file of files) {
       signal.throwIfAborted();
       const { artifact_id } = file;
       await publishFile(deps, file, { artifact_id, build_key: `frozen:${artifact_id}` });
     }
-    say(describePublished(artifact));
     const as = { generation: FIRST, templateId: "" };
-    return { artifact, frozen: describeFrozen(of.frozen, as, exported.description, files) };
+    return { artifact, frozen: describeFrozen(flat.frozen, as, exported.description, files) };
   } finally {
     await exported.release?.();
   }
@@ -276,6 +295,7 @@ async function define(
   made: Made & {
     readonly parent: TemplateRecord | undefined;
     readonly parentId: string;
+    readonly storage: StorageOptions;
     /** The sandbox: its template stays in its project, whoever has requested the commit. */
     readonly owner: Owned;
     readonly warning: string;
@@ -284,13 +304,7 @@ async function define(
   const { artifact, frozen, request, parent, parentId, warning } = made;
   const { display_name, labels = {}, distribution_scope: scope = [] } = parseCommitRequest(job);
   const at = timestampNow(clock);
-  const placement = {
-    distribution_scope: scope,
-    // Without memory to restore, it can start from a base snapshot as its parent does.
-    ...(isDiskOnly(job) &&
-      parent?.on_demand === true &&
-      pickFields(parent, ["on_demand", "copies"])),
-  };
+  const placement = { distribution_scope: scope, ...made.storage };
   const record: TemplateRecord = {
     template_id: job.resource_id,
     instance_type: parent?.instance_type ?? job.instance_type,

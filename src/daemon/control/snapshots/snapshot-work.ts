@@ -44,7 +44,7 @@ export interface SnapshotWorkDeps
     SandboxJobDeps,
     Omit<DeliveryWorkDeps, "replicas">,
     NodeDeps<"log" | "queues"> {
-  readonly store: DeliveryWorkDeps["store"];
+  readonly store: CommitWorkDeps["store"];
   readonly space: Pick<Space, "reserve" | "assertWritable">;
   readonly sandboxes: Sandboxes;
   readonly replicas: Pick<

@@ -46,6 +46,8 @@ export interface BuildRequestDeps
   };
   readonly cancelJob: CancelJob;
   readonly jobDeadlineMs: number;
+  /** The default of a request's `on_demand`. */
+  readonly onDemandBuilds?: boolean;
   readonly checkReference: (reference: string) => void;
 }
 
@@ -153,9 +155,10 @@ export async function submitBuild(
   }
   const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
   const build = storedBuild(request);
-  const wanted = toImageRequest(request, describeSource(build));
-  const platform = checkPlatform(deps.nodes.all(), request);
   const asImage = request.as_image === true;
+  const { on_demand = !asImage && deps.onDemandBuilds } = request;
+  const wanted = toImageRequest({ ...request, on_demand }, describeSource(build));
+  const platform = checkPlatform(deps.nodes.all(), request);
   const build_key =
     asImage && purpose === "image" ? toBuildKey(build, platform.platform) : undefined;
   const madeFor = asImage

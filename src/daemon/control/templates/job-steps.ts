@@ -55,6 +55,12 @@ interface StepsInput {
   readonly enter: (phase: JobPhase, change?: Partial<JobRecord>) => Promise<JobRecord>;
 }
 
+/** With these fields, a stage's image has the artifact that a pull of it has. */
+const AS_PULLED: Partial<CreateFromImageRequest> = {
+  on_demand: true,
+  container_overrides: { command: [], args: [] },
+};
+
 /** An image without files, of any platform. */
 function emptyImage(architecture: string): ResolvedImage {
   const config = {
@@ -165,7 +171,11 @@ export async function makeFromSteps(
         [reference]: found.indexDigest ?? found.digest,
       };
       const size = job.request?.writable_layer_size ?? "";
-      const request = { source_image_ref: found.reference, writable_layer_size: size };
+      const request = {
+        source_image_ref: found.reference,
+        writable_layer_size: size,
+        ...(job.request?.on_demand === true && AS_PULLED),
+      };
       const injection = await deps.planInjection(request);
       const spec = artifacts.resolveSpec(found, request, injection, job);
       const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };

@@ -22,6 +22,10 @@ const EXTENT_BYTES = 12;
 const MAX_EXTENT_DEPTH = 5;
 /** A longer extent is allocated but not written, and reads as zeros. */
 const MAX_WRITTEN_BLOCKS = 32_768;
+/** A folder begins with the entries `.` and `..`. */
+const DOT_ENTRY_BYTES = 12;
+/** Those of 16 TiB. */
+const MAX_GROUPS = 131_072;
 const MAX_LINK_BYTES = 4_096;
 /** Far above a folder of a million files. */
 const MAX_FOLDER_BYTES = 256 * 1024 ** 2;
@@ -38,6 +42,7 @@ const KINDS: Readonly<Record<number, NodeKind>> = {
 const NO_XATTRS: NodeMetadata["xattrs"] = new Map();
 
 interface Inode extends TreeNode {
+  readonly number: number;
   readonly flags: number;
   /** i_block: the root of the extent tree, or a short link's target. */
   readonly data: Buffer;
@@ -58,6 +63,7 @@ export class Ext4Reader implements ReadableTree {
   readonly #blockBytes: number;
   readonly #inodeBytes: number;
   readonly #inodesPerGroup: number;
+  readonly #inodeCount: number;
   readonly #descriptors: { readonly at: number; readonly bytes: number };
   /** Positions of the groups' inode tables. */
   readonly #tables = new Map<number, number>();
@@ -68,7 +74,7 @@ export class Ext4Reader implements ReadableTree {
   /** @throws Error if it is no ext4 filesystem, or has features that this reader lacks */
   constructor(readAt: ReadAt) {
     this.#readAt = readAt;
-    const head = this.#read(SUPERBLOCK_AT, 1_024);
+    const head = this.read(SUPERBLOCK_AT, 1_024);
     if (head.readUInt16LE(56) !== MAGIC) throw new Error("the filesystem is not ext4");
     const features = head.readUInt32LE(96);
     if ((features & ~READABLE_FEATURES) !== 0) {
@@ -76,6 +82,7 @@ export class Ext4Reader implements ReadableTree {
     }
     this.#blockBytes = 1_024 * 2 ** head.readUInt32LE(24);
     this.#inodeBytes = head.readUInt16LE(88);
+    this.#inodeCount = head.readUInt32LE(0);
     this.#inodesPerGroup = head.readUInt32LE(40);
     const bytes = (features & FEATURE_64BIT) === 0 ? 32 : head.readUInt16LE(254);
     if (this.#blockBytes > 65_536 || this.#inodesPerGroup === 0 || bytes < 32) {
@@ -98,7 +105,30 @@ export class Ext4Reader implements ReadableTree {
     return this.#content(node as Inode, part.start, part.length);
   }
 
-  #read(position: number, length: number): Buffer {
+  numberOf = (node: TreeNode): number => (node as Inode).number;
+
+  /** Returns the number of the folder above a folder. The root is its own. */
+  findParent(number: number): number {
+    const entries = this.#content(this.#readInode(number), 0, 2 * DOT_ENTRY_BYTES);
+    return entries.readUInt32LE(DOT_ENTRY_BYTES);
+  }
+
+  /** Lists the groups' inode tables, each with the number of its first inode. */
+  listInodeTables(): { first: number; count: number; position: number; inodeBytes: number }[] {
+    const [count, inodeBytes] = [this.#inodesPerGroup, this.#inodeBytes];
+    const length = Math.ceil(this.#inodeCount / count);
+    if (length > MAX_GROUPS || inodeBytes < INODE_HEAD_BYTES) {
+      throw damaged("its superblock has invalid sizes");
+    }
+    return Array.from({ length }, (_, group) => ({
+      first: group * count + 1,
+      count,
+      position: this.#tableAt(group),
+      inodeBytes,
+    }));
+  }
+
+  read(position: number, length: number): Buffer {
     const bytes = Number.isSafeInteger(position) ? this.#readAt(position, length) : undefined;
     if (bytes?.length !== length) throw damaged("it names a block beyond its end");
     return bytes;
@@ -108,7 +138,7 @@ export class Ext4Reader implements ReadableTree {
     const known = this.#tables.get(group);
     if (known !== undefined) return known;
     const { at, bytes } = this.#descriptors;
-    const descriptor = this.#read(at + group * bytes, bytes);
+    const descriptor = this.read(at + group * bytes, bytes);
     const high = bytes >= 64 ? descriptor.readUInt32LE(40) : 0;
     const position = (high * 2 ** 32 + descriptor.readUInt32LE(8)) * this.#blockBytes;
     this.#tables.set(group, position);
@@ -118,14 +148,20 @@ export class Ext4Reader implements ReadableTree {
   #inode(number: number): Inode {
     const known = this.#inodes.get(number);
     if (known?.kind === "directory") throw damaged("a folder has two names");
-    if (known !== undefined) return known;
+    const inode = known ?? this.#readInode(number);
+    this.#inodes.set(number, inode);
+    return inode;
+  }
+
+  #readInode(number: number): Inode {
     const table = this.#tableAt(Math.floor((number - 1) / this.#inodesPerGroup));
     const at = table + ((number - 1) % this.#inodesPerGroup) * this.#inodeBytes;
-    const bytes = this.#read(at, INODE_HEAD_BYTES);
+    const bytes = this.read(at, INODE_HEAD_BYTES);
     const mode = bytes.readUInt16LE(0);
     const kind = KINDS[mode >> 12];
     if (kind === undefined) throw damaged(`inode ${number} has no type`);
     const inode: Omit<Inode, "target"> & { target?: string } = {
+      number,
       kind,
       metadata: {
         mode: mode & 0o7777,
@@ -145,7 +181,6 @@ export class Ext4Reader implements ReadableTree {
       const target = isShort ? inode.data : this.#content(inode, 0, MAX_LINK_BYTES);
       inode.target = target.toString("latin1", 0, inode.sizeBytes);
     }
-    this.#inodes.set(number, inode);
     return inode;
   }
 
@@ -167,7 +202,7 @@ export class Ext4Reader implements ReadableTree {
       const block = node.readUInt16LE(at + 8) * 2 ** 32 + node.readUInt32LE(at + 4);
       if (seen.has(block)) throw damaged("a file's extents form a loop");
       seen.add(block);
-      yield* this.#extents(this.#read(block * this.#blockBytes, this.#blockBytes), depth - 1, seen);
+      yield* this.#extents(this.read(block * this.#blockBytes, this.#blockBytes), depth - 1, seen);
     }
   }
 
@@ -186,7 +221,7 @@ export class Ext4Reader implements ReadableTree {
       const from = Math.max(done, logical * this.#blockBytes);
       const to = Math.min(end, (logical + blocks) * this.#blockBytes);
       if (from >= to) continue;
-      this.#read(from + (physical - logical) * this.#blockBytes, to - from).copy(
+      this.read(from + (physical - logical) * this.#blockBytes, to - from).copy(
         content,
         from - start,
       );
@@ -205,10 +240,7 @@ export class Ext4Reader implements ReadableTree {
       for (let at = 0; at < length && logical + at < blocks; at++) {
         if (this.#folderBlocks.has(physical + at)) throw damaged("folders share a block");
         this.#folderBlocks.add(physical + at);
-        this.#addEntries(
-          children,
-          this.#read((physical + at) * this.#blockBytes, this.#blockBytes),
-        );
+        this.#addEntries(children, this.read((physical + at) * this.#blockBytes, this.#blockBytes));
       }
     }
     directory.children = children;

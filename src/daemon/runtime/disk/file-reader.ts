@@ -164,11 +164,15 @@ export class FileReader {
   async readHashed(place: number, count: number): Promise<{ bytes: Buffer; hashes: Uint8Array }> {
     const bytes = await this.#read(place, count);
     const hashes = await this.#io.hashChunks(bytes, CLUSTER);
-    if (this.#chunks !== undefined) {
-      const recorded = await readHashes(this.#file, this.#chunks, place, count);
-      if (!recorded.equals(hashes)) throw new DamagedLayer(this.path);
-    }
+    const recorded = await this.readRecordedHashes(place, count);
+    if (recorded?.equals(hashes) === false) throw new DamagedLayer(this.path);
     return { bytes, hashes };
+  }
+
+  /** Undefined unless the file is a layer. */
+  async readRecordedHashes(place: number, count: number): Promise<Buffer | undefined> {
+    if (this.#chunks === undefined) return undefined;
+    return readHashes(this.#file, this.#chunks, place, count);
   }
 
   #read = (place: number, count: number): Promise<Buffer> =>

@@ -3,7 +3,7 @@
  * copied: the time depends on the amount of data written, not on the size of the disk.
  */
 import { open, type FileHandle } from "node:fs/promises";
-import { allEnded, type FileManifest } from "../../../domain/index.ts";
+import { allEnded, type ChangedRun, type FileManifest } from "../../../domain/index.ts";
 import { writeExactly } from "../../../storage/durable.ts";
 import { hashChunks } from "../../host/bulk/file-manifest.ts";
 import {
@@ -211,6 +211,30 @@ export function mergeToRaw(
     } finally {
       await file.close();
     }
+  });
+}
+
+/** Lists where the files have their clusters, without reading these. @throws DamagedFile */
+export function listChangedRuns(
+  io: DiskIo,
+  { files, sizeBytes, signal }: MergeInput,
+): Promise<ChangedRun[]> {
+  return FileReader.withAll(io, files, sizeBytes, async (readers) => {
+    const runs: ChangedRun[] = [];
+    for (let index = 0; index < countTables(sizeBytes); index++) {
+      signal?.throwIfAborted();
+      const tables = await readTables(readers, index);
+      if (tables.every((table) => table === undefined)) continue;
+      for (const { entry, reader, place, count } of findRuns(readers, tables)) {
+        const from = reader && {
+          path: reader.path,
+          offset: place * CLUSTER,
+          hashes: await reader.readRecordedHashes(place, count),
+        };
+        runs.push({ index: index * L2_ENTRIES + entry, count, ...(from && { from }) });
+      }
+    }
+    return runs;
   });
 }
 

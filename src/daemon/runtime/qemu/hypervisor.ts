@@ -41,7 +41,7 @@ import { toResources } from "./access.ts";
 import { toRootDrive, type Drive } from "./block-nodes.ts";
 import { toMachineConfig, VM_FILES } from "./command.ts";
 import { VmFilter } from "./filter.ts";
-import { flattenDisk } from "./flatten.ts";
+import { flattenChanges, flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import type { FoundQemu, TriedQemu } from "./host.ts";
 import { type HostsDeps, QemuHosts } from "./hosts.ts";
@@ -328,8 +328,8 @@ export class QemuHypervisor implements Hypervisor {
     const { program, chosen } = await this.#hosts.first.chosen();
     const assets = await this.#hosts.first.assets();
     const onProcess = (process: VmProcess) => this.#own(process);
-    const { clock, log, cgroups, layeredDisks } = this.#deps;
-    return { program, chosen, assets, clock, log, cgroups, layeredDisks, onProcess };
+    const { clock, log, cgroups, layeredDisks, disks } = this.#deps;
+    return { program, chosen, assets, clock, log, cgroups, layeredDisks, disks, onProcess };
   }
 
   flatten: Hypervisor["flatten"] = async (input, signal) => {
@@ -337,6 +337,9 @@ export class QemuHypervisor implements Hypervisor {
     const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests };
     return flattenDisk(input, { ...deps, chunks: this.#deps.disks?.source }, signal);
   };
+
+  flattenChanges: Hypervisor["flattenChanges"] = async (input, signal) =>
+    flattenChanges(input, { ...(await this.#replayDeps()), digests: this.memoryDigests }, signal);
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {
     return repairImage(this.layeredDisks, path, () => this.#replayDeps(), signal);

@@ -15,6 +15,7 @@ import { FILE_TYPE, makeCpio } from "../guest/cpio.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { LOAD_MODULES, TIMER_CHECK } from "../guest/guest-init.ts";
 import { getMinMemoryMib } from "../guest/kernel-memory.ts";
+import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
@@ -38,6 +39,8 @@ export interface ReplayDeps {
   readonly log: Log;
   readonly cgroups: VmCgroups;
   readonly layeredDisks: LayeredDisks;
+  /** Serves a root file system that is `onDemand`. */
+  readonly disks?: Pick<DiskServer, "attach"> | undefined;
   /** Called when the process starts, so that it is not mistaken for a leftover. */
   readonly onProcess: (process: VmProcess) => void;
 }
@@ -160,6 +163,7 @@ async function bootAndReplay(
       memory: { path: VM_FILES.memory, share: true },
       disk: toRootDrive(dir, disk),
       rootfs,
+      disks: deps.disks,
       volumes: drives,
       guestPorts: [],
       start: {

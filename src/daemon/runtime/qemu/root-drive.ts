@@ -45,9 +45,10 @@ export function createRootDrive(
       await qmp.execute("blockdev-del", { "node-name": ROOTFS_NODE });
       for (const { path } of readDisk(vmDisk(vm.dir)).files) await rm(path);
     },
-    async insert({ rootfsPath, diskBytes }, syncs) {
-      const empty = await layeredDisks.withOverlay({ sizeBytes: diskBytes, files: [] });
-      const disk = await replaceDiskFiles(vmDisk(vm.dir).dir, empty);
+    async insert({ rootfsPath, diskBytes }, below, syncs) {
+      const files = below.map((file) => ({ ...file, isInherited: true }));
+      const wanted = await layeredDisks.withOverlay({ sizeBytes: diskBytes, files });
+      const disk = await replaceDiskFiles(vmDisk(vm.dir).dir, wanted);
       await addRootfs(rootfsPath);
       await switchTo(toDriveNode(ROOT_DRIVE, toRootDrive(vm.dir, disk), ROOTFS_NODE, syncs));
     },

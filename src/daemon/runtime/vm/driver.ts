@@ -8,6 +8,7 @@ import { volumesFrom } from "./folders/data-paths.ts";
 import { endLeftovers } from "./folders/leftovers.ts";
 import { hasSavedMemory, isPaused, readVmRecord, requireVmRecord } from "./folders/vm-folder.ts";
 import type { Hypervisor } from "./hypervisor.ts";
+import { snapshotSandboxDisk } from "./operations/disk-snapshot.ts";
 import { forkGuest } from "./operations/fork.ts";
 import { createDriverLayers } from "./operations/layers.ts";
 import { createLiveVolumes } from "./operations/live-volumes.ts";
@@ -50,6 +51,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     warm: starts.warm,
     prepareBase: starts.prepareBase,
     snapshotSandbox: (input, options) => snapshotSandbox(vms, input, options),
+    snapshotDisk: (input, options) => snapshotSandboxDisk(vms, starts.bases, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
     pause: ({ sandboxId, isDiskOnly = false, sync }, { signal } = {}) =>

@@ -21,7 +21,7 @@ import {
   type Random,
   type SaveSize,
 } from "../../../domain/index.ts";
-import type { DiskLocation } from "../disk/disk-folder.ts";
+import type { DiskEntry, DiskLocation } from "../disk/disk-folder.ts";
 import { LayeredDisks } from "../disk/layered-disks.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
@@ -138,6 +138,11 @@ export interface Hypervisor {
     input: Parameters<RuntimeDriver["flattenSnapshot"]>[0],
     signal: AbortSignal,
   ): ReturnType<RuntimeDriver["flattenSnapshot"]>;
+  /** Implements `RuntimeDriver.flattenChanges`. */
+  flattenChanges: (
+    input: Parameters<NonNullable<RuntimeDriver["flattenChanges"]>>[0],
+    signal: AbortSignal,
+  ) => Promise<DriverSnapshot>;
   /** Implements `RuntimeDriver.measureSave`. */
   measureSave(pid: number, dir: string): Promise<SaveSize>;
   /** Replays the journal of a volume's image, if a guest has left it open. */
@@ -353,9 +358,14 @@ export interface RootDrive {
   eject(): Promise<void>;
   /**
    * Gives the empty drive a new disk over the image. Flushes nothing.
+   * @param below files between the two, to which the VM gets links
    * @param syncs the guest's flushes reach the host's disk
    */
-  insert(image: Pick<SnapshotRecord, "rootfsPath" | "diskBytes">, syncs: boolean): Promise<void>;
+  insert(
+    image: Pick<SnapshotRecord, "rootfsPath" | "diskBytes">,
+    below: readonly DiskEntry[],
+    syncs: boolean,
+  ): Promise<void>;
 }
 
 /** A VM that has not loaded its snapshot's state yet. */

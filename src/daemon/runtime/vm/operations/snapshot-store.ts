@@ -64,6 +64,7 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
     },
     verifySnapshot: ({ dir }, mayBlock) => findProblem(readIntactSnapshot(format, dir, mayBlock)),
     flattenSnapshot: (input, { signal } = {}) => hypervisor.flatten(input, vms.until(signal)),
+    flattenChanges: (input, { signal } = {}) => hypervisor.flattenChanges(input, vms.until(signal)),
     exportSnapshot: (snapshot, options = {}) => exportFiles(vms, snapshot, options),
     copySnapshot: (input, { signal } = {}) =>
       write(input.dir, () => copyFiles(hypervisor, input, signal)),

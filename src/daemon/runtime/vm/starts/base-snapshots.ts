@@ -17,6 +17,7 @@ import {
   explainFailure,
   fitsSize,
   isNoFile,
+  needsOwnBoot,
   toGuestSize,
   toMachineKey,
   untilAborted,
@@ -28,6 +29,7 @@ import {
   type DiskLocation,
   createDiskFolder,
 } from "../../disk/disk-folder.ts";
+import { toSealedPart } from "../../disk/layered-disks.ts";
 import { canBootBase } from "../../guest/guest-agent.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
 import { assertKernelFits, getMinMemoryMib } from "../../guest/kernel-memory.ts";
@@ -83,7 +85,7 @@ export function findSizeClass(
  * that needs a boot of its own, so that its sandboxes are ready at once.
  */
 export function findTemplateClass(guest: GuestSpec): SizeClass | undefined {
-  if (guest.probe !== undefined || guest.start !== undefined) return undefined;
+  if (needsOwnBoot(guest)) return undefined;
   const size = toGuestSize(guest);
   const doubled = { cpus: size.cpus * 2, memoryMib: size.memoryMib * 2 };
   return findSizeClass(size, doubled) ?? findSizeClass(size, size);
@@ -135,6 +137,8 @@ export interface ImageOnBase {
   readonly architecture: string;
   /** What was written over the image before. The snapshot gets links to its files. */
   readonly disk?: DiskLocation;
+  /** A VM goes on writing to `disk`, so only its sealed layers are taken. */
+  readonly isWritten?: boolean;
   /** The new snapshot's folder. */
   readonly dir: string;
 }
@@ -246,7 +250,7 @@ export class BaseSnapshots {
   /** @returns the bytes that only the new snapshot takes */
   async #publish(
     base: DriverSnapshot,
-    { dir, rootfsPath, disk }: ImageOnBase,
+    { dir, rootfsPath, disk, isWritten = false }: ImageOnBase,
     diskBytes: number,
     signal: AbortSignal,
   ) {
@@ -257,7 +261,9 @@ export class BaseSnapshots {
       for (const name of format.stateFiles) await link(join(base.dir, name), join(work, name));
       const createDisk = ({ files }: Pick<Disk, "files">) =>
         createDiskFolder(snapshotDisk(work).dir, { sizeBytes: diskBytes, files });
-      await (disk === undefined ? createDisk({ files: [] }) : layeredDisks.read(disk, createDisk));
+      await (disk === undefined
+        ? createDisk({ files: [] })
+        : layeredDisks.read(disk, (all) => createDisk(isWritten ? toSealedPart(all) : all)));
       await layeredDisks.seal(snapshotDisk(work), { signal });
       const { machine } = await readSnapshot(base);
       await publishSnapshot(this.#deps.hypervisor, work, dir, {

@@ -3,6 +3,7 @@
  * one pool serves all images.
  */
 import type { DriverSnapshot, PoolKind } from "../../../../domain/index.ts";
+import { snapshotDisk } from "../folders/vm-folder.ts";
 import type { NetworkPolicy, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
 import { readDiskSize } from "../snapshots/template-boot.ts";
 import { BaseSnapshots, toBaseGuest } from "./base-snapshots.ts";
@@ -44,11 +45,15 @@ export async function assignImage(
   { hypervisor }: RestoreDeps,
   warm: WarmVm,
   kind: PoolKind,
-  { record, network, resources, guestPorts }: RestoreConfig,
+  { snapshot, record, network, resources, guestPorts }: RestoreConfig,
 ): Promise<WarmVm> {
   const { vm } = warm;
   const { rootfsPath, diskBytes, machine } = record;
-  await vm.rootDrive.insert(record, resources.skipsDiskSync !== true);
+  const [disks, written] = [hypervisor.layeredDisks, snapshotDisk(snapshot.dir)];
+  await disks.check(written);
+  await disks.read(written, ({ files }) =>
+    vm.rootDrive.insert(record, files, resources.skipsDiskSync !== true),
+  );
   const ports = await vm.claimPorts(guestPorts, {});
   await vm.setNetwork(network, ports);
   if (resources.cpuMillis !== kind.guest.cpuMillis)

@@ -45,6 +45,7 @@ test("builds with equal results publish their artifact once", async () => {
     },
     store: {
       find: () => ({ artifactId: "rfs-base", path: "/base", digest }),
+      findDigest: () => ({ path: "/base" }),
       manifest: () => manifest,
       packages: nothing,
       async addSidecar(_digest: string, { artifact }: { artifact: ArtifactRecord }) {

@@ -22,7 +22,7 @@ test.each(["forget", "stop"])("a stage holds no result after %s has failed", asy
     driver: {
       capabilities: toCapabilities(["buildSteps"]),
       restore: onDisk("restore"),
-      snapshotSandbox: onDisk("snapshot"),
+      snapshotSandbox: async () => ({}),
       remove: onDisk("stop"),
       guest: async () => ({ folders: { make: onDisk("make") } }),
     },

@@ -61,6 +61,18 @@ const left = async () => {
 const nothing = { artifacts: [], scratch: [], files: [] };
 
 describe("a commit", () => {
+  it("stores its options for storage apart, and is on demand only without memory", async () => {
+    await expect(commit("c1", { on_demand: true })).rejects.toThrow("needs the mode filesystem");
+    await expect(commit("c1", { expire_after_s: 60 })).rejects.toThrow("runs 0.3.0");
+    Object.assign(node.node, { features: ["disk_commits"] });
+    const id = await commit("c1", { expire_after_s: 60 });
+    expect(job(id).commit).toEqual({ sandbox_id: "sb-1" });
+    expect(await committed(id)).toMatchObject({ expire_after_s: 60 });
+    await expect(commit("c1", { expire_after_s: 61 })).rejects.toMatchObject({
+      code: "request_id_conflict",
+    });
+  });
+
   it("freezes the sandbox once and publishes its root filesystem and memory", async () => {
     const id = await commit("c1", { display_name: "mine", labels: { of: "me" } });
     expect(await settled(id)).toMatchObject({

@@ -6,7 +6,11 @@ import {
   submitBuild,
   type BuildRequestDeps,
 } from "../../../../../src/daemon/control/templates/build-request.ts";
-import { buildTemplateSchema, type CallContext } from "../../../../../src/domain/index.ts";
+import {
+  buildTemplateSchema,
+  storageOptions,
+  type CallContext,
+} from "../../../../../src/domain/index.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
 import { aNode } from "../../../../support/fake-http-service.ts";
 import { memoryRecords, noTemplateQuota } from "../../../../support/records.ts";
@@ -14,16 +18,11 @@ import { memoryRecords, noTemplateQuota } from "../../../../support/records.ts";
 const context: CallContext = { requestId: "r", actor: "socket" };
 const request = buildTemplateSchema.parse({ stages: [{ image: "example.com/a:1", steps: [] }] });
 
-test("steps that a minority had accepted are accepted again, and other steps are refused", async () => {
-  const once = memoryRecords(await openMemoryCatalog());
-  // A proposer that gets no majority applies its change to what it reads then.
-  const update: Records["update"] = async (kind, id, change, options) => {
-    await once.update(kind, id, change, options);
-    return once.update(kind, id, change, options);
-  };
+function createDeps(records: Records, onDemandBuilds = false) {
   let now = 0;
-  const deps = {
-    records: { ...once, update },
+  return {
+    records,
+    onDemandBuilds,
     templateQuota: noTemplateQuota,
     nodes: { self: "node-a", all: () => [aNode({ driver: "qemu" })] },
     builds: { reconcile: () => undefined },
@@ -33,9 +32,42 @@ test("steps that a minority had accepted are accepted again, and other steps are
     jobDeadlineMs: 60_000,
     checkReference: () => undefined,
   } as unknown as BuildRequestDeps;
+}
+
+test("steps that a minority had accepted are accepted again, and other steps are refused", async () => {
+  const once = memoryRecords(await openMemoryCatalog());
+  // A proposer that gets no majority applies its change to what it reads then.
+  const update: Records["update"] = async (kind, id, change, options) => {
+    await once.update(kind, id, change, options);
+    return once.update(kind, id, change, options);
+  };
+  const deps = createDeps({ ...once, update });
   const jobId = await reserveBuild(deps, context);
   expect(await submitBuild(deps, request, context, jobId)).toBe(jobId);
   await expect(submitBuild(deps, request, context, jobId)).rejects.toMatchObject({
     code: "job_not_active",
   });
+});
+
+test.each([
+  [false, {}, {}],
+  [true, {}, { on_demand: true, copies: 2 }],
+  [true, { on_demand: false }, {}],
+  [false, { on_demand: true, copies: 3 }, { on_demand: true, copies: 3 }],
+  [false, { expire_after_s: 60 }, { expire_after_s: 60 }],
+])("with the default %s, the options %j are stored as %j", async (isDefault, options, stored) => {
+  const records = memoryRecords(await openMemoryCatalog());
+  const id = await submitBuild(createDeps(records, isDefault), { ...request, ...options }, context);
+  const { request: image = {}, build } = records.get("job", id) ?? {};
+  expect(storageOptions(image)).toEqual(stored);
+  // 0.3.0 refuses other fields here.
+  expect(Object.keys(build ?? {})).toEqual(["stages"]);
+});
+
+test.each([
+  [{ copies: 3 }, "copies needs on_demand"],
+  [{ as_image: true, on_demand: false }, "on_demand excludes as_image"],
+])("the options %j are refused", async (options, text) => {
+  const deps = createDeps(memoryRecords(await openMemoryCatalog()));
+  await expect(submitBuild(deps, { ...request, ...options }, context)).rejects.toThrow(text);
 });
