@@ -4,7 +4,6 @@ import { once } from "node:events";
 import { existsSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, it } from "vitest";
-import { range } from "../../support/chunks.ts";
 import {
   listStoredChunks,
   numberedChunks,
