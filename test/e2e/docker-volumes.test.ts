@@ -84,6 +84,11 @@ test("a volume stands for a host folder only if this user has said so", async ()
   expect(await docker("volume ls -q --filter dangling=true")).not.toContain("host");
   expect(await docker("inspect -f {{.Config.Labels}} writer")).toBe("map[]");
   await docker("rm writer");
+  for (const mount of ["host:/out", "host:/out:share"]) {
+    const native = await user.start(`run --rm --cpus 1 -m 160m -v ${mount} ${BOX} echo ran`);
+    const stderr = expect.stringContaining("stands for a host folder") as string;
+    expect(await native.ended).toMatchObject({ stdout: "", stderr });
+  }
 
   const { client_data } = await user.call("GET", "/volumes/host");
   await user.call("POST", "/volumes", { name: "copied", client_data });

@@ -3,7 +3,7 @@
  * and the signed options, and a container gets an ordinary bind.
  */
 import { z } from "zod";
-import { VOLUME_BYTES, type VolumeInfo, readOwner } from "../../domain/index.ts";
+import { VOLUME_BYTES, type VolumeInfo, standsForHostFolder } from "../../domain/index.ts";
 import { unsupported } from "./container-config.ts";
 import type { ContainerMount } from "./container-mounts.ts";
 import { OWNER } from "./containers.ts";
@@ -21,12 +21,8 @@ const optionsSchema = z.strictObject({
 const dataSchema = z.object({ options: optionsSchema, signature: z.string() });
 
 /** Its owner names the machine, which a node of 0.3.0 keeps although it drops `client_data`. */
-export const isBindVolume = (volume: Volume): boolean => {
-  const owner = readOwner(volume);
-  return (
-    (owner?.client === OWNER.client && owner.id !== undefined) || readBindData(volume) !== undefined
-  );
-};
+export const isBindVolume = (volume: Volume): boolean =>
+  standsForHostFolder(volume) || readBindData(volume) !== undefined;
 
 /** Others can write this data, so only `toBind` may act on it. */
 export function readBindData({ client_data = "null" }: Volume) {

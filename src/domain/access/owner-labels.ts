@@ -37,6 +37,12 @@ export function readOwner({ owner, labels = {} }: Owned): ManagingClient | undef
   return undefined;
 }
 
+/** docker-api names its machine only in a volume with `o=bind`, whose own disk stays unused. */
+export function standsForHostFolder(volume: Owned): boolean {
+  const owner = readOwner(volume);
+  return owner?.client === "docker" && owner.id !== undefined;
+}
+
 /** Makes a test for `CLIENT`, which fits all instances, or `CLIENT:ID`. Undefined fits all. */
 export function ownerFilter(text: string | undefined): (object: Owned) => boolean {
   if (text === undefined) return () => true;

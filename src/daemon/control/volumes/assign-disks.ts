@@ -43,7 +43,7 @@ function assertNotShared({ project, volumes = [] }: SandboxInfo, others: readonl
  */
 export function assignDisks(
   info: SandboxInfo,
-  volumes: Pick<Volumes, "has" | "imagePath" | "assertNotHeld">,
+  volumes: Pick<Volumes, "has" | "get" | "imagePath" | "assertNotHeld">,
   others: readonly SandboxInfo[],
 ): { assigned: VolumeMount[] | undefined; disks: DriverVolume[] } {
   const { project, mounts, purpose } = info;

@@ -3,6 +3,7 @@ import {
   AppError,
   assertVolumeFree,
   qualifiedName,
+  standsForHostFolder,
   type DriverVolume,
   type SandboxInfo,
   type VolumeMount,
@@ -32,11 +33,11 @@ export function assertUnused(sandboxes: Iterable<SandboxInfo>, key: string, advi
 
 /**
  * Nothing may happen between this and the moment when the new sandbox is among the others.
- * @throws AppError volume_not_found, volume_in_use, volume_busy, move_in_progress
+ * @throws AppError volume_not_found, volume_in_use, volume_busy, move_in_progress, invalid_request
  */
 export function takeVolumes(
   wanted: readonly VolumeMount[],
-  volumes: Pick<Volumes, "has" | "imagePath" | "assertNotHeld">,
+  volumes: Pick<Volumes, "get" | "imagePath" | "assertNotHeld">,
   sandboxes: Iterable<SandboxInfo>,
   project?: string,
 ): DriverVolume[] {
@@ -44,7 +45,12 @@ export function takeVolumes(
   return wanted.map((mount) => {
     const { name, path, read_only = false } = mount;
     const key = qualifiedName(project, name);
-    if (!volumes.has(key)) throw new AppError("volume_not_found", `volume ${name} not found`);
+    const volume = volumes.get(key);
+    if (volume === undefined) throw new AppError("volume_not_found", `volume ${name} not found`);
+    if (standsForHostFolder(volume)) {
+      const what = `the volume ${name} stands for a host folder, which only docker-api mounts`;
+      throw new AppError("invalid_request", `${what}: name the folder instead of the volume`);
+    }
     volumes.assertNotHeld(key);
     assertVolumeFree(mount, volumeUsers(others, key));
     return { name, path: volumes.imagePath(key), mountPath: path, readOnly: read_only };
