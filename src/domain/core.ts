@@ -46,6 +46,7 @@ export * from "./sandbox/sandbox-end.ts";
 export * from "./node/chunk-store-text.ts";
 export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";
+export * from "./node/image-packs-text.ts";
 export * from "./node/storage-state.ts";
 export * from "./base/text.ts";
 export * from "./base/timestamp.ts";

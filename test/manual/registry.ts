@@ -34,6 +34,10 @@ async function writeLayout(dir: string): Promise<void> {
 
 export async function serveBusybox({ handlers }: SecretServer, dir: string): Promise<void> {
   await writeLayout(dir);
+  handlers.set(
+    "/v2/library/busybox/manifests/0.0",
+    (_, response) => void response.writeHead(404).end(),
+  );
   const blobs = (await readdir(join(dir, "blobs/sha256"))).map((name) => `blobs/sha256/${name}`);
   for (const file of ["index.json", ...blobs]) {
     const bytes = await readFile(join(dir, file));

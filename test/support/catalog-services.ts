@@ -35,7 +35,7 @@ export async function catalogServices(nodes: readonly NodeFact[] = [aNode()]) {
   const nodeId = nodes[0]?.node_id;
   const deps = {
     nodeId,
-    store: { diskBytes: () => undefined },
+    store: { diskBytes: () => undefined, findDigest: () => undefined },
     catalog,
     records,
     random: realRandom,

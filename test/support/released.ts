@@ -58,6 +58,7 @@ const MAY_CHANGE = new Set([
   "compat_checked_unix",
   "disk_bytes",
   "artifact_disk_bytes",
+  "artifact_own_bytes",
   "used_bytes",
   "last_used_at",
   // A webhook's attempts go on, and the time of its last delivery is kept in memory only.

@@ -2366,7 +2366,7 @@ export type Artifact = {
   created_at: string;
   updated_at: string;
   holders: Array<string>;
-  /** what it takes on the disk of the responding node, if it is there */
+  /** what it takes on the responding node if it is there, with its shared chunks */
   disk_bytes?: number;
   /** who signed the provenance; only when a single artifact is requested */
   provenance_status?: "unknown" | "member" | "foreign" | "invalid";
@@ -4083,6 +4083,11 @@ export type Image = {
   created_at: string;
   /** of its files */
   size_bytes: number;
+  /** what an image that is stored in chunks consists of, from its base up; images that have a part with the same key share its bytes */
+  parts?: Array<{
+    key: string;
+    bytes: number;
+  }>;
   /** without variables if the caller may not run it */
   config: {
     architecture: string;
@@ -4610,6 +4615,28 @@ export type Node = {
       /** guests whose chunks do not arrive */
       waiting_guests: number;
       /** why guests wait, if that is known */
+      problem?: string;
+    };
+    /** the on-demand images that it holds, as of the last collection; absent without any */
+    image_packs?: {
+      /** space that the packs take */
+      bytes: number;
+      /** the part of bytes that no image needs */
+      unused_bytes: number;
+      /** what the images would take as whole files */
+      unshared_bytes: number;
+      images: number;
+      largest: Array<{
+        artifact_id: string;
+        template_id?: string;
+        project?: string;
+        image: string;
+        /** of its files */
+        bytes: number;
+        /** what its removal would free */
+        own_bytes: number;
+      }>;
+      /** why unused chunks cannot be removed */
       problem?: string;
     };
     /** space that only users can free; absent on nodes of earlier releases */
@@ -7630,6 +7657,28 @@ export type StorageList = {
       /** why guests wait, if that is known */
       problem?: string;
     };
+    /** the on-demand images that it holds, as of the last collection; absent without any */
+    image_packs?: {
+      /** space that the packs take */
+      bytes: number;
+      /** the part of bytes that no image needs */
+      unused_bytes: number;
+      /** what the images would take as whole files */
+      unshared_bytes: number;
+      images: number;
+      largest: Array<{
+        artifact_id: string;
+        template_id?: string;
+        project?: string;
+        image: string;
+        /** of its files */
+        bytes: number;
+        /** what its removal would free */
+        own_bytes: number;
+      }>;
+      /** why unused chunks cannot be removed */
+      problem?: string;
+    };
     /** space that only users can free; absent on nodes of earlier releases */
     held_by?: {
       paused_sandboxes: {
@@ -7774,8 +7823,12 @@ export type Template = {
   artifact_digest: string;
   /** size of the root filesystem, with its free space */
   artifact_size_bytes: number;
-  /** what the root filesystem takes on the disk of the responding node, if it is there */
+  /** what the root filesystem takes on the disk of the responding node, if it is there; with the chunks that other images share */
   artifact_disk_bytes?: number;
+  /** on demand only: the size of its files */
+  artifact_data_bytes?: number;
+  /** on demand only, and not for other projects: the space that no other template needs. Measured for the operator's templates on their holders, else estimated from the layers that the owner's templates share */
+  artifact_own_bytes?: number;
   replicas: Array<Replica>;
   desired_nodes: Array<string>;
   /** desired_nodes hold the image whole; the others fetch what their sandboxes read */

@@ -5,7 +5,7 @@ import type { Container } from "./containers.ts";
 import type { Engine } from "./engine.ts";
 import { ignoreErrors } from "./errors.ts";
 import { summarizeImage } from "./image-routes.ts";
-import { listImages } from "./images.ts";
+import { listImages, measureImages } from "./images.ts";
 import { describeVolume, listVolumes } from "./volume-routes.ts";
 
 export async function reportDiskUsage(engine: Engine) {
@@ -28,11 +28,11 @@ export async function reportDiskUsage(engine: Engine) {
       SizeRootFs: SizeRw + (image?.size_bytes ?? 0),
     };
   };
+  const { shared, totalBytes } = measureImages(images);
   return {
-    LayersSize: images.reduce((sum, { size_bytes }) => sum + size_bytes, 0),
+    LayersSize: totalBytes,
     Images: images.map((image) => ({
-      ...summarizeImage(image),
-      SharedSize: 0,
+      ...summarizeImage(image, shared.get(image.template_id)),
       Containers: containers.filter((one) => getTemplateId(one) === image.template_id).length,
     })),
     Containers: await new PQueue({ concurrency: 8 }).addAll(

@@ -16,6 +16,7 @@ import {
   listImages,
   listTags,
   loginSchema,
+  measureImages,
   publishImage,
   pullImage,
   readJsonHeader,
@@ -38,12 +39,12 @@ const describe = (image: ImageInfo) => ({
   VirtualSize: image.size_bytes,
 });
 
-export const summarizeImage = (image: ImageInfo) => ({
+export const summarizeImage = (image: ImageInfo, SharedSize = -1) => ({
   ...describe(image),
   ParentId: "",
   Created: Math.floor(Date.parse(image.created_at) / 1_000),
   Labels: image.config.labels,
-  SharedSize: -1,
+  SharedSize,
   Containers: -1,
 });
 
@@ -109,10 +110,12 @@ export const imageRoutes: EngineRoutes = {
       dangling: ({ names }, value) => (names.length === 0) === isTrue(value),
     });
     const patterns = (readFilters(call)["reference"] ?? []).map(parseReferencePattern);
-    const images = (await listImages(client))
+    const all = await listImages(client);
+    const shared = call.flag("shared-size") ? measureImages(all).shared : undefined;
+    return all
       .filter(fits)
-      .flatMap((image) => withMatchingNames(image, patterns));
-    return images.map(summarizeImage);
+      .flatMap((image) => withMatchingNames(image, patterns))
+      .map((image) => summarizeImage(image, shared?.get(image.template_id)));
   },
   async "GET /images/*/json"({ client }, _call, name) {
     const image = await getImage(client, name);

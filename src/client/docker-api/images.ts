@@ -8,8 +8,10 @@ import {
   type RegistryWait,
   type RemoveImageOptions,
   isAppError,
+  measureSharing,
   splitLocalImage,
   toDockerHealthCheck,
+  toPartedImage,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { requireReady } from "../api/job-follow.ts";
@@ -41,6 +43,17 @@ export const loginSchema = z
 
 export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
   (await client.call("GET /v1/images", { query: { name } })).items;
+
+/** Returns docker's `SharedSize` by the id of each image's template, and its `LayersSize`. */
+export function measureImages(images: readonly ImageInfo[]) {
+  const { sharedBytes, totalBytes } = measureSharing(
+    images.map(({ template_id, rootfs_digest: digest = template_id, size_bytes, parts }) =>
+      toPartedImage({ digest, data_bytes: size_bytes, parts }),
+    ),
+  );
+  const shared = new Map(images.map(({ template_id }, at) => [template_id, sharedBytes[at]]));
+  return { shared, totalBytes };
+}
 
 /** A loaded image has the id and the layers of its archive. Any other image is one layer. */
 export const getIdentity = ({ identity, template_id, rootfs_digest }: ImageInfo): ImageIdentity =>

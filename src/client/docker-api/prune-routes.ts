@@ -5,7 +5,7 @@ import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { compileFilters, isTrue, readFilters } from "./filters.ts";
-import { listImages, removeImage } from "./images.ts";
+import { listImages, measureImages, removeImage } from "./images.ts";
 import { listVolumes, removeVolume } from "./volume-routes.ts";
 
 interface Prunable {
@@ -60,8 +60,10 @@ export const pruneRoutes: EngineRoutes = {
         ({ template_id, variant_of }) => variant_of ?? template_id,
       ),
     );
-    const result = { ImagesDeleted: [] as object[], SpaceReclaimed: 0 };
-    for (const { template_id, names, created_at, config, size_bytes } of await listImages(client)) {
+    const images = await listImages(client);
+    const ImagesDeleted: object[] = [];
+    const deleted = new Set<string>();
+    for (const { template_id, names, created_at, config } of images) {
       if (
         used.has(template_id) ||
         (keepsNamed && names.length > 0) ||
@@ -72,10 +74,12 @@ export const pruneRoutes: EngineRoutes = {
         (await removeImage(client, template_id, { all_names: true }).catch(
           ignoreErrors("image_not_found", "template_protected", "template_in_use"),
         )) ?? [];
-      result.ImagesDeleted.push(...removed);
-      if (removed.some((one) => "Deleted" in one)) result.SpaceReclaimed += size_bytes;
+      ImagesDeleted.push(...removed);
+      if (removed.some((one) => "Deleted" in one)) deleted.add(template_id);
     }
-    return result;
+    const kept = images.filter(({ template_id }) => !deleted.has(template_id));
+    const freed = measureImages(images).totalBytes - measureImages(kept).totalBytes;
+    return { ImagesDeleted, SpaceReclaimed: Math.max(0, freed) };
   },
   async "POST /volumes/prune"(engine, call) {
     const fits = compilePrune(engine, call, "all");

@@ -1,6 +1,6 @@
 /** Prometheus metrics of the chunk store and the disk server. */
 import { Counter, Gauge, type Registry } from "prom-client";
-import type { ChunkStoreUsage } from "../../domain/index.ts";
+import type { ChunkStoreUsage, ImagePacks } from "../../domain/index.ts";
 
 interface ChunkFigures extends ChunkStoreUsage {
   readonly evictedBytes: number;
@@ -11,6 +11,7 @@ interface ChunkFigures extends ChunkStoreUsage {
 export interface ChunkMetrics {
   fetched(reason: string, bytes: number): void;
   watch(read: () => ChunkFigures): void;
+  watchPacks(read: () => ImagePacks | undefined): void;
 }
 
 export function countChunks(registry: Registry, prefix: string): ChunkMetrics {
@@ -41,6 +42,32 @@ export function countChunks(registry: Registry, prefix: string): ChunkMetrics {
   gauge("chunk_waiting_guests", "Guests that have waited over 2 s for a chunk", "waitingGuests");
   counter("chunk_evicted_bytes_total", "Size of the chunks evicted from the cache", "evictedBytes");
   counter("disk_server_restarts_total", "Times the disk server ended while in use", "restarts");
+  let readPacks: (() => ImagePacks | undefined) | undefined;
+  const packGauge = (name: string, help: string, pick: (packs: ImagePacks) => number) =>
+    new Gauge({
+      name: `${prefix}image_packs_${name}`,
+      help,
+      registers,
+      collect() {
+        const packs = readPacks?.();
+        this.set(packs === undefined ? 0 : pick(packs));
+      },
+    });
+  packGauge("bytes", "Space that the packs of held on-demand images take", (one) => one.bytes);
+  packGauge(
+    "unused_bytes",
+    "The part of that space which no image needs",
+    (one) => one.unused_bytes,
+  );
+  packGauge(
+    "unshared_bytes",
+    "What these images would take as whole files",
+    (one) => one.unshared_bytes,
+  );
+  packGauge("images", "Images that this node holds in packs", (one) => one.images);
+  packGauge("collection_failing", "1 while unused chunks cannot be removed", (one) =>
+    Number(one.problem !== undefined),
+  );
   const fetched = new Counter({
     name: `${prefix}chunk_fetched_bytes_total`,
     help: "Chunks fetched into the cache, uncompressed, by reason: demand, prefetch or background",
@@ -50,5 +77,6 @@ export function countChunks(registry: Registry, prefix: string): ChunkMetrics {
   return {
     fetched: (reason, bytes) => fetched.inc({ reason }, bytes),
     watch: (source) => void (read = source),
+    watchPacks: (source) => void (readPacks = source),
   };
 }

@@ -40,6 +40,7 @@ import { openPreexistingFiles, type PreexistingFiles } from "../control/disk/pre
 import { pinnedFolders } from "../control/disk/pinned-folders.ts";
 import { createPins, noPins, type Pins } from "../control/disk/pins.ts";
 import { noMounts, watchMounts, type Mounts } from "../control/disk/mounts.ts";
+import { createImagePackMeter } from "../control/disk/image-packs.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
 import { Volumes } from "../control/volumes/volume-store.ts";
@@ -269,7 +270,11 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   const buildCache: BuildCacheSize = { bytes: () => 0 };
   const ready = followReady(catalog, config.node_id);
   const consumers: ConsumerSource = {};
+  const listTemplates = (artifactId: string): string[] => state.onDemand.templates(artifactId);
+  const imagePacks = createImagePackMeter({ store, catalog, clock, listTemplates });
+  deps.metrics.chunks.watchPacks(imagePacks);
   const meter = createDiskMeter({
+    imagePacks,
     consumers: async () => consumers.measure?.(),
     chunkStore: () => state.chunkServices?.status(),
     dir: dirs.work,

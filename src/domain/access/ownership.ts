@@ -65,15 +65,19 @@ export const maySeeTemplate = (caller: Owned | undefined, template: Shareable): 
 
 interface Described extends Owned {
   readonly display_name?: string | undefined;
+  artifact_own_bytes?: number | undefined;
 }
 
 /**
  * Returns a shared template as a project sees it that does not own it: with the name by which that
- * project finds it, and without the ids of what it was made from.
+ * project finds it, and without the ids of what it was made from. Its own size would tell of the
+ * owner's other images.
  */
 export function templateSeenBy<T extends Described>(project: string | undefined, template: T): T {
   if (maySee({ project }, template)) return template;
   const { display_name: name = "" } = template;
   const display_name = name === "" ? "" : qualifiedName(template.project, name);
-  return { ...template, display_name, origin_sandbox_id: "", parent_id: "" };
+  const seen = { ...template, display_name, origin_sandbox_id: "", parent_id: "" };
+  delete seen.artifact_own_bytes;
+  return seen;
 }

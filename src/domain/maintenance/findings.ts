@@ -6,7 +6,8 @@ import { nodeCapabilities } from "../guest/capabilities.ts";
 import { describeRegistryWait } from "../image/registry-wait.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { chunkStoreText } from "../node/chunk-store-text.ts";
-import type { ChunkStoreStatus, StorageList } from "../node/storage-status.ts";
+import { imagePacksText } from "../node/image-packs-text.ts";
+import type { ChunkStoreStatus, ImagePacks, StorageList } from "../node/storage-status.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
@@ -46,7 +47,17 @@ export function hostFindings(node: NodeFact, { items }: StorageList): Finding[] 
       ...(disk === "ok" || mode === "unknown" ? {} : { fix: storageAdvice(storage) }),
     },
     ...(storage.chunk_store === undefined ? [] : [chunkStoreFinding(storage.chunk_store)]),
+    ...(storage.image_packs === undefined ? [] : [imagePacksFinding(storage.image_packs)]),
   ];
+}
+
+function imagePacksFinding(packs: ImagePacks): Finding {
+  const finding = { check: "image packs", detail: imagePacksText(packs) };
+  if (packs.problem === undefined) return { ...finding, result: "ok" };
+  const fix =
+    "deleted images free no space meanwhile: repair the disk, or delete the template of a damaged " +
+    "image that no other node holds; the node tries again by itself";
+  return { ...finding, result: "warn", fix };
 }
 
 function chunkStoreFinding(status: ChunkStoreStatus): Finding {

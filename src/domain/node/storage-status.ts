@@ -51,6 +51,25 @@ const chunkStoreSchema = z.object({
 });
 export type ChunkStoreStatus = z.infer<typeof chunkStoreSchema>;
 
+const imagePacksSchema = z.object({
+  bytes: z.number().nonnegative().describe("space that the packs take"),
+  unused_bytes: z.number().nonnegative().describe("the part of bytes that no image needs"),
+  unshared_bytes: z.number().nonnegative().describe("what the images would take as whole files"),
+  images: z.number().int().nonnegative(),
+  largest: z.array(
+    z.object({
+      artifact_id: z.string(),
+      template_id: z.string().optional(),
+      project: z.string().optional(),
+      image: z.string(),
+      bytes: z.number().nonnegative().describe("of its files"),
+      own_bytes: z.number().nonnegative().describe("what its removal would free"),
+    }),
+  ),
+  problem: z.string().optional().describe("why unused chunks cannot be removed"),
+});
+export type ImagePacks = z.infer<typeof imagePacksSchema>;
+
 /** The disk's state in the node's fact. */
 export const storageSchema = z.object({
   /** Used share of the bytes, 0 to 100. */
@@ -72,6 +91,9 @@ export const storageSchema = z.object({
   /** Space that the results of build steps take. They go first when space is short. */
   build_cache_bytes: z.number().nonnegative().optional(),
   chunk_store: chunkStoreSchema.optional().describe("absent while it is empty"),
+  image_packs: imagePacksSchema
+    .optional()
+    .describe("the on-demand images that it holds, as of the last collection; absent without any"),
   held_by: z
     .object({
       paused_sandboxes: consumerSchema,

@@ -103,7 +103,7 @@ export const artifactInfoSchema = artifactRecordSchema.omit({ download_token: tr
   disk_bytes: z
     .number()
     .optional()
-    .describe("what it takes on the disk of the responding node, if it is there"),
+    .describe("what it takes on the responding node if it is there, with its shared chunks"),
   provenance_status: z
     .enum(PROVENANCE_STATUSES)
     .optional()

@@ -205,7 +205,19 @@ export const templateInfoSchema = z.object({
   artifact_disk_bytes: z
     .number()
     .optional()
-    .describe("what the root filesystem takes on the disk of the responding node, if it is there"),
+    .describe(
+      "what the root filesystem takes on the disk of the responding node, if it is there; " +
+        "with the chunks that other images share",
+    ),
+  artifact_data_bytes: z.number().optional().describe("on demand only: the size of its files"),
+  artifact_own_bytes: z
+    .number()
+    .optional()
+    .describe(
+      "on demand only, and not for other projects: the space that no other template needs. " +
+        "Measured for the operator's templates on their holders, else estimated from the " +
+        "layers that the owner's templates share",
+    ),
   replicas: z.array(replicaSchema),
   desired_nodes: z.array(z.string()),
   on_demand: z

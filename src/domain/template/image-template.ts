@@ -4,7 +4,7 @@
  */
 import { z } from "zod";
 import { inspectImageSchema } from "../image/image-inspection.ts";
-import { imageConfigSchema } from "../records/artifact-schema.ts";
+import { artifactRecordSchema, imageConfigSchema } from "../records/artifact-schema.ts";
 import { imageIdentitySchema } from "../records/template-purpose.ts";
 
 export const imageTemplateRequestSchema = inspectImageSchema.extend({
@@ -58,6 +58,7 @@ export const imageInfoSchema = z.object({
   rootfs_digest: z.string().optional().describe("of its file system"),
   created_at: z.string(),
   size_bytes: z.number().describe("of its files"),
+  parts: artifactRecordSchema.shape.parts,
   config: imageConfigSchema.describe("without variables if the caller may not run it"),
 });
 export type ImageInfo = z.infer<typeof imageInfoSchema>;

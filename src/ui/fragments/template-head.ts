@@ -174,6 +174,12 @@ export const templateFacts = (
       ],
       ...sizeFacts(template.artifact_size_bytes, template.artifact_disk_bytes),
       [
+        "Own size",
+        template.artifact_own_bytes === undefined
+          ? undefined
+          : `${formatSize(template.artifact_own_bytes)}, which no other template needs`,
+      ],
+      [
         "Leader",
         leader === undefined ? "none, because no job is running" : leaderText(leader, now),
       ],

@@ -21,6 +21,15 @@ function replicaStrip(template: TemplateInfo): Html {
   >`;
 }
 
+function diskSize(template: TemplateInfo): Html {
+  const { artifact_disk_bytes: held, artifact_data_bytes = 0, artifact_own_bytes: own } = template;
+  if (own !== undefined)
+    return html`<div class="sub">
+      ${formatSize(artifact_data_bytes)} of files, ${formatSize(own)} own
+    </div>`;
+  return held === undefined ? nothing : html`<div class="sub">${formatSize(held)} on disk</div>`;
+}
+
 /** Id: `template-row-TEMPLATE`. */
 export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, now: number): Html =>
   html`<tr id="template-row-${template.template_id}">
@@ -48,11 +57,7 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
     </td>
     <td class="num">
       ${template.artifact_size_bytes > 0 ? formatSize(template.artifact_size_bytes) : "–"}
-      ${
-        template.artifact_disk_bytes === undefined
-          ? nothing
-          : html`<div class="sub">${formatSize(template.artifact_disk_bytes)} on disk</div>`
-      }
+      ${diskSize(template)}
     </td>
     <td class="num">${timeAgo(template.updated_at, now)}</td>
   </tr>`;

@@ -61,6 +61,54 @@ const disks = ({ items }: StorageList, now: number): Html =>
     ),
   );
 
+const listPacks = ({ items }: StorageList) =>
+  items.flatMap(({ node_id, image_packs }) => (image_packs ? { node_id, ...image_packs } : []));
+
+type NodePacks = ReturnType<typeof listPacks>[number];
+
+const packTotals = (all: readonly NodePacks[]): Html =>
+  storageTable(
+    "Packs of the nodes",
+    ["Node", "Images", "Packs", "Without sharing", "Unused"],
+    all.map(
+      (one) =>
+        html`<tr>
+          <th scope="row"><a href="/ui/nodes/${one.node_id}">${one.node_id}</a></th>
+          <td>${one.images}</td>
+          <td>${formatSize(one.bytes)}</td>
+          <td>${formatSize(one.unshared_bytes)}</td>
+          <td>
+            ${formatSize(one.unused_bytes)}
+            ${one.problem === undefined ? nothing : html`<p class="err">${one.problem}</p>`}
+          </td>
+        </tr>`,
+    ),
+  );
+
+const LARGEST_IMAGES = 10;
+
+function imageSections(list: StorageList): Html {
+  const all = listPacks(list);
+  if (all.length === 0) return nothing;
+  const rows = all
+    .flatMap(({ node_id, largest }) => largest.map((image) => ({ node_id, ...image })))
+    .sort((a, b) => b.own_bytes - a.own_bytes)
+    .slice(0, LARGEST_IMAGES)
+    .map(({ node_id, template_id, artifact_id, image, project, bytes, own_bytes }) => {
+      const path = template_id ? `templates/${template_id}` : `artifacts/${artifact_id}`;
+      return html`<tr>
+        <th scope="row"><a href="/ui/${path}">${image || artifact_id}</a></th>
+        <td>${project ?? (template_id === undefined ? "none" : "operator")}</td>
+        <td>${node_id}</td>
+        <td>${formatSize(bytes)}</td>
+        <td>${formatSize(own_bytes)}</td>
+      </tr>`;
+    });
+  const heads = ["Image", "Owner", "Node", "Size", "Own size"];
+  return html`${section("On-demand images", all.length, () => packTotals(all))}
+  ${section("Largest images by their own size", rows.length, () => storageTable("Largest images", heads, rows))}`;
+}
+
 const LISTED = 200;
 
 const notListed = ({ items }: GcReport): Html =>
@@ -169,7 +217,7 @@ export const storagePage = (list: StorageList, plan: GcReport, now: number): Htm
         ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`,
       ),
     )}
-    ${disks(list, now)}
+    ${disks(list, now)} ${imageSections(list)}
     ${section("Artifacts to be removed", plan.items.length, () => artifacts(plan, now))}
     ${notListed(plan)}
     ${section("Copies to be removed for disk space", plan.evictions.length, () => evictions(plan))}

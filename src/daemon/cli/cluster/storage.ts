@@ -3,6 +3,8 @@ import {
   chunkStoreText,
   formatBytes,
   consumersText,
+  imagePacksText,
+  largestImagesText,
   largestObjectsText,
   largestProjectsText,
 } from "../../../domain/core.ts";
@@ -46,6 +48,14 @@ function storageText({ items, error }: StorageList): string {
   const chunks = items.flatMap(({ node_id, chunk_store }) =>
     chunk_store === undefined ? [] : [`${node_id} keeps ${chunkStoreText(chunk_store)}\n`],
   );
+  const packs = items.flatMap(({ node_id, image_packs: found }) => {
+    if (found === undefined) return [];
+    const largest = plain(largestImagesText(found));
+    return [
+      `${node_id} keeps ${plain(imagePacksText(found))}\n`,
+      largest === "" ? "" : `largest images on ${node_id}, by what each alone takes: ${largest}\n`,
+    ];
+  });
   const held = items.flatMap(({ node_id, held_by }) =>
     consumersText(held_by) === "" ? [] : [`${node_id} keeps ${consumersText(held_by)}\n`],
   );
@@ -57,5 +67,5 @@ function storageText({ items, error }: StorageList): string {
     ];
   });
   const missing = error === undefined ? "" : `\nsome nodes did not respond: ${error}\n`;
-  return `${rows}${held.join("")}${caches.join("")}${chunks.join("")}${largest.join("")}${missing}`;
+  return [rows, ...held, ...caches, ...chunks, ...largest, ...packs, missing].join("");
 }

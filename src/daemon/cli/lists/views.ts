@@ -195,18 +195,32 @@ function hasReference(
   );
 }
 
-export const templateView = (names?: ImageNames): ListView<TemplateInfo> => ({
+const sizeText = (bytes: number | undefined): string => (bytes ? formatBytes(bytes) : "");
+
+/** @param isTerminal scripts read the table by the positions of its released columns */
+export const templateView = (names?: ImageNames, isTerminal = false): ListView<TemplateInfo> => ({
   id: (one) => one.template_id,
   createdAt: (one) => one.created_at,
   fields: {
     Name: (one) => one.display_name,
     Image: (one) => shortImage(one.image_info),
     Status: (one) => one.status,
-    Size: (one) => (one.artifact_disk_bytes ? formatBytes(one.artifact_disk_bytes) : ""),
+    Size: (one) => sizeText(one.artifact_disk_bytes ?? one.artifact_data_bytes),
+    OwnSize: ({ artifact_own_bytes: bytes }) => (bytes === undefined ? "" : formatBytes(bytes)),
     Owner: ownerText,
     Labels: (one) => one.labels,
   },
-  columns: ["ID", "Name", "Image", "Status", "Size", "Owner", "Age"],
+  columns: [
+    "ID",
+    "Name",
+    "Image",
+    "Status",
+    "Size",
+    ...(isTerminal ? ["OwnSize"] : []),
+    "Owner",
+    "Age",
+  ],
+  optional: ["OwnSize"],
   filters: {
     id: (one, typed) => isIdOf(one.template_id, typed),
     name: (one, typed) => hasName(one.display_name, typed),

@@ -129,6 +129,7 @@ function printResults(
   if (flags.quiet !== true)
     io.err(`${results.size} of ${images.length} images in ${elapsedText}: ${countsText(counts)}\n`);
   if (counts.failed === 0) return;
-  io.err(`# These images have failed. pull --file reads the lines as they are.\n`);
+  const start = flags.quiet === true ? "#" : "error:";
+  io.err(`${start} these images have failed; pull --file reads the lines as they are\n`);
   io.err(listUnready(images, results, false).join(""));
 }

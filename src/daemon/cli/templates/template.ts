@@ -135,7 +135,7 @@ export function registerTemplateList(list: Command, context: CliContext): void {
         const wasReleased = isWide || list.name() === "list";
         printList(
           io,
-          templateView(needsNames ? await fetchImageNames(client) : undefined),
+          templateView(needsNames ? await fetchImageNames(client) : undefined, io.isOutputTty),
           { items },
           { ...flags, json: asJson },
           wasReleased ? released : undefined,
@@ -240,6 +240,7 @@ function templateText(one: TemplateDetail): string {
     ["job_id", one.job_id],
     ["artifact", artifact],
     ["artifact_on_disk", diskText(one.artifact_disk_bytes)],
+    ["artifact_own_size", diskText(one.artifact_own_bytes)],
     ["artifact_digest", one.artifact_digest],
     ["labels", labels.join(", ")],
     ["protected", one.protected ? "yes" : ""],

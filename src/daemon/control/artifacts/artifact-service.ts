@@ -13,12 +13,13 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { Collection } from "./collection.ts";
+import { findHeldBytes, type SizeStore } from "./held-bytes.ts";
 import type { PackageLists } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
 import { keyOfToken, takePage, pageSize, wantsPage, type Row } from "../records/pages.ts";
 
 export interface ArtifactServiceDeps extends NodeDeps<"catalog"> {
-  readonly store: Pick<ArtifactStore, "diskBytes" | "read">;
+  readonly store: SizeStore & Pick<ArtifactStore, "read">;
   readonly provenances: Pick<Provenances, "getStatus">;
   readonly packageLists: Pick<PackageLists, "read">;
   readonly collection: Pick<Collection, "whyArtifact" | "collect">;
@@ -36,8 +37,7 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
     throw new AppError("artifact_not_found", `artifact ${JSON.stringify(id)} not found`);
   };
   const artifactInfo = ({ download_token, ...artifact }: ArtifactRecord): ArtifactInfo => {
-    const { digest } = artifact;
-    const disk_bytes = digest === "" ? undefined : store.diskBytes(digest);
+    const disk_bytes = findHeldBytes(store, artifact);
     const holdings = [...catalog.list("holding", { id: artifact.artifact_id })];
     const holders = holdings.map(({ owner }) => owner);
     return { ...artifact, holders, ...(disk_bytes === undefined ? {} : { disk_bytes }) };

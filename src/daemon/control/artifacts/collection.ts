@@ -24,6 +24,7 @@ import {
   keptUntil,
   runsArchitecture,
   slicesInTurns,
+  sumParts,
   takesAway,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -90,9 +91,10 @@ export function createCollection(deps: CollectionDeps): Collection {
       sight: cleanup.sight(artifact, references.get(artifact.artifact_id)),
     }));
     const byDigest = groupBy(seen, ({ artifact }) => artifact.digest);
+    const countFreed = createFreedCounter(deps.catalog, seen);
     const items: Item[] = [];
     for (const one of seen) {
-      const item = toItem(deps.catalog, one, byDigest);
+      const item = toItem(deps.catalog, one, byDigest, countFreed);
       if (item === undefined) continue;
       const mayStep = item.step !== "none" && (isInTouch || !takesAway(item.step));
       items.push(dryRun || !mayStep ? item : await carryOut(item));
@@ -169,14 +171,35 @@ async function findReclaimable(
 }
 
 /** Describes the artifact's collection, or returns undefined if the artifact is in use. */
+const isUnneeded = ({ sight }: Seen): boolean => sight.references.length === 0 && !sight.isBuilding;
+
+/** The result counts each part of an image once for a node, and not if another image keeps it. */
+function createFreedCounter(catalog: Catalog, seen: readonly Seen[]) {
+  const counted = new Set<string>();
+  const count = (nodeId: string, artifact: ArtifactRecord): number => {
+    const { parts, data_bytes: bytes } = artifact;
+    if (parts === undefined) return bytes;
+    const freed = sumParts({ bytes, parts }, (key) => !counted.has(`${nodeId} ${key}`));
+    for (const { key } of parts) counted.add(`${nodeId} ${key}`);
+    return freed;
+  };
+  for (const one of seen.some(isUnneeded) ? seen : []) {
+    if (one.artifact.parts === undefined || isUnneeded(one)) continue;
+    for (const { owner, value } of catalog.list("holding", { id: one.artifact.artifact_id }))
+      if (value !== undefined) count(owner, one.artifact);
+  }
+  return count;
+}
+
 function toItem(
   catalog: Catalog,
   one: Seen,
   byDigest: ReadonlyMap<string, readonly Seen[]>,
+  countFreed: ReturnType<typeof createFreedCounter>,
 ): Item | undefined {
   const { artifact, sight } = one;
   const step = gcStep(artifact, sight);
-  const isGoing = sight.references.length === 0 && !sight.isBuilding;
+  const isGoing = isUnneeded(one);
   if (step === "none" && !isGoing) return undefined;
   const holdings = isGoing ? [...catalog.list("holding", { id: artifact.artifact_id })] : [];
   return {
@@ -192,7 +215,7 @@ function toItem(
           (references.length > 0 || other.artifact_id < artifact.artifact_id) &&
           catalog.get(owner, "holding", other.artifact_id)?.value !== undefined,
       );
-      return [{ node_id: owner, bytes: isShared ? 0 : artifact.data_bytes }];
+      return [{ node_id: owner, bytes: isShared ? 0 : countFreed(owner, artifact) }];
     }),
   };
 }

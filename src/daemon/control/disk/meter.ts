@@ -12,6 +12,7 @@ import {
   usagePercent,
   type ChunkStoreStatus,
   type Clock,
+  type ImagePacks,
   type NodeStorage,
   type StorageThresholds,
 } from "../../../domain/index.ts";
@@ -39,6 +40,7 @@ export interface MeterDeps {
   /** Resolves with undefined until the node has found its sandboxes. */
   readonly consumers?: () => Promise<ConsumerReport | undefined>;
   readonly chunkStore?: () => ChunkStoreStatus | undefined;
+  readonly imagePacks?: () => ImagePacks | undefined;
 }
 
 /** One filesystem block, because some filesystems store smaller files inside the inode. */
@@ -60,7 +62,7 @@ async function tryWrite(path: string): Promise<{ code: string; text: string } | 
 }
 
 export function createDiskMeter(deps: MeterDeps): DiskMeter {
-  const { dir, clock, thresholds, counts, consumers, chunkStore } = deps;
+  const { dir, clock, thresholds, counts, consumers, chunkStore, imagePacks } = deps;
   let last: NodeStorage | undefined;
   let trials = 0;
   return {
@@ -83,10 +85,12 @@ export function createDiskMeter(deps: MeterDeps): DiskMeter {
         };
         const held = await consumers?.();
         const chunk_store = chunkStore?.();
+        const image_packs = imagePacks?.();
         const measured = {
           ...storageFrom(metrics, now, thresholds),
           ...held,
           ...(chunk_store && { chunk_store }),
+          ...(image_packs && { image_packs }),
         };
         const writeError = await tryWrite(join(dir, `.trial-${trials++}`));
         last =

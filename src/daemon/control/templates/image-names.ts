@@ -11,24 +11,24 @@ import {
   type TagRecord,
   type TemplateRecord,
   type TemplateService,
-  groupBy,
   isAppError,
   isImage,
   isInService,
   promoteTag,
   qualifiedName,
   splitLocalImage,
-  splitName,
   timestampNow,
   readPurpose,
   withoutSourceName,
   type RemoveImageOptions,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { KeyIndex, followKind } from "../records/key-index.ts";
 import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
 
 export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random" | "catchUp"> {
   readonly normalizeReference: (reference: string) => string;
+  readonly imageIndex: ImageIndex;
 }
 
 type Templates = Pick<TemplateService, "delete" | "showsValues">;
@@ -74,6 +74,38 @@ function findSource(template: TemplateRecord) {
   };
 }
 
+const newestFirst = (a: TemplateRecord, b: TemplateRecord) =>
+  a.created_at < b.created_at ? 1 : -1;
+
+interface ImageIndex {
+  /** Templates by their project and the name or pinned reference of their source. */
+  readonly bySource: KeyIndex;
+  /** The tags that are names of images, by their template. */
+  readonly tags: KeyIndex;
+}
+
+/** Each `docker run` looks its image up, so that must not take a pass over all images. */
+export const createImageIndex = ({
+  catalog,
+  records,
+}: NodeDeps<"catalog" | "records">): ImageIndex => ({
+  bySource: new KeyIndex(catalog, {
+    ...followKind(catalog, "template"),
+    listKeys(id) {
+      const template = records.get("template", id);
+      const { name, pinned } = (template && findSource(template)) ?? {};
+      return [name, pinned].flatMap((one) => (one ? qualifiedName(template?.project, one) : []));
+    },
+  }),
+  tags: new KeyIndex(catalog, {
+    ...followKind(catalog, "tag"),
+    listKeys(id) {
+      const tag = records.get("tag", id);
+      return tag?.image === undefined ? [] : [tag.template_id];
+    },
+  }),
+});
+
 export class ImageNames {
   readonly #deps: ImageNameDeps;
   readonly #templates: Templates;
@@ -88,8 +120,10 @@ export class ImageNames {
   }
 
   list(): ImageInfo[] {
-    const { templates, describe } = this.#read();
-    return templates.flatMap(describe);
+    return [...this.#deps.records.list("template")]
+      .filter((one) => isOwnImage(one, this.#project))
+      .sort(newestFirst)
+      .flatMap((one) => this.#describe(one));
   }
 
   async get(text: string): Promise<ImageInfo> {
@@ -102,13 +136,11 @@ export class ImageNames {
   }
 
   #find(text: string): ImageInfo | undefined {
-    const { templates, targets, describe } = this.#read();
     const reference = this.#deps.normalizeReference(text);
-    const id = targets.get(reference) ?? text;
     const found =
-      templates.find((one) => one.template_id === id) ??
-      templates.find((one) => findSource(one)?.pinned === reference);
-    return found && describe(found)[0];
+      this.#getOwn(this.#findTarget(reference) ?? text) ??
+      this.#listFrom(reference).find((one) => findSource(one)?.pinned === reference);
+    return found && this.#describe(found)[0];
   }
 
   async name(text: string, target: string): Promise<ImageInfo> {
@@ -159,7 +191,7 @@ export class ImageNames {
 
   /** Earlier versions of a converted image would otherwise get the name back. */
   async #removeName(name: string): Promise<void> {
-    for (const template of this.#read().templates) {
+    for (const template of this.#listFrom(name)) {
       if (findSource(template)?.name !== name) continue;
       const updated_at = timestampNow(this.#deps.clock);
       await this.#deps.records.update(
@@ -176,49 +208,50 @@ export class ImageNames {
     );
   }
 
-  #read() {
-    const { records } = this.#deps;
-    const templates = [...records.list("template")]
-      .filter((one) => isOwnImage(one, this.#project))
-      .sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
-    const ids = new Set(templates.map(({ template_id }) => template_id));
-    const targets = new Map<string, string>();
-    for (const { name, image, template_id } of records.list("tag")) {
-      if (image !== undefined && ids.has(template_id) && splitName(name).project === this.#project)
-        targets.set(image, template_id);
-    }
-    for (const template of templates) {
-      const name = findSource(template)?.name;
-      if (name !== undefined && !targets.has(name)) targets.set(name, template.template_id);
-    }
-    const byTemplate = groupBy([...targets], ([, id]) => id);
-    const describe = (template: TemplateRecord): ImageInfo[] => {
-      const { template_id, created_at, artifact_id = "" } = template;
-      const {
-        image_config: config,
-        data_bytes: size_bytes = 0,
-        digest,
-      } = records.get("artifact", artifact_id) ?? {};
-      if (config === undefined) return [];
-      const names = (byTemplate.get(template_id) ?? []).map(([name]) => name).sort();
-      const { caller } = this.#context;
-      const env =
-        caller?.role !== "use" || this.#templates.showsValues(template_id, caller)
-          ? config.env
-          : [];
-      return [
-        {
-          template_id,
-          names,
-          source: findSource(template)?.pinned,
-          identity: template.image?.identity,
-          rootfs_digest: digest || undefined,
-          created_at,
-          size_bytes,
-          config: { ...config, env },
-        },
-      ];
-    };
-    return { templates, targets, describe };
+  #getOwn(id: string): TemplateRecord | undefined {
+    const template = this.#deps.records.get("template", id);
+    return template && isOwnImage(template, this.#project) ? template : undefined;
+  }
+
+  /** Lists the images that have come from this name or pinned reference, newest first. */
+  #listFrom(reference: string): TemplateRecord[] {
+    const ids = this.#deps.imageIndex.bySource.get(qualifiedName(this.#project, reference));
+    return [...ids].flatMap((id) => this.#getOwn(id) ?? []).sort(newestFirst);
+  }
+
+  /** Returns the id of the image that a normalised name means. */
+  #findTarget(name: string): string | undefined {
+    return (
+      findNamedImage(this.#deps.records, this.#project, name) ??
+      this.#listFrom(name).find((one) => findSource(one)?.name === name)?.template_id
+    );
+  }
+
+  #describe(template: TemplateRecord): ImageInfo[] {
+    const { records, imageIndex } = this.#deps;
+    const { template_id, created_at, artifact_id = "" } = template;
+    const artifact = records.get("artifact", artifact_id);
+    const config = artifact?.image_config;
+    if (artifact === undefined || config === undefined) return [];
+    const source = findSource(template);
+    const tagged = [...imageIndex.tags.get(template_id)].map((id) => records.get("tag", id)?.image);
+    const names = [...new Set([...tagged, source?.name])]
+      .flatMap((name) => (name !== undefined && this.#findTarget(name) === template_id ? name : []))
+      .sort();
+    const { caller } = this.#context;
+    const showsEnv = caller?.role !== "use" || this.#templates.showsValues(template_id, caller);
+    return [
+      {
+        template_id,
+        names,
+        source: source?.pinned,
+        identity: template.image?.identity,
+        rootfs_digest: artifact.digest || undefined,
+        created_at,
+        size_bytes: artifact.data_bytes,
+        parts: artifact.parts,
+        config: { ...config, env: showsEnv ? config.env : [] },
+      },
+    ];
   }
 }

@@ -22,6 +22,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { firstRequestedAt } from "../jobs/find-jobs.ts";
+import { KeyIndex } from "../records/key-index.ts";
 import type { Row } from "../records/pages.ts";
 import { SortedIndex } from "../records/sort-order.ts";
 
@@ -44,8 +45,11 @@ export interface TemplateListDeps extends NodeDeps<"catalog"> {
 }
 
 export interface TemplateList {
-  /** Templates and builds without a record behind `key`, newest first. */
-  from(key?: string): Iterable<Row<ListedTemplate>>;
+  /**
+   * Templates and builds without a record behind `key`, newest first.
+   * @param imageKey leaves out templates that certainly have another key of an image
+   */
+  from(key?: string, imageKey?: string): Iterable<Row<ListedTemplate>>;
   /** All of them in no order, each with the name that it was made for. */
   builds(): readonly Build[];
   /** Jobs that have worked on the template. */
@@ -73,12 +77,32 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
   const ids = new Set([...known.map((one) => one.template_id), ...builds.templates()]);
   const all = new SortedIndex([...ids].map((id) => ({ id, created_at: bornAt(id) ?? "" })));
   let unordered: readonly Build[] | undefined;
+  /** The template that the latest entry has changed. Later listeners can't find a deleted job's. */
+  let changedId: string | undefined;
   catalog.subscribe((entry) => {
-    const id = entry.kind === "template" ? entry.id : builds.note(entry);
+    const id = (changedId = entry.kind === "template" ? entry.id : builds.note(entry));
     if (id === undefined) return;
     all.set(id, bornAt(id));
     unordered = undefined;
   });
+
+  const byImageKey = new KeyIndex(catalog, {
+    list: () => Array.from(all.from(), ({ id }) => id),
+    listChanged: () => (changedId === undefined ? [] : [changedId]),
+    listKeys(id) {
+      const template = getTemplate(id);
+      const sources = template ? [template] : builds.of(id).map(deps.toPseudoTemplate);
+      return sources.flatMap((source) => readPurpose(source).image?.key ?? []);
+    },
+  });
+  /** Each pull looks for its image's templates, so that must not take a pass over all. */
+  const orderOf = (imageKey: string) =>
+    new SortedIndex(
+      [...byImageKey.get(imageKey)].flatMap((id) => {
+        const created_at = bornAt(id);
+        return created_at === undefined ? [] : { id, created_at };
+      }),
+    );
 
   const listed = (id: string, getName = deps.currentName): ListedTemplate | undefined => {
     const template = getTemplate(id);
@@ -119,8 +143,8 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
       (unordered ??= Array.from(all.from(), ({ id }) => listed(id, givenName)).filter(
         (one): one is ListedTemplate => one !== undefined && one.variant_of === undefined,
       )),
-    *from(key) {
-      for (const entry of all.from(key)) {
+    *from(key, imageKey) {
+      for (const entry of (imageKey === undefined ? all : orderOf(imageKey)).from(key)) {
         const item = listed(entry.id);
         if (item !== undefined) yield { key: entry.key, item };
       }

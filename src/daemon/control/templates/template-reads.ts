@@ -2,7 +2,6 @@
 import {
   AppError,
   type ArtifactRecord,
-  type ArtifactStore,
   CLUSTER,
   type GuestNetworkMode,
   type JobRecord,
@@ -35,6 +34,8 @@ import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
 import { BY_AGE, keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
 import { listReplicas } from "../records/records.ts";
 import { displayName, findTag, taggedId, templateNames } from "./template-names.ts";
+import { findHeldBytes, type SizeStore } from "../artifacts/held-bytes.ts";
+import { OwnSizes } from "./own-sizes.ts";
 import {
   createTemplateList,
   templateFilter,
@@ -44,7 +45,7 @@ import {
 
 export interface TemplateReadDeps extends WarningDeps, NodeDeps<"random" | "catalog" | "nodes"> {
   readonly guestNetwork?: GuestNetworkMode;
-  readonly store: Pick<ArtifactStore, "diskBytes">;
+  readonly store: SizeStore;
 }
 
 export interface TemplateReads extends Pick<
@@ -70,11 +71,11 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     template: (id: string) => catalog.get(CLUSTER, "template", id)?.value,
     artifact: (id: string) => catalog.get(CLUSTER, "artifact", id)?.value,
   };
-  const onDisk = (digest = ""): number | undefined =>
-    digest === "" ? undefined : deps.store.diskBytes(digest);
+  const ownSizes = new OwnSizes(catalog, deps.store);
   const templateInfo = (template: TemplateRecord): TemplateInfo => {
     const artifact = record.artifact(template.artifact_id ?? "");
-    const artifact_disk_bytes = onDisk(artifact?.digest);
+    const artifact_disk_bytes = artifact && findHeldBytes(deps.store, artifact);
+    const artifact_own_bytes = ownSizes.find(template);
     const view = templateView(
       {
         ...template,
@@ -90,6 +91,10 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       view,
       describeVariants(template, record.template),
       parent && { shared: isShared(parent) },
+      artifact_own_bytes !== undefined && {
+        artifact_data_bytes: artifact?.data_bytes,
+        artifact_own_bytes,
+      },
     );
     return artifact_disk_bytes === undefined ? view : { ...view, artifact_disk_bytes };
   };
@@ -138,7 +143,8 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   deps.nodes.onChange(() => revision++);
   return {
     list({ limit, next_token, ...filter } = {}) {
-      const rows = matching(templates.from(keyOfToken(next_token, BY_AGE)), templateFilter(filter));
+      const listed = templates.from(keyOfToken(next_token, BY_AGE), filter.image_key);
+      const rows = matching(listed, templateFilter(filter));
       const page = takePage(rows, pageSize(limit), BY_AGE);
       return { ...page, items: page.items.map((one) => one.view()) };
     },

@@ -25,7 +25,7 @@ import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-reques
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
 import { ensureEmptyImage } from "./empty-image.ts";
-import { ImageNames } from "./image-names.ts";
+import { ImageNames, createImageIndex } from "./image-names.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
 import { checkPlatform } from "./platforms.ts";
@@ -122,7 +122,8 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
 
   const buildDeps = { ...deps, canStart };
   const emptyImages = new KeyedLock();
-  const images = (context: CallContext) => new ImageNames(deps, service, context);
+  const imageDeps = { ...deps, imageIndex: createImageIndex(deps) };
+  const images = (context: CallContext) => new ImageNames(imageDeps, service, context);
   const service: TemplateService = {
     ...templates,
     ...createTemplateEdits(deps),

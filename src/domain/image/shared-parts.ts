@@ -1,0 +1,45 @@
+/** Estimates from their parts how much space images share. */
+
+export interface PartedImage {
+  /** The size of its files. */
+  readonly bytes: number;
+  /** Images that have a part with the same key share its bytes. */
+  readonly parts: readonly { readonly key: string; readonly bytes: number }[];
+}
+
+/** An artifact without parts shares its bytes only with artifacts of the same digest. */
+export const toPartedImage = (artifact: {
+  readonly digest: string;
+  readonly data_bytes: number;
+  readonly parts?: PartedImage["parts"] | undefined;
+}): PartedImage => ({
+  bytes: artifact.data_bytes,
+  parts: artifact.parts ?? [{ key: artifact.digest, bytes: artifact.data_bytes }],
+});
+
+/** Parts also have metadata and deleted files, so their sum may exceed the image's size. */
+export const sumParts = ({ bytes, parts }: PartedImage, counts: (key: string) => boolean): number =>
+  Math.min(
+    bytes,
+    parts.reduce((sum, part) => sum + (counts(part.key) ? part.bytes : 0), 0),
+  );
+
+/** Returns what each image shares with the others, and what all of them take together. */
+export function measureSharing(images: readonly PartedImage[]) {
+  const users = new Map<string, number>();
+  for (const { parts } of images) {
+    for (const key of new Set(parts.map((part) => part.key)))
+      users.set(key, (users.get(key) ?? 0) + 1);
+  }
+  const counted = new Set<string>();
+  let totalBytes = 0;
+  const sharedBytes = images.map((image) => {
+    const own = sumParts(image, (key) => users.get(key) === 1);
+    const isShared = image.parts.some(({ key }) => users.get(key) !== 1);
+    const isNew = !image.parts.some(({ key }) => counted.has(key));
+    totalBytes += isNew ? image.bytes : sumParts(image, (key) => !counted.has(key));
+    for (const { key } of image.parts) counted.add(key);
+    return isShared ? image.bytes - own : 0;
+  });
+  return { sharedBytes, totalBytes };
+}
