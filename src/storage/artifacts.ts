@@ -18,12 +18,12 @@ import {
   CHUNK_STORE_FOLDER,
   chunkCount,
   decodeChunkManifest,
-  encodeChunkManifest,
   errorText,
   heldManifestPath,
   isNoFile,
   isSafeId,
   KeyedLock,
+  viewEncodedManifest,
   type ArtifactRecord,
   type ArtifactSidecar,
   type ArtifactStore,
@@ -602,7 +602,7 @@ async function encodeMatching(
   { artifact }: ArtifactSidecar,
   size: number,
 ) {
-  const chunks = encodeChunkManifest(manifest);
+  const chunks = viewEncodedManifest(manifest);
   const stated = artifact.ext4_size_bytes;
   if (
     size !== manifest.sizeBytes ||

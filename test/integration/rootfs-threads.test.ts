@@ -56,6 +56,31 @@ describe("a build with several decoders", () => {
     execFileSync("e2fsck", ["-fn", output], { stdio: "pipe" });
   });
 
+  it("gives equal bytes in threads that other builds have used, also beside a failing one", async () => {
+    const builder = createRootfsBuilder({
+      clock: realClock,
+      threadEntry: compiled.entry,
+      cores: 2,
+    });
+    const digestOf = async (name: string, layers: ImageLayer[]) => {
+      const path = join(dir, name);
+      const { digest } = await builder.build(createImage(layers).image, path, { sync: false });
+      rmSync(path);
+      return digest;
+    };
+    const layers = [small, createLayer(1, 100_000)];
+    const { digest } = await build(layers, 1, null);
+    for (let round = 0; round < 3; round++) {
+      expect(await Promise.all(["a", "b"].map((name) => digestOf(name, layers)))).toEqual([
+        digest,
+        digest,
+      ]);
+      await expect(digestOf("c", [{ ...small, diffId: large.diffId }])).rejects.toMatchObject({
+        code: "image_digest_mismatch",
+      });
+    }
+  });
+
   it("decodes an upper layer while the lowest has not arrived", async () => {
     const events = new EventEmitter();
     const upperRead = once(events, "read");

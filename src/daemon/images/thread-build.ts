@@ -9,7 +9,7 @@ import type { Worker } from "node:worker_threads";
 import type { PackedBuildHooks, ResolvedImage } from "../../domain/index.ts";
 import { AppError } from "../../domain/core.ts";
 import type { BuildMeter } from "./build-meter.ts";
-import { takeThread } from "./build-threads.ts";
+import { returnThread, takeThread } from "./build-threads.ts";
 import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "../../formats/compression/pieces.ts";
 import { imageError } from "../../formats/image-error.ts";
@@ -18,7 +18,7 @@ import { deserializeError, serializeError } from "./rootfs-messages.ts";
 import type { RunRequest, RunResult } from "./rootfs-run.ts";
 import { planThreads } from "./thread-plan.ts";
 
-/** Time for a decoder to exit by itself. Terminating it would leave its `xz` behind as a zombie. */
+/** Time for a decoder to stop by itself. Terminating it would leave its `xz` behind as a zombie. */
 const DECODER_END_MS = 5_000;
 
 export interface ThreadBuildInput {
@@ -31,11 +31,19 @@ export interface ThreadBuildInput {
   readonly cores: number;
 }
 
+interface Decoder {
+  readonly worker: Worker;
+  readonly blobs: PipeEnd;
+  /** Resolves when it waits for another build. */
+  readonly idle: Promise<unknown>;
+  readonly exited: Promise<unknown>;
+}
+
 export class ThreadBuild {
   readonly #input: ThreadBuildInput;
   /** Ends the source's streams when the build is over. */
   readonly #stop = new AbortController();
-  readonly #decoders: { worker: Worker; ended: Promise<unknown>; blobs: PipeEnd }[] = [];
+  readonly #decoders: Decoder[] = [];
   /** Errors of the source by layer. They would lose their class and cause between threads. */
   readonly #sourceErrors = new Map<unknown, Error>();
   #tree: Worker | undefined;
@@ -49,21 +57,30 @@ export class ThreadBuild {
   }
 
   async run(): Promise<RunResult> {
+    const { request, entry } = this.#input;
+    const bytes = request.layers
+      .slice(this.#nextLayer)
+      .reduce((sum, one) => sum + one.sizeBytes, 0);
+    let result: RunResult | undefined;
     try {
-      return await new Promise<RunResult>((resolve, reject) => {
+      result = await new Promise<RunResult>((resolve, reject) => {
         this.#tree = this.#start(reject);
         this.#follow(this.#tree, resolve, reject);
       });
+      return result;
     } catch (error) {
       await this.#tree?.terminate();
       // A thread that fails removes its file. A thread that is terminated or crashes can't.
       const isLeft = this.#tree !== undefined && !this.#treeFailed;
-      const { output } = this.#input.request;
+      const { output } = request;
       if (isLeft && "path" in output) await rm(output.path, { force: true });
       throw error;
     } finally {
       this.#stop.abort();
-      await Promise.all([this.#tree?.terminate(), this.#endDecoders()]);
+      const reuse = (worker: Worker, role: ThreadInput["role"]) =>
+        returnThread(worker, entry, role, bytes);
+      const decoders = this.#decoders.map((decoder) => stopDecoder(decoder, result && reuse));
+      await Promise.all([this.#tree && result && reuse(this.#tree, "tree"), ...decoders]);
     }
   }
 
@@ -81,8 +98,9 @@ export class ThreadBuild {
       const [to, from] = [createPipe(plan.blobPipeBytes), createPipe(plan.contentPipeBytes)];
       const ends = { blobs: to.reading, contents: from.writing };
       const worker = spawn({ role: "decoder", layers: plan.layers, ...ends }, Object.values(ends));
-      const ended = new Promise((resolve) => worker.once("exit", resolve));
-      this.#decoders.push({ worker, ended, blobs: to.writing });
+      const idle = new Promise((resolve) => worker.once("message", resolve));
+      const exited = new Promise((resolve) => worker.once("exit", resolve));
+      this.#decoders.push({ worker, idle, exited, blobs: to.writing });
       return from.reading;
     });
     return spawn({ role: "tree", request, contents, diffIds: plan.treeDiffIds }, contents);
@@ -91,7 +109,7 @@ export class ThreadBuild {
   #follow(tree: Worker, resolve: (result: RunResult) => void, reject: (error: Error) => void) {
     const { signal, meter, hooks } = this.#input;
     const onAbort = () => reject(signal?.reason as Error);
-    signal?.addEventListener("abort", onAbort, { once: true });
+    signal?.addEventListener("abort", onAbort, { once: true, signal: this.#stop.signal });
     tree.on("message", (message: FromThread) => {
       if (message.kind === "progress") meter.onRun(message.progress);
       else if (message.kind === "entries") hooks.onEntries(message.entries);
@@ -104,7 +122,6 @@ export class ThreadBuild {
       }
     });
     tree.on("exit", (code) => {
-      signal?.removeEventListener("abort", onAbort);
       reject(new AppError("internal", `the build thread ended early with code ${code}`));
     });
     for (const { blobs } of this.#decoders) void this.#feed(blobs);
@@ -133,16 +150,19 @@ export class ThreadBuild {
     }
     end.port.close();
   }
+}
 
-  async #endDecoders(): Promise<void> {
-    const all = this.#decoders.map(async ({ worker, ended, blobs }) => {
-      blobs.port.close();
-      const timer = setTimeout(() => void worker.terminate(), DECODER_END_MS);
-      await ended;
-      clearTimeout(timer);
-    });
-    await Promise.all(all);
-  }
+/** @param reuse takes the thread after a successful build; without it, the thread exits */
+async function stopDecoder(
+  { worker, blobs, idle, exited }: Decoder,
+  reuse: ((worker: Worker, role: "decoder") => Promise<void>) | undefined,
+): Promise<void> {
+  blobs.port.close();
+  if (reuse === undefined) worker.postMessage(null);
+  const timer = setTimeout(() => void worker.terminate(), DECODER_END_MS);
+  await (reuse === undefined ? exited : Promise.race([idle, exited]));
+  clearTimeout(timer);
+  await reuse?.(worker, "decoder");
 }
 
 function crashError(error: unknown): AppError {

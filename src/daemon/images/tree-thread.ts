@@ -9,7 +9,7 @@ const PROGRESS_BYTES = 8 * 1024 * 1024;
 
 export async function runTree(
   { request, contents, diffIds }: TreeInput,
-  say: (message: FromThread) => void,
+  say: (message: FromThread, transfer?: ArrayBuffer[]) => void,
 ): Promise<void> {
   const reader = new PipeReader(contents);
   let last: RunProgress | undefined;
@@ -28,7 +28,8 @@ export async function runTree(
     },
   };
   try {
-    say({ kind: "done", result: await runBuild(request, hooks) });
+    const result = await runBuild(request, hooks);
+    say({ kind: "done", result }, [result.manifest.hashes.buffer as ArrayBuffer]);
   } catch (error) {
     say({ kind: "failed", error: serializeError(error) });
   }

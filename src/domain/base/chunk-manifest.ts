@@ -32,14 +32,39 @@ export function isHole({ hashes }: ChunkManifest, index: number): boolean {
   return true;
 }
 
-export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
-  const bytes = new Uint8Array(MANIFEST_HEADER_BYTES + manifest.hashes.length);
+/** @param hashBytes zeros to add after the header */
+function encodeHeader(manifest: Omit<ChunkManifest, "hashes">, hashBytes = 0): Uint8Array {
+  const bytes = new Uint8Array(MANIFEST_HEADER_BYTES + hashBytes);
   const view = new DataView(bytes.buffer);
   for (let i = 0; i < MAGIC.length; i++) bytes[i] = MAGIC.charCodeAt(i);
   view.setUint32(8, manifest.chunkSizeBytes, true);
   view.setBigUint64(16, BigInt(manifest.sizeBytes), true);
+  return bytes;
+}
+
+export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
+  const bytes = encodeHeader(manifest, manifest.hashes.length);
   bytes.set(manifest.hashes, MANIFEST_HEADER_BYTES);
   return bytes;
+}
+
+/** Creates the manifest of a file of zeros, for the caller to fill in. */
+export function createEmptyManifest(sizeBytes: number): ChunkManifest {
+  const shape = { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES };
+  return decodeChunkManifest(encodeHeader(shape, chunkCount(shape) * CHUNK_HASH_BYTES));
+}
+
+/**
+ * Like `encodeChunkManifest`, but shares the memory of a manifest that was decoded or created
+ * empty. Each copy of an ordinary image's 5 MiB brings a full garbage collection closer.
+ */
+export function viewEncodedManifest(manifest: ChunkManifest): Uint8Array {
+  const { buffer, byteOffset, length } = manifest.hashes;
+  const start = byteOffset - MANIFEST_HEADER_BYTES;
+  if (start < 0) return encodeChunkManifest(manifest);
+  const bytes = new Uint8Array(buffer, start, MANIFEST_HEADER_BYTES + length);
+  const hasHeader = encodeHeader(manifest).every((byte, at) => byte === bytes[at]);
+  return hasHeader ? bytes : encodeChunkManifest(manifest);
 }
 
 /**

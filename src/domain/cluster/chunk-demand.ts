@@ -1,10 +1,5 @@
 /** Decides which chunks of an image are fetched before a guest asks for them. */
-import {
-  CHUNK_SIZE_BYTES,
-  chunkCount,
-  isHole,
-  type ChunkManifest,
-} from "../base/chunk-manifest.ts";
+import { CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES, type ChunkManifest } from "../base/chunk-manifest.ts";
 
 /** A program that starts reads runs of up to a megabyte, and nothing after them. */
 const MIN_RUN_CHUNKS = 32;
@@ -19,7 +14,15 @@ const MAX_CACHE_SHARE = 0.5;
 /** The indexes of the chunks that are no holes. */
 export function listDataChunks(manifest: ChunkManifest): number[] {
   const indexes: number[] = [];
-  for (let i = 0; i < chunkCount(manifest); i++) if (!isHole(manifest, i)) indexes.push(i);
+  const { buffer, byteOffset, length } = manifest.hashes;
+  // Reads words, because most of an ordinary image's manifest is zeros.
+  const words = new DataView(buffer, byteOffset, length);
+  for (let at = 0; at < length; at += 4) {
+    if (words.getInt32(at, true) === 0) continue;
+    const index = Math.floor(at / CHUNK_HASH_BYTES);
+    indexes.push(index);
+    at = (index + 1) * CHUNK_HASH_BYTES - 4;
+  }
   return indexes;
 }
 

@@ -1,7 +1,7 @@
 /** Writes a chunk manifest to a file. */
 import { open, rm } from "node:fs/promises";
 import { dirname } from "node:path";
-import { encodeChunkManifest, type ChunkManifest } from "../../domain/index.ts";
+import { viewEncodedManifest, type ChunkManifest } from "../../domain/index.ts";
 import { commitFile, makeFolders, writeExactly } from "../durable.ts";
 
 const BLOCK_BYTES = 4_096;
@@ -16,7 +16,7 @@ export async function writeManifestFile(
   manifest: ChunkManifest,
   scratch = `${path}.new`,
 ): Promise<void> {
-  const bytes = encodeChunkManifest(manifest);
+  const bytes = viewEncodedManifest(manifest);
   await makeFolders(dirname(path), 0o750);
   try {
     const file = await open(scratch, "w", 0o640);

@@ -6,7 +6,13 @@
  */
 import assert from "node:assert";
 import { hash } from "node:crypto";
-import { AppError, CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES } from "../../../domain/core.ts";
+import {
+  AppError,
+  CHUNK_HASH_BYTES,
+  CHUNK_SIZE_BYTES,
+  createEmptyManifest,
+  type ChunkManifest,
+} from "../../../domain/core.ts";
 import { toWriteFailure, type ChunkOutput } from "./chunk-output.ts";
 
 const SLAB_CHUNKS = 16;
@@ -162,13 +168,13 @@ export class ChunkSink {
     this.put(chunk * CHUNK_SIZE_BYTES, bytes);
   }
 
-  /** Completes the output and returns the hashes of all chunks. */
-  async finish(sizeBytes: number): Promise<Uint8Array> {
+  /** Completes the output and returns its manifest. */
+  async finish(sizeBytes: number): Promise<ChunkManifest> {
     await this.settle();
     await this.#output.finish(sizeBytes);
-    const hashes = new Uint8Array(Math.ceil(sizeBytes / CHUNK_SIZE_BYTES) * CHUNK_HASH_BYTES);
-    for (const [chunk, digest] of this.#hashes) hashes.set(digest, chunk * CHUNK_HASH_BYTES);
-    return hashes;
+    const manifest = createEmptyManifest(sizeBytes);
+    for (const [chunk, sum] of this.#hashes) manifest.hashes.set(sum, chunk * CHUNK_HASH_BYTES);
+    return manifest;
   }
 
   /** @param isComplete false after a failure, which removes what was written */

@@ -29,6 +29,17 @@ interface Hashed extends DirectoryEntry {
   readonly hash: number;
 }
 
+/** Blocks are cut from larger buffers, because an allocation costs more than to fill a block. */
+const POOL_BYTES = 64 * BLOCK_BYTES;
+let pool = Buffer.alloc(0);
+
+function takeBlock(): Buffer {
+  if (pool.length === 0) pool = Buffer.alloc(POOL_BYTES);
+  const block = pool.subarray(0, BLOCK_BYTES);
+  pool = pool.subarray(BLOCK_BYTES);
+  return block;
+}
+
 const entryBytes = (name: string): number => 8 + ((name.length + 3) & ~3);
 
 /** Writes single bytes, because Buffer's methods take longer to check their arguments. */
@@ -44,7 +55,7 @@ function writeEntry(block: Buffer, at: number, entry: DirectoryEntry, length: nu
 
 /** Encodes the entries of one block. The last entry extends to the checksum at the end. */
 function leafBlock(entries: readonly DirectoryEntry[], seed: number): Buffer {
-  const block = Buffer.alloc(BLOCK_BYTES);
+  const block = takeBlock();
   let at = 0;
   entries.forEach((entry, index) => {
     const length = index === entries.length - 1 ? SPACE - at : entryBytes(entry.name);

@@ -2,7 +2,7 @@
  * Writes everything that needs the complete tree: directories, inodes, journal, bitmaps,
  * descriptors.
  */
-import { AppError } from "../../../domain/core.ts";
+import { AppError, type ChunkManifest } from "../../../domain/core.ts";
 import type { Allocator, Extent } from "./allocator.ts";
 import type { ChunkSink } from "./chunk-sink.ts";
 import { buildDirectory, type DirectoryEntry } from "./directory.ts";
@@ -44,8 +44,7 @@ export interface FinishInput {
 }
 
 export interface Finished {
-  readonly sizeBytes: number;
-  readonly hashes: Uint8Array;
+  readonly manifest: ChunkManifest;
   readonly dataBytes: number;
   readonly entries: number;
 }
@@ -116,8 +115,7 @@ export async function finishImage(input: FinishInput): Promise<Finished> {
     directories: countDirectories(root, live),
   });
   await placement.flush(sink);
-  const hashes = await sink.finish(plan.sizeBytes);
-  return { sizeBytes: plan.sizeBytes, hashes, dataBytes, entries };
+  return { manifest: await sink.finish(plan.sizeBytes), dataBytes, entries };
 }
 
 function beginWork({ allocator, identity }: FinishInput, inodes: number): Work {

@@ -7,7 +7,7 @@ import assert from "node:assert";
 import { createHash } from "node:crypto";
 import { FREE_BYTES } from "../free-space.ts";
 import type { ChunkManifest } from "../../../domain/index.ts";
-import { AppError, CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../../domain/core.ts";
+import { AppError, viewEncodedManifest } from "../../../domain/core.ts";
 import type { FileWriter, NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { Allocator, hashName, type AllocatorPosition, type Extent } from "./allocator.ts";
 import type { ChunkOutput } from "./chunk-output.ts";
@@ -255,7 +255,7 @@ export class Ext4Writer implements RootfsTree {
   /** Writes the metadata and closes the output. @throws AppError image_too_large, disk_space_low */
   async finish(): Promise<Ext4Result> {
     const { uuid, hashSeed = Buffer.from(uuid).reverse(), label = "" } = this.#options;
-    const { sizeBytes, hashes, dataBytes, entries } = await finishImage({
+    const { manifest, dataBytes, entries } = await finishImage({
       root: this.root,
       nodes: this.#nodes,
       sink: this.#sink,
@@ -264,8 +264,8 @@ export class Ext4Writer implements RootfsTree {
       freeBytes: this.#options.freeBytes ?? FREE_BYTES,
     });
     await this.#sink.close(true);
-    const manifest = { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES, hashes };
-    const digest = createHash("sha256").update(encodeChunkManifest(manifest)).digest("hex");
+    const { sizeBytes } = manifest;
+    const digest = createHash("sha256").update(viewEncodedManifest(manifest)).digest("hex");
     return { digest: `sha256:${digest}`, manifest, sizeBytes, dataBytes, entries };
   }
 

@@ -52,11 +52,15 @@ export async function readPackages(
       } catch (error) {
         // Messages of other errors may quote the file.
         const isOwn = error instanceof Error && error.constructor === Error;
-        unread.push(`${source.path} (${isOwn ? error.message : "damaged"})`);
-        return [];
+        return `${source.path} (${isOwn ? error.message : "damaged"})`;
       }
     });
     for (const one of (await Promise.all(some)).flat()) {
+      // In the order of the sources, however long each has taken to read.
+      if (typeof one === "string") {
+        unread.push(one);
+        continue;
+      }
       const { kind, name, version, architecture } = one;
       found.set([kind, name, version, architecture].join("\0"), one);
     }
