@@ -317,7 +317,9 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     const options = { freeBytes: freeBytes(request), inject: injection.inputs, signal, onProgress };
     const conversion = { ...options, claimed, project, image, onLog, describe };
     const isPacked = request.on_demand === true || claimed.parts !== undefined;
-    return isPacked && conversions?.isEnabled === true ? conversions.convert(conversion) : buildFile(conversion);
+    return isPacked && conversions?.isEnabled === true
+      ? conversions.convert(conversion)
+      : buildFile(conversion);
   };
 
   /** Resolves when the artifact's record has changed, or after a while. */
@@ -374,42 +376,47 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   const ensure: Artifacts["ensure"] = (spec, image, request, injection, hooks) =>
     // Builds one artifact at a time per build key. A second request waits for the first and uses
     // its result.
-    oneBuild.run(spec.buildKey, async () => {
-      // A leadership that has ended never returns, but one that is unknown here may still last.
-      let ended: Builder | undefined;
-      for (let said = ""; ;) {
-        hooks.signal.throwIfAborted();
-        // Other nodes refuse an artifact whose provenance is not genuine, so it is built again.
-        const isForged = await hasForgedOrigin(records.get("artifact", spec.artifactId));
-        const claimant = { builder: hooks.builder, ended, isForged };
-        const claimed = await claim(spec, image, request, injection, claimant);
-        if (claimed !== undefined && isAvailable(claimed)) {
-          const artifact = await renew(claimed);
-          if (artifact?.status !== "READY") continue;
-          hooks.onLog(`artifact ${spec.artifactId} exists already and is reused`);
-          return { artifact, fresh: false };
+    oneBuild.run(
+      spec.buildKey,
+      async () => {
+        // A leadership that has ended never returns, but one that is unknown here may still last.
+        let ended: Builder | undefined;
+        for (let said = ""; ;) {
+          hooks.signal.throwIfAborted();
+          // Other nodes refuse an artifact whose provenance is not genuine, so it is built again.
+          const isForged = await hasForgedOrigin(records.get("artifact", spec.artifactId));
+          const claimant = { builder: hooks.builder, ended, isForged };
+          const claimed = await claim(spec, image, request, injection, claimant);
+          if (claimed !== undefined && isAvailable(claimed)) {
+            const artifact = await renew(claimed);
+            if (artifact?.status !== "READY") continue;
+            hooks.onLog(`artifact ${spec.artifactId} exists already and is reused`);
+            return { artifact, fresh: false };
+          }
+          if (claimed !== undefined && isSame(claimed.builder, hooks.builder)) {
+            const work = () =>
+              make({ claimed, project: spec.project }, image, request, injection, hooks);
+            return deps.files.run(spec.artifactId, work);
+          }
+          const builder = claimed?.builder;
+          // A job of this node that claimed the build and missed the response waits for this job to
+          // end.
+          if (builder?.node_id === facts.nodeId) {
+            ended = builder;
+            continue;
+          }
+          if (builder !== undefined && !deps.isBuilding(builder)) {
+            ended = (await deps.confirmBuilding(builder)) ? undefined : builder;
+            if (ended !== undefined) continue;
+          }
+          const other = builder?.node_id ?? "";
+          if (other !== said) hooks.onLog(`artifact ${spec.artifactId} is being built on ${other}`);
+          said = other;
+          await recordChange(spec.artifactId, hooks.signal);
         }
-        if (claimed !== undefined && isSame(claimed.builder, hooks.builder)) {
-          const work = () => make({ claimed, project: spec.project }, image, request, injection, hooks);
-          return deps.files.run(spec.artifactId, work);
-        }
-        const builder = claimed?.builder;
-        // A job of this node that claimed the build and missed the response waits for this job to
-        // end.
-        if (builder?.node_id === facts.nodeId) {
-          ended = builder;
-          continue;
-        }
-        if (builder !== undefined && !deps.isBuilding(builder)) {
-          ended = (await deps.confirmBuilding(builder)) ? undefined : builder;
-          if (ended !== undefined) continue;
-        }
-        const other = builder?.node_id ?? "";
-        if (other !== said) hooks.onLog(`artifact ${spec.artifactId} is being built on ${other}`);
-        said = other;
-        await recordChange(spec.artifactId, hooks.signal);
-      }
-    });
+      },
+      { signal: hooks.signal },
+    );
 
   return {
     resolveSpec(image, request, injection, owner) {

@@ -17,6 +17,7 @@ import {
   imageInfo,
   isActiveJob,
   isAppError,
+  needsOwnBoot,
   parseReservedBuild,
   splitLocalImage,
   timestampNow,
@@ -240,6 +241,8 @@ export class JobRun {
     const wanted = {
       ...toNewTemplate(job, artifact?.data_bytes),
       ...known,
+      // A build's start command is known only from its result, which may have inherited it.
+      ...(needsOwnBoot({ start: artifact?.image_config?.start }) && { usesBase: false }),
       artifactId: artifact?.artifact_id,
     };
     return this.#deps.templateQuota.within(wanted, step);

@@ -8,6 +8,7 @@ import {
   type FairSlots,
   type ImageSource,
   type RegistryWait,
+  type ResolvedImage,
 } from "../../../domain/index.ts";
 
 export interface TurnInput {
@@ -29,7 +30,7 @@ export class JobTurn {
   /** By the image that waits. */
   readonly #waits = new Map<object, RegistryWait>();
   #onWaitsEnd: () => void = () => undefined;
-  #hasOpenedImage = false;
+  readonly #openImages = new Set<ResolvedImage>();
   #hasEnded = false;
 
   constructor(input: TurnInput) {
@@ -78,8 +79,15 @@ export class JobTurn {
           await image.close();
           throw error;
         });
-        this.#hasOpenedImage = true;
-        return image;
+        this.#openImages.add(image);
+        return {
+          ...image,
+          openLayer: (index, layerOptions) => image.openLayer(index, layerOptions),
+          close: () => {
+            this.#openImages.delete(image);
+            return image.close();
+          },
+        };
       },
     };
   }
@@ -93,7 +101,7 @@ export class JobTurn {
     if (this.#waits.size > 0) return;
     this.#onWaitsEnd();
     // A conversion that has begun must not queue again: the jobs in the slots may wait for it.
-    if (this.#hasOpenedImage && !this.#hasEnded && this.#held === undefined)
+    if (this.#openImages.size > 0 && !this.#hasEnded && this.#held === undefined)
       this.#hold(this.#input.slots.take(this.#input.project));
   }
 

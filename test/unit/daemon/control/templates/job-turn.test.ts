@@ -28,7 +28,7 @@ function createJob(slots: FairSlots, workedMs = 0) {
     turn,
     onDeadline,
     resolve: () => turn.wrap(source, () => undefined).resolve("a", OPTIONS),
-    find: () => found({} as ResolvedImage),
+    find: () => found({ close: () => Promise.resolve() } as ResolvedImage),
     setWait: (wait: typeof WAIT | undefined) => onWait?.(wait),
   };
 }
@@ -68,4 +68,21 @@ it("after a limit, a job queues again before its conversion, but not during it",
   job.setWait(undefined);
   await vi.advanceTimersByTimeAsync(20);
   expect([job.turn.workedMs, job.onDeadline.mock.calls.length]).toEqual([30, 0]);
+});
+
+it("a build that has closed its first image queues again after a limit on its second", async () => {
+  const slots = new FairSlots(1);
+  const job = createJob(slots);
+  await job.turn.begin();
+  const first = job.resolve();
+  job.find();
+  await (await first).close();
+  const opened = vi.fn();
+  void job.resolve().then(opened);
+  job.setWait(WAIT);
+  await slots.acquire(undefined);
+  job.setWait(undefined);
+  job.find();
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect(opened).not.toHaveBeenCalled();
 });
