@@ -4,6 +4,7 @@ import type { SandboxInfo } from "../../../../../src/domain/index.ts";
 
 const volumes = {
   has: (key: string) => key !== "remote",
+  get: (key: string) => (key !== "remote" ? ({} as never) : undefined),
   imagePath: (key: string) => `/${key}.ext4`,
   assertNotHeld: () => undefined,
 };
