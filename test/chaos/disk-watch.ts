@@ -47,7 +47,10 @@ export class DiskWatch {
     );
     for (const hex of this.images) {
       const mayHold = ({ daemon, isDiskFailing }: WatchedDisk) =>
-        isDiskFailing || existsSync(join(daemon.dataDir, "artifacts/sha256", hex, "rootfs.ext4"));
+        isDiskFailing ||
+        [`sha256/${hex}/rootfs.ext4`, `chunks/held/${hex}`].some((path) =>
+          existsSync(join(daemon.dataDir, "artifacts", path)),
+        );
       if (!this.#hosts.some(mayHold)) seen.push(`deleted: the last whole copy of ${hex}`);
     }
     this.#lasting = new Map(seen.map((what) => [what, (this.#lasting.get(what) ?? 0) + 1]));

@@ -1,8 +1,10 @@
 /** Collects what can be seen of a node: by its API, on its disk and in the process table. */
+import { existsSync } from "node:fs";
 import { readFile, readdir, readlink, stat } from "node:fs/promises";
 import { join, relative } from "node:path";
 import type { ClusterState } from "../support/cluster.ts";
 import { processesBelow, type Job, type TestDaemon } from "../support/daemon.ts";
+import { brokenChunks } from "../support/leftovers.ts";
 import { sparseManifest } from "../support/sparse.ts";
 
 /** A template or a snapshot. */
@@ -97,6 +99,11 @@ const whole = new Set<string>();
 async function findDamaged(daemon: TestDaemon): Promise<string[]> {
   const damaged: string[] = [];
   for (const hex of await daemon.names("artifacts/sha256")) {
+    const chunks = join(daemon.dataDir, "artifacts/chunks");
+    if (existsSync(join(chunks, "held", hex))) {
+      if ((await brokenChunks(chunks, hex)).length > 0) damaged.push(hex);
+      continue;
+    }
     const path = join(daemon.dataDir, "artifacts/sha256", hex, "rootfs.ext4");
     const state = `${path} ${(await stat(path)).ctimeMs}`;
     if (whole.has(state) || (await sparseManifest(path)).digest.endsWith(hex)) whole.add(state);

@@ -56,6 +56,7 @@ const KEPT: Readonly<Record<string, RegExp>> = {
   "the catalog, whose rows are compared": /^file catalog\//,
   "base snapshots, for an hour": /^file sandboxes\/\.bases\//,
   "warm VMs for images": /^(file sandboxes\/\.waiting\/|process .* guest=templatecenter-base )/,
+  "the disk server, for ten minutes": /^process templatecenter-disks /,
   "results of build steps, for later builds": /^file builds\//,
   "failed operations, among the latest jobs": /^entry job op-.* FAILED$/,
   "deleted sandboxes, for a day": /^(row setting ended-sandbox|file ended|file requests)\//,

@@ -25,7 +25,7 @@ async function filesBelow(dir: string): Promise<string[]> {
     .map((e) => join(e.parentPath, e.name));
 }
 
-async function brokenChunks(dir: string, hex: string): Promise<string[]> {
+export async function brokenChunks(dir: string, hex: string): Promise<string[]> {
   const bytes = await readFile(join(dir, "held", hex));
   if (hash("sha256", bytes) !== hex) return [`${dir}/held/${hex} is damaged`];
   const manifest = decodeChunkManifest(bytes);
@@ -100,6 +100,8 @@ export async function leftovers(daemon: TestDaemon): Promise<string[]> {
   for (const pid of await processesBelow(dataDir)) {
     if (pids.includes(pid)) continue;
     const cwd = await readlink(`/proc/${pid}/cwd`).catch(() => "its end");
+    // The disk server waits for further guests.
+    if (cwd.endsWith("/artifacts/chunks/server")) continue;
     problems.push(`process ${pid} is left over in ${cwd}`);
   }
   return problems;
