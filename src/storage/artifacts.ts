@@ -138,6 +138,10 @@ class FileArtifactStore implements ArtifactStore {
       manifest: (digest) => this.manifest(digest),
       listPacked: () =>
         [...this.#held.values()].flatMap(({ hex, isPacked }) => (isPacked ? `sha256:${hex}` : [])),
+      listMaybePacked: () =>
+        [...this.#held.values()].flatMap(({ hex, mayBePacked }) =>
+          mayBePacked ? `sha256:${hex}` : [],
+        ),
       isPacked: (digest) => this.#isPacked(digest),
       convert: (digest, isPacked, change) => this.#convert(digest, isPacked, change),
       publish: (manifest, sidecar, packages) => this.#publishPacked(manifest, sidecar, packages),
@@ -230,7 +234,10 @@ class FileArtifactStore implements ArtifactStore {
       if (!isIntact) await this.packed.hold(digest, manifest);
       if (held === undefined) {
         const files = { [`${id}.json`]: text, [PACKAGES]: packages };
-        await this.#publishFolder(hex, undefined, sidecar, files);
+        await this.#publishFolder(hex, undefined, sidecar, files).catch(async (error: unknown) => {
+          if (!this.#held.has(hex)) await this.packed.release(digest).catch(() => undefined);
+          throw error;
+        });
       } else if (!isIntact) {
         await makeFolders(this.#path(hex), 0o750);
         for (const name of [ROOTFS, CHUNKS]) {

@@ -45,6 +45,8 @@ export interface HeldBytes {
   /** Space that they take, without holes; absent if they are packed or cannot be used. */
   readonly diskBytes?: number;
   readonly isPacked?: boolean;
+  /** The folder has neither bytes nor a manifest, as that of a packed image without its manifest. */
+  readonly mayBePacked?: boolean;
   readonly sidecars: Map<string, ArtifactSidecar>;
   /** Why the bytes cannot be used now. */
   readonly unusableReason?: string;
@@ -146,7 +148,9 @@ async function readHeld(
     return { hex, sizeBytes: file.size, diskBytes, sidecars: new Map(right) };
   } catch (error) {
     if (isAppError(error, "catalog_too_new")) throw error;
-    return unusable(errorText(error));
+    const names = await readdir(dir).catch((): string[] => []);
+    const mayBePacked = names.length > 0 && !names.includes(ROOTFS) && !names.includes(CHUNKS);
+    return { ...unusable(errorText(error)), ...(mayBePacked && { mayBePacked }) };
   }
 }
 

@@ -50,6 +50,8 @@ export interface ArtifactFolderStore {
   stagingPath(): string;
   manifest(digest: string): Promise<ChunkManifest>;
   listPacked(): string[];
+  /** The digests of unusable folders that may belong to packed images. */
+  listMaybePacked(): string[];
   /** Undefined if the bytes are not here. */
   isPacked(digest: string): boolean | undefined;
   /**
@@ -237,8 +239,10 @@ export class PackedArtifactStore implements PackedArtifacts {
     const digests = names.map((hex) => `sha256:${hex}`).filter((digest) => DIGEST.test(digest));
     const listed = new Set(digests);
     const isLost = (digest: string) =>
-      !listed.has(digest) && !existsSync(heldManifestPath(this.dir, digest));
-    const lost = this.#folders.listPacked().find(isLost);
+      !listed.has(digest) &&
+      !existsSync(heldManifestPath(this.dir, digest)) &&
+      existsSync(this.#folders.folder(digest));
+    const lost = [...this.#folders.listPacked(), ...this.#folders.listMaybePacked()].find(isLost);
     if (lost !== undefined) {
       const text = `no chunks are collected while the manifest of ${lost} is missing`;
       throw new AppError("artifact_corrupt", text);

@@ -58,11 +58,13 @@ export class IndexFile implements IndexShape {
   readonly salt: Buffer;
   readonly #path: string;
   readonly #inode: bigint;
+  readonly #header: Buffer;
   readonly #bucket = Buffer.alloc(BUCKET_BYTES);
 
   private constructor(path: string, fd: number, header: Buffer) {
     this.#path = path;
     this.fd = fd;
+    this.#header = header;
     this.#inode = fstatSync(fd, { bigint: true }).ino;
     this.bits = header.readUInt32LE(AT.bits);
     this.salt = header.subarray(AT.salt, AT.end);
@@ -95,9 +97,18 @@ export class IndexFile implements IndexShape {
     }
   }
 
-  /** Reports whether another file has taken this file's name. */
+  /** Reports whether another file has taken this file's name, or others can no longer open it. */
   isReplaced(): boolean {
-    return statSync(this.#path, { bigint: true, throwIfNoEntry: false })?.ino !== this.#inode;
+    try {
+      const { ino, size } = statSync(this.#path, { bigint: true });
+      if (ino !== this.#inode || Number(size) !== bucketPosition(2 ** this.bits)) return true;
+      const header = Buffer.alloc(AT.end);
+      readSync(this.fd, header, 0, header.length, 0);
+      return !header.equals(this.#header);
+    } catch (error) {
+      if (isLostFile(error)) return true;
+      throw error;
+    }
   }
 
   /** The result is valid until the next call. */

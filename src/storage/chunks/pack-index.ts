@@ -44,6 +44,8 @@ export class PackIndex {
   /** Changes wait while the table grows. */
   readonly #lock = new KeyedLock();
   #file: IndexFile | undefined;
+  /** True for the rest of the turn in which a lookup has checked the file. */
+  #isChecked = false;
 
   constructor(dir: string) {
     this.#dir = dir;
@@ -51,13 +53,14 @@ export class PackIndex {
 
   /** @throws errors of the disk */
   find(hash: Uint8Array): ChunkLocation | undefined {
+    if (!this.#isChecked && !this.#lock.isBusy("index")) {
+      // Otherwise the daemon would find chunks that the disk server cannot find.
+      if (this.#file?.isReplaced() === true) this.#close();
+      this.#isChecked = true;
+      setImmediate(() => (this.#isChecked = false));
+    }
     const entry = (this.#file ??= IndexFile.open(this.#dir, "r+"))?.find(hash);
     return entry && decodeEntry(entry);
-  }
-
-  /** Lets the next lookup notice that an operator has removed the file. */
-  refresh(): Promise<void> {
-    return this.#locked(async () => undefined);
   }
 
   /** @param isWanted decides about each entry, given the chunk's present location */

@@ -49,7 +49,8 @@ export interface PackStoreOptions {
 
 interface OpenSession {
   readonly writer: number;
-  readonly reuses: boolean;
+  /** Set when a thread may have begun to look for chunks that it can reuse. */
+  mayReuse: boolean;
   /** Hashes and entries. */
   readonly pinned: Uint8Array[];
 }
@@ -102,11 +103,19 @@ export class PackStore {
 
   /** @param options.isQuiet its end is no reason for a collection */
   begin({ reuses = false, isQuiet = false } = {}): PackSession {
-    const session: OpenSession = { writer: randomInt(FIRST_CACHE_WRITER), reuses, pinned: [] };
+    const session: OpenSession = {
+      writer: randomInt(FIRST_CACHE_WRITER),
+      mayReuse: false,
+      pinned: [],
+    };
     this.#sessions.add(session);
     const { dir } = this;
     return {
-      ticket: { dir, writer: session.writer, maxPackBytes: MAX_PACK_BYTES, reuses },
+      // Not earlier, or the work would delay the removal of the packs whose space it waits for.
+      get ticket() {
+        session.mayReuse = reuses;
+        return { dir, writer: session.writer, maxPackBytes: MAX_PACK_BYTES, reuses };
+      },
       add: (entries) => {
         session.pinned.push(entries);
         return this.#add(entries, (pack) => toWriter(pack) === session.writer);
@@ -148,7 +157,6 @@ export class PackStore {
   }
 
   async #findLacking(manifest: ChunkManifest): Promise<number[]> {
-    await this.index.refresh();
     const lacking: number[] = [];
     const sizes = new Map<number, number>();
     // An operator may have removed a pack, and a fetch that is under way makes packs longer.
@@ -217,7 +225,7 @@ export class PackStore {
       throw error;
     }
     const removed: number[] = [];
-    const waiting = [...this.#sessions].filter(({ reuses }) => reuses);
+    const waiting = [...this.#sessions].filter(({ mayReuse }) => mayReuse);
     for (const { pack } of packs) {
       if (!this.#retired.has(pack)) continue;
       this.#retired.set(pack, new Set(waiting.filter((one) => this.#sessions.has(one))));

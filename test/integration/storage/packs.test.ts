@@ -168,11 +168,13 @@ describe("the collector", () => {
   it("removes a pack when the last conversion that could have seen it has ended", async () => {
     await publish("old", BASE);
     await store.remove("old");
-    const session = store.packed.begin();
+    const [session, withoutWriter] = [store.packed.begin(), store.packed.begin()];
+    new PackWriter(session.ticket).close();
     await collect();
     expect(countStored()).toBe(20);
     session.close();
     await expect.poll(() => listPacks(dir, "packs")).toEqual([]);
+    withoutWriter.close();
   });
 
   it("leaves a pack of which little is unused, unless it is asked to be thorough", async () => {
@@ -190,6 +192,8 @@ describe("the collector", () => {
     await damage(heldManifestPath(dir, digest));
     await expect(collect()).rejects.toThrow();
     expect(store.packed.usage().problem).toContain(digest.slice("sha256:".length));
+    store = await openPackingStore(root);
+    await expect(collect()).rejects.toThrow();
     expect(countStored()).toBe(20);
   });
 
@@ -260,12 +264,15 @@ describe("damage", () => {
   });
 
   it.each(DAMAGES)("that leaves the index %s loses nothing", async (_how, damage) => {
-    for (const repair of ["collection", "scrub"]) {
+    for (const repair of ["collection", "scrub", "scrub after a restart"]) {
       const { digest } = await publish("image", BASE);
       const packs = listPacks(dir, "packs");
       await damage(packIndexPath(dir));
-      store = await openPackingStore(root);
-      await (repair === "scrub" ? store.verify(digest) : collect());
+      if (repair.endsWith("restart")) store = await openPackingStore(root);
+      await (repair === "collection" ? collect() : store.verify(digest));
+      const reader = new ChunkReader(dir);
+      expect(reader.read(Buffer.from(nameOf(1), "hex")), repair).toHaveLength(CHUNK);
+      reader.close();
       await expectImage("image", BASE);
       expect(listPacks(dir, "packs")).toEqual(packs);
     }

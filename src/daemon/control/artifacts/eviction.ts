@@ -90,13 +90,19 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     return Math.max(1, Math.ceil(total_bytes - free_bytes - max));
   };
 
-  /** The collector's own queue reports a failure. */
-  const collectChunks = async () =>
-    (await store.packed?.collect({ isThorough: true }).catch(() => 0)) ?? 0;
+  /** A full disk asks for space again and again, and a collection reads all manifests. */
+  let haveChunksChanged = true;
+  store.packed?.onChange(() => (haveChunksChanged = true));
+  const collectChunks = async (): Promise<number> => {
+    if (!haveChunksChanged || store.packed === undefined) return 0;
+    haveChunksChanged = false;
+    // The collector's own queue reports a failure, and tries again.
+    return store.packed.collect({ isThorough: true }).catch(() => 0);
+  };
 
   const run = async (bytes: number): Promise<void> => {
-    let left = bytes - (await collectChunks());
-    if (left > 0) left -= (await deps.reclaimCache?.(left)) ?? 0;
+    let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
+    if (left > 0) left -= await collectChunks();
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
       if (removed) left -= freed;
     }

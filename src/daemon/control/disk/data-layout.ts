@@ -1,4 +1,5 @@
 /** Defines what each folder of the data folder may contain. Everything else is an orphan. */
+import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
@@ -85,10 +86,12 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     return template?.desired_nodes.includes(facts.nodeId) === true;
   };
   const hex = (name: string): string => `sha256:${name}`;
-  const byDigest = {
-    isKnown: (name: string) => isHeld(hex(name)),
-    whyKept: (name: string) => whyBytes(hex(name)),
-  };
+  const whyKept = (name: string) => whyBytes(hex(name));
+  /** A crash may leave a packed image's manifest without its folder. A late disk may too. */
+  const isManifestNeeded = (name: string): boolean =>
+    held.has(hex(name)) ||
+    existsSync(join(deps.dataDir, "artifacts/sha256", name)) ||
+    isWanted(hex(name));
   const FOLDERS = new Set(["sha256", "staging", "partial", "damaged", CHUNK_STORE_FOLDER]);
 
   return {
@@ -109,11 +112,12 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     },
     layout: [
       { folder: "artifacts", isKnown: (name) => FOLDERS.has(name) },
-      { folder: "artifacts/sha256", ...byDigest },
+      { folder: "artifacts/sha256", isKnown: (name) => isHeld(hex(name)), whyKept },
       // A packed image's manifest exists a moment before its folder.
       {
         folder: `artifacts/${CHUNK_STORE_FOLDER}/${CHUNK_FOLDERS.held}`,
-        ...byDigest,
+        isKnown: isManifestNeeded,
+        whyKept,
         quietMs: SCRATCH_MS,
       },
       { folder: "artifacts/staging", isKnown: () => false },
