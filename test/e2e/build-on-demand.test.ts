@@ -51,8 +51,9 @@ async function findArtifact(name: string) {
 const hasFile = async (node: TestDaemon, name: string) =>
   existsSync(wholeFilePath(chunksDir(node), (await findArtifact(name)).digest));
 
-async function start(node: TestDaemon, template_id: string): Promise<string> {
+async function start(node: TestDaemon, template_id: string, more: Row = {}): Promise<string> {
   const { status, body } = await node.request("POST", "/v1/sandboxes", {
+    ...more,
     template_id,
     node: "self",
   });
@@ -199,16 +200,22 @@ it("E2B's SDK builds on demand, by the node's configuration", async () => {
   expect(await a.get("/v1/templates/e2b")).toMatchObject({ on_demand: true });
 });
 
-it("a commit with memory adds only its changes, and continues its programs", async () => {
-  const sandbox_id = await start(a, "child");
-  await runShell(a, sandbox_id, "echo on disk > /note; echo in memory > /dev/shm/note");
+it("a commit with memory adds only its changes, among them the files of its volume", async () => {
+  const mounts = [
+    { name: "data", path: "/data", anonymous: true, create: { size_bytes: 32 * MIB } },
+  ];
+  const sandbox_id = await start(a, "child", { mounts });
+  const write = "echo on disk > /note; echo in memory > /dev/shm/note; echo in volume > /data/note";
+  await runShell(a, sandbox_id, write);
   const request = { sandbox_id, display_name: "running" };
   expect(await measureAdded(() => finish(a, "/v1/templates/commit", request))).toBeLessThan(MIB);
   await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
   expect(await hasFile(a, "running")).toBe(false);
   await verify("running");
-  const script = `echo 3 > /proc/sys/vm/drop_caches; cat /note /dev/shm/note; ${SUM}`;
-  expect(await runIn(a, "running", script)).toBe(`on disk\nin memory\n${sum}`);
+  const read = ["-R", "cat /data/note", join(dir, "running.ext4")];
+  expect(String(execFileSync("debugfs", read, { stdio: "pipe" }))).toBe("in volume\n");
+  const script = `echo 3 > /proc/sys/vm/drop_caches; cat /note /dev/shm/note /data/note; ${SUM}`;
+  expect(await runIn(a, "running", script)).toBe(`on disk\nin memory\nin volume\n${sum}`);
 });
 
 it("another node runs a result whose parent is gone, and holds all of its own commit", async () => {
