@@ -31,6 +31,8 @@ async function addImage(registry, n) {
   return { n, reference, firstMd5 };
 }
 
+const printProgress = (text) => console.log(`  ${process.uptime().toFixed(0)} s: ${text}`);
+
 /** The clients take turns. */
 const chooseClient = (clients, { n }) => clients[n % clients.length];
 
@@ -55,6 +57,7 @@ async function measureWindow(fleet, images) {
     });
     costs.push({ ...measured, ms: median(measured.result) });
   }
+  printProgress(`${images.at(-1).n + 1} images have run`);
   return costs;
 }
 
@@ -62,7 +65,7 @@ async function pullAndRun({ clients }, images) {
   for (const image of images) {
     await pull(clients, image);
     await run(clients, image);
-    if (image.n % 50 === 49) console.log(`  ${image.n + 1} images have run`);
+    if (image.n % 25 === 4) printProgress(`${image.n + 1} images have run`);
   }
 }
 
@@ -174,6 +177,8 @@ export async function measure({ count }) {
   const emptyBytes = await readDiskBytes(...dirs.slice(0, 2));
   const images = [];
   for (let n = 0; n < count; n++) images.push(await addImage(registry, n));
+
+  printProgress("three nodes are ready");
 
   const began = performance.now();
   const earlyEnd = EARLY.first + EARLY.count;

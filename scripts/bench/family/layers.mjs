@@ -84,6 +84,12 @@ export const debianLayer = () =>
     return { tar: gunzipSync(blob), blob };
   });
 
+/** The same without compression, for rows that do not time its conversions. */
+export const plainDebianLayer = () =>
+  cacheLayer("debian-plain", async () => ({
+    tar: gunzipSync(readFileSync((await debianLayer()).file)),
+  }));
+
 /** Ten layers of 100 MB, in which 95 % of the files are equal. */
 export const libraryLayers = () =>
   inSequence(10, (n) =>

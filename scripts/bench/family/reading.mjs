@@ -1,18 +1,16 @@
 // Compares guests that read packs through the disk server with guests of the last release whose
 // holders kept whole files. The two take turns, and the host has all files in memory.
-import { join } from "node:path";
 import { run, startDaemon } from "../daemon-process.mjs";
 import { prepareRelease } from "../release.mjs";
 import { LOOPBACK, convertImage, time } from "../sandbox-measures.mjs";
 import { median, printRow } from "../table.mjs";
-import { listProcesses } from "../warm-pool.mjs";
 import { readAllCpuMs, seconds, untilQuiet } from "./costs.mjs";
-import { debianLayer, randomLayer, taskLayer } from "./layers.mjs";
+import { plainDebianLayer, randomLayer, taskLayer } from "./layers.mjs";
 
 const RELEASE = "19376bf9";
 const GUESTS = 20;
 const FILES = { count: 5, mebibytes: 64 };
-const ROUNDS = { python: 2, run: 5 };
+const ROUNDS = { python: 3, run: 9 };
 const DROP_CACHES = "echo 3 >/proc/sys/vm/drop_caches";
 /** Longer than the pause before the warm pool is filled again, and more than 40 idle guests use. */
 const QUIET = { quietMs: 750, cores: 0.4 };
@@ -21,11 +19,10 @@ const QUIET = { quietMs: 750, cores: 0.4 };
 export const prepareWholeFiles = () => prepareRelease(RELEASE);
 
 /** @returns the median time and processor time of each side */
-async function alternate(sides, rounds, work, prepare = undefined) {
+async function alternate(sides, rounds, work) {
   const results = sides.map(() => []);
   for (let round = 0; round < rounds; round++) {
     for (const [at, side] of sides.entries()) {
-      prepare?.(side);
       await untilQuiet(QUIET);
       const before = readAllCpuMs();
       const ms = await time(() => work(side, round));
@@ -69,48 +66,42 @@ async function* compareSequential(sides, image) {
   for (const { daemon } of sides) await daemon.deleteSandboxes();
 }
 
-/** As after a long time without guests. */
-function endDiskServer({ daemon }) {
-  for (const pid of listProcesses(join(daemon.dataDir, "artifacts/chunks/server"))) {
-    process.kill(Number(pid));
+/** Converts more images on both sides, until each has that many. */
+async function provideImages(sides, registry, count) {
+  for (let n = sides[0].images.length; n < count; n++) {
+    const image = registry.add(`guest-${n}`, [await plainDebianLayer(), await taskLayer()]);
+    const convert = async ({ daemon, images }) =>
+      images.push({ image, request: await convertImage(daemon, image) });
+    await Promise.all(sides.map(convert));
   }
-}
-
-async function* compareStarts(sides, images) {
-  for (const side of sides) {
-    side.requests = await Promise.all(images.map((image) => convertImage(side.daemon, image)));
-  }
-  const runImage = ({ daemon }, n) => daemon.cli("run", "--rm", images[n], "true");
-  const runs = await alternate(sides, ROUNDS.run, runImage);
-  yield compare(`run --rm IMAGE true, median of ${ROUNDS.run} images`, runs);
-  const runNext = (side, n) => runImage(side, ROUNDS.run + n);
-  const first = await alternate(sides, ROUNDS.run, runNext, endDiskServer);
-  yield compare("The same, when the disk server has to start", first);
-  for (const side of sides) {
-    side.guests = [];
-    for (const request of side.requests) {
-      side.guests.push(await start(side.daemon, { ...request, cpus: "1", memory: "256Mi" }));
-    }
-  }
-  const script = `${DROP_CACHES}; python3 -c "import json"`;
-  const python = await alternate(sides, ROUNDS.python, ({ daemon, guests }) =>
-    Promise.all(guests.map((guest) => run(daemon, guest, "sh", "-c", script))),
-  );
-  yield compare(`${GUESTS} guests of different images start Python at once`, python);
-  for (const { daemon } of sides) await daemon.deleteSandboxes();
 }
 
 export const READING_GROUPS = {
   async *sequential(sides, registry) {
-    const layers = [await debianLayer(), await randomLayer(FILES.count, FILES.mebibytes)];
+    const layers = [await plainDebianLayer(), await randomLayer(FILES.count, FILES.mebibytes)];
     yield* compareSequential(sides, registry.add("files", layers));
   },
-  async *starts(sides, registry) {
-    const images = [];
-    for (let n = 0; n < GUESTS; n++) {
-      images.push(registry.add(`guest-${n}`, [await debianLayer(), await taskLayer()]));
-    }
-    yield* compareStarts(sides, images);
+  async *runs(sides, registry) {
+    await provideImages(sides, registry, ROUNDS.run + 1);
+    const runImage = ({ daemon, images }, n) => daemon.cli("run", "--rm", images[n].image, "true");
+    // A node's first guest also starts the disk server.
+    for (const side of sides) await runImage(side, ROUNDS.run);
+    const runs = await alternate(sides, ROUNDS.run, runImage);
+    yield compare(`run --rm IMAGE true, median of ${ROUNDS.run} images`, runs);
+  },
+  async *python(sides, registry) {
+    await provideImages(sides, registry, GUESTS);
+    const startAll = async (side) => {
+      side.guests = [];
+      for (const { request } of side.images) side.guests.push(await start(side.daemon, request));
+    };
+    await Promise.all(sides.map(startAll));
+    const script = `${DROP_CACHES}; python3 -c pass`;
+    const python = await alternate(sides, ROUNDS.python, ({ daemon, guests }) =>
+      Promise.all(guests.map((guest) => run(daemon, guest, "sh", "-c", script))),
+    );
+    yield compare(`${GUESTS} guests of different images start Python at once`, python);
+    for (const { daemon } of sides) await daemon.deleteSandboxes();
   },
 };
 
@@ -120,7 +111,7 @@ export async function* measureReading(registry, groups, { main, flags }) {
     startDaemon(LOOPBACK),
     startDaemon([...LOOPBACK, ...flags], undefined, [], main),
   ]);
-  const sides = daemons.map((daemon) => ({ daemon }));
+  const sides = daemons.map((daemon) => ({ daemon, images: [] }));
   try {
     for (const name of groups) yield* READING_GROUPS[name](sides, registry);
   } finally {

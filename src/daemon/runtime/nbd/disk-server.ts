@@ -20,7 +20,7 @@ import {
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
-import { endProcess, findProcesses, type ProcessId } from "../../host/process-id.ts";
+import { endProcess, findProcesses, isAlive, type ProcessId } from "../../host/process-id.ts";
 import {
   SERVER_FILES,
   formatGuest,
@@ -71,6 +71,7 @@ export class DiskServer {
   /** The digest that each waiting VM reads, by pid. */
   #waiting = new Map<number, string>();
   #connection: Promise<Connection> | undefined;
+  #newestWarmVm: ProcessId | undefined;
   #unansweredPings = 0;
   #failures = 0;
   #restarts = 0;
@@ -98,6 +99,18 @@ export class DiskServer {
   /** Starts the server ahead of a VM. It ends by itself if none comes. */
   warm(): void {
     this.#connect().catch(() => undefined);
+  }
+
+  /**
+   * Keeps a server that runs from ending while this VM waits for an image, because the server's
+   * start would add a fifth to the time of that VM's sandbox.
+   */
+  expect(vm: ProcessId): void {
+    this.#newestWarmVm = vm;
+  }
+
+  async #expectsGuests(): Promise<boolean> {
+    return this.#newestWarmVm !== undefined && isAlive(this.#newestWarmVm).catch(() => true);
   }
 
   /**
@@ -163,7 +176,7 @@ export class DiskServer {
           return void this.#endServers().finally(() => socket.destroy());
         }
         timer = clock.after(PING_MS, ping);
-        send({ kind: "ping" });
+        void this.#expectsGuests().then((expectsGuests) => send({ kind: "ping", expectsGuests }));
       };
       const onClose = () => {
         timer?.cancel();

@@ -35,7 +35,8 @@ export type ToServer =
   | { readonly kind: "attach"; readonly guest: string }
   /** Responds to a `need`. The server checks for itself which chunks are there. */
   | { readonly kind: "supplied"; readonly digest: string; readonly indexes: readonly number[] }
-  | { readonly kind: "ping" };
+  /** `expectsGuests` keeps a server without guests running. */
+  | { readonly kind: "ping"; readonly expectsGuests: boolean };
 
 export type FromServer =
   /** The first message. `identity` is the server's argument: version and folder. */

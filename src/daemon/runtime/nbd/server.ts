@@ -28,8 +28,8 @@ const RECONNECT = { firstMs: 2, maxMs: 500 };
 const TICK_MS = 500;
 /** Of manifests that are kept for later guests. An image of 1 GB has 0.5 MB. */
 const MAX_RECENT_BYTES = 8 * 1024 * 1024;
-/** Without guests the server ends after this time. Its next start delays a guest of the pool. */
-const IDLE_MS = 10 * 60_000;
+/** The server ends after this time without guests, unless the daemon expects some. */
+const IDLE_MS = 30_000;
 /** The same without a daemon: long enough for the one that has started the server to connect. */
 const ALONE_MS = 2_000;
 
@@ -98,6 +98,7 @@ export class NbdServer {
       case "supplied":
         return this.#threads.sendToAll(message);
       case "ping":
+        if (message.expectsGuests) this.#usedAt = clock.monotonic();
         return this.#report({ kind: "pong" });
     }
   }

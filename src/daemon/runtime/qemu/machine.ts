@@ -41,7 +41,7 @@ export interface MachineOptions extends VmOptions {
   readonly cgroup: VmCgroup | undefined;
   readonly limits?: SandboxLimits | undefined;
   /** Serves a root file system that is `onDemand`. */
-  readonly disks?: Pick<DiskServer, "attach"> | undefined;
+  readonly disks?: Pick<DiskServer, "attach" | "expect"> | undefined;
 }
 
 /** The end of QEMU's own error output, without warnings about its options. */
@@ -101,6 +101,7 @@ export async function startMachine(
     const qmp = new Qmp(started.qmp, clock);
     const digest = vm.rootfs?.onDemand;
     if (digest !== undefined) await vm.disks?.attach(started.id, digest);
+    if (vm.changesRootfs === true) vm.disks?.expect(started.id);
     await Promise.all([
       qmp.execute("qmp_capabilities", {}, signal === undefined ? {} : { signal }),
       // Memory shared with its file is then not part of the state.

@@ -40,7 +40,7 @@ export interface ReplayDeps {
   readonly cgroups: VmCgroups;
   readonly layeredDisks: LayeredDisks;
   /** Serves a root file system that is `onDemand`. */
-  readonly disks?: Pick<DiskServer, "attach"> | undefined;
+  readonly disks?: Pick<DiskServer, "attach" | "expect"> | undefined;
   /** Called when the process starts, so that it is not mistaken for a leftover. */
   readonly onProcess: (process: VmProcess) => void;
 }

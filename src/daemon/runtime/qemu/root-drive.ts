@@ -46,10 +46,13 @@ export function createRootDrive(
       for (const { path } of readDisk(vmDisk(vm.dir)).files) await rm(path);
     },
     async insert({ rootfsPath, diskBytes }, below, syncs) {
+      // The disk server reads the image's manifest while the overlay is made.
+      const adding = addRootfs(rootfsPath);
+      adding.catch(() => undefined);
       const files = below.map((file) => ({ ...file, isInherited: true }));
       const wanted = await layeredDisks.withOverlay({ sizeBytes: diskBytes, files });
       const disk = await replaceDiskFiles(vmDisk(vm.dir).dir, wanted);
-      await addRootfs(rootfsPath);
+      await adding;
       await switchTo(toDriveNode(ROOT_DRIVE, toRootDrive(vm.dir, disk), ROOTFS_NODE, syncs));
     },
   };
