@@ -182,7 +182,10 @@ export interface PackedRootfsBuilder {
    * Returns a key for each layer, up to the first whose content cannot be verified. A key stands
    * for the project, the layer and all layers below it.
    */
-  listKeys(image: Pick<ResolvedImage, "layers">, project: string | undefined): string[];
+  readonly listKeys: (
+    image: Pick<ResolvedImage, "layers">,
+    project: string | undefined,
+  ) => string[];
   /**
    * Like `RootfsBuilder.build`, with the same result, but writes the chunks into packs.
    * @throws AppError also artifact_corrupt if a state or a chunk cannot be read, with the `layer`

@@ -16,7 +16,7 @@ export interface RunningConversion {
   /** Number of the lowest layers whose states it is not going to save any more. */
   done: number;
   isReading: boolean;
-  noteProgress(): void;
+  readonly noteProgress: () => void;
   end(): void;
 }
 
