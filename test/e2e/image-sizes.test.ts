@@ -16,7 +16,7 @@ import { cli } from "../support/web-cluster.ts";
 const MIB = 1024 ** 2;
 const LOOPBACK = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
 /** Matches this many MiB, with up to 1 MiB of metadata. */
-const about = (mib: number) =>
+const about = (mib: number): unknown =>
   expect.toSatisfy((bytes: number) => Math.floor(bytes / MIB + 0.1) === mib);
 
 let daemon: TestDaemon;

@@ -33,7 +33,7 @@ it("no job times out in a queue that lasts longer than job_deadline", async () =
   };
   expect((await daemon.cli(["pull", ...images])).stderr).toContain("7 pulled");
   const late = (await listJobs(daemon)).filter(
-    (job) => `${String(job["ended_at"])}` > `${String(job["deadline_at"])}`,
+    (job) => String(job["ended_at"]) > String(job["deadline_at"]),
   );
   expect(late.length).toBeGreaterThan(1);
 });

@@ -26,7 +26,7 @@ it("bad lines are named by their numbers, up to twenty", async () => {
     meta: {
       problems: [
         expect.stringMatching(/^argument 1: .*upper-case/),
-        ...Array.from({ length: 19 }, (_, at) =>
+        ...Array.from({ length: 19 }, (_, at): unknown =>
           expect.stringContaining(`input, line ${at + 3}: `),
         ),
         "6 more lines are not valid",
