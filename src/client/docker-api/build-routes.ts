@@ -9,6 +9,7 @@ import { readTextFile } from "../../system/text-file.ts";
 import { changeArchive } from "../../formats/archives.ts";
 import { normalizedReference, parseReference } from "../../formats/oci/reference.ts";
 import type { ParentImage } from "../dockerfile/scope.ts";
+import { createWaitNotice } from "../api/registry-wait.ts";
 import { type TranslateOptions, dependsOnPlatform, listImages } from "../dockerfile/translate.ts";
 import { fetchFirstArchitecture } from "../api/node-architectures.ts";
 import { runTar } from "../../system/tar-program.ts";
@@ -50,7 +51,7 @@ interface DockerfileBuild {
 async function findParents(
   engine: Engine,
   call: Query,
-  { findLogin, resolveName }: DockerfileBuild,
+  { findLogin, resolveName, print }: DockerfileBuild,
   text: string,
   options: TranslateOptions,
 ) {
@@ -68,7 +69,8 @@ async function findParents(
     if (image === undefined || ((call.flag("pull") || isOther) && image.source !== undefined)) {
       const reference = parseReference(source);
       const login = reference.kind === "registry" ? await findLogin(reference.host) : {};
-      image = await pullImage(engine, call, source, login);
+      const onWait = createWaitNotice(engine.io.clock, print);
+      image = await pullImage(engine, call, source, login, { onWait });
     }
     const { env, shell = [], on_build = [] } = image.config;
     parents.set(name, { env, shell, on_build, template: image.template_id });
