@@ -89,6 +89,10 @@ it.each(["bundle", "backup"])("gives a packed image to another cluster in a %s",
     await cli(node, "backup", "--artifacts", path);
     await cli(other, "restore", path);
   }
+  // Parts lower what a project pays, so only the operator's backup may bring them.
+  const [received] = await other.items("/v1/artifacts");
+  expect(artifact["parts"]).toBeDefined();
+  expect(received?.["parts"]).toEqual(kind === "backup" ? artifact["parts"] : undefined);
   expect(await cli(other, "run", "--rm", "tools", ...READ)).toContain(SUM);
   await waitFor("the image to be packed", () => isPacked(other), 120_000);
   await other.remove();
