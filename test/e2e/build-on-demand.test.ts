@@ -23,6 +23,7 @@ const PACKAGE = `echo '{"name":"left","version":"1.0.0"}' > /node_modules/left/p
 const SUM = "busybox md5sum < /large";
 
 let dir: string;
+let image: string;
 let a: TestDaemon;
 let b: TestDaemon | undefined;
 let sum: string;
@@ -93,7 +94,7 @@ async function measureAdded(work: () => Promise<unknown>): Promise<number> {
 beforeAll(async () => {
   await guestAssets();
   dir = mkdtempSync(join(tmpdir(), "tc-on-demand-builds-"));
-  const { reference: image } = await assembleDemoImage(join(dir, "image"));
+  ({ reference: image } = await assembleDemoImage(join(dir, "image")));
   const flags = ["--node-id", "a", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
   a = await guestDaemon(flags, { env: { TEMPLATECENTER_ON_DEMAND_BUILDS: "on" } });
   await a.start();
@@ -116,6 +117,15 @@ it("the command's options for storage reach the template, which needs no memory 
   const template = await a.get("/v1/templates/base");
   expect(template).toMatchObject({ on_demand: true, copies: 1, expire_after_s: 7 * 86_400 });
   expect((await a.log(String(template["job_id"]))).join("\n")).not.toContain("booting with");
+});
+
+it("a pull of the build's image finds the artifact that the build has converted", async () => {
+  const request = { image, writable_layer_size: "64Mi" };
+  const { body } = await a.request("POST", "/v1/images/template", request);
+  const pulled = await a.ended(String(body["job_id"]));
+  expect(pulled).toMatchObject({ status: "READY", artifact_fresh: false });
+  const log = await a.log(String((await a.get("/v1/templates/base"))["job_id"]));
+  expect(log.join("\n")).toContain(`artifact ${String(pulled["artifact_id"])} built`);
 });
 
 it("a build adds only its changes, to the packs and to the build cache", async () => {
