@@ -25,7 +25,7 @@ function diskSize(template: TemplateInfo): Html {
   const { artifact_disk_bytes: held, artifact_data_bytes = 0, artifact_own_bytes: own } = template;
   if (own !== undefined)
     return html`<div class="sub">
-      ${formatSize(artifact_data_bytes)} of files, ${formatSize(own)} own
+      ${formatSize(artifact_data_bytes)} of files<br />${formatSize(own)} own
     </div>`;
   return held === undefined ? nothing : html`<div class="sub">${formatSize(held)} on disk</div>`;
 }

@@ -86,6 +86,8 @@ export async function pullMany(
   flags: PullFlags,
 ): Promise<void> {
   const images = await readImageList(io, typed, flags.file ?? []);
+  // No error, because `--failed-file` is empty when all images are ready.
+  if (images.length === 0) io.err("warning: the list has no image\n");
   if (flags.registryUsername !== undefined) assertOneRegistry(images);
   const isSingle = typed.length === 1 && flags.file === undefined;
   const request = await readImageFlags(io, { ...(isSingle && { pull: "always" }), ...flags });
