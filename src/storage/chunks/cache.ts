@@ -125,13 +125,13 @@ export class PackCache implements ChunkCache {
   }
 
   openWriter(digest: string): CacheWriter {
-    const ticket = {
+    const issueTicket = () => ({
       dir: this.dir,
       writer: FIRST_CACHE_WRITER + randomInt(FIRST_CACHE_WRITER),
       maxPackBytes: Math.min(MAX_PACK_BYTES, this.limitBytes / PACKS_PER_CACHE),
       digest,
-    };
-    const own = new PackWriter(ticket);
+    });
+    const own = new PackWriter(issueTicket());
     const adding = new Set<Promise<void>>();
     const onEntries = (entries: Uint8Array): void => {
       for (const entry of splitEntries(entries)) {
@@ -147,7 +147,10 @@ export class PackCache implements ChunkCache {
       );
     };
     return {
-      ticket,
+      // With a common ticket, a writer could create an evicted pack that the other one continues.
+      get ticket() {
+        return issueTicket();
+      },
       onEntries,
       write(hash, bytes) {
         own.put(hash, bytes);

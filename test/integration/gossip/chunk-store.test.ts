@@ -13,7 +13,9 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, describe } from "vitest";
 import {
   CHUNK_SIZE_BYTES,
+  chunkHash,
   chunkName,
+  toWriter,
   imageFolder,
   manifestPath,
   packIndexPath,
@@ -101,6 +103,17 @@ test("a full cache evicts the least recently used chunks, and stays within its l
   expect(range(0, 16).filter(isCached)).toEqual([0, 1, 2, 3]);
   expect(node.cache.bytes).toBe(measurePacks(dir, "cache"));
   expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
+});
+
+test("no two writers of the cache have the same packs, which an eviction could mix up", async () => {
+  const artifact = await hold(randomChunks(1));
+  const { cache } = await prepared(artifact);
+  const writer = cache.openWriter(artifact.digest);
+  const bytes = randomChunks(1);
+  writer.write(chunkHash(createManifest(bytes), 0), bytes);
+  await writer.settle();
+  const own = listStoredChunks(cache.dir, "cache").map(({ pack }) => toWriter(pack));
+  expect(new Set([...own, writer.ticket.writer, writer.ticket.writer]).size).toBe(3);
 });
 
 test("after a crash the store has its images and chunks, and repairs what is half written", async () => {

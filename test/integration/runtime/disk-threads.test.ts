@@ -24,6 +24,7 @@ import {
   listDataChunks,
   wholeFilePath,
 } from "../../../src/domain/index.ts";
+import { encodeEntry } from "../../../src/formats/packs/entries.ts";
 import { PackWriter } from "../../../src/formats/packs/pack-writer.ts";
 import { writeManifestFile } from "../../../src/storage/chunks/manifest-file.ts";
 import { PackStore } from "../../../src/storage/index.ts";
@@ -151,6 +152,13 @@ test("a damaged record among its neighbours is requested, and the read waits for
   await storeChunks([5]);
   threads.sendToAll({ kind: "supplied", digest, indexes: [5] });
   await reading;
+});
+
+test("an entry whose length is too large still finds its record, as in the daemon", async () => {
+  const hash = chunkHash(MANIFEST, 5);
+  await store.index.put(encodeEntry(hash, { ...store.find(hash)!, length: 2 ** 20 }), () => true);
+  await (await attachVm()).expectRead(0, 10 * CHUNK);
+  expect(listNeeds()).toEqual([]);
 });
 
 test("a node that has got the whole file reads that", async () => {

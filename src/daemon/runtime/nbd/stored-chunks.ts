@@ -1,6 +1,6 @@
 /**
  * Reads chunks for all guests of one thread, while the daemon changes the store. Node's thread pool
- * waits for the disk, so that a cold read delays no other guest.
+ * waits for the disk, so that the thread goes on during a cold read.
  */
 import { hash as computeHash } from "node:crypto";
 import { read } from "node:fs";
@@ -111,8 +111,9 @@ export class StoredChunks {
       const location = known ?? (await this.#locate(hash));
       if (location === undefined) return [];
       chunks[n] = "damaged";
-      const isVerified = known !== undefined;
-      return location.length > MAX_RECORD_BYTES ? [] : [{ n, hash, location, isVerified }];
+      // The daemon also cuts a damaged length, and would find nothing to repair.
+      const length = Math.min(location.length, MAX_RECORD_BYTES);
+      return [{ n, hash, location: { ...location, length }, isVerified: known !== undefined }];
     });
     let used = 0;
     const reads = toRuns((await Promise.all(lookups)).flat()).map((run) => {
@@ -132,7 +133,9 @@ export class StoredChunks {
     for (const { n, hash, location, isVerified } of run) {
       const at = location.offset - start;
       const record = bytes.subarray(at, at + location.length);
-      const chunk = isVerified ? decodeRecord(record, hash) : verifyRecord(record, hash);
+      // A chunk that is not its record's bytes stays in memory, so it is always hashed.
+      const isTrusted = isVerified && record.length === MAX_RECORD_BYTES;
+      const chunk = isTrusted ? decodeRecord(record, hash) : verifyRecord(record, hash);
       if (chunk === undefined) {
         this.#packs.drop(pack);
         continue;
