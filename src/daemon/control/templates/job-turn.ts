@@ -83,10 +83,8 @@ export class JobTurn {
         return {
           ...image,
           openLayer: (index, layerOptions) => image.openLayer(index, layerOptions),
-          close: () => {
-            this.#openImages.delete(image);
-            return image.close();
-          },
+          // Closing ends the image's wait, and the job then needs its slot and its deadline again.
+          close: () => image.close().finally(() => this.#openImages.delete(image)),
         };
       },
     };

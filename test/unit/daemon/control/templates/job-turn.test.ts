@@ -28,7 +28,7 @@ function createJob(slots: FairSlots, workedMs = 0) {
     turn,
     onDeadline,
     resolve: () => turn.wrap(source, () => undefined).resolve("a", OPTIONS),
-    find: () => found({ close: () => Promise.resolve() } as ResolvedImage),
+    find: () => found({ close: async () => onWait?.(undefined) } as ResolvedImage),
     setWait: (wait: typeof WAIT | undefined) => onWait?.(wait),
   };
 }
@@ -85,4 +85,16 @@ it("a build that has closed its first image queues again after a limit on its se
   job.find();
   await vi.advanceTimersByTimeAsync(1_000);
   expect(opened).not.toHaveBeenCalled();
+});
+
+it("a job that closes its image during a limit gets its deadline back", async () => {
+  const job = createJob(new FairSlots(1));
+  await job.turn.begin();
+  const image = job.resolve();
+  job.find();
+  await image;
+  job.setWait(WAIT);
+  await (await image).close();
+  await vi.advanceTimersByTimeAsync(100);
+  expect(job.onDeadline).toHaveBeenCalledOnce();
 });
