@@ -55,7 +55,7 @@ it("pulls a file's images once each, lists the failures for the next pull, and t
   expect(await readFile(failed, "utf8")).toBe("");
 
   server.seen.length = 0;
-  const done = await daemon.cli(["pull", "--json", ...images]);
+  const done = await daemon.cli(["pull", "--json", "--failed-file", "/dev/null", ...images]);
   expect(done.code).toBe(0);
   expect((JSON.parse(done.stdout) as Row)["items"]).toEqual(
     images.map((image) => ({ image, status: "present", template_id: expect.any(String) })),

@@ -107,7 +107,8 @@ export async function pullMany(
   } finally {
     display.stop();
     printResults(io, flags, display, { images, results });
-    await failedFile?.truncate();
+    // A pipe or a device cannot be truncated.
+    if ((await failedFile?.stat())?.isFile() === true) await failedFile?.truncate();
     await failedFile?.writeFile(listUnready(images, results, true).join(""));
     await failedFile?.close();
   }
