@@ -1,12 +1,12 @@
 /** Shared layers in projects: they stay private, count once, and are not loaded twice. */
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
-import type { QuotaStatus } from "../../src/domain/index.ts";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import type { QuotaStatus, SwarmView } from "../../src/domain/index.ts";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { DockerUser } from "../support/docker.ts";
 import { startFakeRegistry } from "../support/fake-registry.ts";
-import { guestDaemon } from "../support/guest-daemon.ts";
+import { guestDaemon, startMember } from "../support/guest-daemon.ts";
 import { ImageFamily, randomLayer, toBlob } from "../support/image-family.ts";
 import { sha256Digest } from "../support/oci-image.ts";
 import { measurePacks } from "../support/packs.ts";
@@ -110,4 +110,23 @@ it("sends and stores only the new layers of an archive, unless the states are lo
   const { items } = await user.call("GET", "/images");
   const sizes = (items as Row[]).map(({ size_bytes }) => size_bytes);
   expect(sizes.filter((bytes) => bytes === BASE_BYTES + 300_000)).toHaveLength(3);
+});
+
+it("hides from a project which chunks a transfer has fetched, and which it has found", async () => {
+  const customer = await addProject("curious");
+  const { artifact_id } = await pull(customer, [randomLayer()]);
+  const member = await startMember(daemon, "member");
+  onTestFinished(() => member.remove());
+  const read = async (caller: Customer) => {
+    const path = `/v1/artifacts/${String(artifact_id)}/swarm`;
+    const view = (await (await caller.at(member)).json("GET", path)) as unknown as SwarmView;
+    return view.nodes.find(({ node_id }) => node_id === "member");
+  };
+  await waitFor(
+    "the second copy",
+    async () => (await read(operator).catch(() => undefined))?.complete,
+  );
+  expect(Object.keys((await read(operator))?.sources ?? {})).toHaveLength(1);
+  const seen = await read(customer);
+  expect([seen?.complete, seen?.reused_chunks, seen?.sources]).toEqual([true, 0, {}]);
 });

@@ -9,6 +9,7 @@ import {
   type CopyStep,
   type CreateTemplateRequest,
   type SandboxRequest,
+  type SwarmView,
   type TemplateService,
   findArtifactId,
   mapStages,
@@ -112,6 +113,20 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
   };
 }
 
+/** The chunks that a node did not need to fetch would tell of the content of other projects. */
+const withoutTransfers = (swarm: SwarmView): SwarmView => ({
+  ...swarm,
+  nodes: swarm.nodes.map((node) => ({
+    ...node,
+    have_chunks: node.complete ? node.have_chunks : 0,
+    reused_chunks: 0,
+    sources: {},
+    sent_bytes: 0,
+    down_bps: 0,
+    up_bps: 0,
+  })),
+});
+
 /** The bytes leave only as the export of an own template. */
 export function projectArtifacts(scope: ProjectScope): Partial<ArtifactService> {
   const { artifacts } = scope.services;
@@ -123,6 +138,7 @@ export function projectArtifacts(scope: ProjectScope): Partial<ArtifactService> 
     swarms: (id) =>
       artifacts
         .swarms(id === undefined ? undefined : visible(id))
-        .filter(({ artifact_id }) => isArtifactVisible(scope, artifact_id)),
+        .filter(({ artifact_id }) => isArtifactVisible(scope, artifact_id))
+        .map(withoutTransfers),
   };
 }
