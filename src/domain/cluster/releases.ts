@@ -17,6 +17,7 @@ export const FEATURES = [
   "disk_commits",
   "published_ports",
   "mounts",
+  "shared_parts",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */

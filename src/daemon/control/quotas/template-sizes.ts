@@ -29,14 +29,18 @@ class RootfsCount {
   /** The digests of artifacts without parts, which are the first part of what is built on them. */
   readonly #wholes: ReadonlySet<string>;
 
-  constructor(all: readonly (ArtifactRecord | undefined)[]) {
+  readonly #sharesParts: boolean;
+
+  constructor(all: readonly (ArtifactRecord | undefined)[], sharesParts: boolean) {
+    this.#sharesParts = sharesParts;
     this.#wholes = new Set(all.flatMap((one) => (one && !one.parts ? one.digest : [])));
   }
 
   /** @returns the bytes that it adds */
   add(artifact: ArtifactRecord | undefined): number {
     if (artifact === undefined) return 0;
-    const { artifact_id, data_bytes, parts = [{ key: artifact_id, bytes: data_bytes }] } = artifact;
+    const whole = [{ key: artifact.artifact_id, bytes: artifact.data_bytes }];
+    const parts = this.#sharesParts ? (artifact.parts ?? whole) : whole;
     let added = 0;
     for (const { key, bytes } of parts) {
       if (!this.#keys.has(key) && !this.#wholes.has(key)) added += bytes;
@@ -56,10 +60,15 @@ export class TemplateSizes {
   /** Project of each template or snapshot that has one. Absent until the first use. */
   #owners: Map<string, string> | undefined;
   readonly #byProject = new Map<string, Set<string>>();
+  readonly #lists = new Map<
+    string,
+    { bytesPerMib: number; sharesParts: boolean; sizes: readonly TemplateSize[] }
+  >();
 
   constructor(deps: TemplateSizeDeps) {
     this.#deps = deps;
     deps.catalog.subscribe(({ kind, id }) => {
+      if (kind === "template" || kind === "artifact") this.#lists.clear();
       if (kind === "template" && this.#owners !== undefined) this.#index(this.#owners, id);
     });
   }
@@ -75,9 +84,14 @@ export class TemplateSizes {
     const artifact = this.#findArtifact(artifactId);
     if (artifact === undefined) return undefined;
     const paid = this.#records(project).map((record) => this.#findPaidRootfs(record));
-    const count = new RootfsCount(paid);
+    const count = new RootfsCount(paid, this.#sharesParts());
     for (const one of paid) count.add(one);
     return { added: count.add(artifact), whole: artifact.data_bytes };
+  }
+
+  /** A node of 0.3.0 counts each image whole, and would stop guests above its own count. */
+  #sharesParts(): boolean {
+    return this.#deps.nodes.all().every(({ features }) => features?.includes("shared_parts"));
   }
 
   #findArtifact(id = ""): ArtifactRecord | undefined {
@@ -97,12 +111,20 @@ export class TemplateSizes {
     return [...(this.#byProject.get(project) ?? [])].flatMap((id) => this.#get(id) ?? []);
   }
 
-  list(project: string): TemplateSize[] {
+  /** Each start of a sandbox asks for this list, so it is kept until the catalog changes it. */
+  list(project: string): readonly TemplateSize[] {
+    const [bytesPerMib, sharesParts] = [this.memoryBytes(1), this.#sharesParts()];
+    const known = this.#lists.get(project);
+    if (known?.bytesPerMib === bytesPerMib && known.sharesParts === sharesParts) return known.sizes;
+    const sizes = this.#measure(project, bytesPerMib, sharesParts);
+    this.#lists.set(project, { bytesPerMib, sharesParts, sizes });
+    return sizes;
+  }
+
+  #measure(project: string, bytesPerMib: number, sharesParts: boolean): TemplateSize[] {
     const records = this.#records(project);
-    if (records.length === 0) return [];
-    const bytesPerMib = this.memoryBytes(1);
     const paid = records.sort(byPrecedence).map((record) => this.#findPaidRootfs(record));
-    const count = new RootfsCount(paid);
+    const count = new RootfsCount(paid, sharesParts);
     return records.map((record, at) => {
       const { template_id: id, kind } = record;
       if (record.artifact_released === true) return { id, kind, bytes: 0 };
