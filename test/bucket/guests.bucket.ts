@@ -3,10 +3,12 @@ import { createHash, randomBytes } from "node:crypto";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { TestDaemon } from "../support/daemon.ts";
+import { startFakeRegistry } from "../support/fake-registry.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
+import { ImageFamily, convert, randomLayer } from "../support/image-family.ts";
 import { change, grow, runs } from "../support/recovery.ts";
 import { bucketStatus, startS3, succeeds, uploaded, type S3 } from "./server.ts";
 
@@ -18,9 +20,9 @@ const nodes: TestDaemon[] = [];
 let s3: S3;
 let dir: string;
 
-async function start(name: string): Promise<TestDaemon> {
+async function start(name: string, prefix = "guests"): Promise<TestDaemon> {
   const own = ["--node-id", name, "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
-  const node = await guestDaemon([...own, ...s3.flags("guests")]);
+  const node = await guestDaemon([...own, ...s3.flags(prefix)]);
   nodes.push(node);
   await node.start();
   await expect.poll(async () => (await bucketStatus(node)).key_id).not.toBe("");
@@ -116,4 +118,22 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   // The bucket is the only other holder of a node that is alone.
   await succeeds(c, "sandbox", "pause", "kept");
   await uploaded(c, 5);
+});
+
+it("stores the common base of two images once", async () => {
+  const family = new ImageFamily(await startFakeRegistry());
+  onTestFinished(() => family.registry.stop());
+  const node = await start("family", "family");
+  const measure = async () =>
+    (await s3.list("family", "packs/")).reduce((sum, { Size }) => sum + Number(Size), 0);
+  const base = randomLayer(8_000_000);
+  await convert(node, family.add([base, randomLayer()]));
+  // The newest version of the repository has another base, so only the parts lead to the first.
+  await convert(node, family.add([randomLayer()]));
+  await uploaded(node, 2);
+  const before = await measure();
+  expect(before).toBeGreaterThan(8_000_000);
+  await convert(node, family.add([base, randomLayer()]));
+  await uploaded(node, 3);
+  expect((await measure()) - before).toBeLessThan(1_000_000);
 });
