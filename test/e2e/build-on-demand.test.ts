@@ -4,7 +4,7 @@ import { hash } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { wholeFilePath } from "../../src/domain/index.ts";
@@ -189,6 +189,7 @@ it("a commit of a booted template can be on demand, and shares the chunks that a
   await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
   expect(added).toBeLessThan(MIB);
   expect(await a.get("/v1/templates/from-whole")).toMatchObject({ on_demand: true, copies: 1 });
+  expect(await listPackages("from-whole")).toEqual(["left"]);
   expect(await runIn(a, "from-whole", `cat /own /note; ${SUM}`)).toBe(`own\ncommitted\n${sum}`);
 });
 
@@ -228,6 +229,52 @@ it("a commit with memory adds only its changes, among them the files of its volu
   expect(await runIn(a, "running", script)).toBe(`on disk\nin memory\nin volume\n${sum}`);
 });
 
+it("a build of two stages copies from the first, and adds only that", async () => {
+  const context = join(dir, "stages");
+  mkdirSync(context);
+  const first = [
+    `FROM ${image} AS tools`,
+    "RUN head -c 4000000 /dev/urandom > /large; echo made > /made",
+  ];
+  writeFileSync(
+    join(context, "Dockerfile"),
+    [...first, `FROM ${image}`, "COPY --from=tools /made /copied"].join("\n"),
+  );
+  const options =
+    "--name stages --idle --cpu 1000 --memory 128 --writable-layer-size 64Mi --copies 1";
+  const added = await measureAdded(async () => {
+    expect(await a.cli(["build", context, ...options.split(" ")])).toMatchObject({ code: 0 });
+  });
+  expect(added).toBeLessThan(MIB);
+  expect(await runIn(a, "stages", "cat /copied; test ! -e /large")).toBe("made\n");
+});
+
+it("gc gives back the space of a deleted parent that only the build cache keeps", async () => {
+  const node = await guestDaemon([
+    "--p2p-listen",
+    "/ip4/127.0.0.1/tcp/0",
+    "--artifact-grace",
+    "0s",
+  ]);
+  onTestFinished(() => node.remove());
+  await node.start();
+  const stages = [{ image, steps: [sh("echo > /made")] }];
+  await finish(node, "/v1/templates/build", {
+    ...SMALL,
+    display_name: "only",
+    stages,
+    start: {},
+    on_demand: true,
+  });
+  expect(await node.names("builds")).not.toEqual([]);
+  expect(await node.cli(["tpl", "delete", "only"])).toMatchObject({ code: 0 });
+  await waitFor("the chunks to be collected", async () => {
+    await node.cli(["gc"]);
+    return measurePacks(chunksDir(node)) === 0;
+  });
+  expect(await node.names("builds")).toEqual([]);
+});
+
 it("another node runs a result whose parent is gone, and holds all of its own commit", async () => {
   const { template_id: kept } = await a.get("/v1/templates/child");
   for (const { template_id } of await a.items("/v1/templates")) {
@@ -241,7 +288,7 @@ it("another node runs a result whose parent is gone, and holds all of its own co
   const sandbox_id = await start(member, "child");
   await runShell(member, sandbox_id, "cat /app/made > /again");
   expect(measurePacks(chunksDir(member))).toBeLessThan(MIB);
-  const request = { sandbox_id, display_name: "on-b", mode: "filesystem" };
+  const request = { sandbox_id, display_name: "on-b", mode: "filesystem", copies: 1 };
   await finish(member, "/v1/templates/commit", { ...request, distribution_scope: ["b"] });
   await member.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
   expect(measurePacks(chunksDir(member))).toBeGreaterThan(BASE_BYTES);

@@ -41,6 +41,7 @@ import {
   type RuntimeDriver,
   type ForeignSandboxes,
 } from "../../src/domain/index.ts";
+import { listRootfsPackages } from "../../src/daemon/images/rootfs-packages.ts";
 import { runPackTask } from "../../src/formats/packs/pack-tasks.ts";
 import { openArtifactStore, openCatalog, type OpenedCatalog } from "../../src/storage/index.ts";
 import { noTemplateQuota } from "./records.ts";
@@ -431,6 +432,7 @@ export async function startNode(
     store,
     swarm,
     bulk: { runPackTask },
+    listPackages: listRootfsPackages,
     provenances: { sign: async () => undefined },
     space,
     driver,

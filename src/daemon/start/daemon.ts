@@ -190,6 +190,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
     queues.every("eviction", 30_000, () => disk.evictions.relieve()),
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
+    queues.every("build-cache", SWEEP_MS, () => disk.trimBuildCache()),
     queues.every("expired-uploads", SWEEP_MS, () => work.uploads?.sweep()),
     queues.every("unused-chunks", SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
     queues.every("request-logs", REQUESTS_MS, () => requestLog.save()),

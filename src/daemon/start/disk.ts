@@ -2,6 +2,7 @@
 import { isDiskFull } from "../../domain/index.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
+import { dropReleasedParents, trimCachedParents } from "../control/builds/cached-parents.ts";
 import { createFileSystemReader } from "../control/disk/file-systems.ts";
 import { DiskGuard } from "../control/disk/guard.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
@@ -16,7 +17,7 @@ export function createDisk(
   state: State,
   { replicas, transfers: { collector } }: Pick<Runtime, "replicas" | "transfers">,
   { cleanup, stepCache }: Pick<Work, "cleanup" | "stepCache">,
-): { readonly orphans: Orphans; readonly evictions: Evictions } {
+): { readonly orphans: Orphans; readonly evictions: Evictions; trimBuildCache(): Promise<void> } {
   const { config, metrics, meter, pins, mounts } = state;
   const known = createDataLayout({
     ...state,
@@ -54,11 +55,26 @@ export function createDisk(
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
   });
   state.space.onShort((bytes) => evictions.reclaim(bytes));
+  const cached = stepCache && { ...state, cleanup, cache: stepCache };
+  const trimBuildCache = async () => {
+    if (cached !== undefined && (await trimCachedParents(cached))) await pins.refresh();
+  };
+  const dropReleased = async () => {
+    if (cached === undefined || cached.cache.listParents().length === 0) return;
+    // The node that got the request has just released the artifacts.
+    await state.catchUp();
+    const artifactIds = await dropReleasedParents(cached);
+    if (artifactIds.length > 0) await pins.refresh();
+    // Background passes repeat a removal that fails.
+    for (const id of artifactIds) await cleanup.release(id).catch(() => undefined);
+  };
   const remove = createRemoval({ ...state, orphans });
   state.reclaimable.collect = async (sweep, removed) => {
     if (removed !== undefined) return { ...(await remove(removed)), evictions: [] };
     const found = await (sweep ? orphans.sweep() : orphans.find());
     if (sweep) {
+      await dropReleased();
+      await trimBuildCache();
       await dropSpareCopies({ ...state, cleanup });
       await collector.collect({ isUrgent: true });
       await state.chunkServices?.chunks.trimCache();
@@ -68,7 +84,7 @@ export function createDisk(
     return { orphans: found, unusable: findUnusable(state), evictions: [...evictions.due()] };
   };
   metrics.watchOrphans(() => orphans.latest());
-  return { orphans, evictions };
+  return { orphans, evictions, trimBuildCache };
 }
 
 /** Starts to watch what guests write. @returns the function that ends this */

@@ -36,6 +36,7 @@ import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
 import { ReplicasWorker } from "../control/replicas/replicas.ts";
 import { SharedBoots } from "../control/replicas/shared-boot.ts";
 import { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
+import { listRootfsPackages } from "../images/rootfs-packages.ts";
 import { createTransfers, type Transfers } from "./transfers.ts";
 
 /** The driver, and how this node describes it to others. */
@@ -259,6 +260,7 @@ export function createSnapshotWork(
     snapshotLayers: transfers.snapshotLayers,
     refs,
     files,
+    listPackages: listRootfsPackages,
     templatesDir: dirs.templates,
     workDir: dirs.work,
     release: (id, { jobId }) => cleanup.release(id, { jobId, isUrgent: true }),

@@ -52,7 +52,8 @@ export type CommitTemplateRequest = z.infer<typeof commitTemplateSchema>;
 export const assertCommit = (request: CommitTemplateRequest): void =>
   assertNoProblems([
     ...labelProblems(request.labels),
-    ...copiesProblems(request),
+    // Without the memory, `on_demand` may come from the sandbox's template, which the job reads.
+    ...copiesProblems({ on_demand: request.mode === "filesystem", ...request }),
     ...(request.on_demand === true && request.mode !== "filesystem"
       ? [{ pointer: "/on_demand", detail: "needs the mode filesystem (--no-memory)" }]
       : []),

@@ -80,6 +80,8 @@ export interface Cleanup {
    * don't keep it across an `await`.
    */
   localUses(): (artifactId: string) => string | undefined;
+  /** Like `localUses`, without the files that no record mentions, such as the build cache. */
+  recordedUses(): (artifactId: string) => string | undefined;
   /**
    * Other nodes that have a complete copy, are up and not drained, and are not about to remove it.
    */
@@ -303,6 +305,7 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     advance,
     localNeed,
     localUses,
+    recordedUses: () => findLocalUses(deps, references(), () => undefined),
     otherHolders,
     evict,
     clean,

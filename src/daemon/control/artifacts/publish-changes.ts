@@ -7,6 +7,7 @@ import {
   AppError,
   CHUNK_SIZE_BYTES,
   DamagedFile,
+  addPart,
   isNoFile,
   slices,
   wholeFilePath,
@@ -24,7 +25,13 @@ import type { RunPackTask } from "../../../formats/packs/pack-tasks.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { Space } from "../disk/space.ts";
 import type { EncodedPackages } from "./package-lists.ts";
-import { publishWith, type About, type Origin, type PublisherDeps } from "./publish-file.ts";
+import {
+  measureData,
+  publishWith,
+  type About,
+  type Origin,
+  type PublisherDeps,
+} from "./publish-file.ts";
 
 /** Chunks of a whole file that are added in one step: 256 MiB. */
 const STEP_CHUNKS = 4_096;
@@ -144,7 +151,11 @@ async function storeChanges(
       changed,
     });
     const own = { key: digest, bytes: changedBytes };
-    const parts = parent && [...listParts(parent), ...(digest === parentDigest ? [] : [own])];
+    const inherited = parent && listParts(parent);
+    const parts =
+      inherited && digest !== parentDigest
+        ? addPart(inherited, own, measureData(manifest))
+        : inherited;
     const described = { about: { ...about, ...(parts && { parts }) }, ...(origin && { origin }) };
     return await publishWith(deps, { digest, manifest, packages }, described, (sidecar) =>
       packed.publish(manifest, sidecar, packages?.bytes),

@@ -48,6 +48,9 @@ export async function scratchFor(
   return path;
 }
 
+export const measureData = (manifest: ChunkManifest): number =>
+  Math.max(0, manifest.sizeBytes - findHoles(manifest).count * manifest.chunkSizeBytes);
+
 /** Returns the record of a READY artifact with these bytes. */
 export function describeFile(
   { clock, random }: Pick<PublisherDeps, "clock" | "random">,
@@ -55,14 +58,13 @@ export function describeFile(
   about: About,
 ): ArtifactRecord {
   const at = timestampNow(clock);
-  const holes = findHoles(manifest).count * manifest.chunkSizeBytes;
   return {
     template_spec_fingerprint: "",
     source_image_ref: "",
     source_image_digest: "",
     digest,
     ext4_size_bytes: manifest.sizeBytes,
-    data_bytes: Math.max(0, manifest.sizeBytes - holes),
+    data_bytes: measureData(manifest),
     entries: 0,
     writable_layer_size: "",
     status: "READY",

@@ -10,8 +10,6 @@ import {
   type JobRecord,
   KeyedLock,
   LIMITS,
-  type PackageList,
-  type PackageQuery,
   SCRATCH,
   type StoredArtifact,
   type StoredBuild,
@@ -19,7 +17,6 @@ import {
   assertCapability,
   buildResources,
   builtConfig,
-  errorText,
   findBuildParent,
   findStage,
   getArchitecture,
@@ -39,7 +36,6 @@ import {
   locateRootfs,
   publishChanges,
   type ChangesDeps,
-  type Derived,
 } from "../artifacts/publish-changes.ts";
 import {
   FROM_STEPS,
@@ -48,11 +44,7 @@ import {
   scratchFor,
   type About,
 } from "../artifacts/publish-file.ts";
-import {
-  encodePackages,
-  toEncodedPackages,
-  type EncodedPackages,
-} from "../artifacts/package-lists.ts";
+import { listDerivedPackages, type DerivedPackageDeps } from "../artifacts/derived-packages.ts";
 import { snapshotBytes } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import type { Quotas } from "../quotas/quotas.ts";
@@ -61,14 +53,13 @@ import type { GuestMemory } from "./build-guest.ts";
 import { Stage, type StageParent, type StageDeps } from "./stage.ts";
 import { sha256, type StepCache, type StepResult } from "./step-cache.ts";
 
-export interface StepBuildDeps extends ChangesDeps, Pick<StageDeps, "egress" | "buildEgress"> {
+export interface StepBuildDeps
+  extends
+    ChangesDeps,
+    Pick<DerivedPackageDeps, "listPackages">,
+    Pick<StageDeps, "egress" | "buildEgress"> {
   readonly cache: StepCache;
   readonly archives: Archives;
-  /** With `since`, it returns undefined if the packages are the same as there. */
-  readonly listPackages: (
-    wanted: PackageQuery,
-    signal: AbortSignal,
-  ) => Promise<PackageList | undefined>;
   readonly upload: StageDeps["upload"];
   readonly quotas: Pick<Quotas, "within" | "limits" | "measureDisk">;
   readonly buildDisks: StageDeps["buildDisks"];
@@ -278,7 +269,8 @@ class StepBuild {
       try {
         const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir, usesBase };
         const snapshot = await driver.makeSnapshot(input, { signal, onStep: say });
-        return await cache.keep({ id, key, path: [key], snapshot, project: this.#job.project });
+        const { project } = this.#job;
+        return await cache.keep({ id, key, path: [key], snapshot, project, parent: file.digest });
       } finally {
         reservation.release();
       }
@@ -436,27 +428,8 @@ class StepBuild {
     return publishFile(this.#deps, { path: to, ...rootfs, packages }, about, ORIGIN);
   }
 
-  /** Equal bytes share one list. A filesystem that can't be read does not fail the build. */
-  async #packages({
-    digest,
-    rootfs,
-    parent,
-    changed = [],
-  }: Partial<Derived> & Pick<Derived, "digest" | "rootfs">): Promise<EncodedPackages | undefined> {
-    const { store, listPackages } = this.#deps;
-    const { signal, say } = this.#hooks;
-    try {
-      const stored = await store.packages(digest);
-      if (stored !== undefined) return await toEncodedPackages(stored);
-      const inherited = parent && (await store.packages(parent.digest));
-      const since = inherited && parent && { rootfs: parent.rootfs, changed };
-      const list = await listPackages({ rootfs, since }, signal);
-      if (list !== undefined) return await encodePackages(list);
-      return inherited && (await toEncodedPackages(inherited));
-    } catch (error) {
-      say(`the packages are not listed: ${errorText(error)}`, "warn");
-      return undefined;
-    }
+  #packages(derived: Parameters<typeof listDerivedPackages>[1]) {
+    return listDerivedPackages(this.#deps, derived, this.#hooks);
   }
 }
 

@@ -27,6 +27,8 @@ export interface StepResult {
   readonly snapshot: DriverSnapshot;
   /** The project in whose disk quota the result counts. */
   readonly project?: string | undefined;
+  /** Digest of the root filesystem below the snapshot. Absent in results of 0.3.0. */
+  readonly parent?: string | undefined;
   readonly used_ms: number;
 }
 
@@ -43,6 +45,7 @@ const schema = z.looseObject({
   path: z.array(z.string()),
   snapshot: z.custom<DriverSnapshot>((value) => typeof value === "object" && value !== null),
   project: z.string().optional(),
+  parent: z.string().optional(),
   used_ms: z.number(),
 });
 
@@ -84,6 +87,10 @@ export class StepCache {
   /** Bytes that the results take. */
   get bytes(): number {
     return [...this.#results.values()].reduce((sum, { snapshot }) => sum + snapshot.bytes, 0);
+  }
+
+  get limitBytes(): number {
+    return this.#deps.limitBytes;
   }
 
   list = (): StepResult[] => [...this.#results.values(), ...this.#leaving.values()];
@@ -151,7 +158,9 @@ export class StepCache {
   /** Stores and pins a snapshot that lies in a folder allocated by this cache. */
   keep(result: Omit<StepResult, "used_ms">): Promise<StepResult> {
     return this.#pinning(result, async () => {
-      const stored = await this.#store({ ...result, used_ms: this.#deps.clock.now() });
+      const parent =
+        result.parent ?? this.list().find(({ path }) => path[0] === result.path[0])?.parent;
+      const stored = await this.#store({ ...result, parent, used_ms: this.#deps.clock.now() });
       await this.trim();
       return stored;
     });
@@ -189,6 +198,19 @@ export class StepCache {
     await this.load();
     for (const one of [...this.#results.values()]) {
       if (one.path.includes(key)) await this.#remove(one);
+    }
+  }
+
+  /** Lists the digests of the results' parents, the least recently used first. */
+  listParents(): string[] {
+    const newest = [...this.#results.values()].sort((a, b) => b.used_ms - a.used_ms);
+    return [...new Set(newest.flatMap(({ parent }) => parent ?? []))].reverse();
+  }
+
+  /** Forgets the results on that root filesystem. */
+  async removeParent(digest: string): Promise<void> {
+    for (const one of [...this.#results.values()]) {
+      if (one.parent === digest) await this.#remove(one);
     }
   }
 

@@ -20,7 +20,9 @@ import {
   type StorageOptions,
   type SandboxRequest,
   type TemplateRecord,
+  assertNoProblems,
   committedSpec,
+  copiesProblems,
   frozenArtifactId,
   getArchitecture,
   mergeRequest,
@@ -41,7 +43,9 @@ import {
   canPublishChanges,
   publishChanges,
   type ChangesDeps,
+  type Derived,
 } from "../artifacts/publish-changes.ts";
+import { listDerivedPackages, type DerivedPackageDeps } from "../artifacts/derived-packages.ts";
 import { publishFile, scratchFor } from "../artifacts/publish-file.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -49,7 +53,8 @@ import { firstNodes } from "../records/nodes.ts";
 import { describeFrozen } from "../replicas/describe-frozen.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
-export interface CommitWorkDeps extends ChangesDeps, NodeDeps<"nodes"> {
+export interface CommitWorkDeps
+  extends ChangesDeps, Pick<DerivedPackageDeps, "listPackages">, NodeDeps<"nodes"> {
   readonly templateQuota: TemplateQuota;
   readonly sandboxes: Pick<Sandboxes, "running" | "snapshot" | "planSnapshot">;
   readonly space: Pick<Space, "reserve" | "assertWritable">;
@@ -163,6 +168,7 @@ export async function commitSandbox(
 function chooseStorage(job: JobRecord, parent: TemplateRecord | undefined): StorageOptions {
   const inherited = isDiskOnly(job) && parent ? pickFields(parent, ["on_demand", "copies"]) : {};
   const { on_demand, copies = DEFAULT_COPIES, ...others } = { ...inherited, ...job.commit_storage };
+  assertNoProblems(copiesProblems({ on_demand, copies: job.commit_storage?.copies }));
   return storageOptions({ ...others, on_demand, copies });
 }
 
@@ -230,7 +236,15 @@ async function publish(
   try {
     let flat: Flat;
     if (origin.isPacked) {
-      const made = await publishChanges(deps, { ...input, parent: parentArtifact, about, signal });
+      // Only the changes tell whether the parent's list still holds, which spares a later search.
+      const listPackages = (derived: Derived) => listDerivedPackages(deps, derived, steps);
+      const made = await publishChanges(deps, {
+        ...input,
+        ...(isDiskOnly(job) && { listPackages }),
+        parent: parentArtifact,
+        about,
+        signal,
+      });
       flat = { snapshot: made.snapshot, publish: async () => made.artifact };
     } else {
       const { snapshot, rootfs } = await deps.driver.flattenSnapshot({ ...input, to }, { signal });

@@ -144,7 +144,8 @@ export async function submitBuild(
   reserved?: string,
   purpose: "image" | "empty" = "image",
 ): Promise<string> {
-  assertBuild(requested);
+  const isByDefault = deps.onDemandBuilds && requested.as_image !== true;
+  assertBuild({ ...(isByDefault && { on_demand: true }), ...requested });
   for (const { image = "scratch" } of listAllStages(requested)) {
     if (image !== "scratch") deps.checkReference(image);
   }

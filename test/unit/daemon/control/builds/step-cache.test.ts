@@ -4,6 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import {
+  trimCachedParents,
+  type CachedParentDeps,
+} from "../../../../../src/daemon/control/builds/cached-parents.ts";
+import {
   keyAfter,
   StepCache,
   type StepResult,
@@ -46,7 +50,13 @@ async function keep(cache: StepCache, ...path: string[]): Promise<StepResult> {
   mkdirSync(own);
   const versions = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
   const snapshot = { templateId: id, driver: "qemu", dir: own, versions, bytes: 40, timings: {} };
-  const made = await cache.keep({ id, key: path.at(-1) ?? "", path, snapshot });
+  const made = await cache.keep({
+    id,
+    key: path.at(-1) ?? "",
+    path,
+    snapshot,
+    ...(path.length === 1 && { parent: path[0] }),
+  });
   cache.release(made);
   return made;
 }
@@ -144,4 +154,33 @@ test("keeps a result whose record cannot be read now", async () => {
   for (const name of readdirSync(snapshot.dir)) await makeUnreadable(join(snapshot.dir, name));
   await open().load();
   expect(readdirSync(dir)).toEqual([id]);
+});
+
+test("parents that only the cache keeps count for its limit, and the oldest goes first", async () => {
+  const cache = open(2_500);
+  const names = ["needed", "old", "used-again", "new"];
+  for (const name of names) {
+    await keep(cache, name);
+    await keep(cache, name, `${name}-step`);
+  }
+  cache.release((await cache.find(["used-again", "used-again-step"]))!);
+  const held = names.map((name) => ({
+    artifact: { artifact_id: name, digest: name, data_bytes: 1_000 },
+  }));
+  const trim = (limited: StepCache) =>
+    trimCachedParents({
+      cache: limited,
+      store: { inventory: () => held },
+      cleanup: {
+        recordedUses: () => (id: string) => (id === "needed" ? "it is wanted here" : undefined),
+      },
+    } as unknown as CachedParentDeps);
+  expect(await trim(cache)).toBe(true);
+  expect(cache.listParents()).toEqual(["needed", "new", "used-again"]);
+  expect(readdirSync(dir)).toHaveLength(6);
+
+  const small = open(500);
+  await small.load();
+  await trim(small);
+  expect(small.listParents()).toEqual(["needed", "used-again"]);
 });

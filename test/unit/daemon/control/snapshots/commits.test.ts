@@ -61,6 +61,15 @@ const left = async () => {
 const nothing = { artifacts: [], scratch: [], files: [] };
 
 describe("a commit", () => {
+  it("fails with copies, unless it or the sandbox's template is on demand", async () => {
+    Object.assign(node.node, { features: ["disk_commits"] });
+    await expect(commit("c1", { copies: 3 })).rejects.toThrow("needs on_demand");
+    expect(await settled(await commit("c2", { copies: 3, mode: "filesystem" }))).toMatchObject({
+      status: "FAILED",
+      error_message: expect.stringContaining("needs on_demand"),
+    });
+  });
+
   it("stores its options for storage apart, and is on demand only without memory", async () => {
     await expect(commit("c1", { on_demand: true })).rejects.toThrow("needs the mode filesystem");
     await expect(commit("c1", { expire_after_s: 60 })).rejects.toThrow("runs 0.3.0");

@@ -53,6 +53,7 @@ test.each([
   [false, {}, {}],
   [true, {}, { on_demand: true, copies: 2 }],
   [true, { on_demand: false }, {}],
+  [true, { copies: 3 }, { on_demand: true, copies: 3 }],
   [false, { on_demand: true, copies: 3 }, { on_demand: true, copies: 3 }],
   [false, { expire_after_s: 60 }, { expire_after_s: 60 }],
 ])("with the default %s, the options %j are stored as %j", async (isDefault, options, stored) => {
