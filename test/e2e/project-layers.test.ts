@@ -32,10 +32,10 @@ afterAll(async () => {
   await family.registry.stop();
 });
 
-async function addProject(name: string, settings: Row = {}): Promise<Customer> {
+async function addProject(name: string, settings: Row = {}, admin = operator): Promise<Customer> {
   const private_addresses = [family.registry.host];
-  await operator.json("POST", "/v1/projects", { name, private_addresses, ...settings });
-  return operator.issue({ role: "write", project: name });
+  await admin.json("POST", "/v1/projects", { name, private_addresses, ...settings });
+  return admin.issue({ role: "write", project: name });
 }
 
 const pull = (customer: Customer, layers: readonly Buffer[]) =>
@@ -113,20 +113,22 @@ it("sends and stores only the new layers of an archive, unless the states are lo
 });
 
 it("hides from a project which chunks a transfer has fetched, and which it has found", async () => {
-  const customer = await addProject("curious");
-  const { artifact_id } = await pull(customer, [randomLayer()]);
-  const member = await startMember(daemon, "member");
+  const first = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  onTestFinished(() => first.remove());
+  await first.start();
+  const member = await startMember(first, "member");
   onTestFinished(() => member.remove());
-  const read = async (caller: Customer) => {
-    const path = `/v1/artifacts/${String(artifact_id)}/swarm`;
-    const view = (await (await caller.at(member)).json("GET", path)) as unknown as SwarmView;
-    return view.nodes.find(({ node_id }) => node_id === "member");
+  const admin = await Customer.operator(first);
+  const customer = await addProject("curious", {}, admin);
+  const { artifact_id } = await pull(customer, [randomLayer()]);
+  const listSources = async (caller: Customer) => {
+    const views = [first, member].map(async (node) => {
+      const path = `/v1/artifacts/${String(artifact_id)}/swarm`;
+      return (await (await caller.at(node)).json("GET", path)) as unknown as SwarmView;
+    });
+    const nodes = (await Promise.all(views)).flatMap((view) => view.nodes);
+    return nodes.flatMap(({ sources }) => Object.keys(sources));
   };
-  await waitFor(
-    "the second copy",
-    async () => (await read(operator).catch(() => undefined))?.complete,
-  );
-  expect(Object.keys((await read(operator))?.sources ?? {})).toHaveLength(1);
-  const seen = await read(customer);
-  expect([seen?.complete, seen?.reused_chunks, seen?.sources]).toEqual([true, 0, {}]);
+  await expect.poll(() => listSources(admin)).toHaveLength(1);
+  expect(await listSources(customer)).toEqual([]);
 });

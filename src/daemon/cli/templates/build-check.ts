@@ -44,8 +44,10 @@ function check(request: BuildTemplateRequest): void {
   const body = JSON.parse(JSON.stringify(request)) as unknown;
   const { data, error } = buildTemplateSchema.safeParse(body);
   if (error !== undefined) throw invalidFields(error, "the request", buildTemplateSchema);
-  assertBuild(data);
-  normalizeFromImage(toImageRequest(data, ""));
+  // Only the daemon knows whether its builds are on demand by default.
+  const assumed = data.copies === undefined ? data : { on_demand: true, ...data };
+  assertBuild(assumed);
+  normalizeFromImage(toImageRequest(assumed, ""));
 }
 
 /** @throws AppError invalid_request with every problem, by option or line */
