@@ -125,7 +125,7 @@ it("stores the common base of two images once", async () => {
   onTestFinished(() => family.registry.stop());
   const node = await start("family", "family");
   const measure = async () =>
-    (await s3.list("family", "packs/")).reduce((sum, { Size }) => sum + Number(Size), 0);
+    (await s3.list("family", "packs/")).reduce((sum, { Size }) => sum + Size, 0);
   const base = randomLayer(8_000_000);
   await convert(node, family.add([base, randomLayer()]));
   // The newest version of the repository has another base, so only the parts lead to the first.

@@ -124,9 +124,9 @@ it("hides from a project which chunks a transfer has fetched, and which it has f
   const listSources = async (caller: Customer) => {
     const views = [first, member].map(async (node) => {
       const path = `/v1/artifacts/${String(artifact_id)}/swarm`;
-      return (await (await caller.at(node)).json("GET", path)) as unknown as SwarmView;
+      return (await (await caller.at(node)).items(path)) as unknown as SwarmView[];
     });
-    const nodes = (await Promise.all(views)).flatMap((view) => view.nodes);
+    const nodes = (await Promise.all(views)).flat().flatMap((view) => view.nodes);
     return nodes.flatMap(({ sources }) => Object.keys(sources));
   };
   await expect.poll(() => listSources(admin)).toHaveLength(1);

@@ -74,7 +74,8 @@ export async function returnThread(worker: Worker, entry: URL, role: Role, bytes
   const now = { builds: before.builds + 1, bytes: before.bytes + bytes };
   used.set(worker, now);
   // A thread that has ended has no id.
-  const isUsable = worker.threadId >= 0 && now.builds < REUSE.maxBuilds && now.bytes < REUSE.maxBytes;
+  const isUsable =
+    worker.threadId >= 0 && now.builds < REUSE.maxBuilds && now.bytes < REUSE.maxBytes;
   if (isUsable) keepIdle(worker, entry, role);
   else await worker.terminate();
 }

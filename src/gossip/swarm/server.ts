@@ -137,7 +137,10 @@ export class SwarmServer {
     const digest = `sha256:${hash("sha256", encoded)}`;
     const known = this.#served.get(digest) ?? this.#createServed();
     const requestedAt = this.#deps.clock.monotonic();
-    this.#served.set(digest, Object.assign(known, { manifest, encoded, requestedAt, isOffer: true }));
+    this.#served.set(
+      digest,
+      Object.assign(known, { manifest, encoded, requestedAt, isOffer: true }),
+    );
     return digest;
   }
 

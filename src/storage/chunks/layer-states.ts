@@ -84,7 +84,8 @@ export class FileLayerStates implements LayerStateStore {
     for (const { artifact } of store.inventory()) {
       const { digest, parts = [] } = artifact;
       if (!digests.has(digest)) continue;
-      for (const { key } of parts) owners.set(key, (owners.get(key) ?? digest) === digest ? digest : "");
+      for (const { key } of parts)
+        owners.set(key, (owners.get(key) ?? digest) === digest ? digest : "");
     }
     return owners;
   }
@@ -105,7 +106,8 @@ export class FileLayerStates implements LayerStateStore {
       const owner = owners.get(name);
       if (owner !== undefined) this.#listed.add(name);
       const mayWait = !isThorough && !this.#listed.has(name);
-      const isKept = owner !== undefined || used.has(key) || (mayWait && (await this.#isRecent(path)));
+      const isKept =
+        owner !== undefined || used.has(key) || (mayWait && (await this.#isRecent(path)));
       if (isKept || this.#isUsed(key)) roots.push({ path, owner: owner ?? "", isOptional: true });
       else await this.remove(name).catch(() => undefined);
     }

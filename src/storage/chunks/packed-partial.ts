@@ -45,7 +45,11 @@ export class PackedPartial<Result> implements PartialArtifact<Result> {
   #saving: Promise<void> | undefined;
   #closed = false;
 
-  private constructor(deps: PackedPartialDeps<Result>, session: PackSession, lacking: readonly number[]) {
+  private constructor(
+    deps: PackedPartialDeps<Result>,
+    session: PackSession,
+    lacking: readonly number[],
+  ) {
     const { manifest, store } = deps;
     this.#deps = deps;
     this.#session = session;

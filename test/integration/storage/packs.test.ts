@@ -210,7 +210,6 @@ describe("the collector", () => {
     const pick = (count: number) => Math.floor(random() * count);
     let isOver = false;
     const collecting = (async () => {
-      // eslint-disable-next-line @typescript-eslint/no-unnecessary-condition -- changed below
       while (!isOver) await collect().then(() => nextTurn());
     })();
     const work = async (id: string) => {

@@ -7,7 +7,9 @@ import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { WorkQueue } from "../../work/work-queue.ts";
 import type { LayerExchange } from "./layer-exchange.ts";
 
-export interface FollowDeps extends NodeDeps<"nodeId" | "queues" | "catalog" | "records" | "store"> {
+export interface FollowDeps extends NodeDeps<
+  "nodeId" | "queues" | "catalog" | "records" | "store"
+> {
   readonly states: LayerStateStore;
   readonly exchange: Pick<LayerExchange, "find" | "fetch">;
 }
