@@ -1,5 +1,5 @@
 // Pulls many images with a common base on three nodes, runs each, loses a node, and deletes all.
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -105,6 +105,9 @@ async function listTemplates(daemon) {
   }
 }
 
+const readPeakBytes = ({ pid }) =>
+  1024 * Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))[1]);
+
 async function loseNode(fleet, images) {
   const { daemons, registry } = fleet;
   const clients = fleet.clients.slice(0, 2);
@@ -134,6 +137,9 @@ async function loseNode(fleet, images) {
   for (const { message } of failures.slice(0, 3)) console.log(`  ${message}`);
   const downloads = mib(registry.sentBytes - sentBytes);
   console.log(`  each had two holders again after ${seconds(repairMs)}; downloads: ${downloads}`);
+  console.log(
+    `  most memory of a daemon so far: ${mib(Math.max(...daemons.slice(0, 2).map(readPeakBytes)))}`,
+  );
   return row;
 }
 
@@ -158,7 +164,11 @@ async function deleteAll({ daemons, clients }, images, emptyBytes) {
     target: `at most ${100 * MAX_LEFT_SHARE} %`,
     met,
   });
-  console.log(`  after ${seconds(ms)}`);
+  const catalogBytes = await readDiskBytes(...dirs.map((dir) => join(dir, "catalog")));
+  const chunkBytes = await readDiskBytes(...dirs.map((dir) => join(dir, "artifacts")));
+  console.log(
+    `  after ${seconds(ms)}; catalogs: ${mib(catalogBytes)}, artifacts: ${mib(chunkBytes)}`,
+  );
   return row;
 }
 

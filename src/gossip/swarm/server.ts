@@ -12,6 +12,7 @@ import {
   findHoles,
   isHole,
   type ChunkImageStore,
+  viewEncodedManifest,
   type ChunkManifest,
 } from "../../domain/index.ts";
 import type { Clock } from "../../domain/index.ts";
@@ -39,6 +40,8 @@ import type { SwarmStore } from "./store.ts";
 
 /** Forgets a served artifact after this long without requests. */
 const IDLE_MS = 30_000;
+/** A manifest takes about 5 MiB, so beyond this number the idle artifacts give theirs up. */
+const MANY_SERVED = { count: 16, idleMs: 2_000 } as const;
 /** Maximum number of requests of one peer that may wait for the limiter. */
 const MAX_WAITING_PER_PEER = 64;
 const COMPLETE_LOG = "complete";
@@ -192,8 +195,20 @@ export class SwarmServer {
       const manifest = task(digest)?.manifest ?? (await store.manifest(digest));
       served.manifest = manifest;
       onChunksKnown(digest, chunkCount(manifest) - findHoles(manifest).count);
+      this.#dropIdleManifests(served);
     }
     return served.manifest;
+  }
+
+  /** The next request reads such a manifest again. That of an offer exists nowhere else. */
+  #dropIdleManifests(kept: Served): void {
+    const loaded = [...this.#served.values()].filter(({ manifest }) => manifest !== undefined);
+    if (loaded.length <= MANY_SERVED.count) return;
+    const now = this.#deps.clock.monotonic();
+    for (const served of loaded) {
+      const isIdle = served !== kept && now - served.requestedAt > MANY_SERVED.idleMs;
+      if (isIdle && served.isOffer !== true) served.manifest = served.encoded = undefined;
+    }
   }
 
   #source(digest: string): Source {
@@ -226,7 +241,7 @@ export class SwarmServer {
   }
 
   async #manifestPart(served: Served, digest: string, offset: number): Promise<Uint8Array> {
-    served.encoded ??= encodeChunkManifest(await this.#manifest(served, digest));
+    served.encoded ??= viewEncodedManifest(await this.#manifest(served, digest));
     const part = served.encoded.subarray(offset, offset + MANIFEST_PART_BYTES);
     return encodeMessage({ v: 1, total: served.encoded.length }, [part]);
   }

@@ -10,7 +10,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, expect, test, describe } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, describe, vi } from "vitest";
 import {
   CHUNK_SIZE_BYTES,
   chunkHash,
@@ -169,6 +169,27 @@ test("the cached chunks of an image go when the image no longer exists", async (
   await node.chunks.trimCache();
   expect(node.files()).toEqual([]);
   expect(existsSync(packIndexPath(node.cache.dir))).toBe(false);
+});
+
+test("a deleted image loses its manifest and its chunks, unless something is based on it", async () => {
+  const artifact = await hold(randomChunks(3));
+  const node = await prepared(artifact);
+  await readAll(node, artifact);
+  const trim = () => node.chunks.trimCache().then(() => node.files().length);
+  expect(await trim()).toBe(3);
+  const monotonic = net.clock.monotonic.bind(net.clock);
+  let skippedMs = 0;
+  const later = vi.spyOn(net.clock, "monotonic").mockImplementation(() => monotonic() + skippedMs);
+  onTestFinished(() => later.mockRestore());
+  const trimLater = () => ((skippedMs += 11_000), trim());
+  node.pinned.add(artifact.digest);
+  expect(await trimLater()).toBe(3);
+  node.pinned.clear();
+  node.artifacts.push(artifact);
+  expect(await trimLater()).toBe(3);
+  node.artifacts.pop();
+  await expect.poll(trimLater, POLL).toBe(0);
+  expect(node.chunks.isPrepared(artifact.digest)).toBe(false);
 });
 
 test("wrong chunks of a peer never reach the cache, and the peer is told", async () => {

@@ -35,6 +35,8 @@ import { OpenImages, type OpenImage } from "./open-images.ts";
 
 /** A manifest that nothing is based on goes after this time without use. */
 const UNUSED_MS = 60 * 60_000;
+/** The same for an image without a record. A start may have prepared it, and have no folder yet. */
+const DELETED_MS = 10_000;
 /** The start list is checked against the cache at most this often. */
 const PREFETCH_MS = 60_000;
 /** Work that no guest waits for fails when a step has taken this long. */
@@ -150,14 +152,21 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     const due = (await images.list()).filter(({ digest }) => isDue(digest));
     if (due.length > 0) await pins.refresh();
     for (const { digest } of due) if (isDue(digest)) await this.#removeUnlessNeeded(digest);
+    await this.trimCache();
   }
 
-  /** Evicts the chunks that were fetched for images which no longer exist. */
+  /** Removes the manifests and the cached chunks of images that no longer exist. */
   async trimCache(): Promise<void> {
-    const { cache, records } = this.#deps;
-    if (cache.bytes === 0) return;
-    const known = new Set(this.#prepared.keys());
-    for (const { digest } of records.list("artifact")) known.add(digest);
+    const { cache, records, pins, clock } = this.#deps;
+    if (cache.bytes === 0 && this.#prepared.size === 0) return;
+    const listRecorded = () => Array.from(records.list("artifact"), ({ digest }) => digest);
+    const recorded = new Set(listRecorded());
+    const isDue = (digest: string): boolean =>
+      clock.monotonic() - (this.#prepared.get(digest)?.usedAt ?? Infinity) >= DELETED_MS;
+    const deleted = [...this.#prepared.keys()].filter((one) => !recorded.has(one) && isDue(one));
+    if (deleted.length > 0) await pins.refresh();
+    for (const digest of deleted) if (isDue(digest)) await this.#removeUnlessNeeded(digest);
+    const known = new Set([...this.#prepared.keys(), ...listRecorded()]);
     await cache.keepOnly((digest) => (digest === "" ? known.size > 0 : known.has(digest)));
   }
 

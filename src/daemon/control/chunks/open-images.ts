@@ -1,6 +1,7 @@
 /** Keeps the manifests and fetchers of the artifacts that are being read, and no others. */
 import {
   AppError,
+  FairSlots,
   listDataChunks,
   type ChunkFetcher,
   type MissRun,
@@ -10,6 +11,13 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** An image stays open for this long after its last use. */
 const IDLE_MS = 30_000;
+/** An open image takes about 10 MiB, so beyond this number an idle image is closed sooner. */
+const MANY_OPEN = { count: 16, idleMs: 2_000 } as const;
+/**
+ * The loss of a node makes the others open hundreds of images at once. A slow load waits for its
+ * holders, and must not delay the images of other holders.
+ */
+const LOADS = { atOnce: 4, slowMs: 2_000 } as const;
 
 export interface OpenImage extends PreparedImage {
   readonly fetcher: ChunkFetcher;
@@ -33,6 +41,7 @@ export interface OpenImagesDeps extends NodeDeps<"clock"> {
 export class OpenImages {
   readonly #deps: OpenImagesDeps;
   readonly #entries = new Map<string, Entry>();
+  readonly #loads = new FairSlots(LOADS.atOnce);
 
   constructor(deps: OpenImagesDeps) {
     this.#deps = deps;
@@ -65,10 +74,17 @@ export class OpenImages {
       });
     } finally {
       signal.removeEventListener("abort", onAbort);
-      if (--entry.users === 0) {
-        entry.timer = this.#deps.clock.after(IDLE_MS, () => this.#close(digest, entry));
-      }
+      if (--entry.users === 0) this.#closeWhenIdle(digest, entry);
     }
+  }
+
+  #closeWhenIdle(digest: string, entry: Entry): void {
+    const { clock } = this.#deps;
+    const close = () => this.#close(digest, entry);
+    entry.timer = clock.after(MANY_OPEN.idleMs, () => {
+      if (this.#entries.size > MANY_OPEN.count) close();
+      else entry.timer = clock.after(IDLE_MS - MANY_OPEN.idleMs, close);
+    });
   }
 
   close(digest: string): void {
@@ -82,7 +98,7 @@ export class OpenImages {
 
   #open(digest: string, load: (signal: AbortSignal) => Promise<PreparedImage>): Entry {
     const abort = new AbortController();
-    const opening = load(abort.signal).then((prepared) => {
+    const opening = this.#loadInTurn(load, abort.signal).then((prepared) => {
       abort.signal.throwIfAborted();
       const fetcher = this.#deps.openFetcher(prepared);
       const dataChunks = listDataChunks(prepared.manifest).length;
@@ -92,6 +108,18 @@ export class OpenImages {
     opening.catch(() => this.#close(digest, entry));
     this.#entries.set(digest, entry);
     return entry;
+  }
+
+  async #loadInTurn(load: (signal: AbortSignal) => Promise<PreparedImage>, signal: AbortSignal) {
+    const release = await this.#loads.acquire(undefined, signal);
+    const loading = load(signal);
+    let timer: { cancel(): void } | undefined;
+    const slow = new Promise<void>((end) => (timer = this.#deps.clock.after(LOADS.slowMs, end)));
+    await Promise.race([loading, slow]).finally(() => {
+      timer?.cancel();
+      release();
+    });
+    return loading;
   }
 
   #close(digest: string, entry: Entry): void {

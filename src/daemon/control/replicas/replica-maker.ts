@@ -41,6 +41,9 @@ export class AttemptFailed extends AppError {}
 export const mayPass = (error: unknown): boolean =>
   (isAppError(error) && error.row.retryable) || findDiskFailure(error) !== undefined;
 
+/** Each fetch has its manifest in memory, and the loss of a node may call for hundreds. */
+const MAX_COMPLETIONS = 8;
+
 type Deps = ReplicaDeps & { readonly sidecars: SnapshotSidecars };
 
 export class ReplicaMaker {
@@ -48,6 +51,7 @@ export class ReplicaMaker {
   readonly #made: MadeReplicas;
   readonly #needs: ReplicaNeeds;
   readonly #boots: FairSlots;
+  readonly #completions = new FairSlots(MAX_COMPLETIONS);
 
   constructor(deps: Deps, made: MadeReplicas, needs: ReplicaNeeds) {
     this.#deps = deps;
@@ -87,7 +91,7 @@ export class ReplicaMaker {
     const template = this.#needs.wanted(id);
     if (template === undefined) return;
     try {
-      await this.deliver(template, signal);
+      await this.#completions.run(template.project, () => this.deliver(template, signal), signal);
     } catch (error) {
       if (!signal.aborted) throw error;
     }
