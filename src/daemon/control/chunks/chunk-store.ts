@@ -113,7 +113,8 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     if (this.#deps.store.findDigest(digest) === undefined) this.#deps.onPrepare();
     // Waits for a removal that is under way.
     await this.#lock.run(digest, () => Promise.resolve(), options);
-    const load = (signal: AbortSignal) => this.#loadImage(digest, signal, artifact);
+    const load = (signal: AbortSignal) =>
+      this.#open.loadInTurn(() => this.#loadImage(digest, signal, artifact), signal);
     await this.#open.use(digest, load, options.signal, async () => this.#touch(digest));
     this.#prefetch(digest);
     const path = wholeFilePath(this.dir, digest);

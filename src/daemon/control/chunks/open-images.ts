@@ -98,7 +98,7 @@ export class OpenImages {
 
   #open(digest: string, load: (signal: AbortSignal) => Promise<PreparedImage>): Entry {
     const abort = new AbortController();
-    const opening = this.#loadInTurn(load, abort.signal).then((prepared) => {
+    const opening = load(abort.signal).then((prepared) => {
       abort.signal.throwIfAborted();
       const fetcher = this.#deps.openFetcher(prepared);
       const dataChunks = listDataChunks(prepared.manifest).length;
@@ -110,9 +110,10 @@ export class OpenImages {
     return entry;
   }
 
-  async #loadInTurn(load: (signal: AbortSignal) => Promise<PreparedImage>, signal: AbortSignal) {
+  /** For loads that no running guest waits for. */
+  async loadInTurn(load: () => Promise<PreparedImage>, signal: AbortSignal) {
     const release = await this.#loads.acquire(undefined, signal);
-    const loading = load(signal);
+    const loading = load();
     let timer: { cancel(): void } | undefined;
     const slow = new Promise<void>((end) => (timer = this.#deps.clock.after(LOADS.slowMs, end)));
     await Promise.race([loading, slow]).finally(() => {

@@ -22,7 +22,8 @@ function createImages() {
       counts.loading--;
       return { artifactId: digest, digest, manifest: createEmptyManifest(0) };
     };
-    return images.use(digest, load, new AbortController().signal, async () => digest);
+    const inTurn = (signal: AbortSignal) => images.loadInTurn(load, signal);
+    return images.use(digest, inTurn, new AbortController().signal, async () => digest);
   };
   return { counts, use };
 }
