@@ -12,7 +12,7 @@ function createImages() {
     clock: realClock,
     openFetcher() {
       counts.open++;
-      return { close: () => void counts.open-- } as ChunkFetcher;
+      return { close: () => counts.open-- } as unknown as ChunkFetcher;
     },
   });
   const use = (digest: string, loadMs: number) => {
