@@ -170,7 +170,6 @@ async function findReclaimable(
   };
 }
 
-/** Describes the artifact's collection, or returns undefined if the artifact is in use. */
 const isUnneeded = ({ sight }: Seen): boolean => sight.references.length === 0 && !sight.isBuilding;
 
 /** The result counts each part of an image once for a node, and not if another image keeps it. */
@@ -191,6 +190,7 @@ function createFreedCounter(catalog: Catalog, seen: readonly Seen[]) {
   return count;
 }
 
+/** Describes the artifact's collection, or returns undefined if the artifact is in use. */
 function toItem(
   catalog: Catalog,
   one: Seen,

@@ -35,7 +35,7 @@ import { OpenImages, type OpenImage } from "./open-images.ts";
 
 /** A manifest that nothing is based on goes after this time without use. */
 const UNUSED_MS = 60 * 60_000;
-/** The same for an image without a record. A start may have prepared it, and have no folder yet. */
+/** The manifest of a deleted image stays this long, because a start may not have its folder yet. */
 const DELETED_MS = 10_000;
 /** The start list is checked against the cache at most this often. */
 const PREFETCH_MS = 60_000;

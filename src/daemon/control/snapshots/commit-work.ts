@@ -236,7 +236,7 @@ async function publish(
   try {
     let flat: Flat;
     if (origin.isPacked) {
-      // Only the changes tell whether the parent's list still holds, which spares a later search.
+      // A build on this commit would otherwise search the whole image for its packages.
       const listPackages = (derived: Derived) => listDerivedPackages(deps, derived, steps);
       const made = await publishChanges(deps, {
         ...input,

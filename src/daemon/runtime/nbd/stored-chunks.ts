@@ -133,7 +133,7 @@ export class StoredChunks {
     for (const { n, hash, location, isVerified } of run) {
       const at = location.offset - start;
       const record = bytes.subarray(at, at + location.length);
-      // A chunk that is not its record's bytes stays in memory, so it is always hashed.
+      // Deflated and trimmed chunks are cached in memory, so each of them is hashed first.
       const isTrusted = isVerified && record.length === MAX_RECORD_BYTES;
       const chunk = isTrusted ? decodeRecord(record, hash) : verifyRecord(record, hash);
       if (chunk === undefined) {
