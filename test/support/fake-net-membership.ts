@@ -55,6 +55,8 @@ export class HostClock implements Clock {
 
 type Handler = (from: PeerId, body: Uint8Array) => Promise<Uint8Array>;
 
+type ConnectionListener = (peer: PeerId, connected: boolean) => void;
+
 export class Net {
   readonly line = new Timeline();
   readonly hosts = new Map<
@@ -74,9 +76,21 @@ export class Net {
   lost = (from: PeerId, to: PeerId) =>
     this.down.has(from) || this.down.has(to) || this.cut.has(`${from}>${to}`);
 
+  readonly #connectionListeners = new Map<PeerId, Set<ConnectionListener>>();
+
+  /** Ends a peer's outage, and reports its new connections to the other peers. */
+  reconnect(peerId: PeerId): void {
+    this.down.delete(peerId);
+    for (const [other, listeners] of this.#connectionListeners) {
+      if (other !== peerId) for (const listener of listeners) listener(peerId, true);
+    }
+  }
+
   transport(peerId: PeerId, clock: HostClock): Transport {
     const host = { handlers: new Map<string, Handler>(), news: new Map<string, Handler>() };
     this.hosts.set(peerId, host);
+    const listeners = new Set<ConnectionListener>();
+    this.#connectionListeners.set(peerId, listeners);
     const send = (from: PeerId, to: PeerId, run: () => void) => {
       this.messages++;
       this.line.after(this.delayMs(), () => {
@@ -124,7 +138,10 @@ export class Net {
       connections: () =>
         [...this.hosts.keys()].filter((peer) => peer !== peerId && !this.down.has(peer)),
       connectionsTo: () => ["only"],
-      onConnection: () => () => undefined,
+      onConnection: (listener) => {
+        listeners.add(listener);
+        return () => void listeners.delete(listener);
+      },
       hangUp: () => undefined,
       refuse: () => undefined,
       quarantinedMessages: () => [],

@@ -156,14 +156,19 @@ class Detector implements Liveness {
       members.onChange(() => this.#syncMembers()),
       transport.onConnection((peer, connected) => {
         const node = members.findNode(peer);
-        if (!connected && node !== undefined && this.isUp(node)) void this.#probe(node);
+        if (node === undefined) return;
+        if (!connected && this.isUp(node)) void this.#probe(node);
+        // Requests to a dead member are refused, so its return must not wait for the next probe.
+        if (connected && this.#ready && !this.isUp(node)) void this.#ping(node, RESPONSE_MS);
       }),
     ];
     this.#restore()
       .then(() => {
         this.#ready = true;
         this.#lastTick = clock.monotonic();
-        if (this.#running) this.#tickLater();
+        if (!this.#running) return;
+        this.#tickLater();
+        this.#announceStart();
       })
       .catch((error: unknown) =>
         log.error("failure detector did not start", { reason: errorText(error) }),
@@ -182,6 +187,15 @@ class Detector implements Liveness {
     const stored = await this.#deps.catalog.table("setting").get(INCARNATION_KEY);
     this.#incarnation = (typeof stored === "number" ? stored : 0) + 1;
     await this.#persist();
+  }
+
+  /** Members that connected earlier may believe this node dead, and their probes were refused. */
+  #announceStart(): void {
+    const { members, transport } = this.#deps;
+    for (const peer of transport.connections()) {
+      const node = members.findNode(peer);
+      if (node !== undefined) void this.#ping(node, RESPONSE_MS);
+    }
   }
 
   async #persist(): Promise<void> {

@@ -12,6 +12,23 @@ test.each([4, 40])("all of %i nodes notice when one is dead, and when it returns
   expect(new Set(states("n1"))).toEqual(new Set(["alive"]));
 });
 
+test.each(["connects again", "starts again"])(
+  "a dead node that %s is alive before the next period of probes",
+  async (how) => {
+    const { net, hosts, states } = await cluster(4);
+    const { liveness } = hosts[1]!;
+    net.down.add("pn1");
+    if (how === "starts again") liveness.stop();
+    await net.line.run(18_200);
+    expect(new Set(states("n1"))).toEqual(new Set(["dead"]));
+    net.reconnect("pn1");
+    await net.line.run(50);
+    liveness.start();
+    await net.line.run(50);
+    expect(new Set(states("n1"))).toEqual(new Set(["alive"]));
+  },
+);
+
 test("a link that fails in one direction makes no node dead", async () => {
   const { net, states } = await cluster(5);
   net.cut.add("pn0>pn1");
