@@ -3,11 +3,12 @@ import {
   readFileSync,
   readdirSync,
   readlinkSync,
+  rmSync,
   statSync,
   truncateSync,
   writeFileSync,
 } from "node:fs";
-import { basename } from "node:path";
+import { basename, join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { measureFiles } from "../../../src/daemon/runtime/disk/disk-folder.ts";
 import { damageText, listDiskFiles } from "../../support/disks.ts";
@@ -81,4 +82,17 @@ test("a guest gets an error for a changed layer, and a layer that is cut short i
   writeFileSync(path, intact);
   await on.driver.resume({ sandboxId: "two", guest });
   expect(await read()).toMatch(/records out\n(.*\n)*0\n$/);
+});
+
+test("a merge that meets a half deleted sandbox has nothing to do", async () => {
+  await on.restore("leaving");
+  let result: boolean | undefined;
+  await on.driver.remove("leaving", {
+    // This is the last step before the folder is removed, file by file.
+    async onLog() {
+      rmSync(join(on.sandboxDir("leaving"), "disk/index.json"));
+      result = await on.compact("leaving");
+    },
+  });
+  expect(result).toBe(false);
 });

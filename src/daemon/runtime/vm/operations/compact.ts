@@ -33,16 +33,19 @@ type Options = Parameters<DriverLayers["compact"]>[1];
 type DiskWork = (disk: WrittenDisk, signal: AbortSignal, live?: LiveSandbox) => Promise<void>;
 
 interface Target {
-  find(): Promise<DiskLocation>;
+  /** Undefined while the disk is being deleted. */
+  find(): Promise<DiskLocation | undefined>;
   /** Returns a new path on the disk's file system. */
   scratch(): string;
   /** Runs work that changes the disk. The work gets the VM that writes to it, if there is one. */
   change(work: DiskWork): Promise<void>;
 }
 
-const isLeftAlone = (vms: Supervisor, id: string): boolean =>
-  vms.work.isUsed(vms.running.folder(id)) ||
+const isBeingDeleted = (vms: Supervisor, id: string): boolean =>
   [...vms.removing].some(({ sandboxId }) => sandboxId === id);
+
+const isLeftAlone = (vms: Supervisor, id: string): boolean =>
+  vms.work.isUsed(vms.running.folder(id)) || isBeingDeleted(vms, id);
 
 const busyError = (id: string): AppError => unavailable(id, "it is being started or deleted");
 
@@ -51,7 +54,10 @@ function toSandboxTarget(vms: Supervisor, id: string, signal: AbortSignal): Targ
   const dir = vms.running.folder(id);
   return {
     // With the lock, because a resume or a rollback replaces the sandbox's folder.
-    find: () => vms.running.withFolderLock(id, signal, () => findSandboxDisk(dir)),
+    async find() {
+      const location = await vms.running.withFolderLock(id, signal, () => findSandboxDisk(dir));
+      return isBeingDeleted(vms, id) ? undefined : location;
+    },
     scratch: () => join(sandboxesDir, `.merge-${random.uuid()}`),
     change: (work) =>
       vms.running.withFolderLock(id, signal, async (either) => {
@@ -129,6 +135,7 @@ class Compaction {
   /** A disk that an earlier release has left stays as it is until it is used. */
   async #find() {
     const location = await this.#target.find();
+    if (location === undefined) return undefined;
     const folder = statSync(location.dir, { throwIfNoEntry: false });
     return folder && { location, inode: `${location.dir} ${folder.ino}` };
   }
