@@ -59,7 +59,7 @@ export async function submitCommit(
   assertNodeCapability(nodes.get(node_id), "commit");
   const isNewer = request.mode === "filesystem" || wanted.commit_storage !== undefined;
   if (isNewer && !nodes.get(node_id)?.features?.includes("disk_commits")) {
-    const text = `node ${node_id} runs 0.3.0, whose commits always have the memory, and no options for storage: upgrade it`;
+    const text = `node ${node_id} runs 0.3.0, which cannot commit only the filesystem or take options for storage: upgrade the node`;
     throw new AppError("upgrade_incomplete", text, { meta: { nodes: [node_id] } });
   }
   assertWritable(node_id, nodes.get(node_id)?.storage);
