@@ -9,7 +9,8 @@ import { plainDebianLayer, randomLayer, taskLayer } from "./layers.mjs";
 
 const RELEASE = "19376bf9";
 const GUESTS = 20;
-const FILES = { count: 5, mebibytes: 64 };
+/** Single reads vary by a factor of two, so a median needs this many. */
+const FILES = { count: 11, mebibytes: 64 };
 const ROUNDS = { python: 3, run: 9 };
 const DROP_CACHES = "echo 3 >/proc/sys/vm/drop_caches";
 /** Longer than the pause before the warm pool is filled again, and more than 40 idle guests use. */
