@@ -119,6 +119,23 @@ it.each(seeds)("equals a fresh conversion after each of the random layers %i", a
   expect(partBytes.size).toBe(1);
 });
 
+it.each(seeds.slice(0, 8))(
+  "leaves no trace of an image in the next on its base %i",
+  async (seed) => {
+    const random = new RandomLayers(new Dice(seed));
+    const [bottom, ...others] = Array.from({ length: 4 }, () => toLayer(random.next()));
+    const base = [bottom!, others[0]!];
+    const { states } = await convert(createImage(base).image, []);
+    const emptying = toLayer(new TarBuilder().file(".wh..wh..opq").build());
+    for (const own of [others.slice(1), [emptying], [], others.slice(1, 2)]) {
+      const { image } = createImage([...base, ...own]);
+      expect(describeResult(await convert(image, states))).toEqual(
+        describeResult(await convertToFile(image)),
+      );
+    }
+  },
+);
+
 const lower = toLayer(new TarBuilder().file("a", "lower").file("b", "too").build());
 const upper = toLayer(new TarBuilder().file("c", "upper").build());
 

@@ -17,6 +17,7 @@ import { LoggedTree, decodeBlock, encodeBlock, replayBlock } from "./ext4/tree-l
 import type { Ext4Writer } from "./ext4/writer.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { OverlayCounts } from "./layers/overlay.ts";
+import type { RecentTree } from "./recent-tree.ts";
 
 const LENGTH_BYTES = 4;
 
@@ -49,6 +50,15 @@ function joinBlocks(blocks: readonly Buffer[]): Buffer {
   return bytes;
 }
 
+function explainDamage<T>(layer: number, work: () => T): T {
+  try {
+    return work();
+  } catch (cause) {
+    const text = `the saved state of layer ${layer + 1} is damaged`;
+    throw new AppError("artifact_corrupt", text, { meta: { layer }, cause });
+  }
+}
+
 export class LayerStates {
   /** Layers must be applied to this tree. */
   readonly tree: LoggedTree;
@@ -71,30 +81,38 @@ export class LayerStates {
    * @returns their number
    * @throws AppError artifact_corrupt
    */
-  async restore(run: LayerRun): Promise<number> {
-    for (const [layer, state] of this.#input.states.entries()) {
-      try {
-        this.#restoreLayer(run, state);
-      } catch (cause) {
-        const text = `the saved state of layer ${layer + 1} is damaged`;
-        throw new AppError("artifact_corrupt", text, { meta: { layer }, cause });
-      }
+  async restore(run: LayerRun, recent: RecentTree): Promise<number> {
+    const layers = this.#input.states.map((state, layer) =>
+      explainDamage(layer, () => this.#readLayer(state, layer)),
+    );
+    const checksums = layers.map(({ header }) => header.checksum);
+    const inTree = recent.restore(this.#writer, checksums);
+    for (const [layer, { header, log, hashes }] of layers.entries()) {
+      explainDamage(layer, () => {
+        if (layer >= inTree) for (const block of log) replayBlock(this.#writer, block);
+      });
+      this.#adoptLayer(run, header, hashes);
     }
+    if (layers.length > inTree) recent.keep(this.#writer, checksums);
     // Every run begins by giving the root its default metadata, which belongs to no layer.
     this.tree.takeLog();
     await this.#writer.resume();
     return this.layerBytes.length;
   }
 
-  #restoreLayer(run: LayerRun, state: LayerState): void {
+  #readLayer(state: LayerState, layer: number) {
     const [first = Buffer.alloc(0), ...log] = this.#readBlocks(state);
     const header = decodeBlock(first) as Header;
-    const { key, position, indexes } = header;
+    const { key, indexes, checksum } = header;
     const hashes = state.hashes.subarray(state.hashes.length - indexes.length * CHUNK_HASH_BYTES);
-    if (key !== this.#nextKey() || header.checksum !== computeChecksum(log, hashes)) {
+    if (key !== this.#input.keys[layer] || checksum !== computeChecksum(log, hashes)) {
       throw new Error("the state does not match its key or its checksum");
     }
-    for (const block of log) replayBlock(this.#writer, block);
+    return { header, log, hashes };
+  }
+
+  #adoptLayer(run: LayerRun, header: Header, hashes: Uint8Array): void {
+    const { position, indexes } = header;
     this.#writer.adoptLayer({ position, chunks: { indexes, hashes } });
     Object.assign(run.overlay.counts, header.counts);
     run.overlay.dropped.counts = header.dropped;
@@ -124,7 +142,7 @@ export class LayerStates {
 
   /** Call it after each layer. @returns undefined for a layer without a key */
   async save(run: LayerRun): Promise<LayerState | undefined> {
-    const key = this.#nextKey();
+    const key = this.#input.keys[this.layerBytes.length];
     const log = this.tree.takeLog();
     if (key === undefined) return undefined;
     const { position, chunks } = await this.#writer.endLayer();
@@ -152,10 +170,6 @@ export class LayerStates {
     const hashes = new Uint8Array(Buffer.concat([...own, chunks.hashes]));
     const sizeBytes = (hashes.length / CHUNK_HASH_BYTES) * CHUNK_SIZE_BYTES;
     return { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES, hashes };
-  }
-
-  #nextKey(): string | undefined {
-    return this.#input.keys[this.layerBytes.length];
   }
 
   #count({ bytes }: OverlayCounts): void {

@@ -1,7 +1,7 @@
 /** Lists the packages in a root filesystem that a guest has written, in a thread of its own. */
 import { once } from "node:events";
 import type { PackageList, PackageQuery } from "../../domain/index.ts";
-import { THREAD_ENTRY, takeThread } from "./build-threads.ts";
+import { THREAD_ENTRY, returnThread, takeThread } from "./build-threads.ts";
 import type { PackagesInput } from "./rootfs-messages.ts";
 
 /**
@@ -19,8 +19,10 @@ export async function listRootfsPackages(
   try {
     thread.postMessage({ role: "packages", query } satisfies PackagesInput);
     const [list] = (await once(thread, "message", { signal })) as [PackageList | undefined];
+    await returnThread(thread, THREAD_ENTRY, "packages", 0);
     return list;
-  } finally {
+  } catch (error) {
     await thread.terminate();
+    throw error;
   }
 }

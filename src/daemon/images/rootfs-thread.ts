@@ -13,7 +13,7 @@ async function run(): Promise<void> {
     }
   } else if (workerData === "packages") {
     const { answerQuery } = await import("./packages/file-packages.ts");
-    parentPort?.postMessage(await answerQuery((await input<PackagesInput>()).query));
+    for (;;) parentPort?.postMessage(await answerQuery((await input<PackagesInput>()).query));
   } else {
     const { runTree } = await import("./tree-thread.ts");
     for (;;) await runTree(await input(), (...message) => parentPort?.postMessage(...message));

@@ -102,7 +102,7 @@ export class Allocator {
     }
   }
 
-  free(extents: readonly Extent[]): void {
+  free(extents: readonly Omit<Extent, "logical">[]): void {
     for (const { physical, length } of extents) this.#freed.push({ start: physical, length });
   }
 }

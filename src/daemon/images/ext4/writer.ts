@@ -16,7 +16,7 @@ import { FileData } from "./file-data.ts";
 import { FileOutput } from "./file-output.ts";
 import { finishImage } from "./finish.ts";
 import { BLOCK_BYTES, blocksFor } from "../../../formats/ext4/layout.ts";
-import { Ext4Node, directoryEntries } from "./node.ts";
+import { Ext4Node, copyNodes, directoryEntries } from "./node.ts";
 
 export interface Ext4Options {
   /** 16 bytes, derived from the content by the caller. */
@@ -33,6 +33,12 @@ export interface LayerData {
   readonly position: AllocatorPosition;
   /** Also the chunks that the layer shares with its neighbours, as they are at its end. */
   readonly chunks: StoredChunks;
+}
+
+/** A tree without its file data. */
+export interface TreeCopy {
+  readonly nodes: readonly Ext4Node[];
+  readonly freed: Allocator["freed"];
 }
 
 export interface Ext4Result {
@@ -61,7 +67,7 @@ export class Ext4Writer implements RootfsTree {
   readonly #sink: ChunkSink;
   readonly #allocator = new Allocator();
   /** In the order of their creation, which determines the inode numbers. */
-  readonly #nodes: Ext4Node[] = [];
+  #nodes: Ext4Node[] = [];
   #writing = false;
   /** The first block of the current layer. */
   #layerStart = 0;
@@ -244,6 +250,23 @@ export class Ext4Writer implements RootfsTree {
   adoptLayer({ position, chunks }: LayerData): void {
     this.#allocator.position = position;
     this.#sink.adopt(chunks);
+  }
+
+  /** Also counts the nodes that were removed. */
+  get nodeCount(): number {
+    return this.#nodes.length;
+  }
+
+  /** Call it between two layers. */
+  copyTree(): TreeCopy {
+    return { nodes: copyNodes([this.root, ...this.#nodes]), freed: [...this.#allocator.freed] };
+  }
+
+  /** Fills an empty tree. `adoptLayer` brings the data of its layers. */
+  adoptTree({ nodes, freed }: TreeCopy): void {
+    assert.equal(this.#nodes.length, 0, "only an empty tree adopts a copy");
+    this.#nodes = copyNodes(nodes, this.root).slice(1);
+    this.#allocator.free(freed.map(({ start, length }) => ({ physical: start, length })));
   }
 
   /** Continues after the end of a layer, whose last chunk later files may share. */
