@@ -31,6 +31,7 @@ export * from "./base/fields.ts";
 export * from "./base/groups.ts";
 export * from "./base/ids.ts";
 export * from "./base/keyed-lock.ts";
+export * from "./base/recent-values.ts";
 export * from "./base/labels.ts";
 export * from "./base/limits.ts";
 export * from "./base/missing-file.ts";

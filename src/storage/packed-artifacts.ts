@@ -10,6 +10,7 @@ import {
   AppError,
   CHUNK_FOLDERS,
   CHUNK_SIZE_BYTES,
+  PACKING_STEP_CHUNKS,
   errorText,
   heldManifestPath,
   listDataChunks,
@@ -40,9 +41,6 @@ import { PackedPartial } from "./chunks/packed-partial.ts";
 import { DIGEST } from "./digest.ts";
 import { syncFile, syncFolder } from "./durable.ts";
 import { CHUNKS, ROOTFS } from "./inventory.ts";
-
-/** Chunks of a whole file that are added in one step: 256 MiB. */
-const STEP_CHUNKS = 4_096;
 
 /** What the packed artifacts need of the store that has their folders. */
 export interface ArtifactFolderStore {
@@ -117,7 +115,7 @@ export class PackedArtifactStore implements PackedArtifacts {
   async #whileComplete<T>(manifest: ChunkManifest, digest: string, work: () => Promise<T>) {
     const session = this.packs.begin();
     try {
-      const { length } = await session.keep(manifest);
+      const { length } = await session.keep(manifest, { trustsRecent: true });
       if (length > 0) {
         const meta = { digest, corrupt_chunks: length };
         throw new AppError("artifact_corrupt", `${length} chunks of ${digest} are missing`, {
@@ -171,7 +169,7 @@ export class PackedArtifactStore implements PackedArtifacts {
     try {
       reservation = await reserve?.((await session.keep(manifest)).length * CHUNK_SIZE_BYTES);
       // Also the chunks that the store has: the writer compares them before their file goes.
-      for (const indexes of slices(listDataChunks(manifest), STEP_CHUNKS)) {
+      for (const indexes of slices(listDataChunks(manifest), PACKING_STEP_CHUNKS)) {
         const input = { ticket: session.ticket, path, manifest, indexes };
         await session.add(await this.packs.runTask("packFile", input, signal));
       }

@@ -1,5 +1,6 @@
 /** Names the states of a conversion after each of its layers. */
 import { hash } from "node:crypto";
+import { PART_KEY_CHARACTERS } from "../../domain/core.ts";
 import type { LayerDescriptor } from "../../domain/index.ts";
 import type { LayerLimits } from "../../formats/tar/limits.ts";
 
@@ -7,7 +8,6 @@ import type { LayerLimits } from "../../formats/tar/limits.ts";
 export const FORMAT_VERSION = 1;
 /** Increase it when a state's encoding changes, or what a layer leaves in a state. */
 const STATE_VERSION = 1;
-const KEY_CHARACTERS = 32;
 
 /**
  * A key includes the blob and not only its content, because the extents of very large files depend
@@ -26,7 +26,7 @@ export function listLayerKeys(
     // The blob decides about its compression, whatever a manifest declares.
     const blob = digest === "" ? compression : digest;
     chain = hash("sha256", JSON.stringify([chain, blob, diffId, sizeBytes]));
-    keys.push(chain.slice(0, KEY_CHARACTERS));
+    keys.push(chain.slice(0, PART_KEY_CHARACTERS));
   }
   return keys;
 }

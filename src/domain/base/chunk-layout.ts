@@ -98,3 +98,9 @@ export function parseWholeFilePath(path: string): { dir: string; digest: string 
   if (artifacts === undefined || hex === undefined) return undefined;
   return { dir: `${artifacts}${CHUNK_STORE_FOLDER}`, digest: `sha256:${hex}` };
 }
+
+/** Chunks of a whole file that are added to packs in one step: 256 MiB. */
+export const PACKING_STEP_CHUNKS = 4_096;
+
+/** The length of the keys that name an image's layers and its last part. */
+export const PART_KEY_CHARACTERS = 32;

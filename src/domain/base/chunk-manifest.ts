@@ -19,6 +19,17 @@ export interface ChunkManifest {
   readonly hashes: Uint8Array;
 }
 
+/**
+ * A manifest without its long runs of holes, in memory that threads share. The free space of an
+ * ordinary image makes up 5 MiB of its manifest, and its data a thirtieth of that.
+ */
+export interface CompactManifest {
+  readonly sizeBytes: number;
+  /** For each page of hashes, its position in `hashes`, or -1 if it has only holes. */
+  readonly pages: Int32Array;
+  readonly hashes: Uint8Array;
+}
+
 export const chunkCount = (manifest: { sizeBytes: number; chunkSizeBytes: number }): number =>
   Math.ceil(manifest.sizeBytes / manifest.chunkSizeBytes);
 
@@ -33,7 +44,10 @@ export function isHole({ hashes }: ChunkManifest, index: number): boolean {
 }
 
 /** @param hashBytes zeros to add after the header */
-function encodeHeader(manifest: Omit<ChunkManifest, "hashes">, hashBytes = 0): Uint8Array {
+export function encodeManifestHeader(
+  manifest: Omit<ChunkManifest, "hashes">,
+  hashBytes = 0,
+): Uint8Array {
   const bytes = new Uint8Array(MANIFEST_HEADER_BYTES + hashBytes);
   const view = new DataView(bytes.buffer);
   for (let i = 0; i < MAGIC.length; i++) bytes[i] = MAGIC.charCodeAt(i);
@@ -43,7 +57,7 @@ function encodeHeader(manifest: Omit<ChunkManifest, "hashes">, hashBytes = 0): U
 }
 
 export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
-  const bytes = encodeHeader(manifest, manifest.hashes.length);
+  const bytes = encodeManifestHeader(manifest, manifest.hashes.length);
   bytes.set(manifest.hashes, MANIFEST_HEADER_BYTES);
   return bytes;
 }
@@ -51,7 +65,7 @@ export function encodeChunkManifest(manifest: ChunkManifest): Uint8Array {
 /** Creates the manifest of a file of zeros, for the caller to fill in. */
 export function createEmptyManifest(sizeBytes: number): ChunkManifest {
   const shape = { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES };
-  return decodeChunkManifest(encodeHeader(shape, chunkCount(shape) * CHUNK_HASH_BYTES));
+  return decodeChunkManifest(encodeManifestHeader(shape, chunkCount(shape) * CHUNK_HASH_BYTES));
 }
 
 /**
@@ -63,7 +77,7 @@ export function viewEncodedManifest(manifest: ChunkManifest): Uint8Array {
   const start = byteOffset - MANIFEST_HEADER_BYTES;
   if (start < 0) return encodeChunkManifest(manifest);
   const bytes = new Uint8Array(buffer, start, MANIFEST_HEADER_BYTES + length);
-  const hasHeader = encodeHeader(manifest).every((byte, at) => byte === bytes[at]);
+  const hasHeader = encodeManifestHeader(manifest).every((byte, at) => byte === bytes[at]);
   return hasHeader ? bytes : encodeChunkManifest(manifest);
 }
 
@@ -99,4 +113,12 @@ export function decodeChunkManifest(bytes: Uint8Array): ChunkManifest {
     throw new RangeError("chunk manifest has the wrong length");
   }
   return manifest;
+}
+
+/** The indexes of the chunks that a range touches. */
+export function listChunks(offset: number, length: number): number[] {
+  const indexes: number[] = [];
+  const first = Math.floor(offset / CHUNK_SIZE_BYTES);
+  for (let index = first; index * CHUNK_SIZE_BYTES < offset + length; index++) indexes.push(index);
+  return indexes;
 }

@@ -1,6 +1,6 @@
 /** The port of the artifact store, and of the hashing of files. */
 import type { ChunkRoot, PackTicket } from "../base/chunk-layout.ts";
-import type { ChunkManifest } from "../base/chunk-manifest.ts";
+import type { ChunkManifest, CompactManifest } from "../base/chunk-manifest.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { Bitfield } from "../cluster/swarm.ts";
 
@@ -53,7 +53,7 @@ export interface StoredArtifact {
 
 /** Where another thread reads an image: a file, or the chunks of a manifest in a chunk store. */
 export type RootfsLocation =
-  { readonly path: string } | { readonly dir: string; readonly manifest: ChunkManifest };
+  { readonly path: string } | { readonly dir: string; readonly manifest: CompactManifest };
 
 /** An image whose packages are wanted. */
 export interface PackageQuery {
@@ -74,8 +74,13 @@ export interface PackSession {
   readonly ticket: PackTicket;
   /** Flushes the packs of a `PackWriter`'s entries, and makes their chunks part of the store. */
   add(entries: Uint8Array): Promise<void>;
-  /** Protects the manifest's chunks too. @returns the indexes of those that the store lacks */
-  keep(manifest: ChunkManifest): Promise<number[]>;
+  /**
+   * Protects the manifest's chunks too.
+   * @param options.trustsRecent skips chunks that were found a moment ago; not for work that removes
+   *   another copy, or looks for damage
+   * @returns the indexes of the chunks that the store lacks
+   */
+  keep(manifest: ChunkManifest, options?: { readonly trustsRecent?: boolean }): Promise<number[]>;
   /** Call it when no thread writes with the ticket any more. May be called twice. */
   close(): void;
 }

@@ -2,8 +2,16 @@
 import { hash } from "node:crypto";
 import { closeSync, openSync, readSync } from "node:fs";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../domain/core.ts";
-import type { ChangedRun, ChunkManifest, FileManifest, PackTicket } from "../../domain/index.ts";
+import { CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES } from "../../domain/core.ts";
+import type { ChangedRun, CompactManifest, PackTicket } from "../../domain/index.ts";
+import {
+  HASHES_PER_PAGE,
+  PAGE_BYTES,
+  computeCompactDigest,
+  findHash,
+  joinPages,
+  listPages,
+} from "./compact-manifest.ts";
 import { PackWriter } from "./pack-writer.ts";
 
 const ZEROS = Buffer.alloc(CHUNK_SIZE_BYTES);
@@ -11,11 +19,13 @@ const HOLE = Buffer.alloc(CHUNK_HASH_BYTES);
 
 interface Changes {
   readonly ticket: PackTicket;
-  readonly parent: ChunkManifest;
+  readonly parent: CompactManifest;
   readonly runs: readonly ChangedRun[];
 }
 
-export interface AppliedChanges extends FileManifest {
+export interface AppliedChanges {
+  readonly digest: string;
+  readonly manifest: CompactManifest;
   readonly entries: Uint8Array;
   /** The indexes of the chunks that differ from the parent's, new holes included. */
   readonly changed: number[];
@@ -31,7 +41,7 @@ export async function applyChanges(
   { ticket, parent, runs }: Changes,
   signal: AbortSignal,
 ): Promise<AppliedChanges | { readonly damagedPath: string }> {
-  const hashes = new Uint8Array(parent.hashes);
+  const pages = listPages(parent).map((page) => page?.slice());
   const writer = new PackWriter(ticket);
   const changed: number[] = [];
   let changedBytes = 0;
@@ -50,16 +60,17 @@ export async function applyChanges(
         // The disk may end within its last cluster.
         const chunk = cluster.subarray(0, parent.sizeBytes - index * CHUNK_SIZE_BYTES);
         const sum = chunk.length === cluster.length ? whole : toHash(chunk);
-        if (isAt(hashes, index, sum)) continue;
-        hashes.set(sum, index * CHUNK_HASH_BYTES);
+        if (sum.equals(findHash(parent, index) ?? HOLE)) continue;
+        const page = (pages[Math.floor(index / HASHES_PER_PAGE)] ??= new Uint8Array(PAGE_BYTES));
+        page.set(sum, (index % HASHES_PER_PAGE) * CHUNK_HASH_BYTES);
         changed.push(index);
         if (sum === HOLE) continue;
         writer.put(sum, chunk);
         changedBytes += chunk.length;
       }
     }
-    const manifest = { ...parent, hashes };
-    const digest = `sha256:${hash("sha256", encodeChunkManifest(manifest))}`;
+    const manifest = joinPages(parent.sizeBytes, pages);
+    const digest = computeCompactDigest(manifest);
     return { manifest, digest, entries: writer.takeEntries(), changed, changedBytes };
   } finally {
     writer.close();

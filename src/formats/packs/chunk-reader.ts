@@ -18,7 +18,14 @@ export class ChunkReader {
    * @throws errors of the disk
    */
   locate(hash: Uint8Array): ChunkLocation | undefined {
-    const entry = this.#index?.find(hash) ?? (this.refresh() ? this.#index?.find(hash) : undefined);
+    return (
+      this.locateInOpenIndex(hash) ?? (this.refresh() ? this.locateInOpenIndex(hash) : undefined)
+    );
+  }
+
+  /** Like `locate`, but finds only what the index of the last `refresh` has. */
+  locateInOpenIndex(hash: Uint8Array): ChunkLocation | undefined {
+    const entry = this.#index?.find(hash);
     return entry && decodeEntry(entry);
   }
 

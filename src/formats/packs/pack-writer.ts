@@ -25,6 +25,7 @@ import {
 
 /** For conversions. A node may have hundreds of other writers, which write each chunk at once. */
 const BUFFER_BYTES = 1024 * 1024;
+const LOOKUPS_PER_REFRESH = 16;
 
 export class PackWriter {
   readonly #ticket: PackTicket;
@@ -36,6 +37,7 @@ export class PackWriter {
   #buffer: Buffer | undefined;
   #bufferedBytes = 0;
   #entries: Buffer[] = [];
+  #lookups = 0;
   #part = -1;
   /** The size of the current pack. Infinity while there is none. */
   #packBytes = Infinity;
@@ -71,7 +73,9 @@ export class PackWriter {
   #reuse(hash: Uint8Array, chunk: Uint8Array): boolean {
     if (this.#ticket.reuses !== true) return false;
     try {
-      const location = this.#reader.locate(hash);
+      // Checking for a new index costs three times as much as a lookup, and most new chunks miss.
+      if (this.#lookups++ % LOOKUPS_PER_REFRESH === 0) this.#reader.refresh();
+      const location = this.#reader.locateInOpenIndex(hash);
       if (location === undefined || isCachePack(location.pack)) return false;
       const stored = decodeRecord(readRecordSync(this.#ticket.dir, location), hash);
       if (stored?.equals(chunk) !== true) return false;

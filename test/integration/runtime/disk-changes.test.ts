@@ -10,6 +10,7 @@ import {
 } from "../../../src/daemon/images/packages/file-packages.ts";
 import { wholeFilePath, type DriverSnapshot } from "../../../src/domain/index.ts";
 import { applyChanges, type AppliedChanges } from "../../../src/formats/packs/apply-changes.ts";
+import { compactManifest } from "../../../src/formats/packs/compact-manifest.ts";
 import { webGuest } from "../../support/guest.ts";
 import { shareGuests, shell, warmBase } from "./guests.ts";
 
@@ -50,7 +51,8 @@ async function flatten(snapshot: DriverSnapshot) {
 }
 
 async function applyTo(rootfsPath: string, snapshot: DriverSnapshot): Promise<AppliedChanges> {
-  const { manifest: parent, digest } = await readManifest(rootfsPath);
+  const { manifest, digest } = await readManifest(rootfsPath);
+  const parent = compactManifest(manifest);
   const ticket = { dir: chunksDir(), writer: ++counter, maxPackBytes: 2 ** 25 };
   let applied: unknown;
   await on.driver.flattenChanges!({

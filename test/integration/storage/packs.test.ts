@@ -1,6 +1,14 @@
 /** Images in packs, with real files: sharing, collection beside other work, and damage. */
 import { createHash, hash } from "node:crypto";
-import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync } from "node:fs";
+import {
+  existsSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  truncateSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
@@ -129,6 +137,21 @@ it("refuses to publish an image whose chunks are missing", async () => {
     code: "artifact_corrupt",
   });
   expect(store.find("x")).toBeUndefined();
+});
+
+it.each<[string, () => unknown]>([
+  ["the collector has removed them", () => store.remove("base").then(collect)],
+  ["their pack is gone", () => rmSync(packPath(dir, listPacks(dir, "packs")[0]!))],
+  ["their pack is cut off", () => truncateSync(packPath(dir, listPacks(dir, "packs")[0]!), CHUNK)],
+  ["the index is gone", () => rmSync(packIndexPath(dir))],
+])("does not trust chunks that it has just found after %s", async (_, lose) => {
+  await publish("base", BASE);
+  await lose();
+  await nextTurn();
+  const session = store.packed.begin();
+  const lacking = await session.keep(createManifest(numberedChunks(BASE)), { trustsRecent: true });
+  session.close();
+  expect(lacking).toEqual([...BASE.keys()]);
 });
 
 it("finds every chunk while the index grows, also for a reader that was opened before", async () => {

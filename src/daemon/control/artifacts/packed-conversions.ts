@@ -3,6 +3,7 @@
  * of its lowest layers, and saves a state after each layer that it reads.
  */
 import {
+  PART_KEY_CHARACTERS,
   errorText,
   isAppError,
   type ArtifactRecord,
@@ -25,9 +26,6 @@ export interface PackedConversionDeps extends GatherDeps, NodeDeps<"log"> {
   readonly builder: PackedRootfsBuilder;
   readonly reserveSpace: (image: Pick<ResolvedImage, "layers">) => Promise<Reservation>;
 }
-
-/** As long as the keys of layers. */
-const KEY_CHARACTERS = 32;
 
 interface Attempt {
   readonly running: RunningConversion;
@@ -109,7 +107,7 @@ export class PackedConversions {
           },
         },
       );
-      const parts = [...keys, claimed.build_key.slice(0, KEY_CHARACTERS)].map((key, at) => ({
+      const parts = [...keys, claimed.build_key.slice(0, PART_KEY_CHARACTERS)].map((key, at) => ({
         key,
         bytes: result.partBytes[at] ?? 0,
       }));

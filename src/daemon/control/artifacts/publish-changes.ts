@@ -7,20 +7,24 @@ import {
   AppError,
   CHUNK_SIZE_BYTES,
   DamagedFile,
+  PACKING_STEP_CHUNKS,
   addPart,
   isNoFile,
   slices,
+  toPartedImage,
   wholeFilePath,
   type ArtifactRecord,
   type ArtifactStore,
   type ChangedRun,
   type ChunkManifest,
+  type CompactManifest,
   type DriverSnapshot,
   type PackSession,
   type PackedArtifacts,
   type RootfsLocation,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
+import { compactManifest, expandManifest } from "../../../formats/packs/compact-manifest.ts";
 import type { RunPackTask } from "../../../formats/packs/pack-tasks.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { Space } from "../disk/space.ts";
@@ -32,9 +36,6 @@ import {
   type Origin,
   type PublisherDeps,
 } from "./publish-file.ts";
-
-/** Chunks of a whole file that are added in one step: 256 MiB. */
-const STEP_CHUNKS = 4_096;
 
 export interface ChangesDeps extends PublisherDeps {
   readonly store: ArtifactStore;
@@ -69,15 +70,11 @@ interface Publication {
 export const canPublishChanges = ({ store, driver }: ChangesDeps): boolean =>
   store.packed?.isEnabled === true && driver.flattenChanges !== undefined;
 
-/** An artifact that was made as a whole file is one part. */
-export const listParts = ({ parts, digest, data_bytes }: ArtifactRecord) =>
-  parts ?? [{ key: digest, bytes: data_bytes }];
-
 /** Says where another thread reads stored bytes. @throws AppError artifact_source_missing */
 export function locateRootfs(
   store: Pick<ArtifactStore, "findDigest" | "packed">,
   digest: string,
-  manifest: ChunkManifest,
+  manifest: CompactManifest,
 ): RootfsLocation {
   const found = store.findDigest(digest);
   if (found === undefined) throw missing(digest);
@@ -132,7 +129,7 @@ async function storeChanges(
     if (parent === undefined) throw missing(parentDigest);
     await swarm.fetch(parent, { signal });
   }
-  const before = await store.manifest(parentDigest);
+  const before = compactManifest(await store.manifest(parentDigest));
   const written = runs.reduce((sum, { from, count }) => sum + (from === undefined ? 0 : count), 0);
   const reservation = await space.reserve(written * CHUNK_SIZE_BYTES, "build");
   const session = packed.begin();
@@ -140,18 +137,19 @@ async function storeChanges(
     const input = { ticket: session.ticket, parent: before, runs };
     const applied = await bulk.runPackTask("applyChanges", input, signal);
     if ("damagedPath" in applied) throw new DamagedFile(applied.damagedPath, "is damaged");
-    const { digest, manifest, changed, changedBytes } = applied;
+    const { digest, changed, changedBytes } = applied;
+    const manifest = expandManifest(applied.manifest);
     await session.add(applied.entries);
     const source = locateRootfs(store, parentDigest, before);
     if ("path" in source) await packUnchanged(deps, session, { ...source, manifest }, signal);
     const packages = await listPackages?.({
       digest,
-      rootfs: { dir: packed.dir, manifest },
+      rootfs: { dir: packed.dir, manifest: applied.manifest },
       parent: { digest: parentDigest, rootfs: source },
       changed,
     });
     const own = { key: digest, bytes: changedBytes };
-    const inherited = parent && listParts(parent);
+    const inherited = parent && [...toPartedImage(parent).parts];
     const parts =
       inherited && digest !== parentDigest
         ? addPart(inherited, own, measureData(manifest))
@@ -177,7 +175,7 @@ async function packUnchanged(
   if (lacking.length === 0) return;
   const reservation = await space.reserve(lacking.length * CHUNK_SIZE_BYTES, "build");
   try {
-    for (const indexes of slices(lacking, STEP_CHUNKS)) {
+    for (const indexes of slices(lacking, PACKING_STEP_CHUNKS)) {
       const input = { ticket: session.ticket, path, manifest, indexes };
       await session.add(await bulk.runPackTask("packFile", input, signal));
     }

@@ -4,7 +4,8 @@
  */
 import {
   LIMITS,
-  findHoles,
+  chunkCount,
+  listDataChunks,
   timestampNow,
   type ArtifactRecord,
   type ArtifactSidecar,
@@ -48,8 +49,10 @@ export async function scratchFor(
   return path;
 }
 
-export const measureData = (manifest: ChunkManifest): number =>
-  Math.max(0, manifest.sizeBytes - findHoles(manifest).count * manifest.chunkSizeBytes);
+export function measureData(manifest: ChunkManifest): number {
+  const holes = chunkCount(manifest) - listDataChunks(manifest).length;
+  return Math.max(0, manifest.sizeBytes - holes * manifest.chunkSizeBytes);
+}
 
 /** Returns the record of a READY artifact with these bytes. */
 export function describeFile(

@@ -29,10 +29,11 @@ import {
   toArtifactId,
   toGuestSpec,
   toMachineKey,
+  toPartedImage,
 } from "../../../domain/index.ts";
+import { compactManifest } from "../../../formats/packs/compact-manifest.ts";
 import {
   canPublishChanges,
-  listParts,
   locateRootfs,
   publishChanges,
   type ChangesDeps,
@@ -392,9 +393,9 @@ class StepBuild {
     const manifest = await store.manifest(digest);
     const packages = await this.#packages({
       digest,
-      rootfs: locateRootfs(store, digest, manifest),
+      rootfs: locateRootfs(store, digest, compactManifest(manifest)),
     });
-    const parts = this.#isOnDemand ? { parts: listParts(artifact) } : {};
+    const parts = this.#isOnDemand ? { parts: [...toPartedImage(artifact).parts] } : {};
     return publishStored(
       this.#deps,
       { digest, manifest, packages },

@@ -3,6 +3,7 @@ import { stat } from "node:fs/promises";
 import {
   CHUNK_SIZE_BYTES,
   KeyedLock,
+  RecentValues,
   listDataChunks,
   type CheckpointFiles,
   type FileManifest,
@@ -26,33 +27,6 @@ export interface ManifestCacheDeps {
   readonly readRecorded: (path: string) => Promise<FileManifest | undefined>;
 }
 
-/** Drops the least recently used values above a sum of sizes. */
-class RecentValues<T> {
-  readonly #entries = new Map<string, { readonly value: T; readonly size: number }>();
-  #room: number;
-
-  constructor(capacity: number) {
-    this.#room = capacity;
-  }
-
-  get(key: string): T | undefined {
-    const entry = this.#entries.get(key);
-    if (entry !== undefined) this.set(key, entry.value, entry.size);
-    return entry?.value;
-  }
-
-  set(key: string, value: T, size = 1): void {
-    this.#room += (this.#entries.get(key)?.size ?? 0) - size;
-    this.#entries.delete(key);
-    this.#entries.set(key, { value, size });
-    for (const [oldest, entry] of this.#entries) {
-      if (this.#room >= 0 || oldest === key) return;
-      this.#entries.delete(oldest);
-      this.#room += entry.size;
-    }
-  }
-}
-
 async function examine({ path, chunkBytes = CHUNK_SIZE_BYTES }: Omit<StoredFile, "digest">) {
   const { dev, ino, size, mtimeNs } = await stat(path, { bigint: true });
   return {
@@ -68,13 +42,15 @@ export function createManifestCache(
   deps: ManifestCacheDeps,
 ): Pick<CheckpointFiles, "manifest" | "verify" | "noteIntact"> {
   /** Both by the file's version. A digest outlasts its manifest, which may take megabytes. */
-  const manifests = new RecentValues<FileManifest>(MAX_MANIFEST_BYTES);
+  const manifests = new RecentValues<FileManifest>(MAX_MANIFEST_BYTES, ({ manifest }) =>
+    Math.max(4_096, manifest.hashes.length),
+  );
   const digests = new RecentValues<string>(MAX_DIGESTS);
   const lock = new KeyedLock();
 
   function remember({ version, sizeBytes }: Examined, found: FileManifest): FileManifest {
     if (sizeBytes <= SMALL_BYTES) return found;
-    manifests.set(version, found, Math.max(4_096, found.manifest.hashes.length));
+    manifests.set(version, found);
     digests.set(version, found.digest);
     return found;
   }

@@ -1,5 +1,5 @@
 /** Writes an image's chunks into packs, except those that the chunk store has already. */
-import { AppError, CHUNK_SIZE_BYTES, type PackTicket } from "../../../domain/core.ts";
+import { AppError, CHUNK_SIZE_BYTES, RecentValues, type PackTicket } from "../../../domain/core.ts";
 import { toKey } from "../../../formats/packs/entries.ts";
 import { PackWriter } from "../../../formats/packs/pack-writer.ts";
 import { toWriteFailure, type ChunkOutput } from "./chunk-output.ts";
@@ -12,7 +12,7 @@ const RECENT_CHUNKS = 32;
 export class PackOutput implements ChunkOutput {
   readonly #writer: PackWriter;
   readonly #onEntries: (entries: Uint8Array) => void;
-  readonly #recent = new Map<string, Buffer>();
+  readonly #recent = new RecentValues<Buffer>(RECENT_CHUNKS);
   #unreported = 0;
   /** The list of packages tolerates files that cannot be read, but the image must not. */
   #unreadable: AppError | undefined;
@@ -56,8 +56,6 @@ export class PackOutput implements ChunkOutput {
       throw (this.#unreadable = new AppError("artifact_corrupt", text, { cause }));
     }
     this.#recent.set(key, chunk);
-    const [oldest = key] = this.#recent.keys();
-    if (this.#recent.size > RECENT_CHUNKS) this.#recent.delete(oldest);
     return chunk;
   }
 

@@ -1,8 +1,9 @@
 /** Reads parts of an image synchronously, whether it is a file or is kept in packs. */
 import { closeSync, openSync, readSync } from "node:fs";
-import { chunkHash, isHole } from "../../../domain/core.ts";
-import type { ChunkManifest, RootfsLocation } from "../../../domain/index.ts";
+import { CHUNK_SIZE_BYTES, RecentValues } from "../../../domain/core.ts";
+import type { CompactManifest, RootfsLocation } from "../../../domain/index.ts";
 import { ChunkReader } from "../../../formats/packs/chunk-reader.ts";
+import { findHash } from "../../../formats/packs/compact-manifest.ts";
 import type { ReadAt } from "../ext4/reader.ts";
 
 /** A chunk has 256 inodes or 16 folders, and costs a hash each time that it is read. */
@@ -27,19 +28,15 @@ function openFile(path: string): OpenRootfs {
   };
 }
 
-function openPacked(dir: string, manifest: ChunkManifest): OpenRootfs {
-  const { sizeBytes, chunkSizeBytes } = manifest;
+function openPacked(dir: string, manifest: CompactManifest): OpenRootfs {
+  const { sizeBytes } = manifest;
   const reader = new ChunkReader(dir);
-  /** By index, the least recently used first. */
-  const cached = new Map<number, Buffer>();
+  const cached = new RecentValues<Buffer>(MAX_CACHED_CHUNKS);
 
-  function readChunk(index: number): Buffer {
-    const chunk = cached.get(index) ?? reader.read(chunkHash(manifest, index));
+  function readChunk(index: number, hash: Buffer): Buffer {
+    const chunk = cached.get(String(index)) ?? reader.read(hash);
     if (chunk === undefined) throw new Error(`chunk ${index} is missing or damaged`);
-    cached.delete(index);
-    cached.set(index, chunk);
-    const [oldest = index] = cached.keys();
-    if (cached.size > MAX_CACHED_CHUNKS) cached.delete(oldest);
+    cached.set(String(index), chunk);
     return chunk;
   }
 
@@ -47,11 +44,12 @@ function openPacked(dir: string, manifest: ChunkManifest): OpenRootfs {
     read(position, length) {
       const bytes = Buffer.allocUnsafe(Math.max(0, Math.min(length, sizeBytes - position)));
       for (let done = 0; done < bytes.length;) {
-        const index = Math.floor((position + done) / chunkSizeBytes);
-        const start = (position + done) % chunkSizeBytes;
-        const count = Math.min(bytes.length - done, chunkSizeBytes - start);
-        if (isHole(manifest, index)) bytes.fill(0, done, done + count);
-        else readChunk(index).copy(bytes, done, start, start + count);
+        const index = Math.floor((position + done) / CHUNK_SIZE_BYTES);
+        const start = (position + done) % CHUNK_SIZE_BYTES;
+        const count = Math.min(bytes.length - done, CHUNK_SIZE_BYTES - start);
+        const hash = findHash(manifest, index);
+        if (hash === undefined) bytes.fill(0, done, done + count);
+        else readChunk(index, hash).copy(bytes, done, start, start + count);
         done += count;
       }
       return bytes;

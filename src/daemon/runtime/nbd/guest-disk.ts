@@ -3,9 +3,9 @@
  * round: a confined QEMU can open no Unix socket, and so it has no way to ask for another disk.
  */
 import { connect, type Socket } from "node:net";
-import { MAX_START_CHUNKS, digestToHex } from "../../../domain/core.ts";
+import { findHash } from "../../../formats/packs/compact-manifest.ts";
+import { MAX_START_CHUNKS, digestToHex, listChunks } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
-import { findHash, listChunks } from "./compact-manifest.ts";
 import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
 import { NbdSession, createReply, type NbdEvent } from "./protocol.ts";
 import type { ReadBuffers } from "./read-buffers.ts";

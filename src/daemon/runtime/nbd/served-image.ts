@@ -2,10 +2,15 @@
  * Reads one artifact for the disk server: from packs, or from the whole file if the node
  * has got that meanwhile. A read never fails: it waits until the daemon has supplied its chunks.
  */
-import { CHUNK_SIZE_BYTES, backoffMs } from "../../../domain/core.ts";
+import { findHash } from "../../../formats/packs/compact-manifest.ts";
+import {
+  CHUNK_SIZE_BYTES,
+  backoffMs,
+  listChunks,
+  type CompactManifest,
+} from "../../../domain/core.ts";
 import { MAX_RECORD_BYTES } from "../../../formats/packs/pack-file.ts";
 import { realClock as clock } from "../../../system/clock.ts";
-import { findHash, listChunks, type CompactManifest } from "./compact-manifest.ts";
 import type { FromServer } from "./messages.ts";
 import type { ReadChunk, StoredChunks } from "./stored-chunks.ts";
 

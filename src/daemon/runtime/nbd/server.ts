@@ -8,10 +8,10 @@ import { readdirSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
-import { backoffMs, errorText } from "../../../domain/core.ts";
+import { backoffMs, errorText, RecentValues, type CompactManifest } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import { isAlive } from "../../host/process-id.ts";
-import { readCompactManifest, type CompactManifest } from "./compact-manifest.ts";
+import { readCompactManifest } from "./read-manifest.ts";
 import {
   SERVER_FILES,
   openChannel,
@@ -20,7 +20,6 @@ import {
   type ServedGuest,
   type ToServer,
 } from "./messages.ts";
-import { RecentValues } from "./recent-values.ts";
 import { ServingThreads } from "./serving-threads.ts";
 
 /** Quick at first: a new VM waits for its disk, and has its socket after a few milliseconds. */

@@ -5,9 +5,8 @@
  */
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
-import { errorText } from "../../../domain/core.ts";
+import { errorText, type CompactManifest } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
-import type { CompactManifest } from "./compact-manifest.ts";
 import type { FromServer, ServedGuest } from "./messages.ts";
 import { ThreadServer, type FromThread, type ThreadSetup, type ToThread } from "./thread-server.ts";
 import { VerifiedRecords } from "./verified-records.ts";

@@ -5,7 +5,13 @@
 import { hash as computeHash } from "node:crypto";
 import { read } from "node:fs";
 import { open, utimes, type FileHandle } from "node:fs/promises";
-import { CHUNK_SIZE_BYTES, isCachePack, packPath, wholeFilePath } from "../../../domain/core.ts";
+import {
+  CHUNK_SIZE_BYTES,
+  isCachePack,
+  packPath,
+  wholeFilePath,
+  RecentValues,
+} from "../../../domain/core.ts";
 import { decodeEntry, type ChunkLocation } from "../../../formats/packs/entries.ts";
 import {
   BUCKET_BYTES,
@@ -17,7 +23,6 @@ import {
 import { MAX_RECORD_BYTES, decodeRecord, verifyRecord } from "../../../formats/packs/pack-file.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import { OpenFiles } from "./open-files.ts";
-import { RecentValues } from "./recent-values.ts";
 import type { VerifiedRecords } from "./verified-records.ts";
 
 const MAX_INFLATED_BYTES = 8 * 1024 * 1024;

@@ -1,6 +1,6 @@
 /** Serves the guests of one thread of the disk server, and defines the messages of such threads. */
+import { type CompactManifest } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
-import type { CompactManifest } from "./compact-manifest.ts";
 import { GuestDisk } from "./guest-disk.ts";
 import type { FromServer, ServedGuest, ToServer } from "./messages.ts";
 import { ReadBuffers } from "./read-buffers.ts";

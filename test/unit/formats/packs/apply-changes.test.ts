@@ -6,6 +6,7 @@ import { afterAll, expect, test } from "vitest";
 import { hashChunks, withDigest } from "../../../../src/daemon/host/bulk/file-manifest.ts";
 import { CHUNK_SIZE_BYTES as CHUNK, type ChangedRun } from "../../../../src/domain/index.ts";
 import { applyChanges } from "../../../../src/formats/packs/apply-changes.ts";
+import { compactManifest } from "../../../../src/formats/packs/compact-manifest.ts";
 import { listStoredChunks } from "../../../support/packs.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-changes-"));
@@ -26,7 +27,7 @@ writeFileSync(path, Buffer.concat([fill(9), written]));
 
 async function apply(runs: ChangedRun[]) {
   const ticket = { dir: join(dir, "chunks"), writer: 1, maxPackBytes: 2 ** 20 };
-  const parent = await describe(fill(1, 2, 3, 4, 5));
+  const parent = compactManifest(await describe(fill(1, 2, 3, 4, 5)));
   return applyChanges({ ticket, parent, runs }, new AbortController().signal);
 }
 

@@ -1,13 +1,14 @@
-/** Keeps the values that were used last, within a number of bytes. */
+/** Keeps the values that were used last, within a capacity. The newest value always stays. */
 export class RecentValues<Value> {
-  readonly #maxBytes: number;
+  readonly #capacity: number;
   readonly #measure: (value: Value) => number;
   /** The least recently used value comes first. */
   readonly #values = new Map<string, Value>();
-  #bytes = 0;
+  #size = 0;
 
-  constructor(maxBytes: number, measure: (value: Value) => number) {
-    this.#maxBytes = maxBytes;
+  /** @param measure by default, the capacity is a number of values */
+  constructor(capacity: number, measure: (value: Value) => number = () => 1) {
+    this.#capacity = capacity;
     this.#measure = measure;
   }
 
@@ -20,16 +21,16 @@ export class RecentValues<Value> {
   set(key: string, value: Value): void {
     this.#delete(key);
     this.#values.set(key, value);
-    this.#bytes += this.#measure(value);
+    this.#size += this.#measure(value);
     for (const oldest of this.#values.keys()) {
-      if (this.#bytes <= this.#maxBytes) return;
+      if (this.#size <= this.#capacity || oldest === key) return;
       this.#delete(oldest);
     }
   }
 
   #delete(key: string): void {
     const value = this.#values.get(key);
-    if (value !== undefined) this.#bytes -= this.#measure(value);
+    if (value !== undefined) this.#size -= this.#measure(value);
     this.#values.delete(key);
   }
 }
