@@ -56,7 +56,12 @@ interface Call extends CallOptions {
   readonly body?: unknown;
   /** A body that is streamed instead of `body`; the headers may give its type. */
   readonly stream?: AsyncIterable<Uint8Array>;
+  /** Only for requests that can be repeated, because the daemon may just have closed the connection. */
+  readonly mayReuseConnection?: boolean;
 }
+
+/** A connection of an earlier request was closed before the response began. */
+class ClosedConnection extends Error {}
 
 /** `line` has no value: it gives `readJsonLines` the type of the lines. */
 export type StreamedResponse<Line> = IncomingMessage & { readonly line?: Line };
@@ -75,6 +80,8 @@ export interface Client {
 
 const SILENCE_MS = 60_000;
 const CONNECT_MS = 5_000;
+/** Unused connections are closed long before the daemon closes them. */
+const KEEP = { keepAlive: true, maxFreeSockets: 4, timeout: 30_000 };
 
 /** Reads `<data>/daemon.json`, which the daemon writes when it starts to listen. */
 function daemonFile(dataDir: string): { socket?: string } | undefined {
@@ -134,16 +141,26 @@ export function createClient(
   interrupted?: AbortSignal,
   retry?: OverloadRetry,
 ): Client {
-  let agent: Agent | undefined;
-  const open = async (path: string, call: Call = {}, waitedMs = 0): Promise<IncomingMessage> => {
+  const agents: { single?: Agent; keeping?: Agent } = {};
+  let closings = 0;
+  const send = async (path: string, call: Call): Promise<IncomingMessage> => {
     const isSecure = target.origin.startsWith("https:");
     const http = isSecure ? await import("node:https") : { Agent, request };
-    agent ??= new http.Agent();
-    const response = await exchange(
-      http.request,
-      requestOptions(target, path, call, agent),
-      call,
-    ).catch((error: unknown) => Promise.reject(unreachable(target, error, call.signal)));
+    const agent =
+      call.mayReuseConnection === true
+        ? (agents.keeping ??= new http.Agent(KEEP))
+        : (agents.single ??= new http.Agent());
+    const closingsBefore = closings;
+    return exchange(http.request, requestOptions(target, path, call, agent), call).catch(
+      (error: unknown) => {
+        if (error instanceof ClosedConnection && closings === closingsBefore)
+          return send(path, { ...call, mayReuseConnection: false });
+        throw unreachable(target, error, call.signal);
+      },
+    );
+  };
+  const open = async (path: string, call: Call = {}, waitedMs = 0): Promise<IncomingMessage> => {
+    const response = await send(path, call);
     const status = response.statusCode ?? 0;
     if (status < 400) return response;
     const error = withUpgradeAdvice(
@@ -164,7 +181,7 @@ export function createClient(
     stream: async (route, ...[call]) => open(...fillRoute(route, call)),
     async call(route, ...[given]) {
       const [path, call] = fillRoute(route, { ...given, signal: given?.signal ?? interrupted });
-      const response = await open(path, call);
+      const response = await open(path, { ...call, mayReuseConnection: call.method === "GET" });
       const body = await readBody(response).catch((error: unknown) =>
         Promise.reject(unreachable(target, error, call.signal)),
       );
@@ -173,7 +190,11 @@ export function createClient(
       // The daemon's tests check its responses against the same schemas.
       return (body === "" && !isJsonPromised ? undefined : parse(target, body)) as never;
     },
-    close: () => agent?.destroy(),
+    close() {
+      closings++;
+      agents.single?.destroy();
+      agents.keeping?.destroy();
+    },
   };
 }
 
@@ -247,7 +268,10 @@ async function exchange(send: typeof request, options: RequestOptions, call: Cal
   return new Promise<IncomingMessage>((resolve, reject) => {
     const sent = send({ ...options, socketPath: address?.path }, resolve);
     // Errors after the response headers surface on the body stream.
-    sent.on("error", reject);
+    sent.on("error", (error: NodeJS.ErrnoException) => {
+      const isClosed = sent.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "");
+      reject(isClosed ? new ClosedConnection(error.message, { cause: error }) : error);
+    });
     if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
     sent.once("socket", (socket) => {
       if (!socket.connecting) return;

@@ -136,3 +136,33 @@ test("options precede the environment, and the local socket gets no token", asyn
   expect(await find({})).not.toHaveProperty("token");
   await expect(find({}, { server: "a.test:1" })).rejects.toMatchObject({ code: "config_invalid" });
 });
+
+test("reads share a connection, and a change always gets a new one", async () => {
+  const client = await connect((request, response) => response.end(`${request.socket.remotePort}`));
+  const first = await client.call("GET /healthz");
+  expect(await client.call("GET /healthz")).toBe(first);
+  expect(await client.call("POST /v1/gc")).not.toBe(first);
+});
+
+test("a read is repeated once if the daemon closes the connection that it has reused", async () => {
+  let requests = 0;
+  const client = await connect((request, response) => {
+    if ([1, 3, 4].includes(++requests)) response.end(`${requests}`);
+    else request.socket.destroy();
+  });
+  expect([await client.call("GET /healthz"), await client.call("GET /healthz")]).toEqual([1, 3]);
+  await client.call("GET /healthz");
+  await expect(client.call("GET /healthz")).rejects.toMatchObject({ code: "daemon_unreachable" });
+  expect(requests).toBe(6);
+});
+
+test("closing the client ends a waiting read for good", async () => {
+  let requests = 0;
+  const client = await connect((_, response) => {
+    if (++requests === 2) client.close();
+    else response.end("{}");
+  });
+  await client.call("GET /healthz");
+  await expect(client.call("GET /healthz")).rejects.toMatchObject({ code: "daemon_unreachable" });
+  expect(requests).toBe(2);
+});
