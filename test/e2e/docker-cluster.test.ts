@@ -4,7 +4,7 @@ import { fileURLToPath } from "node:url";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { unpackPackages } from "../../scripts/lib/unpacked-packages.mjs";
-import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
 import { scaled } from "../support/time-scale.ts";
@@ -91,6 +91,18 @@ test(
       expect(
         (JSON.parse(await cli(node, "sandbox list --json")) as { items: object[] }).items.length,
       ).toBeGreaterThanOrEqual(20);
+    const { items } = (await user.call("GET", "/sandboxes?cluster=true")) as { items: Row[] };
+    const all = items.map(({ sandbox_id }) => sandbox_id).join();
+    for (const node of ["a", "b", "c"]) {
+      expect(await user.call("GET", `/nodes/${node}/sandbox-configs?ids=${all},unknown`)).toEqual({
+        items: items
+          .filter(({ node_id }) => node_id === node)
+          .map(({ sandbox_id }) => ({
+            sandbox_id,
+            config: expect.objectContaining({ client_data: expect.stringContaining(BOX) }),
+          })),
+      });
+    }
     await docker("rm -f", ...ids);
   },
 );

@@ -94,6 +94,14 @@ it("a token for running sandboxes works at any node, but only in its own sandbox
   };
   await waitFor("the other node to know the token", async () => (await read("own")) === 200);
   expect(await read("one")).toBe(403);
+  const configs = await fetch(`${b.url}/v1/nodes/a/sandbox-configs?ids=own,one`, { headers });
+  expect(await configs.json()).toEqual({
+    items: [
+      { sandbox_id: "own", config: expect.objectContaining({ env: expect.any(Array) }) },
+      { sandbox_id: one!["sandbox_id"] },
+    ],
+  });
+  expect((await fetch(`${b.url}/v1/nodes/a/sandbox-configs?ids=own`)).status).toBe(401);
   const token = { "x-sandbox-token": String(made.body["token"]) };
   const getPort = async (node: TestDaemon, id: string) =>
     (await fetchPort(node, { host: `9-${id}.localhost`, ...token })).status;

@@ -188,6 +188,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   }),
   get("/v1/sandboxes/{id}/top", 200, { path: box }),
   get("/v1/sandboxes/{id}/config", 200, { path: box }),
+  get("/v1/nodes/{node}/sandbox-configs", 200, { path: { node: "a" }, query: { ids: box.id } }),
   post("/v1/sandboxes/{id}/main", 409, { path: box }),
   put("/v1/sandboxes/{id}/settings", 200, { path: box, body: { restart: "no" } }),
   post("/v1/sandboxes/{id}/signal", 204, { path: box, body: { signal: 28 } }),

@@ -134,6 +134,7 @@ const SANDBOXES = {
   "POST /v1/sandboxes/{id}/stop": hidden(),
   "GET /v1/sandboxes/{id}/top": hidden(),
   "GET /v1/sandboxes/{id}/config": hidden(),
+  "GET /v1/nodes/{node}/sandbox-configs": filtered({ query: { ids: "$sandbox" } }),
   "POST /v1/sandboxes/{id}/main": hidden(),
   "PUT /v1/sandboxes/{id}/settings": hidden(json({ restart: "no" })),
   "POST /v1/sandboxes/{id}/signal": hidden(json({ signal: 9 })),

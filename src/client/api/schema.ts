@@ -1105,6 +1105,24 @@ export interface Routes {
     };
     response: SandboxConfig;
   };
+  /** The configurations of many sandboxes of one node */
+  "GET /v1/nodes/{node}/sandbox-configs": {
+    request: {
+      params: {
+        node: string;
+      };
+      query: {
+        /** up to 200 ids, separated by commas */
+        ids: string;
+      };
+    };
+    response: {
+      items: Array<{
+        sandbox_id: string;
+        config?: (SandboxConfig) & (unknown);
+      }>;
+    };
+  };
   /** Connect to a port of a sandbox: both bodies stream at the same time */
   "POST /v1/sandboxes/{id}/ports/{port}": {
     request: {
@@ -6940,6 +6958,7 @@ export type SandboxConfig = {
     /** with `name_server`: 0 for eth0 */
     interface?: number;
   }>;
+  sandbox?: (Sandbox) & (unknown);
 };
 
 export type SandboxFile = {

@@ -1,4 +1,4 @@
-/** `docker ps`. Filters apply to the list of sandboxes first, which saves a request for each. */
+/** `docker ps`. Filters apply to the list of sandboxes first, so that fewer configurations are read. */
 import { isMainRunning, labelFilter, listNeededVolumes } from "../../domain/index.ts";
 import { listAll } from "../api/pages.ts";
 import { isBindVolume } from "./bind-volumes.ts";

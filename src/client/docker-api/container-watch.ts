@@ -84,6 +84,8 @@ export class ContainerWatch {
   readonly #listeners = new Set<(event: EngineEvent) => void>();
   /** Sandboxes whose next refresh is planned. */
   readonly #retries = new Set<string>();
+  /** By sandbox: the refresh that has not begun yet. */
+  readonly #queued = new Map<string, { done: Promise<void> }>();
   readonly #lock = new KeyedLock();
 
   constructor(deps: WatchDeps) {
@@ -101,10 +103,23 @@ export class ContainerWatch {
     return this.#lock.run(sandbox_id, work).finally(() => this.refresh(sandbox_id));
   }
 
-  /** Asks the sandbox's node, because gossip may be behind a request of this process. */
+  /**
+   * Asks the sandbox's node, because gossip may be behind a request of this process. Callers share
+   * a refresh that has not begun yet.
+   */
   refresh(sandboxId: string): Promise<void> {
+    const queued = this.#queued.get(sandboxId);
+    if (queued !== undefined) return queued.done;
+    // Set first, because a free lock runs the refresh at once.
+    const entry = { done: Promise.resolve() };
+    this.#queued.set(sandboxId, entry);
+    return (entry.done = this.#queueRefresh(sandboxId));
+  }
+
+  #queueRefresh(sandboxId: string): Promise<void> {
     const { client, containers, folders, ports } = this.#deps;
     const compare = async (): Promise<void> => {
+      this.#queued.delete(sandboxId);
       const before = this.#known.get(sandboxId);
       let now = await containers.find(sandboxId);
       if (now === undefined) {

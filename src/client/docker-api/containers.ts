@@ -16,12 +16,20 @@ import { deleteContainer } from "../sandboxes/container-deletion.ts";
 import { type ClientData, formatClientData, parseClientData } from "./client-data.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
+import { readListedConfigs } from "./listed-configs.ts";
 import type { Signatures } from "./signatures.ts";
 import { changeSandbox, type SandboxAction } from "../sandboxes/lifecycle.ts";
 import type { BodyOf } from "../api/route-types.ts";
 
 /** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
 export const OWNER = { client: "docker" } as const;
+
+const UNREADABLE = [
+  "forbidden",
+  "unauthorized",
+  "sandbox_unavailable",
+  "driver_unsupported",
+] as const;
 
 export interface Container extends ClientData {
   /** Docker's id. */
@@ -51,6 +59,19 @@ function toOutline(sandbox: SandboxInfo): Container {
     binds: [],
     shares: [],
   };
+}
+
+/** Undefined if the sandbox was not created by docker-api. */
+function toContainer(
+  sandbox: SandboxInfo,
+  stored: SandboxConfig | undefined,
+): Container | undefined {
+  if (stored?.client_data === undefined) return undefined;
+  try {
+    return { ...toOutline(sandbox), ...parseClientData(stored.client_data), stored };
+  } catch {
+    return undefined;
+  }
 }
 
 export class Containers {
@@ -93,12 +114,7 @@ export class Containers {
     const stored = await this.#client
       .call("GET /v1/sandboxes/{id}/config", { params: { id: sandbox.sandbox_id } })
       .catch(ignoreErrors("sandbox_not_found"));
-    if (stored?.client_data === undefined) return undefined;
-    try {
-      return { ...toOutline(sandbox), ...parseClientData(stored.client_data), stored };
-    } catch {
-      return undefined;
-    }
+    return toContainer(sandbox, stored);
   }
 
   async #completeListed(sandbox: SandboxInfo): Promise<Container | undefined> {
@@ -119,9 +135,14 @@ export class Containers {
    * @param mayFit selects containers before their configuration is fetched
    */
   async list(mayFit: (outline: Container) => boolean = () => true): Promise<Container[]> {
-    const tasks = (await this.#listSandboxes())
-      .filter((sandbox) => mayFit(toOutline(sandbox)))
-      .map((sandbox) => () => this.#completeListed(sandbox));
+    const sandboxes = (await this.#listSandboxes()).filter((one) => mayFit(toOutline(one)));
+    const configs = await readListedConfigs(this.#client, sandboxes);
+    const tasks = sandboxes.map(
+      (sandbox) => async () =>
+        configs.has(sandbox.sandbox_id)
+          ? toContainer(sandbox, configs.get(sandbox.sandbox_id))
+          : this.#completeListed(sandbox),
+    );
     const listed = await new PQueue({ concurrency: 8 }).addAll(tasks);
     return listed.filter((container) => container !== undefined);
   }
@@ -129,9 +150,23 @@ export class Containers {
   /** @param text an id, its beginning, or a name */
   async find(text: string): Promise<Container | undefined> {
     const params = { id: fromDockerId("sb", text.replace(/^\//, "")) };
-    const named = await this.#client
-      .call("GET /v1/sandboxes/{id}", { params })
-      .catch(ignoreErrors("sandbox_not_found"));
+    const stored = await this.#client
+      .call("GET /v1/sandboxes/{id}/config", { params })
+      .catch((error: unknown) => {
+        if (isAppError(error, "sandbox_not_found")) return undefined;
+        // These errors matter only if the sandbox is a container, which its state tells.
+        if (UNREADABLE.some((code) => isAppError(error, code))) return { sandbox: undefined };
+        throw error;
+      });
+    if (stored?.sandbox !== undefined) {
+      return this.#isOwn(stored.sandbox) ? toContainer(stored.sandbox, stored) : undefined;
+    }
+    // A node of 0.3.0 sends the configuration without the state.
+    const named =
+      stored &&
+      (await this.#client
+        .call("GET /v1/sandboxes/{id}", { params })
+        .catch(ignoreErrors("sandbox_not_found")));
     const sandbox =
       named ??
       (await findByShortId(

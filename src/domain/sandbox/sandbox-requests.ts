@@ -226,6 +226,7 @@ export const sandboxConfigSchema = z.object({
   networks: z.array(membershipSchema).optional(),
 });
 export type SandboxConfig = z.infer<typeof sandboxConfigSchema>;
+export const MAX_CONFIGS_PER_REQUEST = 200;
 
 /** Reports whether a request or a stored request needs the feature `containers` of its node. */
 export const needsContainers = ({

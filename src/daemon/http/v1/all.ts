@@ -32,6 +32,7 @@ import { runtimeRefRoutes } from "./runtime-refs.ts";
 import { retentionRoutes } from "./retention.ts";
 import { snapshotRoutes } from "./snapshots.ts";
 import { sandboxBatchRoutes } from "./sandbox-batches.ts";
+import { sandboxConfigRoutes } from "./sandbox-configs.ts";
 import { sandboxRoutes } from "./sandboxes.ts";
 import { storageRoutes } from "./storage.ts";
 import { tagRoutes } from "./tags.ts";
@@ -59,6 +60,7 @@ export const ROUTES: readonly Route[] = [
   ...sandboxBatchRoutes,
   ...processRoutes,
   ...mainCommandRoutes,
+  ...sandboxConfigRoutes,
   ...tunnelRoutes,
   ...logRoutes,
   ...volumeRoutes,

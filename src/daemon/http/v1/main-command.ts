@@ -1,11 +1,6 @@
-/** Routes that describe and signal a sandbox's main command, and wait for its end. */
+/** Routes that signal a sandbox's main command, and wait for its end. */
 import { z } from "@hono/zod-openapi";
-import {
-  type SandboxInfo,
-  findMainEnd,
-  sandboxConfigSchema,
-  signalSandboxSchema,
-} from "../../../domain/index.ts";
+import { type SandboxInfo, findMainEnd, signalSandboxSchema } from "../../../domain/index.ts";
 import { awaitSandbox } from "../../control/sandboxes/await-sandbox.ts";
 import { json } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
@@ -90,20 +85,4 @@ const wait = route(
   },
 );
 
-const config = route(
-  {
-    method: "get",
-    path: "/v1/sandboxes/{id}/config",
-    ...ownSandbox,
-    summary: "The variables, main command and options of a sandbox, and its last health checks",
-    responses: {
-      200: {
-        description: "as they are stored",
-        schema: named("SandboxConfig", sandboxConfigSchema),
-      },
-    },
-  },
-  (deps, c) => json(requireGuests(deps, c).readConfig(param(c))),
-);
-
-export const mainCommandRoutes: readonly Route[] = [signal, wait, config];
+export const mainCommandRoutes: readonly Route[] = [signal, wait];

@@ -160,12 +160,26 @@ describe("the stored data of a container", () => {
 describe("the list of containers", () => {
   async function list(items: SandboxInfo[], filters: object) {
     const fetched: string[] = [];
-    const call = async (route: string, { params }: { params: { id: string } }) => {
+    const config = { env: [], client_data: JSON.stringify(DATA) };
+    const call = async (
+      route: string,
+      { params, query }: { params: { id: string; node: string }; query: { ids: string } },
+    ) => {
       if (route === "GET /v1/sandboxes") return { items };
       if (route === "GET /v1/volumes/{name}") return { name: "data" };
+      if (route === "GET /v1/nodes/{node}/sandbox-configs") {
+        if (params.node === "older") throw new AppError("not_found");
+        const ids = query.ids.split(",");
+        if (ids.includes("failing")) throw new AppError("peer_unreachable");
+        fetched.push(query.ids);
+        const found = ids.filter((id) => id !== "moved");
+        return {
+          items: found.map((id) => ({ sandbox_id: id, ...(id !== "foreign" && { config }) })),
+        };
+      }
       fetched.push(params.id);
       if (params.id === "failing") throw new AppError("peer_unreachable");
-      return { env: [], client_data: JSON.stringify(DATA) };
+      return config;
     };
     const client = { call } as unknown as Client;
     const rows = await listContainers(
@@ -189,6 +203,27 @@ describe("the list of containers", () => {
       });
     },
   );
+
+  it("takes one request for each page of each node", async () => {
+    const items = Array.from({ length: 2_000 }, (_, at) =>
+      toSandbox(`c${at}`, { node_id: `node-${at % 2}` }),
+    );
+    const { fetched, rows } = await list(items, { name: ["c"] });
+    expect(fetched).toHaveLength(10);
+    expect(rows).toEqual(items.map(({ name }) => `/${name} running`));
+  });
+
+  it("asks separately about moved containers and those on 0.3.0, and hides foreign ones", async () => {
+    const items = [
+      toSandbox("moved"),
+      toSandbox("foreign"),
+      toSandbox("old", { node_id: "older" }),
+    ];
+    expect(await list(items, {})).toEqual({
+      fetched: ["moved,foreign", "moved", "old"],
+      rows: ["/moved running", "/old running"],
+    });
+  });
 
   it("has the containers of a node that is down, or fails meanwhile", async () => {
     expect(await list([toLost(5_000), toSandbox("failing")], {})).toEqual({

@@ -1,0 +1,85 @@
+/** Routes that show how sandboxes were configured. */
+import { z } from "@hono/zod-openapi";
+import {
+  MAX_CONFIGS_PER_REQUEST,
+  isAppError,
+  mayWorkIn,
+  sandboxConfigSchema,
+} from "../../../domain/index.ts";
+import { json } from "../kit/response.ts";
+import { type Route, param, route } from "../kit/route.ts";
+import { requireGuests } from "./guest-routes.ts";
+import { Sandbox, listSchema, named } from "./schemas.ts";
+
+const tag = "sandboxes";
+const Config = named(
+  "SandboxConfig",
+  sandboxConfigSchema.extend({
+    sandbox: Sandbox.optional().describe("its state at that moment; not in lists, or from 0.3.0"),
+  }),
+);
+
+const one = route(
+  {
+    method: "get",
+    path: "/v1/sandboxes/{id}/config",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    tag,
+    summary: "The variables, main command and options of a sandbox, and its last health checks",
+    responses: { 200: { description: "as they are stored", schema: Config } },
+  },
+  (deps, c) => {
+    const config = requireGuests(deps, c).readConfig(param(c));
+    return json({ ...config, sandbox: deps.services.sandboxes.get(param(c)) });
+  },
+);
+
+const many = route(
+  {
+    method: "get",
+    path: "/v1/nodes/{node}/sandbox-configs",
+    role: "use",
+    target: "node",
+    ownership: "none",
+    tag,
+    summary: "The configurations of many sandboxes of one node",
+    query: z.strictObject({
+      ids: z
+        .string()
+        .transform((text) => text.split(","))
+        .pipe(z.array(z.string().min(1)).max(MAX_CONFIGS_PER_REQUEST))
+        .describe(`up to ${MAX_CONFIGS_PER_REQUEST} ids, separated by commas`),
+    }),
+    responses: {
+      200: {
+        description: "without the sandboxes that the node lacks, or cannot describe now",
+        schema: listSchema(
+          z.object({
+            sandbox_id: z.string(),
+            config: Config.optional().describe("absent if the caller may not work in the sandbox"),
+          }),
+        ),
+      },
+    },
+  },
+  (deps, c, { query }) => {
+    const guests = requireGuests(deps, c);
+    const read = (id: string) => {
+      try {
+        const sandbox = deps.services.sandboxes.get(id);
+        const { sandbox_id } = sandbox;
+        const isAllowed = mayWorkIn(c.get("caller"), sandbox);
+        return [{ sandbox_id, ...(isAllowed && { config: guests.readConfig(sandbox_id) }) }];
+      } catch (error) {
+        // The route of the single sandbox gives the reason.
+        if (isAppError(error)) return [];
+        throw error;
+      }
+    };
+    return json({ items: query.ids.flatMap(read) });
+  },
+);
+
+export const sandboxConfigRoutes: readonly Route[] = [one, many];
