@@ -61,6 +61,13 @@ test.each(CASES)("a sandbox ends by %s", async (_what, act, end) => {
   expect(await endBy("one", act("one"))).toMatchObject(end);
 });
 
+test("the kernel would end a guest before the daemon when the host runs out of memory", async () => {
+  const { pid } = await on.restore("first");
+  const readScore = (of: unknown) =>
+    Number(readFileSync(`/proc/${String(of)}/oom_score_adj`, "utf8"));
+  expect(readScore(pid)).toBe(Math.min(1_000, Math.max(0, readScore("self")) + 500));
+});
+
 test("a sandbox can be stopped while somebody connects to it", async () => {
   for (let round = 0; round < 20; round++) {
     const id = `hasty-${round}`;

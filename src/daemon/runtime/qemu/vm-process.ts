@@ -10,6 +10,7 @@ import { AppError } from "../../../domain/index.ts";
 import { formatNameServers } from "../network/name-servers.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { FoundVm, VmProcess } from "../vm/hypervisor.ts";
+import { raiseOomScore } from "../../host/oom-score.ts";
 import { findProcesses, startTicks } from "../../host/process-id.ts";
 import { VM_FDS, VM_FILES } from "./command.ts";
 import { SEARCH_PATH, withCgroup, withConfinement, type Access, type Command } from "./launcher.ts";
@@ -78,6 +79,7 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
     if (child.pid === undefined) {
       throw new AppError("guest_boot_failed", `${program} cannot be started`);
     }
+    raiseOomScore(child.pid);
     const ticks = await startTicks(child.pid).catch((error: unknown) => {
       // Without its start time, the process could never be found again.
       child.kill("SIGKILL");
