@@ -8,6 +8,7 @@ const parts = {
   quick: async () => (await import("./bench/quick.mjs")).measureHost().then(() => []),
   run: async () => (await import("./bench/run.mjs")).benchRun(),
   "first-run": async () => (await import("./bench/run.mjs")).benchFirstRun(),
+  throughput: async () => (await import("./bench/throughput.mjs")).benchThroughput(),
   commands: async () => (await import("./bench/commands.mjs")).benchCommands(),
   image: async () => (await import("./bench/image.mjs")).benchImage(),
   "image-speed": async () => (await import("./bench/image-speed.mjs")).benchImageSpeed(),

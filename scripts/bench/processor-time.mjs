@@ -15,3 +15,7 @@ export const readCpuS = (pid) => readTimes(pid, 11);
 
 /** Counts only children that have ended. */
 export const readChildrenCpuS = (pid) => readTimes(pid, 13);
+
+/** Of the main thread alone, by the scheduler's exact count. */
+export const readMainThreadS = (pid) =>
+  Number(readFileSync(`/proc/${pid}/task/${pid}/schedstat`, "utf8").split(" ")[0]) / 1e9;
