@@ -30,6 +30,7 @@ export * from "./base/fair-shares.ts";
 export * from "./base/fields.ts";
 export * from "./base/groups.ts";
 export * from "./base/ids.ts";
+export * from "./base/host-limits.ts";
 export * from "./base/keyed-lock.ts";
 export * from "./base/recent-values.ts";
 export * from "./base/labels.ts";

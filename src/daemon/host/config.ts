@@ -11,6 +11,8 @@ import {
   AppError,
   GUEST_NETWORK_MODES,
   LIMITS,
+  MAX_CONCURRENT_JOBS,
+  findConcurrency,
   MAX_NODE_LABELS,
   MIN_CHUNK_CACHE_BYTES,
   NO_DEADLINE_MS,
@@ -316,10 +318,12 @@ export const configSchema = z.strictObject({
       "PATTERN=FILE: images that the pattern covers need a cosign signature by the public key in " +
         "the file",
     ),
-  concurrent_builds: count(1, 64).default(LIMITS.concurrentBuilds).describe("concurrent builds"),
-  concurrent_boots: count(1, 64)
+  concurrent_builds: count(1, MAX_CONCURRENT_JOBS)
+    .default(LIMITS.concurrentBuilds)
+    .describe("concurrent builds; by default a quarter of the cores, if that is more"),
+  concurrent_boots: count(1, MAX_CONCURRENT_JOBS)
     .default(LIMITS.concurrentBoots)
-    .describe("guests booted concurrently"),
+    .describe("guests booted concurrently; by default a quarter of the cores, if that is more"),
   on_demand_builds: z
     .enum(["off", "on"])
     .default("off")
@@ -353,7 +357,9 @@ export const configSchema = z.strictObject({
   memory_reserve: z
     .union([z.literal("auto"), count(0, 100_000_000)], "must be auto or a number of MiB")
     .default("auto")
-    .describe("memory in MiB that new sandboxes leave free; auto: 5 %, at most 256 MiB"),
+    .describe(
+      "memory in MiB that new sandboxes leave free; auto: 256 MiB, but from 1 % to 5 % of the memory",
+    ),
   job_deadline: duration("30s, 15m or 2h")
     .default("1h")
     .describe(
@@ -497,6 +503,7 @@ export function loadConfig(input: {
   flags: Readonly<Record<string, unknown>>;
   environment: Readonly<Record<string, string | undefined>>;
   hostname: string;
+  cores?: number;
   defaultDataDir?: string;
   file?: { path: string; text: string };
 }): LoadedConfig {
@@ -507,7 +514,10 @@ export function loadConfig(input: {
     .filter((key) => !KEYS.includes(key))
     .map((key) => `${inFile(key)}: unknown key ${key}${suggestion(key)}`)
     .concat(mistypedVariables(input.environment));
+  const { builds, boots } = findConcurrency(input.cores ?? 1);
   const defaults: Record<string, unknown> = {
+    concurrent_builds: builds,
+    concurrent_boots: boots,
     node_id: input.hostname,
     data_dir: input.defaultDataDir,
   };

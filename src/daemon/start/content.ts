@@ -1,6 +1,7 @@
 /** Starts the work on stored content: collection, merges and repairs. */
+import { availableParallelism } from "node:os";
 import { isAbsolute } from "node:path";
-import { volumeKey, type HashOptions } from "../../domain/index.ts";
+import { findConcurrency, volumeKey, type HashOptions } from "../../domain/index.ts";
 import { ContentScrub } from "../control/content/content-scrub.ts";
 import { startMerges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
@@ -33,7 +34,8 @@ export function startContentWork(
     ];
     const findProject = (key: string) =>
       isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
-    queues.push(startMerges({ ...state, layers, list, findProject, isMoving }));
+    const concurrency = findConcurrency(availableParallelism()).merges;
+    queues.push(startMerges({ ...state, concurrency, layers, list, findProject, isMoving }));
   }
   return {
     scrubContent: (options: HashOptions) => scrub.round(options),

@@ -6,7 +6,7 @@ import {
   type DriverSnapshot,
   type EgressProxy,
   type ForeignSandboxes,
-  LIMITS,
+  findMemoryReserveBytes,
   type RuntimeDriver,
   supportsMounts,
 } from "../../domain/index.ts";
@@ -100,8 +100,7 @@ function createMemoryAdmission(
   available: DriverDeps["availableMemory"] = () => Promise.resolve(Infinity),
 ): MemoryAdmission {
   const { memory_reserve: wanted } = config;
-  const ofHost = Math.min(LIMITS.memoryReserveBytes, totalmem() * LIMITS.memoryReserveShare);
-  const reserveBytes = wanted === "auto" ? ofHost : wanted * 1024 ** 2;
+  const reserveBytes = wanted === "auto" ? findMemoryReserveBytes(totalmem()) : wanted * 1024 ** 2;
   return new MemoryAdmission({ nodeId, available, reserveBytes, totalBytes: totalmem(), clock });
 }
 

@@ -5,9 +5,9 @@
 export const LIMITS = {
   /** A job that has worked for this long ends as FAILED with `job_deadline_exceeded`. */
   jobDeadlineMs: 60 * 60_000,
-  /** Builds compete for CPU cores and one disk: more of them in parallel slow each other down. */
+  /** Builds of a small host, on which more would slow each other down. See host-limits.ts. */
   concurrentBuilds: 2,
-  /** Guests that boot in parallel: without KVM each takes a whole core. */
+  /** Guests that boot in parallel on a small host: without KVM each takes a whole core. */
   concurrentBoots: 2,
   /** Processes kept ready to resume a snapshot, per READY template. */
   sandboxPoolSize: "auto",
@@ -94,7 +94,7 @@ export const LIMITS = {
   sandboxMemoryBytes: 48 * 1024 ** 2,
   /** Memory that a guest which runs build steps is expected to use. */
   buildMemoryBytes: 256 * 1024 ** 2,
-  /** The most memory that new sandboxes leave free by default, and its share of a small host's. */
+  /** The memory that new sandboxes leave free by default, and its share of a small host's. */
   memoryReserveBytes: 256 * 1024 ** 2,
   memoryReserveShare: 0.05,
   /** How long the record and the log of a deleted sandbox can be read, and how many of them. */

@@ -1,5 +1,5 @@
 /** Reads the daemon's configuration from flags, environment and file. */
-import { hostname } from "node:os";
+import { availableParallelism, hostname } from "node:os";
 import type { Command } from "commander";
 import { isNoFile } from "../../../domain/core.ts";
 import { loadConfig, type LoadedConfig } from "../../host/config.ts";
@@ -54,6 +54,7 @@ export async function readUncheckedConfig(
     ]),
   );
   return loadConfig({
+    cores: availableParallelism(),
     flags,
     environment: io.env,
     hostname: hostname(),

@@ -21,6 +21,7 @@ const PASSING = [
 
 interface MergeDeps extends NodeDeps<"queues" | "clock"> {
   readonly layers: DriverLayers;
+  readonly concurrency: number;
   readonly space: Pick<Space, "reserve">;
   /** Lists the keys of all disks, for the work that the last daemon has left. */
   readonly list: () => string[];
@@ -36,6 +37,7 @@ export function startMerges({
   list,
   findProject,
   isMoving,
+  concurrency,
 }: MergeDeps): WorkQueue {
   /** By key: when the disk of a running guest is next examined for discards. */
   const discardsDue = new Map<string, number>();
@@ -61,7 +63,7 @@ export function startMerges({
 
   const queue: WorkQueue = queues.start({
     name: "layer-merges",
-    concurrency: 2,
+    concurrency,
     retry: RETRY.transfer,
     list,
     findProject,

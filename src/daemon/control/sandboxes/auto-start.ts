@@ -4,6 +4,7 @@
  */
 import {
   hasRestartPolicy,
+  findConcurrency,
   isAppError,
   restartDelayMs,
   timestampNow,
@@ -92,7 +93,7 @@ export function watchAutoStarts(
     };
     const queue: WorkQueue = queues.start({
       name,
-      concurrency: 2,
+      concurrency: findConcurrency(context.cpuCount).autoStarts,
       retry: { firstMs: 1_000, maxMs: 60_000 },
       findProject: (id) => registry.get(id)?.info.project,
       isDue: (id) => delayOf(registry.get(id)) !== undefined,

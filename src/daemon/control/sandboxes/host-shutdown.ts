@@ -3,6 +3,7 @@ import PQueue from "p-queue";
 import {
   AppError,
   errorText,
+  findConcurrency,
   hasProcess,
   withoutTimeLimits,
   withoutUndefined,
@@ -12,8 +13,6 @@ import type { SandboxContext } from "./context.ts";
 import { pauseLocally } from "./pause.ts";
 import type { Sandbox } from "./sandbox.ts";
 
-/** More saves at once would only wait for the disk. */
-const CONCURRENCY = 4;
 /** Time for all copies of durable sandboxes. Their holders may be shutting down too. */
 const COPY_MS = 30_000;
 
@@ -53,7 +52,7 @@ export async function pauseForShutdown(
     failure: string,
     work: (sandbox: Sandbox, signal: AbortSignal) => Promise<void>,
   ) => {
-    const queue = new PQueue({ concurrency: CONCURRENCY });
+    const queue = new PQueue({ concurrency: findConcurrency(context.cpuCount).shutdownPauses });
     // The lock comes first, so that a sandbox with a long operation delays no other.
     const run = (sandbox: Sandbox) =>
       sandbox

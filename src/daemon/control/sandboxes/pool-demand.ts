@@ -8,6 +8,7 @@ import {
   type GuestSpec,
   type PoolKind,
   type RuntimeDriver,
+  findWarmPoolLimits,
   toPoolKey,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -17,11 +18,9 @@ const DEMAND_MS = 30_000;
 const STARTS_PER_PROCESS = 4;
 /** The kinds that were started last keep one VM, so that an occasional start is fast too. */
 const RECENT = { maxKinds: 4, keptMs: 10 * 60_000 } as const;
-const MAX_POOL_SIZE = { perKind: 4, perNode: 16 } as const;
 /** At least `minStarts` within `withinMs` are a burst, which counts for `keptMs`. */
 const BURST = { minStarts: 8, withinMs: 2_000, keptMs: 120_000 } as const;
-/** Limits of a node's pools for bursts: VMs, and the free memory that each needs. */
-const MAX_BURST_SIZE = 64;
+/** The free memory that each VM for a burst needs. */
 const FREE_BYTES_PER_PROCESS = 256 * 1_048_576;
 /** Below this, free memory is left to sandboxes. */
 const SPARE_BYTES = 1_073_741_824;
@@ -29,6 +28,7 @@ const SPARE_BYTES = 1_073_741_824;
 export interface DemandDeps extends NodeDeps<"clock" | "log"> {
   /** A number keeps that many from a snapshot's first sandbox on. */
   readonly poolSize: number | "auto";
+  readonly cpuCount: number;
   readonly driver: Pick<RuntimeDriver, "warm">;
   readonly memory: { free(): Promise<number> };
 }
@@ -193,22 +193,23 @@ export class PoolDemand {
   }
 
   async #wanted(kind: Kind): Promise<number> {
-    const { poolSize, memory } = this.#deps;
+    const { poolSize, memory, cpuCount } = this.#deps;
     if (poolSize !== "auto" && kind.starts > 0) return poolSize;
     const least = this.#findLeastSize(kind);
+    const { perKind, perNode, forBursts } = findWarmPoolLimits(cpuCount);
     const others = [...this.#kinds.values()].filter((one) => one !== kind);
     const sumOfOthers = (most: number) =>
       others.reduce((sum, { size }) => sum + Math.min(size, most), 0);
     const steady = Math.min(
       Math.floor(kind.starts / STARTS_PER_PROCESS),
-      MAX_POOL_SIZE.perKind,
-      MAX_POOL_SIZE.perNode - sumOfOthers(MAX_POOL_SIZE.perKind),
+      perKind,
+      perNode - sumOfOthers(perKind),
     );
     const burst = repeatedBurst(kind);
     if (steady <= 0 && burst + least === 0) return 0;
     const free = await memory.free();
     if (free < SPARE_BYTES) return 0;
-    const most = Math.min(MAX_BURST_SIZE, Math.floor(free / FREE_BYTES_PER_PROCESS));
+    const most = Math.min(forBursts, Math.floor(free / FREE_BYTES_PER_PROCESS));
     return Math.max(Math.min(least, most), steady, Math.min(burst, most - sumOfOthers(Infinity)));
   }
 }

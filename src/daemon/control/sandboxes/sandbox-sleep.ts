@@ -1,5 +1,5 @@
 /** Puts sandboxes to sleep: after their idle time, or earlier when others need their memory. */
-import { errorText, isAppError } from "../../../domain/index.ts";
+import { errorText, findConcurrency, isAppError } from "../../../domain/index.ts";
 import type { Claim } from "../quotas/claims.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
@@ -17,8 +17,7 @@ export class SandboxSleep implements Reclaimer {
     this.#context = context;
     this.#due = context.queues.create({
       name: "sandbox-sleep",
-      // No request waits for these saves, so few of them run at once.
-      concurrency: 2,
+      concurrency: findConcurrency(context.cpuCount).sleeps,
       findProject: (id) => context.registry.get(id)?.info.project,
       retry: { firstMs: 60_000, maxMs: 60_000 },
       isDue: (id) => context.registry.get(id)?.state.kind === "running",

@@ -1,11 +1,10 @@
 /** Boots the base snapshot for images ahead of the first start, and keeps warm VMs of it. */
-import { isAppError, toGuestSpec } from "../../../domain/index.ts";
+import { findWarmPoolLimits, isAppError, toGuestSpec } from "../../../domain/index.ts";
 import { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
 
 /** New guest files or a new QEMU need another base, and free memory changes. */
 const CHECK_MS = 60_000;
-const MAX_VMS = 16;
 /** Memory that the guest of a base may have written. */
 const BASE_BYTES = 256 * 1_048_576;
 /** `doctor` reports these causes by itself. */
@@ -36,7 +35,7 @@ export function keepStandby({
     const kind = await prepareBase(guest, { signal, beforeBoot }).finally(() =>
       reservation?.release(),
     );
-    demand.keepStandby(kind, Math.min(2 * cpuCount, MAX_VMS));
+    demand.keepStandby(kind, findWarmPoolLimits(cpuCount).standby);
   };
   return queues.start({
     name: "standby-guests",

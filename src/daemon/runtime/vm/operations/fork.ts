@@ -1,5 +1,6 @@
 /** Starts copies of a running sandbox from a snapshot that exists only meanwhile. */
 import { rm } from "node:fs/promises";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import PQueue from "p-queue";
 import {
@@ -7,6 +8,7 @@ import {
   type DriverSnapshot,
   type RuntimeDriver,
   withoutUndefined,
+  findConcurrency,
 } from "../../../../domain/index.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
@@ -17,9 +19,6 @@ import { snapshotLive } from "../snapshots/live-snapshot.ts";
 
 type Fork = RuntimeDriver["fork"];
 type Copy = Parameters<Fork>[0]["copies"][number];
-
-/** Copies that start at once: more of them would only wait for each other. */
-const STARTS = 4;
 
 /** A restored guest expects each volume behind the drive that the original has used. */
 function withDriveOrder(original: DriverSandbox, copy: Copy): Copy {
@@ -69,7 +68,7 @@ export async function forkGuest(
     const save = (live: LiveSandbox) =>
       saveOriginal(live, dir, wanted).finally(() => vms.clocks.soon(sandboxId));
     const { snapshot, copies } = await vms.withLive(sandboxId, save, options);
-    const queue = new PQueue({ concurrency: STARTS });
+    const queue = new PQueue({ concurrency: findConcurrency(availableParallelism()).forks });
     const start = (copy: Copy) =>
       queue.add(async () => {
         try {

@@ -5,12 +5,13 @@ import { PoolDemand } from "../../../../../src/daemon/control/sandboxes/pool-dem
 import { toGuestSpec, type DriverSnapshot } from "../../../../../src/domain/index.ts";
 import { manualClock, recordedLog } from "../../../../support/storage.ts";
 
-function node(poolSize: number | "auto" = "auto") {
+function node(poolSize: number | "auto" = "auto", cpuCount = 2) {
   const sizes: Record<string, number> = {};
   const host = { freeBytes: 2 ** 31, isBroken: false };
   const [clock, log] = [manualClock(), recordedLog()];
   const demand = new PoolDemand({
     poolSize,
+    cpuCount,
     clock,
     log,
     memory: { free: async () => host.freeBytes },
@@ -55,6 +56,14 @@ test("a node keeps 16 for demand, and gives them up when memory is short", async
   host.freeBytes = 2 ** 29;
   await start("a", 1);
   expect(sizes["a"]).toBe(0);
+});
+
+test("the pools of a node with 96 cores grow beyond those of a small node", async () => {
+  const { sizes, host, start, burst } = node("auto", 96);
+  host.freeBytes = 2 ** 38;
+  await start("steady", 100);
+  for (const dir of ["bursts", "bursts"]) await burst(dir, 200);
+  expect(sizes).toEqual({ steady: 25, bursts: 200 });
 });
 
 test("a burst that repeats gets a pool of its size, which outlasts the pauses between bursts", async () => {

@@ -1,0 +1,44 @@
+/** The limits that grow with a host. Up to eight cores and 25 GiB, they have their lowest values. */
+import { LIMITS } from "./limits.ts";
+
+/** Also the most that the configuration allows. */
+export const MAX_CONCURRENT_JOBS = 64;
+const LARGE_HOST_RESERVE_SHARE = 0.01;
+
+/** Returns how much of each kind of work a host does at once. */
+export function findConcurrency(cores: number) {
+  const scale = (least: number, perCore: number, most = Infinity): number =>
+    Math.min(most, Math.max(least, Math.floor(cores * perCore)));
+  return {
+    /** A conversion keeps up to three threads busy. */
+    builds: scale(LIMITS.concurrentBuilds, 1 / 4, MAX_CONCURRENT_JOBS),
+    boots: scale(LIMITS.concurrentBoots, 1 / 4, MAX_CONCURRENT_JOBS),
+    /** Starts of one fork's copies. */
+    forks: scale(4, 1 / 2),
+    /** Pauses before the host shuts down. More of them would only wait for the disk. */
+    shutdownPauses: scale(4, 1 / 4, 32),
+    /** Resumes after a boot, and restarts by policy. */
+    autoStarts: scale(2, 1 / 4),
+    /** No request waits for sleeps or merges, so they leave most cores to the guests. */
+    sleeps: scale(2, 1 / 8, 16),
+    merges: scale(2, 1 / 8, 16),
+    /** The threads of libuv, which serve files, the catalog's flushes and name lookups. */
+    poolThreads: scale(4, 1 / 2, 64),
+  };
+}
+
+/** Returns the most warm VMs that a host keeps, if its memory allows them. */
+export const findWarmPoolLimits = (cores: number) => ({
+  /** For images, which all start from one base snapshot; also while no sandbox starts. */
+  standby: Math.max(Math.min(2 * cores, 16), Math.floor(cores / 2)),
+  perKind: Math.max(4, Math.floor(cores / 2)),
+  perNode: Math.max(16, 2 * cores),
+  forBursts: Math.max(64, 4 * cores),
+});
+
+/** Returns the memory that new sandboxes leave free by default. */
+export const findMemoryReserveBytes = (totalBytes: number): number =>
+  Math.max(
+    Math.min(LIMITS.memoryReserveBytes, totalBytes * LIMITS.memoryReserveShare),
+    Math.floor(totalBytes * LARGE_HOST_RESERVE_SHARE),
+  );
