@@ -94,7 +94,10 @@ it("a token for running sandboxes works at any node, but only in its own sandbox
   };
   await waitFor("the other node to know the token", async () => (await read("own")) === 200);
   expect(await read("one")).toBe(403);
-  const configs = await fetch(`${b.url}/v1/nodes/a/sandbox-configs?ids=own,one`, { headers });
+  const configs = await fetch(
+    `${b.url}/v1/nodes/a/sandbox-configs?ids=own,${String(one!["sandbox_id"])}`,
+    { headers },
+  );
   expect(await configs.json()).toEqual({
     items: [
       { sandbox_id: "own", config: expect.objectContaining({ env: expect.any(Array) }) },

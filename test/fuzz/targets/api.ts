@@ -78,7 +78,7 @@ const HEADER_SAMPLES = {
 };
 
 /** Without guests, the routes of E2B are not served. */
-const GUESTS = { guests: { tokens: () => ({}) } as never };
+const GUESTS = { guests: { tokens: () => ({}), readConfig: () => ({ env: [] }) } as never };
 
 /** Its node has the QEMU driver, because other drivers refuse network rules. */
 function createFixture() {

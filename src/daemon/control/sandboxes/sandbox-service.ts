@@ -13,6 +13,7 @@ import {
   assertNoProblems,
   chooseDurability,
   findSandbox,
+  splitName,
   labelProblems,
   projectField,
   readPlatform,
@@ -71,8 +72,10 @@ export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "mov
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
   const { replicas, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
   const get: SandboxService["get"] = (id, { all = false } = {}) => {
+    // A project's callers also name an id with their project.
+    const { project, name } = splitName(id);
     const found =
-      sandboxes.list([id])[0] ??
+      sandboxes.list([name]).find((one) => project === undefined || one.project === project) ??
       findSandbox(sandboxes.list(), id) ??
       (all ? findSandbox(sandboxes.ended(), id) : undefined);
     if (found !== undefined) return found;

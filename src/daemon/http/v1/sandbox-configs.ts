@@ -15,7 +15,9 @@ const tag = "sandboxes";
 const Config = named(
   "SandboxConfig",
   sandboxConfigSchema.extend({
-    sandbox: Sandbox.optional().describe("its state at that moment; not in lists, or from 0.3.0"),
+    sandbox: Sandbox.optional().describe(
+      "its state at that moment; absent in lists, and if the node runs 0.3.0",
+    ),
   }),
 );
 
@@ -66,10 +68,11 @@ const many = route(
   },
   (deps, c, { query }) => {
     const guests = requireGuests(deps, c);
-    const read = (id: string) => {
+    const local = new Map(deps.services.sandboxes.listLocal().map((it) => [it.sandbox_id, it]));
+    const read = (sandbox_id: string) => {
+      const sandbox = local.get(sandbox_id);
+      if (sandbox === undefined) return [];
       try {
-        const sandbox = deps.services.sandboxes.get(id);
-        const { sandbox_id } = sandbox;
         const isAllowed = mayWorkIn(c.get("caller"), sandbox);
         return [{ sandbox_id, ...(isAllowed && { config: guests.readConfig(sandbox_id) }) }];
       } catch (error) {

@@ -106,6 +106,8 @@ test("the role use reaches only its own sandboxes, and starts new ones", () => {
   expect(select(({ role, ownership }) => role === "use" && ownership === "none")).toEqual([
     "DELETE /v1/networks/{name}",
     "GET /v1/images",
+    // Its handler checks the owner of each sandbox.
+    "GET /v1/nodes/{node}/sandbox-configs",
     "POST /cubeapi/sandboxes",
     "POST /e2b/sandboxes",
     "POST /v1/images/template",
