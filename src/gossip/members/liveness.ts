@@ -159,7 +159,8 @@ class Detector implements Liveness {
         if (node === undefined) return;
         if (!connected && this.isUp(node)) void this.#probe(node);
         // Requests to a dead member are refused, so its return must not wait for the next probe.
-        if (connected && this.#ready && !this.isUp(node)) void this.#ping(node, RESPONSE_MS);
+        const isDoubted = this.getState(node) !== "alive";
+        if (connected && this.#ready && isDoubted) void this.#ping(node, RESPONSE_MS);
       }),
     ];
     this.#restore()
