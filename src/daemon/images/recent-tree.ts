@@ -4,7 +4,7 @@
  */
 import type { Ext4Writer, TreeCopy } from "./ext4/writer.ts";
 
-/** The copy must fit into the thread's heap beside the largest tree that a build may have. */
+/** A copy of this many nodes takes a fifth of the thread's heap. */
 const MAX_NODES = 200_000;
 
 export class RecentTree {
@@ -17,7 +17,11 @@ export class RecentTree {
    */
   restore(writer: Ext4Writer, checksums: readonly string[]): number {
     const kept = this.#kept;
-    if (kept?.checksums.every((one, layer) => one === checksums[layer]) !== true) return 0;
+    if (kept?.checksums.every((one, layer) => one === checksums[layer]) !== true) {
+      // A large image may need the whole heap.
+      this.#kept = undefined;
+      return 0;
+    }
     writer.adoptTree(kept.tree);
     return kept.checksums.length;
   }

@@ -190,6 +190,8 @@ export class PackStore {
         found = present;
       }
       for (const { pack } of found) this.#touched?.add(pack);
+      // A known page still costs its hash and the size of a pack.
+      lookups += 2;
       if (lookups < 2 * ENTRIES_PER_TURN) continue;
       lookups = 0;
       await nextTurn();
