@@ -12,7 +12,8 @@ import {
   GUEST_NETWORK_MODES,
   LIMITS,
   MAX_CONCURRENT_JOBS,
-  findConcurrency,
+  type HostSize,
+  findConcurrentJobs,
   MAX_NODE_LABELS,
   MIN_CHUNK_CACHE_BYTES,
   NO_DEADLINE_MS,
@@ -320,10 +321,10 @@ export const configSchema = z.strictObject({
     ),
   concurrent_builds: count(1, MAX_CONCURRENT_JOBS)
     .default(LIMITS.concurrentBuilds)
-    .describe("concurrent builds; by default a quarter of the cores, if that is more"),
+    .describe("concurrent builds; the default grows with a host above eight cores"),
   concurrent_boots: count(1, MAX_CONCURRENT_JOBS)
     .default(LIMITS.concurrentBoots)
-    .describe("guests booted concurrently; by default a quarter of the cores, if that is more"),
+    .describe("guests booted concurrently; the default grows with a host above eight cores"),
   on_demand_builds: z
     .enum(["off", "on"])
     .default("off")
@@ -503,7 +504,7 @@ export function loadConfig(input: {
   flags: Readonly<Record<string, unknown>>;
   environment: Readonly<Record<string, string | undefined>>;
   hostname: string;
-  cores?: number;
+  host?: HostSize;
   defaultDataDir?: string;
   file?: { path: string; text: string };
 }): LoadedConfig {
@@ -514,10 +515,9 @@ export function loadConfig(input: {
     .filter((key) => !KEYS.includes(key))
     .map((key) => `${inFile(key)}: unknown key ${key}${suggestion(key)}`)
     .concat(mistypedVariables(input.environment));
-  const { builds, boots } = findConcurrency(input.cores ?? 1);
   const defaults: Record<string, unknown> = {
-    concurrent_builds: builds,
-    concurrent_boots: boots,
+    concurrent_builds: input.host && findConcurrentJobs(input.host, LIMITS.concurrentBuilds),
+    concurrent_boots: input.host && findConcurrentJobs(input.host, LIMITS.concurrentBoots),
     node_id: input.hostname,
     data_dir: input.defaultDataDir,
   };

@@ -12,7 +12,7 @@ import {
 } from "../../domain/index.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
-import { availableMemory } from "../host/effects/memory.ts";
+import { availableMemory, usableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import { trustPaths } from "../images/source/search-paths.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
@@ -100,7 +100,8 @@ function createMemoryAdmission(
   available: DriverDeps["availableMemory"] = () => Promise.resolve(Infinity),
 ): MemoryAdmission {
   const { memory_reserve: wanted } = config;
-  const reserveBytes = wanted === "auto" ? findMemoryReserveBytes(totalmem()) : wanted * 1024 ** 2;
+  const reserveBytes =
+    wanted === "auto" ? findMemoryReserveBytes(usableMemory()) : wanted * 1024 ** 2;
   return new MemoryAdmission({ nodeId, available, reserveBytes, totalBytes: totalmem(), clock });
 }
 

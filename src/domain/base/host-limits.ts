@@ -1,18 +1,32 @@
-/** The limits that grow with a host. Up to eight cores and 25 GiB, they have their lowest values. */
+/** The limits that grow with a host. */
 import { LIMITS } from "./limits.ts";
 
 /** Also the most that the configuration allows. */
 export const MAX_CONCURRENT_JOBS = 64;
 const LARGE_HOST_RESERVE_SHARE = 0.01;
 
-/** Returns how much of each kind of work a host does at once. */
+const BYTES_PER_JOB = 2 * 1024 ** 3;
+
+export interface HostSize {
+  readonly cores: number;
+  /** A container or a service may have less than its host. */
+  readonly memoryBytes: number;
+}
+
+/**
+ * Returns the default number of builds, or of boots. A conversion keeps up to three threads busy,
+ * and neither kind of job reserves its memory.
+ */
+export function findConcurrentJobs({ cores, memoryBytes }: HostSize, least: number): number {
+  const fitting = Math.floor(Math.min(cores / 4, memoryBytes / BYTES_PER_JOB));
+  return Math.min(MAX_CONCURRENT_JOBS, Math.max(least, fitting));
+}
+
+/** Returns how much of each other kind of work a host does at once. */
 export function findConcurrency(cores: number) {
   const scale = (least: number, perCore: number, most = Infinity): number =>
     Math.min(most, Math.max(least, Math.floor(cores * perCore)));
   return {
-    /** A conversion keeps up to three threads busy. */
-    builds: scale(LIMITS.concurrentBuilds, 1 / 4, MAX_CONCURRENT_JOBS),
-    boots: scale(LIMITS.concurrentBoots, 1 / 4, MAX_CONCURRENT_JOBS),
     /** Starts of one fork's copies. */
     forks: scale(4, 1 / 2),
     /** Pauses before the host shuts down. More of them would only wait for the disk. */
@@ -36,7 +50,7 @@ export const findWarmPoolLimits = (cores: number) => ({
   forBursts: Math.max(64, 4 * cores),
 });
 
-/** Returns the memory that new sandboxes leave free by default. */
+/** Returns the memory that new sandboxes leave free by default. @param totalBytes see `HostSize` */
 export const findMemoryReserveBytes = (totalBytes: number): number =>
   Math.max(
     Math.min(LIMITS.memoryReserveBytes, totalBytes * LIMITS.memoryReserveShare),

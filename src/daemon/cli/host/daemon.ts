@@ -73,7 +73,10 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ],
   ["--concurrent-builds <count>", "builds that run at the same time"],
   ["--node-labels <labels>", "KEY=VALUE,… by which requests choose this node for sandboxes"],
-  ["--memory-reserve <MiB>", "memory that new sandboxes leave free (default 5 %, at most 256)"],
+  [
+    "--memory-reserve <MiB>",
+    "memory that new sandboxes leave free (default 256, within 1 % to 5 %)",
+  ],
   [
     "--sandbox-pool-size <count>",
     "VM processes kept ready for images and each template in use, or auto",

@@ -2,6 +2,7 @@
 import { availableParallelism, hostname } from "node:os";
 import type { Command } from "commander";
 import { isNoFile } from "../../../domain/core.ts";
+import { usableMemory } from "../../host/effects/memory.ts";
 import { loadConfig, type LoadedConfig } from "../../host/config.ts";
 import { SYSTEM_DATA_DIR, commandDataDir, namedDataDir } from "../../../system/data-folder.ts";
 import { readTextFile } from "../../../system/text-file.ts";
@@ -54,7 +55,7 @@ export async function readUncheckedConfig(
     ]),
   );
   return loadConfig({
-    cores: availableParallelism(),
+    host: { cores: availableParallelism(), memoryBytes: usableMemory() },
     flags,
     environment: io.env,
     hostname: hostname(),

@@ -20,7 +20,7 @@ const STARTS_PER_PROCESS = 4;
 const RECENT = { maxKinds: 4, keptMs: 10 * 60_000 } as const;
 /** At least `minStarts` within `withinMs` are a burst, which counts for `keptMs`. */
 const BURST = { minStarts: 8, withinMs: 2_000, keptMs: 120_000 } as const;
-/** The free memory that each VM for a burst needs. */
+/** The free memory that each VM of a pool needs. */
 const FREE_BYTES_PER_PROCESS = 256 * 1_048_576;
 /** Below this, free memory is left to sandboxes. */
 const SPARE_BYTES = 1_073_741_824;
@@ -210,6 +210,9 @@ export class PoolDemand {
     const free = await memory.free();
     if (free < SPARE_BYTES) return 0;
     const most = Math.min(forBursts, Math.floor(free / FREE_BYTES_PER_PROCESS));
-    return Math.max(Math.min(least, most), steady, Math.min(burst, most - sumOfOthers(Infinity)));
+    return Math.max(
+      Math.min(Math.max(least, steady), most),
+      Math.min(burst, most - sumOfOthers(Infinity)),
+    );
   }
 }

@@ -1,6 +1,7 @@
 /** The host's memory, as far as this process and its children may use it. */
 import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
+import { totalmem } from "node:os";
 import { dirname, join } from "node:path";
 
 const KIBIBYTE = 1_024;
@@ -18,16 +19,32 @@ function readProcFile(path: string): string {
 const numberIn = async (path: string): Promise<number> =>
   Number((await readFile(path, "utf8").catch(() => "")).trim() || NaN);
 
+/** Lists the folders of this process's cgroup and of its ancestors. */
+function listGroupFolders(): string[] {
+  const folders: string[] = [];
+  let group = /^0::(\/.*)$/m.exec(readProcFile("/proc/self/cgroup"))?.[1];
+  while (group !== undefined) {
+    folders.push(join(CGROUPS, group));
+    group = group === "/" ? undefined : dirname(group);
+  }
+  return folders;
+}
+
+/** The host's memory, or the lowest limit of this cgroup and its ancestors. */
+export function usableMemory(): number {
+  const limits = listGroupFolders().map((folder) =>
+    Number(readProcFile(join(folder, "memory.max")).trim() || NaN),
+  );
+  return Math.min(totalmem(), ...limits.filter((limit) => !Number.isNaN(limit)));
+}
+
 /**
  * Bytes that are free within the limits of this cgroup and its ancestors: containers and services
  * may have less than their host. Cached files do not count as used, because they can be reclaimed.
  */
 async function leftByGroups(): Promise<number> {
-  const text = readProcFile("/proc/self/cgroup");
-  let group = /^0::(\/.*)$/m.exec(text)?.[1];
   let left = Infinity;
-  while (group !== undefined) {
-    const folder = join(CGROUPS, group);
+  for (const folder of listGroupFolders()) {
     const limit = await numberIn(join(folder, "memory.max"));
     if (!Number.isNaN(limit)) {
       const stat = await readFile(join(folder, "memory.stat"), "utf8").catch(() => "");
@@ -35,7 +52,6 @@ async function leftByGroups(): Promise<number> {
       const used = await numberIn(join(folder, "memory.current"));
       left = Math.min(left, Math.max(0, limit - used + cached));
     }
-    group = group === "/" ? undefined : dirname(group);
   }
   return left;
 }

@@ -18,16 +18,22 @@ test("a host with up to eight cores has the lowest limits, and a larger host has
 });
 
 test.each([
-  [2, {}, 2],
-  [96, {}, 24],
-  [512, {}, 64],
-  [96, { concurrent_builds: "3", concurrent_boots: "3" }, 3],
-])("%i cores with the flags %j build and boot %i at once", (cores, flags, count) => {
-  expect(loadConfig({ flags, environment: {}, hostname: "host", cores }).config).toMatchObject({
-    concurrent_builds: count,
-    concurrent_boots: count,
-  });
-});
+  [2, 64, {}, 2],
+  [96, 512, {}, 24],
+  [96, 8, {}, 4],
+  [96, 1, {}, 2],
+  [512, 2_048, {}, 64],
+  [96, 512, { concurrent_builds: "3", concurrent_boots: "3" }, 3],
+])(
+  "%i cores with %i GiB and the flags %j build and boot %i at once",
+  (cores, gib, flags, count) => {
+    const host = { cores, memoryBytes: gib * 1_024 * MIB };
+    expect(loadConfig({ flags, environment: {}, hostname: "host", host }).config).toMatchObject({
+      concurrent_builds: count,
+      concurrent_boots: count,
+    });
+  },
+);
 
 test.each([
   [2_000, 100],

@@ -64,6 +64,9 @@ test("the pools of a node with 96 cores grow beyond those of a small node", asyn
   await start("steady", 100);
   for (const dir of ["bursts", "bursts"]) await burst(dir, 200);
   expect(sizes).toEqual({ steady: 25, bursts: 200 });
+  host.freeBytes = 2 ** 31;
+  await start("steady", 1);
+  expect(sizes["steady"]).toBe(8);
 });
 
 test("a burst that repeats gets a pool of its size, which outlasts the pauses between bursts", async () => {
