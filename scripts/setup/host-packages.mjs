@@ -1,5 +1,5 @@
 // Installs packages of the host's distribution, or says which command installs them.
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync, symlinkSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -44,6 +44,18 @@ function findManager() {
   return present.find(({ distributions }) => distributions.test(readDistributions())) ?? present[0];
 }
 
+/**
+ * QEMU's packages need each other in one version. On a host whose QEMU comes from backports, apt
+ * would choose the older version of the stable release, and then refuse the installation.
+ */
+function withQemuVersion(name) {
+  if (!name.startsWith("qemu-")) return name;
+  const read = (program, ...args) => spawnSync(program, args, { encoding: "utf8" }).stdout ?? "";
+  const version = read("dpkg-query", "-W", "-f=${Version}", "qemu-system-common");
+  const isOffered = version !== "" && read("apt-cache", "madison", name).includes(` ${version} |`);
+  return isOffered ? `${name}=${version}` : name;
+}
+
 /** Even packages of plain programs bring services, such as Ubuntu's QEMU. None is enabled. */
 export function installWithApt(names) {
   const overrides = mkdtempSync(join(tmpdir(), "templatecenter-apt-"));
@@ -56,7 +68,7 @@ export function installWithApt(names) {
     const path = `-oDPkg::Path=${overrides}:/usr/sbin:/usr/bin:/sbin:/bin`;
     const install = ["install", "-y", "-qq", "--no-install-recommends", "--no-upgrade"];
     execFileSync("apt-get", ["update", "-qq"], options);
-    execFileSync("apt-get", [path, ...install, ...names], options);
+    execFileSync("apt-get", [path, ...install, ...names.map(withQemuVersion)], options);
   } finally {
     rmSync(overrides, { recursive: true });
   }
