@@ -6,6 +6,7 @@ import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { readCpuS } from "./bench/processor-time.mjs";
 import { PASSED } from "./kvm/host.mjs";
 import { prepareAmd64 } from "./lib/kvm-amd64.mjs";
 import { prepareArm64 } from "./lib/kvm-arm64.mjs";
@@ -24,8 +25,13 @@ const PARTS = {
   arm64: "PART=arm64 TEMPLATECENTER_GUEST_DIR=/opt/guest",
 };
 const LIMIT_MS = 40 * 60_000;
+/** Even an idle kernel serves its timers, so a host without any work for this long is frozen. */
+const FROZEN_MS = 60_000;
 
-/** Boots the host, prints its console, and reports whether the part passed. */
+/**
+ * Boots the host, and prints its console.
+ * @returns "passed", "failed", or "frozen" if the emulated processor has stopped for good
+ */
 function boot([program, args]) {
   const plain = ["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"];
   const vm = spawn(program, [...plain, ...args], { stdio: ["ignore", "pipe", "inherit"] });
@@ -33,6 +39,14 @@ function boot([program, args]) {
     console.error(`the host did not end within ${LIMIT_MS / 60_000} min`);
     vm.kill();
   }, LIMIT_MS);
+  let [usedS, isFrozen] = [0, false];
+  const watch = setInterval(() => {
+    const before = usedS;
+    usedS = readCpuS(vm.pid);
+    isFrozen = usedS === before;
+    if (isFrozen) vm.kill();
+  }, FROZEN_MS);
+  vm.on("exit", () => clearInterval(watch));
   let output = "";
   vm.stdout.setEncoding("utf8").on("data", (text) => {
     process.stdout.write(text);
@@ -42,7 +56,7 @@ function boot([program, args]) {
     vm.on("error", reject);
     vm.on("close", () => {
       clearTimeout(limit);
-      resolve(output.includes(PASSED));
+      resolve(isFrozen ? "frozen" : output.includes(PASSED) ? "passed" : "failed");
     });
   });
 }
@@ -59,7 +73,15 @@ try {
   for (const part of wanted) {
     const toCommand =
       part === "arm64" ? prepareArm64(work) : (amd64 ??= await prepareAmd64(work, wanted));
-    if (!(await boot(toCommand(part, PARTS[part])))) process.exitCode = 1;
+    const command = toCommand(part, PARTS[part]);
+    let result = await boot(command);
+    if (result === "frozen") {
+      // QEMU's emulation of virtualization sometimes halts the processor without a timer.
+      console.error("the emulated host has frozen, and is booted once more");
+      result = await boot(command);
+    }
+    if (result === "frozen") console.error("the emulated host has frozen again");
+    if (result !== "passed") process.exitCode = 1;
   }
 } finally {
   rmSync(work, { recursive: true, force: true });
