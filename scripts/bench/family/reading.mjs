@@ -1,5 +1,6 @@
 // Compares guests that read packs through the disk server with guests of the last release whose
 // holders kept whole files. The two take turns, and the host has all files in memory.
+import { execa } from "execa";
 import { run, startDaemon } from "../daemon-process.mjs";
 import { prepareRelease } from "../release.mjs";
 import { LOOPBACK, convertImage, time } from "../sandbox-measures.mjs";
@@ -20,11 +21,12 @@ const QUIET = { quietMs: 750, cores: 0.4 };
 export const prepareWholeFiles = () => prepareRelease(RELEASE);
 
 /** @returns the median time and processor time of each side */
-async function alternate(sides, rounds, work) {
+async function alternate(sides, rounds, work, prepare = () => undefined) {
   const results = sides.map(() => []);
   for (let round = 0; round < rounds; round++) {
     for (const [at, side] of sides.entries()) {
       await untilQuiet(QUIET);
+      await prepare(side, round);
       const before = readAllCpuMs();
       const ms = await time(() => work(side, round));
       results[at].push({ ms, cpuMs: readAllCpuMs() - before });
@@ -58,11 +60,19 @@ async function* compareSequential(sides, image) {
   }
   const read = ({ daemon, reader }, n) =>
     run(daemon, reader, "dd", `if=/task/${n}`, "of=/dev/null", "bs=1M");
+  async function prepare({ daemon, reader }, n) {
+    // A host may drop unused files from its memory within a minute. tar skips their holes.
+    const cwd = daemon.dataDir;
+    await execa("sh", ["-c", "tar --sparse -c artifacts | cat >/dev/null"], { cwd });
+    // The read gets the last file's memory. New memory costs a nested host more than the read.
+    const last = (n || FILES.count) - 1;
+    await run(daemon, reader, "dd", `if=/task/${last}`, "iflag=nocache", "count=0");
+  }
   const rate = (ms) => `${(FILES.mebibytes / (ms / 1_000)).toFixed(0)} MiB/s`;
   const title = `One sequential read of ${FILES.mebibytes} MiB, median of ${FILES.count} files`;
-  yield compare(title, await alternate(sides, FILES.count, read), rate);
+  yield compare(title, await alternate(sides, FILES.count, read, prepare), rate);
   for (const { daemon, reader } of sides) await run(daemon, reader, "sh", "-c", DROP_CACHES);
-  const again = await alternate(sides, FILES.count, read);
+  const again = await alternate(sides, FILES.count, read, prepare);
   yield compare("The same, when the node has read these files before", again, rate);
   for (const { daemon } of sides) await daemon.deleteSandboxes();
 }
