@@ -8,7 +8,7 @@ const parts = {
   quick: async () => (await import("./bench/quick.mjs")).measureHost().then(() => []),
   run: async () => (await import("./bench/run.mjs")).benchRun(),
   "first-run": async () => (await import("./bench/run.mjs")).benchFirstRun(),
-  throughput: async () => (await import("./bench/throughput.mjs")).benchThroughput(),
+  throughput: async (groups) => (await import("./bench/throughput.mjs")).benchThroughput(groups),
   commands: async () => (await import("./bench/commands.mjs")).benchCommands(),
   image: async () => (await import("./bench/image.mjs")).benchImage(),
   "image-speed": async () => (await import("./bench/image-speed.mjs")).benchImageSpeed(),
@@ -60,6 +60,7 @@ if (wanted.includes("--help") || wanted.includes("-h")) {
   console.log(
     `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}\n` +
       "image-family=GROUP,... measures some of pulls, equal-files, builds, large-builds, sequential, runs, python\n" +
+      "throughput=GROUP,... measures some of run, e2b, exec, ps, download, pause, private, memory\n" +
       "image-fleet=COUNT pulls that many images in place of 500",
   );
   process.exit(0);

@@ -1,0 +1,74 @@
+// The cost of one operation, with real guests.
+import { run } from "../daemon-process.mjs";
+import { printRow } from "../table.mjs";
+import { runTypeScript } from "../typescript.mjs";
+import { compare, measure } from "./costs.mjs";
+import { RELEASE } from "./sides.mjs";
+
+const COUNTS = { warmUp: 10, runs: 20, execs: 100, listed: 20 };
+const CONTAINER = ["--entrypoint", "busybox", "bench", "true"];
+
+async function repeat(count, work) {
+  for (let done = 0; done < count; done++) await work();
+}
+
+/** Lets V8 compile the operation's code first. @param work does the operation that many times */
+async function measureSides(sides, count, work) {
+  const costs = [];
+  for (const side of sides) {
+    await work(side, COUNTS.warmUp);
+    costs.push(await measure(side, count, () => work(side, count)));
+  }
+  return costs;
+}
+
+async function* measureRun(sides) {
+  const runs = await measureSides(await sides.getWithDocker(), COUNTS.runs, ({ docker }, count) =>
+    repeat(count, () => docker("run", "--rm", ...CONTAINER)),
+  );
+  yield compare("One docker run --rm: the daemon's main thread", runs, "main", 8);
+  console.log(`  requests: ${runs.map(({ requests }) => requests.toFixed(1)).join(" against ")}`);
+  yield compare("The same: docker-api's main thread", runs, "api", 4);
+  yield compare("The same: all our threads and processes, without QEMU", runs, "all", 2);
+}
+
+async function* measureE2b(sides) {
+  const cycles = await measureSides(await sides.get(), COUNTS.runs, (side, count) =>
+    runTypeScript("e2b-cycles.ts", [side.daemon.url, side.templateId, count]),
+  );
+  yield compare("Create, command and kill by E2B's SDK: the main thread", cycles, "main", 8);
+}
+
+async function* measureExec(sides) {
+  const execs = await measureSides(await sides.get(), COUNTS.execs, async (side, count) => {
+    const { daemon, templateId: template_id } = side;
+    side.sandbox ??= await daemon.call("POST", "/v1/sandboxes", { template_id });
+    await repeat(count, () => run(daemon, side.sandbox, "busybox", "true"));
+  });
+  yield compare("One exec: the main thread", execs, "main", 4);
+}
+
+async function* measureList(sides) {
+  const lists = [];
+  for (const side of await sides.getWithDocker()) {
+    await repeat(COUNTS.listed, () => side.docker("create", "--label", "listed", ...CONTAINER));
+    lists.push(await measure(side, 1, () => side.docker("ps", "-a", "--filter", "label=listed")));
+    await side.daemon.deleteSandboxes();
+  }
+  const [ours, theirs] = lists.map(({ requests }) => requests);
+  yield printRow({
+    name: `docker ps with a filter that ${COUNTS.listed} containers fit: requests`,
+    ours: String(ours),
+    reference: `${theirs} of release ${RELEASE}`,
+    ratio: (ours / theirs).toFixed(2),
+    target: "the list, and one for each page",
+    met: ours <= 2,
+  });
+}
+
+export const OPERATION_GROUPS = {
+  run: measureRun,
+  e2b: measureE2b,
+  exec: measureExec,
+  ps: measureList,
+};
