@@ -24,6 +24,7 @@ export const ENTRIES = [
   "daemon/runtime/nbd/main.ts",
   "daemon/runtime/nbd/serving-thread.ts",
   "daemon/proxy/proxy-thread.ts",
+  "daemon/packets/packet-thread.ts",
   "daemon/start/refs-thread.ts",
   "gossip/channels/thread.ts",
 ];

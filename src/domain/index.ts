@@ -109,6 +109,7 @@ export * from "./guest/saved-volumes.ts";
 export * from "./access/managing-client.ts";
 export * from "./guest/private-network.ts";
 export type * from "./guest/guest-links.ts";
+export * from "./guest/packet-forwarder.ts";
 export * from "./base/message-reader.ts";
 export type * from "./service/network-service.ts";
 export type * from "./guest/driver-moves.ts";

@@ -3,11 +3,11 @@ import { createSecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
 import type { ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
+import { type CallThread, connectThread } from "../host/thread-calls.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ProxyServer, type ProxyServerDeps } from "./server.ts";
 import { ignoreError } from "./sockets.ts";
-import { type CallThread, connectThread } from "./thread-calls.ts";
 
 export type MainMethods = {
   loadPolicy: ProxyServerDeps["loadPolicy"];

@@ -9,10 +9,10 @@ import {
   type NodeNetworkSource,
   type ProxyClients,
 } from "../../domain/index.ts";
+import { type CallThread, connectThread } from "../host/thread-calls.ts";
 import type { TrustPaths } from "../images/source/trust.ts";
 import type { ProxyAddress } from "../runtime/network/node-rules.ts";
 import type { MainMethods, ThreadMethods } from "./proxy-thread.ts";
-import { type CallThread, connectThread } from "./thread-calls.ts";
 
 const RESTART_MS = 1_000;
 

@@ -7,6 +7,7 @@ import {
   type EgressProxy,
   type ForeignSandboxes,
   findMemoryReserveBytes,
+  type PacketForwarder,
   type RuntimeDriver,
   supportsMounts,
 } from "../../domain/index.ts";
@@ -16,6 +17,7 @@ import { availableMemory, usableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import { trustPaths } from "../images/source/search-paths.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
+import { ThreadForwarder } from "../packets/thread-forwarder.ts";
 import { ThreadProxy } from "../proxy/proxy.ts";
 import { readLayerManifest } from "../runtime/disk/layer-file.ts";
 import { enablePacks } from "./packed-images.ts";
@@ -49,6 +51,8 @@ interface DriverDeps {
   readonly nodeIp: string;
   /** Absent where no connections are redirected. */
   readonly proxy?: EgressProxy;
+  /** Absent where guests send no packets. */
+  readonly forwarder?: PacketForwarder;
   readonly checkpointFiles: CheckpointFiles;
   /** Absent where checkpoints travel uncompressed. */
   readonly compress?: Compressor;
@@ -115,6 +119,8 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   const trust = { ...trustPaths(process.env, config.registry_ca_file), hostDirs: [] };
   const proxy = new ThreadProxy({ clock, log, nodeNetwork, trust });
   opened.push(() => proxy.close());
+  const forwarder = new ThreadForwarder({ clock, random, log });
+  opened.push(() => forwarder.close());
   const made = await createDriver({
     proxy,
     nodeNetwork,
@@ -142,7 +148,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   enablePacks(state, made.driver);
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
-  const own = { foreignSandboxes, proxy, nodeIp: ownAddress(), availableMemory };
+  const own = { foreignSandboxes, proxy, forwarder, nodeIp: ownAddress(), availableMemory };
   const reading = { ...bulk, readRecorded: (path: string) => readLayerManifest(bulk, path) };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
   return createRuntime(state, { ...made, ...own, ...moving });

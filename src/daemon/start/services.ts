@@ -180,7 +180,7 @@ export function createControl(
       local.stop(id, { grace_s: 0, keep: true }, { requestId: "lease", actor: "lease" }),
   });
   const { starts } = volumeMounts;
-  const packets = new PacketSwitch({ ...state, sandboxes, driver });
+  const packets = new PacketSwitch({ ...state, sandboxes, driver, forwarder: runtime.forwarder });
   const networkMembers = new NetworkMembers({ ...state, sandboxes, sandboxRpc, packets });
   const local = createSandboxService({
     joinNetwork: networkMembers.join,

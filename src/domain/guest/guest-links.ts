@@ -1,5 +1,6 @@
 /** What travels over the link to a guest's agent as whole messages: packets, and FUSE requests. */
 import type { GuestFolder } from "./guest-options.ts";
+import type { SwitchAddress } from "./packet-forwarder.ts";
 
 /** Ends with a pause or a move, and with the daemon. The guest keeps its side for the next one. */
 export interface GuestMessages {
@@ -37,7 +38,8 @@ export interface GuestNetworks {
   };
 }
 
-export interface NetworkLink extends GuestMessages {
+/** Also ends with its connection to the switch. A packet wakes a sleeping guest. */
+export interface NetworkLink extends Pick<GuestMessages, "closed" | "close"> {
   /** @throws AppError sandbox_unavailable, driver_unsupported */
   configure(networks: GuestNetworks): Promise<void>;
 }
@@ -47,7 +49,8 @@ type OnMessage = (message: Uint8Array) => void;
 
 /** The methods throw AppError driver_unsupported for the guest of an earlier release. */
 export interface GuestLinks {
-  openNetworks(networks: GuestNetworks, onPacket: OnMessage): Promise<NetworkLink>;
+  /** The driver connects to the switch itself, so that no packet passes the caller's thread. */
+  openNetworks(networks: GuestNetworks, to: SwitchAddress): Promise<NetworkLink>;
   /**
    * Mounts the folder unless it is mounted, and replaces its earlier connection.
    * @param folder.is_volume another guest serves it, and permissions are checked as on a disk

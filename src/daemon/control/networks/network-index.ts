@@ -1,10 +1,9 @@
-/** The networks of the catalog, in the forms in which packets and sandboxes look them up. */
+/** The networks of the catalog, in the forms in which sandboxes look them up. */
 import {
   MAX_SANDBOX_NETWORKS,
   type NetworkMember,
   type NetworkRecord,
   type SandboxInfo,
-  toAddressNumber,
 } from "../../../domain/index.ts";
 
 export interface Membership {
@@ -16,8 +15,6 @@ const toPosition = ({ member }: Membership): number => member.interface ?? MAX_S
 
 export class NetworkIndex {
   readonly #byKey = new Map<string, NetworkRecord>();
-  /** By the network's id, and then by address. */
-  readonly #addresses = new Map<string, Map<number, NetworkMember>>();
   /** By the sandbox's id, and then by the network's key. */
   readonly #memberships = new Map<string, Map<string, Membership>>();
 
@@ -25,17 +22,12 @@ export class NetworkIndex {
   set(key: string, network: NetworkRecord | undefined): string[] {
     const before = this.#byKey.get(key);
     this.#byKey.delete(key);
-    this.#addresses.delete(before?.network_id ?? "");
     for (const { sandbox_id } of before?.members ?? []) {
       const own = this.#memberships.get(sandbox_id);
       if (own?.delete(key) === true && own.size === 0) this.#memberships.delete(sandbox_id);
     }
     if (network !== undefined) {
       this.#byKey.set(key, network);
-      this.#addresses.set(
-        network.network_id,
-        new Map(network.members.map((one) => [toAddressNumber(one.address), one])),
-      );
       for (const member of network.members) {
         const own = this.#memberships.get(member.sandbox_id) ?? new Map<string, Membership>();
         this.#memberships.set(member.sandbox_id, own.set(key, { network, member }));
@@ -48,7 +40,7 @@ export class NetworkIndex {
     ];
   }
 
-  findMember = (networkId: string, address: number) => this.#addresses.get(networkId)?.get(address);
+  get = (key: string): NetworkRecord | undefined => this.#byKey.get(key);
 
   /** Also those of an earlier sandbox with this id. */
   listById = (sandboxId: string): Membership[] => [

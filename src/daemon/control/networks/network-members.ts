@@ -119,8 +119,8 @@ export class NetworkMembers {
         ]);
         return {};
       },
-      hold: ({ hold_id, network_ids, ms }) => ({
-        was_held: packets.hold(hold_id, network_ids, ms),
+      hold: async ({ hold_id, network_ids, ms }) => ({
+        was_held: await packets.hold(hold_id, network_ids, ms),
       }),
     };
     serveRpc(deps.transport, networkProtocol, handlers);

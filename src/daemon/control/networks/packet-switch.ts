@@ -1,15 +1,18 @@
 /**
- * Passes packets between the members of each network, and gives this node's guests their addresses
- * and names. It keeps no state of connections, so they survive moves and restarts.
+ * Tells the forwarder where the members of each network are, and gives this node's guests their
+ * addresses and names. Neither keeps a state of connections, so they survive moves and restarts.
  */
 import { isDeepStrictEqual } from "node:util";
 import {
+  AppError,
   type GuestNetworks,
   KeyedLock,
   type NetworkLink,
   type NetworkMember,
+  type PacketForwarder,
   type RuntimeDriver,
   type SandboxInfo,
+  type SwitchPort,
   findClientAddress,
   hasProcess,
   isAsleep,
@@ -27,37 +30,24 @@ import { type MemberState, toGuestNetworks } from "./guest-networks.ts";
 import { NetworkIndex } from "./network-index.ts";
 import { PacketPipes } from "./packet-pipes.ts";
 
-const IP = { headBytes: 20, sourceAt: 12, destinationAt: 16 };
-const MAX_BACKLOG_BYTES = 4 * 1_048_576;
-/** Packets that are kept for a guest without a link. */
-const MAX_WAITING = 16;
-/** A limited guest may send or receive this much at once, or the bytes of a second. */
-const MIN_BURST_BYTES = 131_072;
-
 export interface SwitchDeps extends NodeDeps<
   "nodeId" | "clock" | "catalog" | "records" | "queues" | "hub" | "nodes" | "members" | "transport"
 > {
   readonly sandboxes: Pick<Sandboxes, "list" | "wake" | "findRow">;
   readonly driver: Pick<RuntimeDriver, "guest">;
+  /** Absent in the simulation, whose guests send nothing. */
+  readonly forwarder?: PacketForwarder | undefined;
 }
 
 /** A member on this node. */
 interface Port {
   info: SandboxInfo;
-  /** The network's id for each of the guest's addresses. */
-  networks: ReadonlyMap<number, string>;
+  settings?: SwitchPort;
   link?: NetworkLink;
   applied?: GuestNetworks;
-  readonly waiting: Uint8Array[];
-  /** The times up to which the guest's rate is used up. */
-  readonly busyUntil: { sent: number; received: number };
+  /** The forwarder keeps packets for it. */
+  isAwaited?: boolean;
 }
-
-/** Undefined for what is no IPv4 packet. */
-const readAddress = (packet: Uint8Array, at: number): number | undefined =>
-  packet.length < IP.headBytes || (packet[0] ?? 0) >> 4 !== 4
-    ? undefined
-    : new DataView(packet.buffer, packet.byteOffset).getUint32(at);
 
 export class PacketSwitch {
   readonly index = new NetworkIndex();
@@ -88,6 +78,14 @@ export class PacketSwitch {
       ],
       run: (id) => this.connect(id),
     });
+    deps.forwarder?.serve({
+      onOutbound: (...input) => this.#pipes.send(...input),
+      onWaiting: (id) => {
+        const port = this.#ports.get(id);
+        if (port !== undefined) port.isAwaited = true;
+        this.#queue.add(id);
+      },
+    });
   }
 
   /** @returns the function that stops it */
@@ -105,7 +103,16 @@ export class PacketSwitch {
 
   /** Applies the catalog's record of a network. @returns the sandboxes that it concerns */
   follow(key: string): string[] {
-    const ids = this.index.set(key, this.#deps.records.get("network", key));
+    const { records, forwarder, nodeId } = this.#deps;
+    const [before, network] = [this.index.get(key), records.get("network", key)];
+    const ids = this.index.set(key, network);
+    if (before !== undefined && before.network_id !== network?.network_id)
+      forwarder?.setRoutes(before.network_id, new Map());
+    if (network !== undefined && network !== before) {
+      const others = network.members.filter(({ node_id }) => node_id !== nodeId);
+      const routes = others.map((one) => [toAddressNumber(one.address), one.node_id] as const);
+      forwarder?.setRoutes(network.network_id, new Map(routes));
+    }
     for (const id of ids) this.#update(id);
     return ids;
   }
@@ -119,6 +126,7 @@ export class PacketSwitch {
   /** Resolves when a running guest has its present addresses and names. */
   async connect(id: string): Promise<void> {
     if (this.#ports.has(id)) await this.#lock.run(id, () => this.#connect(id));
+    await this.#deps.forwarder?.settled();
   }
 
   describe = (sandbox: SandboxInfo) =>
@@ -129,20 +137,22 @@ export class PacketSwitch {
     }));
 
   /** Drops the networks' packets for that time. @returns whether the hold was in force */
-  hold(holdId: string, networkIds: readonly string[], ms: number): boolean {
+  async hold(holdId: string, networkIds: readonly string[], ms: number): Promise<boolean> {
+    const { clock, forwarder } = this.#deps;
     this.#holds.get(holdId)?.timer.cancel();
     const wasHeld = this.#holds.delete(holdId);
-    if (ms > 0)
-      this.#holds.set(holdId, {
-        networkIds,
-        timer: this.#deps.clock.after(ms, () => this.#holds.delete(holdId)),
-      });
+    if (ms > 0) {
+      const timer = clock.after(ms, () => void this.hold(holdId, networkIds, 0));
+      this.#holds.set(holdId, { networkIds, timer });
+    }
+    forwarder?.setHeld([...this.#holds.values()].flatMap((one) => one.networkIds));
+    await forwarder?.settled();
     return wasHeld;
   }
 
   /** The sender's node has checked the source. */
   receive = (networkId: string, packet: Uint8Array): void =>
-    this.#deliver(networkId, packet, false);
+    this.#deps.forwarder?.receive(networkId, packet);
 
   #followNode(nodeId: string): void {
     const isSilent = this.#deps.nodes.get(nodeId)?.healthy !== true;
@@ -176,11 +186,7 @@ export class PacketSwitch {
     const known = this.#ports.get(id);
     if (known === undefined && this.index.listById(id).length === 0) return;
     const [info] = this.#deps.sandboxes.list([id]);
-    if (info === undefined) {
-      this.#ports.delete(id);
-      known?.link?.close();
-      return;
-    }
+    if (info === undefined) return this.#removePort(id);
     const networks = new Map(
       this.index
         .list(info)
@@ -189,80 +195,53 @@ export class PacketSwitch {
     if (known === undefined && networks.size === 0) return;
     if (known !== undefined && isMainRunning(known.info) !== isMainRunning(info))
       for (const other of this.listNameClients(id)) this.#queue.hurry(other);
-    this.#ports.set(
-      id,
-      Object.assign(known ?? { waiting: [], busyUntil: { sent: 0, received: 0 } }, {
-        info,
-        networks,
-      }),
-    );
+    const port = Object.assign<Omit<Port, "info">, Port>(known ?? {}, { info });
+    this.#ports.set(id, port);
+    const bytesPerS = info.limits?.network_bytes_per_s ?? 0;
+    const settings = { networks, bytesPerS, isRunning: info.status === "RUNNING" };
+    if (!isDeepStrictEqual(settings, port.settings)) this.#deps.forwarder?.setPort(id, settings);
+    port.settings = settings;
     this.#queue.hurry(id);
   }
 
   async #connect(id: string): Promise<void> {
-    const { sandboxes, driver } = this.#deps;
+    const { sandboxes, driver, forwarder } = this.#deps;
     const port = this.#ports.get(id);
     if (port === undefined) return;
-    if (port.waiting.length > 0 && isAsleep(port.info))
+    if (port.isAwaited === true && isAsleep(port.info))
       await sandboxes.wake(id, { resumes: false });
     const [info] = sandboxes.list([id]);
-    if (info === undefined || !hasProcess(info)) return void port.waiting.splice(0);
+    const isRunning = info !== undefined && hasProcess(info);
+    // Only a new link gets the kept packets, and the forwarder reports none while its store is full.
+    if (port.isAwaited === true && (!isRunning || port.link !== undefined)) {
+      forwarder?.dropWaiting(id);
+      port.isAwaited = false;
+    }
+    if (!isRunning) return;
     const { hostname = id, domain_name } = sandboxes.findRow(id)?.spec?.guest ?? {};
     const ownNames = domain_name ? [`${hostname}.${domain_name}`, hostname] : [hostname];
     const wanted = toGuestNetworks(this.index.list(info), ownNames, this.#readState);
-    if (wanted.addresses.length === 0 && port.applied === undefined)
-      return void this.#ports.delete(id);
+    if (wanted.addresses.length === 0 && port.applied === undefined) return this.#removePort(id);
     if (port.link === undefined) {
       const { links } = await driver.guest(id);
-      const link = await links.openNetworks(wanted, (packet) => this.#take(port, packet));
+      if (forwarder === undefined)
+        throw new AppError("driver_unsupported", "this node has no private networks");
+      const link = await links.openNetworks(wanted, await forwarder.findAddress(id));
       if (this.#ports.get(id) !== port) return link.close();
       port.link = link;
+      port.isAwaited = false;
       void link.closed.then(() => {
         port.link = undefined;
         // The pause keeps a guest that ends each link at once from occupying the daemon.
         if (this.#ports.has(id)) this.#queue.addAfter(RETRY.bulk.firstMs, id);
       });
-      for (const packet of port.waiting.splice(0)) link.send(packet);
     } else if (!isDeepStrictEqual(wanted, port.applied)) await port.link.configure(wanted);
     port.applied = wanted;
   }
 
-  /** The source decides the network, so a packet with another's address has none. */
-  #take(port: Port, packet: Uint8Array): void {
-    const networkId = port.networks.get(readAddress(packet, IP.sourceAt) ?? 0);
-    if (networkId !== undefined && this.#isWithinRate(port, "sent", packet))
-      this.#deliver(networkId, packet, true);
-  }
-
-  #deliver(networkId: string, packet: Uint8Array, mayForward: boolean): void {
-    for (const { networkIds } of this.#holds.values()) if (networkIds.includes(networkId)) return;
-    const address = readAddress(packet, IP.destinationAt) ?? 0;
-    const member = this.index.findMember(networkId, address);
-    if (member === undefined) return;
-    const port = this.#ports.get(member.sandbox_id);
-    if (port?.networks.get(address) !== networkId) {
-      if (mayForward && member.node_id !== this.#deps.nodeId)
-        this.#pipes.send(member.node_id, networkId, packet);
-    } else if (port.link !== undefined) {
-      if (port.link.backlog() < MAX_BACKLOG_BYTES && this.#isWithinRate(port, "received", packet))
-        port.link.send(packet);
-    } else if (port.info.status === "RUNNING" && port.waiting.length < MAX_WAITING) {
-      port.waiting.push(new Uint8Array(packet));
-      this.#queue.add(member.sandbox_id);
-    }
-  }
-
-  #isWithinRate(
-    { info, busyUntil }: Port,
-    direction: keyof Port["busyUntil"],
-    packet: Uint8Array,
-  ): boolean {
-    const bytesPerMs = (info.limits?.network_bytes_per_s ?? 0) / 1_000;
-    if (bytesPerMs === 0) return true;
-    const now = this.#deps.clock.monotonic();
-    const until = Math.max(now, busyUntil[direction]) + packet.length / bytesPerMs;
-    if (until - now > Math.max(1_000, MIN_BURST_BYTES / bytesPerMs)) return false;
-    busyUntil[direction] = until;
-    return true;
+  #removePort(id: string): void {
+    this.#ports.get(id)?.link?.close();
+    this.#ports.delete(id);
+    this.#deps.forwarder?.setPort(id, undefined);
   }
 }

@@ -13,6 +13,7 @@ import { describeErrno } from "./errors.ts";
 import { REQUEST, encode } from "./frames.ts";
 import { assertProtocol } from "./guest-options.ts";
 import { GuestError, GuestStream, numberAt } from "./guest-stream.ts";
+import { SwitchLink } from "./switch-link.ts";
 
 export const LINKS_PROTOCOL = 3;
 const NAME_SERVER_PROTOCOL = 4;
@@ -50,10 +51,12 @@ export class AgentLinks implements GuestLinks {
     this.#connection = connection;
   }
 
-  openNetworks: GuestLinks["openNetworks"] = async (first, onPacket) => {
+  openNetworks: GuestLinks["openNetworks"] = async (first, address) => {
     assertProtocol(this.#connection, LINKS_PROTOCOL, "private networks");
     const stream = this.#connection.open(REQUEST.networks, encodeNetworks(this.#connection, first));
-    const link = this.#toMessages(stream, onPacket);
+    const toSwitch = new SwitchLink(address);
+    const link = this.#toMessages(stream, toSwitch.send);
+    void link.closed.then(toSwitch.close);
     const check = async (response: Promise<Buffer>): Promise<void> => {
       try {
         const error = numberAt(await this.#within(response, "the guest does not respond"), 0);
@@ -68,8 +71,15 @@ export class AgentLinks implements GuestLinks {
       }
     };
     await check(stream.started);
+    toSwitch.deliverTo(link, () => {
+      if (!this.#connection.isHeld) return link.close();
+      // A frame would wake a sleeping guest, whose next link replaces this one anyway.
+      this.#connection.remove(stream.id);
+      stream.fail(new GuestError(0));
+    });
     return {
-      ...link,
+      closed: link.closed,
+      close: () => link.close(),
       configure: (next) =>
         check(stream.request(REQUEST.networks, encodeNetworks(this.#connection, next))),
     };

@@ -8,7 +8,7 @@ import type { Duplex } from "node:stream";
 const READ_BUFFER = Buffer.allocUnsafeSlow(262_144);
 
 /** Node.js reads 64 KiB at a time, unless it is given a buffer. */
-function connectWithLargeReads(path: string): Socket {
+export function connectWithLargeReads(path: string): Socket {
   const callback = (length: number): boolean => {
     const bytes = Buffer.from(READ_BUFFER.subarray(0, length));
     if (socket.readableFlowing !== true || socket.readableLength > 0) return socket.push(bytes);

@@ -1,4 +1,4 @@
-/** Calls of functions between the main thread and the proxy's thread, in both directions. */
+/** Calls of functions between the main thread and another one, in both directions. */
 import type { MessagePort } from "node:worker_threads";
 import { AppError, errorText } from "../../domain/index.ts";
 
@@ -32,7 +32,7 @@ export function connectThread<Remote extends Methods>(
     waiting.delete(id);
   });
   port.once("close", () => {
-    ended = new AppError("driver_unavailable", "the proxy's thread has ended");
+    ended = new AppError("driver_unavailable", "a thread of the daemon has ended");
     for (const call of waiting.values()) call.reject(ended);
   });
   return (name, ...input) =>

@@ -1,0 +1,34 @@
+/** The entry of the thread through which the packets of private networks pass. */
+import { workerData, type MessagePort } from "node:worker_threads";
+import { realClock } from "../../system/clock.ts";
+import { type CallThread, connectThread } from "../host/thread-calls.ts";
+import { Forwarding } from "./forwarding.ts";
+import { type BatchedPacket, PacketBatches } from "./packet-batches.ts";
+
+export type MainMethods = {
+  onWaiting: (sandboxId: string) => void;
+  onOutbound: (batch: readonly BatchedPacket[]) => void;
+};
+
+const { port, path } = workerData as { port: MessagePort; path: string };
+const outbound = new PacketBatches((batch) => call("onOutbound", batch));
+const forwarding = new Forwarding(realClock, {
+  onWaiting: (sandboxId) => void call("onWaiting", sandboxId).catch(() => undefined),
+  onOutbound: (...input) => outbound.add(...input),
+});
+// A thread that cannot listen ends with this error.
+const listening = forwarding.listen(path);
+
+const methods = {
+  awaitListening: () => listening,
+  setPort: forwarding.setPort.bind(forwarding),
+  setRoutes: forwarding.setRoutes.bind(forwarding),
+  setHeld: forwarding.setHeld.bind(forwarding),
+  dropWaiting: forwarding.dropWaiting.bind(forwarding),
+  receive(batch: readonly BatchedPacket[]): void {
+    for (const { networkId, packet } of batch) forwarding.receive(networkId, packet);
+  },
+};
+export type ThreadMethods = typeof methods;
+
+const call: CallThread<MainMethods> = connectThread(port, methods);

@@ -1,0 +1,147 @@
+/**
+ * The main thread's side of the packets' thread, which runs while this node has members of networks.
+ * It keeps all settings, so a thread that fails is replaced at the next use.
+ */
+import { MessageChannel, Worker } from "node:worker_threads";
+import {
+  AppError,
+  type Clock,
+  type ForwarderClient,
+  type Log,
+  type PacketForwarder,
+  type Random,
+  type SwitchAddress,
+  type SwitchPort,
+} from "../../domain/index.ts";
+import { type CallThread, connectThread } from "../host/thread-calls.ts";
+import type { PortSettings } from "./forwarding.ts";
+import { PacketBatches } from "./packet-batches.ts";
+import type { MainMethods, ThreadMethods } from "./packet-thread.ts";
+
+/** The thread ends after this time without a port. */
+const IDLE_MS = 30_000;
+
+interface ForwarderDeps {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** The thread's compiled entry file. */
+  readonly entry?: URL;
+}
+
+interface Thread {
+  readonly worker: Worker;
+  readonly call: CallThread<ThreadMethods>;
+  readonly path: string;
+  readonly listening: Promise<void>;
+}
+
+const ignore = (): void => undefined;
+
+export class ThreadForwarder implements PacketForwarder {
+  readonly #deps: ForwarderDeps;
+  readonly #ports = new Map<string, PortSettings>();
+  readonly #routes = new Map<string, ReadonlyMap<number, string>>();
+  readonly #inbound = new PacketBatches(async (batch) => this.#start().call("receive", batch));
+  #held: readonly string[] = [];
+  #client: ForwarderClient | undefined;
+  #thread: Thread | undefined;
+  #lastChange = Promise.resolve();
+  #idle: { cancel(): void } | undefined;
+  #isClosed = false;
+
+  constructor(deps: ForwarderDeps) {
+    this.#deps = deps;
+  }
+
+  serve(client: ForwarderClient): void {
+    this.#client = client;
+  }
+
+  setPort(sandboxId: string, port: SwitchPort | undefined): void {
+    const token = this.#ports.get(sandboxId)?.token ?? this.#deps.random.uuid();
+    if (port === undefined) this.#ports.delete(sandboxId);
+    else this.#ports.set(sandboxId, { ...port, token });
+    this.#change("setPort", sandboxId, this.#ports.get(sandboxId));
+    this.#idle?.cancel();
+    if (this.#ports.size === 0 && this.#thread !== undefined)
+      this.#idle = this.#deps.clock.after(IDLE_MS, () => void this.#stop());
+  }
+
+  setRoutes(networkId: string, nodeIds: ReadonlyMap<number, string>): void {
+    if (nodeIds.size > 0) this.#routes.set(networkId, nodeIds);
+    else if (!this.#routes.delete(networkId)) return;
+    this.#change("setRoutes", networkId, nodeIds);
+  }
+
+  setHeld(networkIds: readonly string[]): void {
+    this.#held = networkIds;
+    this.#change("setHeld", networkIds);
+  }
+
+  dropWaiting = (sandboxId: string): void => this.#change("dropWaiting", sandboxId);
+  settled = (): Promise<void> => this.#lastChange;
+
+  async findAddress(sandboxId: string): Promise<SwitchAddress> {
+    const token = this.#ports.get(sandboxId)?.token;
+    if (token === undefined)
+      throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is in no network`);
+    const { path, listening } = this.#start();
+    await Promise.all([listening, this.#lastChange]);
+    return { path, token };
+  }
+
+  receive(networkId: string, packet: Uint8Array): void {
+    if (this.#ports.size > 0) this.#inbound.add("", networkId, packet);
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true;
+    this.#idle?.cancel();
+    return this.#stop();
+  }
+
+  async #stop(): Promise<void> {
+    const worker = this.#thread?.worker;
+    this.#thread = undefined;
+    await worker?.terminate();
+  }
+
+  #change<Name extends keyof ThreadMethods>(name: Name, ...input: Parameters<ThreadMethods[Name]>) {
+    if (this.#thread !== undefined)
+      this.#lastChange = this.#thread.call(name, ...input).then(ignore, ignore);
+  }
+
+  #start(): Thread {
+    if (this.#isClosed) throw new AppError("daemon_draining");
+    if (this.#thread !== undefined) return this.#thread;
+    const { random, log, entry = new URL("./packet-thread.js", import.meta.url) } = this.#deps;
+    const { port1, port2: port } = new MessageChannel();
+    // An abstract socket needs no space on the disk, and leaves nothing behind.
+    const path = `\0templatecenter-packets-${random.uuid()}`;
+    const worker = new Worker(entry, {
+      name: "packets",
+      execArgv: [],
+      workerData: { port, path },
+      transferList: [port],
+    });
+    worker.on("error", (err) => log.error("the thread of private networks has failed", { err }));
+    worker.once("exit", () => {
+      if (this.#thread?.worker === worker) this.#thread = undefined;
+      port1.close();
+    });
+    const own: MainMethods = {
+      onWaiting: (sandboxId) => this.#client?.onWaiting(sandboxId),
+      onOutbound: (batch) => {
+        for (const one of batch) this.#client?.onOutbound(one.nodeId, one.networkId, one.packet);
+      },
+    };
+    const call = connectThread<ThreadMethods>(port1, own);
+    this.#thread = { worker, call, path, listening: call("awaitListening") };
+    this.#thread.listening.catch(ignore);
+    this.#change("setHeld", this.#held);
+    for (const [networkId, nodeIds] of this.#routes) this.#change("setRoutes", networkId, nodeIds);
+    for (const [sandboxId, settings] of this.#ports) this.#change("setPort", sandboxId, settings);
+    return this.#thread;
+  }
+}

@@ -1,0 +1,55 @@
+/** The port of the part of the packet switch through which the bytes pass. */
+
+/**
+ * Where a guest's link connects. The Unix socket carries messages that begin with their whole length
+ * (see `MessageReader`): first the token, and then packets in both directions.
+ */
+export interface SwitchAddress {
+  readonly path: string;
+  readonly token: string;
+}
+
+export const SWITCH_LENGTH_BYTES = 4;
+export const SWITCH_MESSAGE_BYTES = { min: SWITCH_LENGTH_BYTES, max: SWITCH_LENGTH_BYTES + 65_536 };
+/** Further packets for a guest that has this much unread are dropped. */
+export const MAX_LINK_BACKLOG_BYTES = 4 * 1_048_576;
+
+export function toSwitchMessage(content: Uint8Array): Uint8Array {
+  const message = new Uint8Array(SWITCH_LENGTH_BYTES + content.length);
+  new DataView(message.buffer).setUint32(0, message.length, true);
+  message.set(content, SWITCH_LENGTH_BYTES);
+  return message;
+}
+
+/** A member on this node. */
+export interface SwitchPort {
+  /** The network's id for each of the guest's addresses. */
+  readonly networks: ReadonlyMap<number, string>;
+  /** In each direction. 0 for no limit. */
+  readonly bytesPerS: number;
+  /** Whether a few packets are kept while the guest has no link. */
+  readonly isRunning: boolean;
+}
+
+export interface ForwarderClient {
+  /** Called for each packet that is kept for a guest without a link. */
+  onWaiting(sandboxId: string): void;
+  onOutbound(nodeId: string, networkId: string, packet: Uint8Array): void;
+}
+
+/** Changes take effect in their order, and all of them before `settled` resolves. */
+export interface PacketForwarder {
+  serve(client: ForwarderClient): void;
+  /** @param port undefined removes it, and ends its link */
+  setPort(sandboxId: string, port: SwitchPort | undefined): void;
+  /** @param nodeIds of the network's members on other nodes, by address */
+  setRoutes(networkId: string, nodeIds: ReadonlyMap<number, string>): void;
+  /** Names all networks whose packets are dropped. */
+  setHeld(networkIds: readonly string[]): void;
+  dropWaiting(sandboxId: string): void;
+  settled(): Promise<void>;
+  /** @throws AppError sandbox_not_found without a port; driver_unavailable */
+  findAddress(sandboxId: string): Promise<SwitchAddress>;
+  /** Takes a packet from another node, which has checked its source. */
+  receive(networkId: string, packet: Uint8Array): void;
+}

@@ -1,0 +1,164 @@
+/** The packets' thread between the driver's real links. The test takes the part of the guests. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { afterAll, afterEach, beforeEach, expect, test, vi } from "vitest";
+import { realRandom } from "../../src/daemon/host/effects/random.ts";
+import { ThreadForwarder } from "../../src/daemon/packets/thread-forwarder.ts";
+import { SwitchLink } from "../../src/daemon/runtime/agent/switch-link.ts";
+import { type GuestMessages, type SwitchPort, toSwitchMessage } from "../../src/domain/index.ts";
+import { realClock } from "../../src/system/clock.ts";
+import { compileSource } from "../support/compile.ts";
+import { silentLog } from "../support/ui-site.ts";
+
+const compiled = await compileSource("daemon/packets/packet-thread.ts");
+let forwarder: ThreadForwarder;
+let awaited: string[];
+let outbound: string[];
+let onIdle: (() => void) | undefined;
+
+beforeEach(() => {
+  [awaited, outbound] = [[], []];
+  const after = (_ms: number, callback: () => void) => {
+    onIdle = callback;
+    return { cancel: () => (onIdle = undefined) };
+  };
+  const clock = { ...realClock, after };
+  forwarder = new ThreadForwarder({ clock, random: realRandom, log: silentLog, ...compiled });
+  forwarder.serve({
+    onWaiting: (id) => awaited.push(id),
+    onOutbound: (nodeId, networkId, bytes) =>
+      outbound.push(`${nodeId} ${networkId} ${read(bytes)}`),
+  });
+});
+afterEach(() => forwarder.close());
+afterAll(compiled.remove);
+
+function packet(source: number, destination: number, text: string, length = 100): Buffer {
+  const bytes = Buffer.alloc(length, " ");
+  bytes[0] = 0x45;
+  bytes.writeUInt32BE(source, 12);
+  bytes.writeUInt32BE(destination, 16);
+  bytes.write(text, length - text.length);
+  return bytes;
+}
+
+const read = (bytes: Uint8Array): string => Buffer.from(bytes).toString("latin1", 20).trim();
+
+const addPort = (id: string, address: number, networkId = "lan", more?: Partial<SwitchPort>) =>
+  forwarder.setPort(id, {
+    networks: new Map([[address, networkId]]),
+    bytesPerS: 0,
+    isRunning: true,
+    ...more,
+  });
+
+async function openLink(id: string) {
+  const link = new SwitchLink(await forwarder.findAddress(id));
+  const received: string[] = [];
+  const guest = { backlog: () => 0, send: (bytes: Uint8Array) => void received.push(read(bytes)) };
+  const ended = new Promise<void>((resolve) => link.deliverTo(guest as GuestMessages, resolve));
+  const expectReceived = (...texts: string[]) => vi.waitFor(() => expect(received).toEqual(texts));
+  return { send: link.send, received, ended, expectReceived };
+}
+
+function join(...port: Parameters<typeof addPort>) {
+  addPort(...port);
+  return openLink(port[0]);
+}
+
+test("packets of any size reach the member with their address, and only in its network", async () => {
+  const [a, b, other] = [await join("a", 1), await join("b", 2), await join("other", 2, "wan")];
+  a.send(packet(3, 2, "forged source"));
+  a.send(Buffer.from("too short"));
+  a.send(packet(1, 9, "nobody"));
+  a.send(packet(1, 2, "large", 65_535));
+  a.send(packet(1, 2, "small"));
+  await b.expectReceived("large", "small");
+  other.send(packet(2, 1, "another network"));
+  other.send(packet(2, 2, "own"));
+  await other.expectReceived("own");
+  b.send(packet(2, 1, "back"));
+  await a.expectReceived("back");
+  expect(outbound).toEqual([]);
+});
+
+test("only packets for other nodes reach the main thread, and none is sent on again", async () => {
+  forwarder.setRoutes("lan", new Map([[7, "far"]]));
+  const a = await join("a", 1);
+  forwarder.receive("lan", packet(8, 7, "in transit"));
+  forwarder.receive("lan", packet(7, 1, "in"));
+  await a.expectReceived("in");
+  a.send(packet(1, 7, "out"));
+  await vi.waitFor(() => expect(outbound).toEqual(["far lan out"]));
+});
+
+test("a running guest without a link is reported, and gets its first 16 packets later", async () => {
+  const a = await join("a", 1);
+  addPort("asleep", 2);
+  addPort("paused", 3, "lan", { isRunning: false });
+  await forwarder.settled();
+  const texts = Array.from({ length: 20 }, (_, index) => String(index));
+  for (const text of texts) for (const to of [2, 3]) a.send(packet(1, to, text));
+  a.send(packet(1, 1, "done"));
+  await a.expectReceived("done");
+  await (await openLink("asleep")).expectReceived(...texts.slice(0, 16));
+  await vi.waitFor(() => expect(awaited).toEqual(Array(16).fill("asleep")));
+});
+
+test("a hold drops the packets of its network alone", async () => {
+  const networks = new Map([
+    [1, "lan"],
+    [2, "wan"],
+  ]);
+  const a = await join("a", 1, "lan", { networks });
+  forwarder.setHeld(["lan"]);
+  await forwarder.settled();
+  a.send(packet(1, 1, "held"));
+  a.send(packet(2, 2, "free"));
+  await a.expectReceived("free");
+  forwarder.setHeld([]);
+  await forwarder.settled();
+  a.send(packet(1, 1, "released"));
+  await a.expectReceived("free", "released");
+});
+
+test("a limited guest receives only its burst at once", async () => {
+  const [a, b] = [await join("a", 1), await join("b", 2, "lan", { bytesPerS: 1_000 })];
+  b.send(packet(2, 1, "linked"));
+  await a.expectReceived("linked");
+  for (const text of "12345") a.send(packet(1, 2, text, 60_000));
+  a.send(packet(1, 2, "small"));
+  await b.expectReceived("1", "2", "small");
+});
+
+test("an address that passes to another guest stays in use when the first one leaves", async () => {
+  const [a, old, next] = [await join("a", 1), await join("old", 2), await join("next", 2)];
+  forwarder.setPort("old", undefined);
+  await old.ended;
+  a.send(packet(1, 2, "hello"));
+  await next.expectReceived("hello");
+});
+
+test("a connection with a wrong token or a wrong length is closed", async () => {
+  addPort("a", 1);
+  const { path, token } = await forwarder.findAddress("a");
+  const wrongLength = Buffer.concat([toSwitchMessage(Buffer.from(token)), Buffer.alloc(4, 255)]);
+  for (const bytes of [toSwitchMessage(Buffer.from("wrong")), wrongLength]) {
+    const socket = connect({ path }).resume();
+    socket.write(bytes);
+    await once(socket, "close");
+  }
+  await expect(forwarder.findAddress("b")).rejects.toThrow("sandbox b is in no network");
+});
+
+test("the thread ends without ports, and the next one has all settings", async () => {
+  forwarder.setRoutes("lan", new Map([[7, "far"]]));
+  addPort("a", 1);
+  const socket = connect({ path: (await forwarder.findAddress("a")).path }).resume();
+  await once(socket, "connect");
+  forwarder.setPort("a", undefined);
+  onIdle?.();
+  await new Promise((resolve) => socket.on("error", resolve).on("close", resolve));
+  (await join("b", 2)).send(packet(2, 7, "out"));
+  await vi.waitFor(() => expect(outbound).toEqual(["far lan out"]));
+});
