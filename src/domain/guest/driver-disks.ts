@@ -1,4 +1,5 @@
 /** The part of a runtime driver that tells what guests take of the host's disk, and stops them. */
+import type { TakeChanges } from "../base/changes.ts";
 import type { LeasedFile } from "../base/content-store.ts";
 import type { AppError } from "../base/errors.ts";
 import type { SandboxFile } from "./driver-moves.ts";
@@ -26,10 +27,16 @@ export interface DriverDisks {
    * snapshot. Cheap for a running sandbox that has written nothing since the last call.
    */
   measure(sandboxId: string): Promise<number>;
-  /** Finds the guests that run or boot now. @returns whether there are any */
-  findGuests(): boolean;
-  /** Measures the guests that were found. Cheap enough for several calls a second. */
-  listGuests(): readonly WritingGuest[];
+  /**
+   * Like `measure` for each running sandbox, by its id; one that fails is left out. Covers all
+   * sandboxes; the results of several drivers merge as `Changes` describes.
+   */
+  readonly takeSizeChanges: TakeChanges<number>;
+  /**
+   * Measures the guests that run or boot, by their keys. Cheap enough for several calls a second.
+   * Covers all sandboxes, as `takeSizeChanges` does.
+   */
+  readonly takeGuestChanges: TakeChanges<WritingGuest>;
   /**
    * Ends the guest's programs, and lets it flush its file systems and power off. The sandbox keeps
    * its disk. Commands and boots that are under way fail with the reason.

@@ -2,6 +2,7 @@
  * The port of runtime drivers, which boot a guest once, snapshot it and start sandboxes from the
  * snapshot. The daemon's needs define it; the drivers in daemon/runtime implement it.
  */
+import type { Changes } from "../base/changes.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
@@ -158,6 +159,26 @@ export interface DriverSandbox {
   readonly note?: string;
   /** Its record cannot be read: template, ports and timings are blank and mean nothing. */
   readonly hasLostRecord?: true;
+}
+
+export interface Sighting {
+  readonly kind: "running" | "paused" | "ended";
+  readonly found: DriverSandbox;
+}
+
+/** Which sandboxes a survey has besides the running ones. */
+export interface SurveyScope {
+  readonly paused: boolean;
+  readonly ended: boolean;
+}
+
+/**
+ * `api` is what has passed between the daemon and the guest since it was last taken. `network`
+ * counts since the start of the VM, or of its filter.
+ */
+export interface SandboxTraffic {
+  readonly api?: GuestTraffic | undefined;
+  readonly network?: GuestTraffic | undefined;
 }
 
 /** Why a sandbox's VM ended, as far as the driver could see. */
@@ -559,11 +580,15 @@ export interface RuntimeDriver {
    * @throws Error when the sandbox does not run
    */
   measureSave?(sandboxId: string): Promise<SaveSize>;
+  takeTraffic?(sandboxId: string): Promise<SandboxTraffic>;
   /**
-   * Reads a running sandbox's traffic. `api` is what has passed between the daemon and the guest
-   * since the last call. `network` counts since the start of the VM, or of its filter.
+   * Like `takeTraffic` for each running sandbox that has had traffic since the last call. Covers all
+   * sandboxes; the lists of several drivers are joined.
+   * @returns also the process to which `network` belongs
    */
-  takeTraffic?(sandboxId: string): Promise<{ api?: GuestTraffic; network?: GuestTraffic }>;
+  takeChangedTraffic?(): Promise<
+    readonly (SandboxTraffic & { readonly sandboxId: string; readonly pid: number | undefined })[]
+  >;
   /** Explains why a sandbox exited. Call it only for a sandbox whose process is gone. */
   exitStatus?(sandboxId: string): Promise<DriverExit>;
   /**
@@ -584,6 +609,12 @@ export interface RuntimeDriver {
    * Their folders stay until `remove`.
    */
   ended(): Promise<readonly DriverSandbox[]>;
+  /**
+   * Does the work of `surveyDriver`, but returns only the changes, by the sandbox's id. Covers all
+   * sandboxes; the results of several drivers merge as `Changes` describes.
+   * @throws Error as `list`
+   */
+  takeSurveyChanges?(options: SurveyScope & { isFull: boolean }): Promise<Changes<Sighting>>;
   /**
    * Ends the processes and removes the folders that are in this driver's directories but belong to
    * no sandbox. Returns the pids.

@@ -15,8 +15,11 @@ export interface GuestActivity {
 
 /** The part of a runtime driver with the capability `sleep`. `resume` wakes a sandbox. */
 export interface DriverSleep {
-  /** Undefined when the guest does not respond, or is from a release without this. */
-  activity(sandboxId: string): Promise<GuestActivity | undefined>;
+  /**
+   * Leaves out the guests that do not respond, or are from a release without this. Covers many
+   * sandboxes: several drivers each get their own ids, and their maps are joined.
+   */
+  readActivities(sandboxIds: readonly string[]): Promise<ReadonlyMap<string, GuestActivity>>;
   /**
    * Pauses a sandbox so that its users do not notice: its processes keep their handles, and its
    * host ports stay open.

@@ -116,3 +116,36 @@ test("an earlier lack of memory explains only an end by force", () => {
   expect(why(undefined)).toBe("out_of_memory");
   expect(why(undefined, false)).toBe("killed");
 });
+
+test("the periodic calls report nothing of an idle sandbox, and then its writes and its end", async () => {
+  const { driver } = on;
+  const { pid } = await on.restore("one");
+  onTestFinished(() => driver.remove("one"));
+  const take = async (isFull = false) => ({
+    survey: await driver.takeSurveyChanges!({ paused: false, ended: false, isFull }),
+    sizes: await driver.disks!.takeSizeChanges({ isFull }),
+    guests: await driver.disks!.takeGuestChanges({ isFull }),
+    traffic: await driver.takeChangedTraffic!(),
+  });
+  const guest = await driver.guest("one");
+  expect((await take(true)).survey.changed).toMatchObject([["one", { found: { pid } }]]);
+  const same = { changed: [], removed: [], size: 1 };
+  await expect.poll(take).toEqual({ survey: same, sizes: same, guests: same, traffic: [] });
+
+  const script = "head -c 2000000 /dev/urandom > /srv/large; /bin/busybox sync";
+  const command = { argv: ["/bin/sh", "-c", script], env: [], user: "", workingDir: "/" };
+  await (
+    await guest.start(command)
+  ).ended;
+  const large = expect.toSatisfy((bytes: number) => bytes > 2_000_000);
+  expect(await take()).toMatchObject({
+    survey: same,
+    sizes: { changed: [["one", large]] },
+    guests: { changed: [[`one/${pid}`, { diskBytes: large }]] },
+    traffic: [{ sandboxId: "one", pid }],
+  });
+
+  await driver.remove("one");
+  const gone = { changed: [], removed: ["one"], size: 0 };
+  expect(await take()).toMatchObject({ survey: gone, sizes: gone, guests: { size: 0 } });
+});

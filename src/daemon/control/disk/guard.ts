@@ -5,6 +5,7 @@
  */
 import {
   AppError,
+  ChangeMirror,
   formatBytes,
   type DriverDisks,
   type WritingGuest,
@@ -41,7 +42,7 @@ export interface GuestFileSystem {
 
 export interface GuardDeps
   extends NodeDeps<"nodeId" | "clock" | "log" | "queues">, QuotaExcessDeps {
-  readonly disks: Pick<DriverDisks, "findGuests" | "listGuests" | "stop">;
+  readonly disks: Pick<DriverDisks, "takeGuestChanges" | "stop">;
   /** Reads the file systems, always in the same order. */
   readonly readFileSystems: () => Promise<readonly GuestFileSystem[]>;
   /** Removes caches and unneeded files, if the disk is nearly full. */
@@ -66,6 +67,7 @@ export class DiskGuard {
   readonly queue: WorkQueue;
   readonly #deps: GuardDeps;
   readonly #quotaExcess: QuotaExcess;
+  readonly #guests = new ChangeMirror<WritingGuest>();
   #followed = new Map<string, Followed>();
   #last = { at: -Infinity, fileSystems: [] as readonly GuestFileSystem[] };
   #shortPeriodUntil = -Infinity;
@@ -79,7 +81,6 @@ export class DiskGuard {
       resyncMs: PERIOD_MS,
       retry: { firstMs: PERIOD_MS, maxMs: PERIOD_MS },
       list: () => [""],
-      isDue: () => deps.disks.findGuests(),
       run: async () => {
         await this.#check();
         if (deps.clock.monotonic() < this.#shortPeriodUntil) this.queue.addAfter(SHORT_PERIOD_MS);
@@ -96,8 +97,9 @@ export class DiskGuard {
         Math.abs(freeBytes - (this.#last.fileSystems[index]?.freeBytes ?? 0)) >= CHANGE_BYTES,
     );
     if (!hasChanged && at - this.#last.at < MAX_AGE_MS) return;
+    const guests = [...(await this.#guests.read(disks.takeGuestChanges)).values()];
+    const before = this.#followed;
     this.#last = { at, fileSystems };
-    const [guests, before] = [disks.listGuests(), this.#followed];
     this.#followed = new Map();
     let writtenBytes = 0;
     for (const guest of guests) writtenBytes += this.#follow(guest, before.get(guest.key));

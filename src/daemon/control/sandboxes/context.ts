@@ -1,5 +1,5 @@
 /** What the operations on this node's sandboxes depend on. */
-import type { ForeignSandboxes } from "../../../domain/index.ts";
+import type { ChangeMirror, ForeignSandboxes, Sighting } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
@@ -44,6 +44,7 @@ export interface SandboxContext extends SandboxesDeps {
   readonly durability: SandboxDurability;
   readonly demand: PoolDemand;
   readonly startSlots: StartSlots;
+  readonly sightings: ChangeMirror<Sighting>;
   /** The host is shutting down, so no sandbox may get a new process. */
   isHostStopping?: true;
   /** Runs before a deletion, a pause or a rollback. Never rejects. */

@@ -2,7 +2,13 @@
  * Watches running sandboxes for idleness: those that may sleep, and all of them while memory is
  * low. Has no timer while there are none.
  */
-import { Idleness, hasProcess, type SandboxInfo } from "../../../domain/index.ts";
+import {
+  Idleness,
+  hasProcess,
+  slices,
+  type GuestActivity,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
 import type { SandboxContext } from "./context.ts";
 import type { Sandbox } from "./sandbox.ts";
 
@@ -10,6 +16,8 @@ type Watched = NonNullable<Sandbox["readings"]["idle"]>;
 
 const TICK_MS = 1_000;
 const MAX_PERIOD_MS = 5_000;
+/** In one call of the driver. A guest that is slow to respond delays the others of its call. */
+const READ_AT_ONCE = 64;
 /** A sandbox that was used within this time is not put to sleep for the sake of another one. */
 export const MIN_IDLE_MS = 2_000;
 /** A guest needs its cache between the commands of one task. */
@@ -63,10 +71,15 @@ export class IdleWatch {
 
   /** Takes a reading now, and returns how long the sandbox has been idle. */
   async readIdleMs({ id, readings: { idle: watched } }: Sandbox): Promise<number> {
-    const { driver, clock } = this.#context;
     if (watched === undefined) return 0;
-    const reading = await driver.sleep?.activity(id).catch(() => undefined);
-    watched.idleness.read(clock.monotonic(), reading);
+    return this.#noteReading(watched, (await this.#read([id]))?.get(id));
+  }
+
+  #read = async (ids: readonly string[]) =>
+    this.#context.driver.sleep?.readActivities(ids).catch(() => undefined);
+
+  #noteReading(watched: Watched, reading: GuestActivity | undefined): number {
+    watched.idleness.read(this.#context.clock.monotonic(), reading);
     if (watched.idleness.idleMs >= MIN_IDLE_MS) return watched.idleness.idleMs;
     watched.bytes = undefined;
     watched.hasDroppedCaches = false;
@@ -91,10 +104,11 @@ export class IdleWatch {
   }
 
   #tick(): void {
-    const { registry, clock, log } = this.#context;
+    const { registry, clock } = this.#context;
     const now = clock.monotonic();
+    const due: (readonly [Sandbox, Watched])[] = [];
     for (const sandbox of registry.listed()) {
-      const { id, info, readings, operation } = sandbox;
+      const { info, readings, operation } = sandbox;
       if (!this.#isWanted(info)) {
         readings.idle = undefined;
         continue;
@@ -104,17 +118,26 @@ export class IdleWatch {
       const isDue = now - watched.idleness.readAt > periodMs(info) - TICK_MS / 2;
       if (!isDue || watched.isReading === true || operation !== undefined) continue;
       watched.isReading = true;
-      void this.#check(sandbox, watched)
-        .catch((err: unknown) => log.debug("a guest could not be read", { sandbox_id: id, err }))
+      due.push([sandbox, watched]);
+    }
+    for (const some of slices(due, READ_AT_ONCE)) void this.#checkAll(some);
+  }
+
+  async #checkAll(due: readonly (readonly [Sandbox, Watched])[]): Promise<void> {
+    const readings = await this.#read(due.map(([{ id }]) => id));
+    for (const [sandbox, watched] of due) {
+      void this.#check(sandbox, watched, this.#noteReading(watched, readings?.get(sandbox.id)))
+        .catch((err: unknown) =>
+          this.#context.log.debug("a guest could not be read", { sandbox_id: sandbox.id, err }),
+        )
         .finally(() => (watched.isReading = false));
     }
   }
 
-  async #check(sandbox: Sandbox, watched: Watched): Promise<void> {
+  async #check(sandbox: Sandbox, watched: Watched, idleMs: number): Promise<void> {
     const { driver, log } = this.#context;
     const { info } = sandbox;
     const { sandbox_id: id, sleep_after_s = 0 } = info;
-    const idleMs = await this.readIdleMs(sandbox);
     if (maySleep(info) && idleMs >= sleep_after_s * 1_000) this.#onDue(id);
     if (idleMs < MIN_IDLE_MS) return;
     watched.bytes ??= (await driver.measure?.(id))?.ownMemoryBytes;

@@ -8,38 +8,27 @@ import {
   hasProcess,
   isAsleep,
   isBuildGuest,
+  surveyDriver,
   timestampNow,
   withoutUndefined,
-  type DriverSandbox,
   type SandboxEnd,
   type SandboxEvent,
   type SandboxInfo,
+  type Sighting,
+  type SurveyScope,
 } from "../../../domain/index.ts";
 import type { SandboxContext } from "./context.ts";
 import { deleteLocally, undoStart } from "./deletion.ts";
 import type { Sandbox } from "./sandbox.ts";
 
-interface Sighting {
-  readonly kind: "running" | "paused" | "ended";
-  readonly found: DriverSandbox;
-}
-
-/** Asks the driver for its sandboxes. The lists of those without a process can be left out. */
-export async function surveyHost(
-  { driver }: SandboxContext,
-  wanted = { paused: true, ended: true },
-): Promise<Map<string, Sighting>> {
-  // This list comes first, because it repairs what a crash has interrupted.
-  const running = await driver.list();
-  const ended = wanted.ended ? await driver.ended() : [];
-  const paused = wanted.paused ? await driver.paused() : [];
-  const entries = (kind: Sighting["kind"], list: readonly DriverSandbox[]) =>
-    list.map((found) => [found.sandboxId, { kind, found }] as const);
-  return new Map([
-    ...entries("ended", ended),
-    ...entries("paused", paused),
-    ...entries("running", running),
-  ]);
+/** Like `surveyDriver`, but cheap for a driver whose sandboxes have not changed. */
+export function surveyHost(
+  { driver, sightings }: SandboxContext,
+  scope: SurveyScope = { paused: true, ended: true },
+): Promise<ReadonlyMap<string, Sighting>> {
+  const take = driver.takeSurveyChanges?.bind(driver);
+  if (take === undefined) return surveyDriver(driver, scope);
+  return sightings.read(({ isFull }) => take({ ...scope, isFull }));
 }
 
 async function readExit({ driver, clock }: SandboxContext, id: string): Promise<SandboxEnd> {

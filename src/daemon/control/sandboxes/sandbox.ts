@@ -327,10 +327,15 @@ export class Sandbox implements SandboxModel {
   async measureDisk(): Promise<number | undefined> {
     const { readings } = this;
     const bytes = await this.#deps.driver.disks?.measure(this.id);
+    this.noteDiskBytes(bytes, readings);
+    return bytes;
+  }
+
+  /** @param readings those of the time when the measurement began */
+  noteDiskBytes(bytes: number | undefined, readings: Sandbox["readings"]): void {
     // A measurement that began in an earlier state must not replace a later measurement.
     if (readings === this.readings || this.readings.isDiskMeasured !== true) this.diskBytes = bytes;
     readings.isDiskMeasured = true;
-    return bytes;
   }
 
   #transition(version: Version, event: SandboxEvent): Version {

@@ -1,6 +1,7 @@
 /** The sandboxes of this host. Finds the sandbox of each request, and runs its operation. */
 import {
   AppError,
+  ChangeMirror,
   type DiskUser,
   type LogPart,
   type SandboxInfo,
@@ -20,6 +21,7 @@ import { watchAutoStarts } from "./auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { DeletionHooks } from "./deletion-hooks.ts";
 import { deleteSandbox } from "./deletion.ts";
+import { measureDisks } from "./disk-sizes.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
 import { pauseForShutdown } from "./host-shutdown.ts";
@@ -111,6 +113,7 @@ export class Sandboxes {
   readonly #context: SandboxContext;
   readonly #registry: SandboxRegistry;
   readonly #sleep: SandboxSleep;
+  readonly #diskSizes = new ChangeMirror<number>();
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
   #standby: WorkQueue | undefined;
@@ -128,6 +131,7 @@ export class Sandboxes {
       demand: new PoolDemand(deps),
       // There is one more slot than processors, because a start also waits for the disk.
       startSlots: new StartSlots(deps.clock, deps.cpuCount + 1),
+      sightings: new ChangeMirror(),
       beforeProcessEnds: () => Promise.resolve(),
     };
     this.#sleep = new SandboxSleep(this.#context);
@@ -374,10 +378,11 @@ export class Sandboxes {
   /** Measures the disks that may have changed. A sleeping sandbox has the status PAUSED here. */
   async measureDisks(project?: string): Promise<(DiskUser & Pick<SandboxInfo, "status">)[]> {
     const users = [];
-    for (const sandbox of this.#listOf(project)) {
-      const { id, info, readings, state } = sandbox;
+    const sandboxes = this.#listOf(project);
+    await measureDisks(this.#context, sandboxes, this.#diskSizes);
+    for (const sandbox of sandboxes) {
+      const { id, info, state } = sandbox;
       if (state.kind === "starting") continue;
-      if (hasProcess(info) || readings.isDiskMeasured !== true) await sandbox.measureDisk();
       const status = isAsleep(info)
         ? "PAUSED"
         : state.kind === "restarting"

@@ -11,6 +11,7 @@ import {
   type GuestTraffic,
   type RuntimeDriver,
   type SandboxInfo,
+  type SandboxTraffic,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Ledger } from "./ledger.ts";
@@ -38,7 +39,7 @@ interface Checkpoint {
 export interface UsageMeterDeps extends NodeDeps<"clock" | "random" | "log" | "catalog"> {
   readonly ledger: Ledger;
   readonly hub: Pick<EventService, "subscribe">;
-  readonly driver: Pick<RuntimeDriver, "takeTraffic">;
+  readonly driver: Pick<RuntimeDriver, "takeTraffic" | "takeChangedTraffic">;
   readonly listSandboxes: () => readonly SandboxInfo[];
   /**
    * `own` is on this node. `shared` belongs to no node, and is empty unless this node counts it for
@@ -68,6 +69,8 @@ export class UsageMeter {
   readonly #lock = new KeyedLock();
   #disk = { levels: {} as DiskLevels, countedUntil: 0 };
   #ledgerId = "";
+  /** The sandboxes that were read alone while all are being read. */
+  #overtaken: Set<string> | undefined;
   #timer: { cancel(): void } | undefined;
   #unsubscribe: (() => void) | undefined;
 
@@ -110,16 +113,36 @@ export class UsageMeter {
 
   /** Counts everything up to now, and writes it. Never rejects: a later write catches up. */
   async update(): Promise<void> {
-    await Promise.all([...this.#runs.keys()].map((id) => this.countTraffic(id)));
+    await this.#lock.run("traffic", () => this.#countAllTraffic());
     await this.#write();
   }
 
   /** Call this also before a sandbox's process ends, because its counters end with it. */
   countTraffic = async (sandboxId: string): Promise<void> => {
-    const { driver, ledger } = this.#deps;
-    const { project = "", pid } = this.#runs.get(sandboxId)?.info ?? {};
-    if (!this.#runs.has(sandboxId)) return;
-    const { api, network } = (await driver.takeTraffic?.(sandboxId).catch(() => undefined)) ?? {};
+    const info = this.#runs.get(sandboxId)?.info;
+    if (info === undefined) return;
+    const traffic = await this.#deps.driver.takeTraffic?.(sandboxId).catch(() => undefined);
+    this.#overtaken?.add(sandboxId);
+    this.#addTraffic(info, info.pid, traffic ?? {});
+  };
+
+  async #countAllTraffic(): Promise<void> {
+    if (this.#runs.size === 0) return;
+    const [runs, overtaken] = [new Map(this.#runs), new Set<string>()];
+    this.#overtaken = overtaken;
+    const changed = await this.#deps.driver.takeChangedTraffic?.().catch(() => undefined);
+    this.#overtaken = undefined;
+    for (const { sandboxId, pid, api, network } of changed ?? []) {
+      const { info } = runs.get(sandboxId) ?? this.#runs.get(sandboxId) ?? {};
+      // Counters that are older than the last ones would seem to have begun anew.
+      const isCurrent = this.#runs.has(sandboxId) && !overtaken.has(sandboxId);
+      if (info !== undefined) this.#addTraffic(info, pid, isCurrent ? { api, network } : { api });
+    }
+  }
+
+  #addTraffic(info: SandboxInfo, pid: number | undefined, { api, network }: SandboxTraffic): void {
+    const { ledger } = this.#deps;
+    const { sandbox_id: sandboxId, project = "" } = info;
     if (api !== undefined)
       ledger.add(project, { api_in_bytes: api.receivedBytes, api_out_bytes: api.sentBytes });
     if (network === undefined) return;
@@ -135,7 +158,7 @@ export class UsageMeter {
       network_out_bytes: network.sentBytes - (isContinued ? last.sentBytes : 0),
     });
     if (this.#runs.has(sandboxId)) this.#network.set(sandboxId, { ...network, pid });
-  };
+  }
 
   #onEvent({ type, subject, data, node_id: otherNode }: ChangeEvent): void {
     if (type !== "sandbox" || otherNode !== undefined) return;

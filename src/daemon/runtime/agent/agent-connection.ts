@@ -17,6 +17,7 @@ import {
   REQUEST,
   FRAME_BYTES,
   FrameReader,
+  HEAD_BYTES,
   MARK,
   RESPONSE,
   encode,
@@ -352,7 +353,7 @@ export class AgentConnection implements Sender {
       throw new AppError("invalid_request", "a name or argument has forbidden bytes");
     }
     this.#handshakeResponses = undefined;
-    this.#traffic.receivedBytes += payload.length;
+    if (type !== REQUEST.adjust) this.#traffic.receivedBytes += payload.length;
     this.#noteUse(stream);
     const frame = encode(payload.length, type, stream, payload);
     if (this.#held !== undefined) return void this.#held.push(frame);
@@ -521,6 +522,12 @@ export class AgentConnection implements Sender {
       const isLast = stream.hear(isTime ? { ...frame, type: RESPONSE.started } : frame);
       // Ends the wait of a reader who expects more from this stream.
       if (isTime) stream.fail(AFTER_TIME);
+      // The host's own checks are no traffic of the sandbox, so an idle one has none.
+      if (isTime && this.#probes.has(stream))
+        this.#traffic.sentBytes = Math.max(
+          0,
+          this.#traffic.sentBytes - HEAD_BYTES - payload.length,
+        );
       if (isLast || isTime) this.#streams.delete(id);
       // The guest of a base snapshot waits for this before it powers off.
       if (isLast && stream === this.#main) this.send(REQUEST.forget, id, Buffer.alloc(0));

@@ -3,7 +3,14 @@
  * with a record of its process, so that a new driver over the same folders finds it again.
  */
 import { join } from "node:path";
-import { AppError, assertCapability, type RuntimeDriver } from "../../../domain/index.ts";
+import {
+  AppError,
+  assertCapability,
+  ChangeSource,
+  surveyDriver,
+  type RuntimeDriver,
+  type Sighting,
+} from "../../../domain/index.ts";
 import { volumesFrom } from "./folders/data-paths.ts";
 import { endLeftovers } from "./folders/leftovers.ts";
 import { hasSavedMemory, isPaused, readVmRecord, requireVmRecord } from "./folders/vm-folder.ts";
@@ -25,6 +32,7 @@ import { bindHostPorts } from "./starts/host-ports.ts";
 import { SandboxStarts } from "./operations/sandbox-starts.ts";
 import { tryLoad } from "./starts/trial-load.ts";
 import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
+import { TrafficReader } from "./supervision/traffic.ts";
 import { measureMemory, measureUsage } from "./supervision/usage.ts";
 
 export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): RuntimeDriver {
@@ -32,6 +40,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
   const { running, agents, exits, readers } = vms;
   const starts = new SandboxStarts(vms);
   const sleep = new SleepingSandboxes(vms);
+  const traffic = new TrafficReader(vms);
+  const sightings = new ChangeSource<Sighting>();
 
   const driver: RuntimeDriver = {
     name: hypervisor.format.driver,
@@ -111,6 +121,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     },
     paused: () => running.folders.paused(),
     ended: () => running.folders.ended(),
+    takeSurveyChanges: async ({ isFull, ...scope }) =>
+      sightings.take(await surveyDriver(driver, scope), isFull),
     redirectsToProxy: true,
     listUnfiltered: () =>
       running.known().filter((id) => {
@@ -124,11 +136,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       if (pid === undefined) throw new Error(`sandbox ${id} does not run`);
       return hypervisor.measureSave(pid, running.folder(id));
     },
-    async takeTraffic(id) {
-      const api = await agents.takeTraffic(id);
-      const network = await running.connectedVm(id)?.traffic();
-      return network === undefined ? { api } : { api, network };
-    },
+    takeTraffic: traffic.take,
+    takeChangedTraffic: traffic.takeChanged,
     /**
      * `memoryBytes` divides shared pages among the processes that share them, so that the sum is
      * the memory really used.

@@ -34,7 +34,17 @@ export class SleepingSandboxes implements DriverSleep {
     this.#wake = wake;
   }
 
-  async activity(sandboxId: string): Promise<GuestActivity | undefined> {
+  async readActivities(sandboxIds: readonly string[]): Promise<Map<string, GuestActivity>> {
+    const found = new Map<string, GuestActivity>();
+    const read = async (sandboxId: string) => {
+      const activity = await this.#readActivity(sandboxId).catch(() => undefined);
+      if (activity !== undefined) found.set(sandboxId, activity);
+    };
+    await Promise.all(sandboxIds.map(read));
+    return found;
+  }
+
+  async #readActivity(sandboxId: string): Promise<GuestActivity | undefined> {
     const { running, agents } = this.#vms;
     const { pid, own, adopted } = running.get(sandboxId) ?? {};
     const vm = own ?? adopted;

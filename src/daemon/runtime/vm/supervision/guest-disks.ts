@@ -1,11 +1,13 @@
 /** Follows what running and booting guests write to the host's disk, and stops them on request. */
 import {
+  ChangeSource,
   untilAborted,
   type AppError,
   type DriverDisks,
   type WritingGuest,
 } from "../../../../domain/index.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
+import { mapInBatches } from "../folders/batches.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import {
   WrittenDiskSize,
@@ -24,6 +26,8 @@ import type { RunningSandboxes } from "./running.ts";
 /** Time in which a guest without programs flushes its disks and powers off. */
 const POWER_OFF_MS = 30_000;
 const POLL_MS = 50;
+/** Keeps the work out of starts, and spares it for sandboxes that end at once. */
+const FIND_MS = 500;
 /** Small logs, and files that have lost their other links, change a size unnoticed. */
 const MAX_SIZE_AGE_MS = 5 * 60_000;
 
@@ -61,6 +65,9 @@ export class GuestDisks implements DriverDisks {
   readonly #running = new Map<string, RunningDisk>();
   /** By the VM's folder. */
   readonly #boots = new Map<string, Boot>();
+  readonly #sizes = new ChangeSource<number>();
+  readonly #guests = new ChangeSource<WritingGuest>();
+  #finding: { cancel(): void } | undefined;
 
   constructor(deps: GuestDiskDeps) {
     this.#deps = deps;
@@ -97,17 +104,41 @@ export class GuestDisks implements DriverDisks {
     return size.bytes;
   }
 
-  findGuests(): boolean {
+  takeSizeChanges: DriverDisks["takeSizeChanges"] = async ({ isFull }) => {
+    const sizes = await mapInBatches(this.#deps.running.known(), (sandboxId) =>
+      this.measure(sandboxId).then(
+        (bytes) => [[sandboxId, bytes] as const],
+        () => [],
+      ),
+    );
+    return this.#sizes.take(sizes.flat(), isFull);
+  };
+
+  takeGuestChanges: DriverDisks["takeGuestChanges"] = async ({ isFull }) =>
+    this.#guests.take(
+      this.#listGuests().map((guest) => [guest.key, guest]),
+      isFull,
+    );
+
+  /** Call this for each new VM: the growth of its volumes counts from when it is found. */
+  findSoon(): void {
+    this.#finding ??= this.#deps.clock.after(FIND_MS, () => {
+      this.#finding = undefined;
+      this.#findGuests();
+    });
+  }
+
+  #findGuests(): void {
     const { running } = this.#deps;
     const known = running.known();
     for (const sandboxId of known) this.#find(sandboxId);
     for (const sandboxId of this.#running.size > known.length ? this.#running.keys() : []) {
       if (running.get(sandboxId) === undefined) this.#running.delete(sandboxId);
     }
-    return known.length + this.#boots.size > 0;
   }
 
-  listGuests(): WritingGuest[] {
+  #listGuests(): WritingGuest[] {
+    this.#findGuests();
     const guests: WritingGuest[] = [];
     for (const [sandboxId, { key, measureGrowth, volumes }] of this.#running) {
       guests.push({

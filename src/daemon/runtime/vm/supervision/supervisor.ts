@@ -102,6 +102,7 @@ export class Supervisor {
         this.exits.adopt(id, process, vm);
         this.#logRefusals(id, vm);
         this.memory.follow(id);
+        this.disks.findSoon();
         vm.onDiskError(() => this.onDiskError(id));
         // This connects to the agent, which reports the command's exit status.
         this.clocks.soon(id);
@@ -194,6 +195,7 @@ export class Supervisor {
     this.#logRefusals(sandboxId, vm);
     vm.onDiskError(() => this.onDiskError(sandboxId));
     this.memory.follow(sandboxId);
+    this.disks.findSoon();
     this.clocks.soon(sandboxId);
     warnUnlessInitialized(sandboxId, vm, confirmed, this.deps);
   }

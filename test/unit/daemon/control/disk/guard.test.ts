@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { DiskGuard } from "../../../../../src/daemon/control/disk/guard.ts";
 import { WorkQueues } from "../../../../../src/daemon/control/work/work-queues.ts";
-import type { AppError, WritingGuest } from "../../../../../src/domain/index.ts";
+import { ChangeSource, type AppError, type WritingGuest } from "../../../../../src/domain/index.ts";
 import { recordedLog } from "../../../../support/storage.ts";
 import { steppedClock } from "../../../../support/stepped-clock.ts";
 
@@ -14,6 +14,7 @@ function startNode(freeMib: number, limitMib?: number) {
   const [clock, log] = [steppedClock(), recordedLog()];
   const world = { freeMib, limitMib, elsewhereMib: 0, scans: 0, questions: 0 };
   const guests = new Map<string, WritingGuest>();
+  const source = new ChangeSource<WritingGuest>();
   const stopped = new Map<string, { reason: AppError; signal: AbortSignal }>();
   const projectOf = ({ key }: WritingGuest) => (key.includes("/") ? key.split("/")[0] : undefined);
   const { queue } = new DiskGuard({
@@ -22,8 +23,7 @@ function startNode(freeMib: number, limitMib?: number) {
     log,
     queues: new WorkQueues({ clock, log }),
     disks: {
-      findGuests: () => guests.size > 0,
-      listGuests: () => (world.scans++, [...guests.values()]),
+      takeGuestChanges: async ({ isFull }) => (world.scans++, source.take(guests, isFull)),
       stop: async (key, reason, { signal }) => void stopped.set(key, { reason, signal }),
     },
     readFileSystems: async () => [

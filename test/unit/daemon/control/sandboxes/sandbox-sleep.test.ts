@@ -34,12 +34,13 @@ class SleepingDriver extends FakeDriver {
       measure: async () => ({ diskBytes: 4_096, ownMemoryBytes: OWN_BYTES }),
       disks: {
         measure: async () => 4_096,
-        findGuests: () => false,
-        listGuests: () => [],
+        takeSizeChanges: async () => ({ changed: [], removed: [], size: 0 }),
+        takeGuestChanges: async () => ({ changed: [], removed: [], size: 0 }),
         stop: async () => undefined,
       },
       sleep: {
-        activity: async (id) => ({ ...quiet, hasConnections: this.connected.has(id) }),
+        readActivities: async (ids) =>
+          new Map(ids.map((id) => [id, { ...quiet, hasConnections: this.connected.has(id) }])),
         begin: async (sandboxId, options) => {
           await driver.pause({ sandboxId }, options);
           this.freeMemory += OWN_BYTES;

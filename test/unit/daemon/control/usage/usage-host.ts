@@ -47,6 +47,12 @@ export async function makeHost(self = "a", members = new Map<string, Handler>())
       log,
       driver: {
         takeTraffic: async () => ({ network: { sentBytes: host.sent, receivedBytes: 0 } }),
+        takeChangedTraffic: async () =>
+          host.sandboxes.map(({ sandbox_id: sandboxId, pid }) => ({
+            sandboxId,
+            pid,
+            network: { sentBytes: host.sent, receivedBytes: 0 },
+          })),
       },
       listSandboxes: () => host.sandboxes,
       measureDisk: async () => ({ own: host.disk, shared: {} }),
