@@ -60,7 +60,8 @@ export async function explainSighting(
   if (info.status === "STOPPED") return [noted];
   const { sandbox_id } = info;
   const end = await readExit(context, sandbox_id);
-  context.log.warn("the sandbox's process has ended", { sandbox_id, reason: end.reason });
+  const level = end.reason === "exited" || end.reason === "powered_off" ? "info" : "warn";
+  context.log[level]("the sandbox's process has ended", { sandbox_id, reason: end.reason });
   return [{ type: "exit", end }, noted];
 }
 
