@@ -56,11 +56,11 @@ interface Call extends CallOptions {
   readonly body?: unknown;
   /** A body that is streamed instead of `body`; the headers may give its type. */
   readonly stream?: AsyncIterable<Uint8Array>;
-  /** Only for requests that can be repeated, because the daemon may just have closed the connection. */
-  readonly mayReuseConnection?: boolean;
+  /** The daemon has closed a connection that was kept for this request. */
+  readonly needsNewConnection?: boolean;
 }
 
-/** A connection of an earlier request was closed before the response began. */
+/** A connection of an earlier request was closed, and the request can be sent again. */
 class ClosedConnection extends Error {}
 
 /** `line` has no value: it gives `readJsonLines` the type of the lines. */
@@ -146,15 +146,14 @@ export function createClient(
   const send = async (path: string, call: Call): Promise<IncomingMessage> => {
     const isSecure = target.origin.startsWith("https:");
     const http = isSecure ? await import("node:https") : { Agent, request };
-    const agent =
-      call.mayReuseConnection === true
-        ? (agents.keeping ??= new http.Agent(KEEP))
-        : (agents.single ??= new http.Agent());
+    const agent = mayReuseConnection(target, call)
+      ? (agents.keeping ??= new http.Agent(KEEP))
+      : (agents.single ??= new http.Agent());
     const closingsBefore = closings;
     return exchange(http.request, requestOptions(target, path, call, agent), call).catch(
       (error: unknown) => {
         if (error instanceof ClosedConnection && closings === closingsBefore)
-          return send(path, { ...call, mayReuseConnection: false });
+          return send(path, { ...call, needsNewConnection: true });
         throw unreachable(target, error, call.signal);
       },
     );
@@ -181,7 +180,7 @@ export function createClient(
     stream: async (route, ...[call]) => open(...fillRoute(route, call)),
     async call(route, ...[given]) {
       const [path, call] = fillRoute(route, { ...given, signal: given?.signal ?? interrupted });
-      const response = await open(path, { ...call, mayReuseConnection: call.method === "GET" });
+      const response = await open(path, call);
       const body = await readBody(response).catch((error: unknown) =>
         Promise.reject(unreachable(target, error, call.signal)),
       );
@@ -197,6 +196,15 @@ export function createClient(
     },
   };
 }
+
+/**
+ * The daemon may just have closed a kept connection. A read can then be repeated. So can a change,
+ * but only a Unix socket tells whether the request has arrived.
+ */
+const mayReuseConnection = ({ socketPath }: Target, call: Call): boolean =>
+  call.needsNewConnection !== true &&
+  call.stream === undefined &&
+  (call.method === "GET" || socketPath !== undefined);
 
 function fillRoute(route: Route, call: Call = {}): [string, Call] {
   const [method, path = ""] = route.split(" ");
@@ -270,7 +278,9 @@ async function exchange(send: typeof request, options: RequestOptions, call: Cal
     // Errors after the response headers surface on the body stream.
     sent.on("error", (error: NodeJS.ErrnoException) => {
       const isClosed = sent.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "");
-      reject(isClosed ? new ClosedConnection(error.message, { cause: error }) : error);
+      // A system call fails only if the daemon has not read the request. Otherwise the socket ends.
+      const mayRepeat = options.method === "GET" || error.syscall !== undefined;
+      reject(isClosed && mayRepeat ? new ClosedConnection(error.message, { cause: error }) : error);
     });
     if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
     sent.once("socket", (socket) => {

@@ -1,6 +1,9 @@
 import { getEventListeners, once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
 import { createServer, type RequestListener } from "node:http";
-import type { AddressInfo } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
@@ -137,7 +140,7 @@ test("options precede the environment, and the local socket gets no token", asyn
   await expect(find({}, { server: "a.test:1" })).rejects.toMatchObject({ code: "config_invalid" });
 });
 
-test("reads share a connection, and a change always gets a new one", async () => {
+test("over TCP, reads share a connection, and a change always gets a new one", async () => {
   const client = await connect((request, response) => response.end(`${request.socket.remotePort}`));
   const first = await client.call("GET /healthz");
   expect(await client.call("GET /healthz")).toBe(first);
@@ -165,4 +168,30 @@ test("closing the client ends a waiting read for good", async () => {
   await client.call("GET /healthz");
   await expect(client.call("GET /healthz")).rejects.toMatchObject({ code: "daemon_unreachable" });
   expect(requests).toBe(2);
+});
+
+test("on a Unix socket, changes share a connection, and are repeated only if unread", async () => {
+  const dir = mkdtempSync(join(tmpdir(), "tc-client-"));
+  const socketPath = join(dir, "socket");
+  const sockets: Socket[] = [];
+  const server = createServer(({ socket }, response) => {
+    if (sockets.push(socket) === 5) socket.destroy();
+    else response.end("{}");
+  }).listen(socketPath);
+  await once(server, "listening");
+  const client = createClient({ origin: "http://localhost", socketPath, name: "", dataDir: "" });
+  onTestFinished(() => {
+    client.close();
+    server.close().closeAllConnections();
+    rmSync(dir, { recursive: true });
+  });
+  await client.call("POST /v1/gc");
+  await client.call("POST /v1/gc");
+  expect(sockets[1] === sockets[0]).toBe(true);
+  sockets[0]?.destroy();
+  await client.call("POST /v1/gc");
+  await client.call("POST /v1/gc");
+  await expect(client.call("POST /v1/gc")).rejects.toMatchObject({ code: "daemon_unreachable" });
+  expect(sockets).toHaveLength(5);
+  expect(sockets[4] === sockets[3]).toBe(true);
 });
