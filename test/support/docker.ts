@@ -116,7 +116,7 @@ export class DockerUser {
   }
 
   /** Connects to a daemon that has restarted, and may have another port. */
-  async follow(daemon: TestDaemon): Promise<void> {
+  async follow(daemon: Pick<TestDaemon, "url">): Promise<void> {
     this.#url = daemon.url;
     await this.killApi();
     await this.startApi();

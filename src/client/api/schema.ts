@@ -1056,7 +1056,23 @@ export interface Routes {
         id: string;
       };
     };
-    line: ProcessEvent;
+    line: {
+      started?: {
+        pid: number;
+      };
+      stdout?: string;
+      stderr?: string;
+      exited?: {
+        code: number;
+        /** 0 if it exited normally */
+        signal: number;
+      };
+      error?: {
+        code: string;
+        detail: string;
+      };
+      config?: SandboxConfig;
+    };
   };
   /** Give a stopped sandbox a guest without its command, until the request's body ends */
   "POST /v1/sandboxes/{id}/lease": {
@@ -1090,11 +1106,14 @@ export interface Routes {
         timeout_s?: number | string | undefined;
         /** waits for its deletion */
         deleted?: boolean | undefined;
-        /** waits until its main command has another end than the one of this time, or any for `none` */
+        /** waits until its main command has another end than the one of this time, or any for `none`; `now` stands for its last end */
         after?: string | undefined;
+        /** gives two lines: the sandbox at once, and again when the wait is over */
+        follow?: boolean | undefined;
       };
     };
     response: Sandbox;
+    line: Sandbox;
   };
   /** The variables, main command and options of a sandbox, and its last health checks */
   "GET /v1/sandboxes/{id}/config": {

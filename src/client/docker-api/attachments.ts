@@ -1,6 +1,5 @@
 /** Connects docker's clients to the input and output of a process in a sandbox. */
 import { PassThrough, Readable } from "node:stream";
-import type { ProcessEvent } from "../../domain/index.ts";
 import type { Client, StreamedResponse } from "../api/client.ts";
 import { untilDetachKeys } from "../sandboxes/detach-keys.ts";
 import { readJsonLines } from "../api/json-lines.ts";
@@ -8,9 +7,10 @@ import { SIGNALLED } from "../sandboxes/process-stream.ts";
 import { ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { toTerminal } from "./sandbox-request.ts";
-import type { RequestOf } from "../api/route-types.ts";
+import type { LineOf, RequestOf } from "../api/route-types.ts";
 
 type ProcessParams = RequestOf<"PUT /v1/sandboxes/{id}/processes/{pid}">["params"];
+type ProcessLine = LineOf<"POST /v1/sandboxes/{id}/main">;
 
 export interface Attachment {
   readonly call: Exchange;
@@ -61,8 +61,8 @@ export async function relayProcess(
     onStarted,
   }: {
     params: { id: string };
-    response: StreamedResponse<ProcessEvent>;
-    onStarted?: (pid: number) => void;
+    response: StreamedResponse<ProcessLine>;
+    onStarted?: (pid: number, config: ProcessLine["config"]) => void;
   },
   attachments: readonly Attachment[],
 ): Promise<number | undefined> {
@@ -72,22 +72,28 @@ export async function relayProcess(
         .filter((one) => one[source])
         .map(({ call, isTerminal }) => call.output(source, bytes, isTerminal)),
     );
+  let exitCode: number | undefined;
   try {
-    for await (const { started, stdout, stderr, exited } of readJsonLines(response)) {
+    // Reads on after the exit, because only a finished response leaves its connection usable.
+    for await (const { started, config, stdout, stderr, exited } of readJsonLines(response)) {
       if (started !== undefined) {
-        onStarted?.(started.pid);
+        onStarted?.(started.pid, config);
         for (const one of attachments) sendInput(client, { ...params, pid: started.pid }, one);
       }
       if (stdout !== undefined) await write("stdout", Buffer.from(stdout, "base64"));
       if (stderr !== undefined) await write("stderr", Buffer.from(stderr, "base64"));
       if (exited !== undefined)
-        return exited.signal === 0 ? exited.code : SIGNALLED + exited.signal;
+        exitCode = exited.signal === 0 ? exited.code : SIGNALLED + exited.signal;
     }
   } catch {
     // A broken stream means the same as one that ends without an exit.
   }
-  await write("stderr", Buffer.from("templatecenter: the connection to the container was lost\n"));
-  return undefined;
+  if (exitCode === undefined)
+    await write(
+      "stderr",
+      Buffer.from("templatecenter: the connection to the container was lost\n"),
+    );
+  return exitCode;
 }
 
 export const resizeTerminal = async (client: Client, params: ProcessParams, call: Exchange) => {

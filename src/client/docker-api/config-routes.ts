@@ -12,12 +12,11 @@ import {
 } from "./container-config.ts";
 import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
 import { checkClientDataSize, clientDataSchema, formatClientData } from "./client-data.ts";
-import { OWNER } from "./containers.ts";
+import { type Container, OWNER, toCreatedContainer } from "./containers.ts";
 import { LINKS_NETWORK } from "./default-bridge.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { toDockerId } from "./ids.ts";
 import { findPlatform, getImage } from "./images.ts";
 import { listStartNetworks } from "./network-routes.ts";
 import { planPorts } from "./published-ports.ts";
@@ -80,7 +79,7 @@ async function startSandbox(
   call: Exchange,
   given: ContainerConfig,
   image: ImageInfo,
-) {
+): Promise<Container> {
   const { client, ports, signatures, size } = engine;
   const config = withImageDefaults(given, image);
   const { Env = [], Cmd: _cmd, Entrypoint = [], Labels, ...kept } = config;
@@ -125,33 +124,41 @@ async function startSandbox(
   const sandbox = await client
     .call("POST /v1/sandboxes", { body, signal: call.signal, silenceMs: 0 })
     .catch(nameConflict(name));
-  return { ...data, sandbox };
+  return toCreatedContainer(sandbox, data, request);
 }
 
-async function create(engine: Engine, call: Exchange): Promise<void> {
-  const { client, containers, signatures, watch } = engine;
-  const given = await call.json(containerConfigSchema);
-  const Warnings = checkOptions(given);
-  const made = await startSandbox(engine, call, given, await getImage(client, given.Image));
-  const { sandbox_id, warning = [] } = made.sandbox;
+/** Signs the ports and binds of a new container. A failure deletes the container. */
+async function sign(
+  { containers, ports, signatures }: Engine,
+  made: Container,
+  warnings: string[],
+): Promise<Container> {
   try {
-    if (made.ports.length + made.binds.length > 0) {
-      const limitation = await engine.ports.checkNode(made.sandbox, made.ports);
-      if (limitation !== undefined) Warnings.push(limitation);
-      const signature = signatures.signContainer(made);
-      await containers.store(sandbox_id, {
-        ...made,
-        fromOutside: limitation === undefined,
-        signature,
-        origin: signatures.origin,
-      });
-    }
+    const limitation = await ports.checkNode(made.sandbox, made.ports);
+    if (limitation !== undefined) warnings.push(limitation);
+    const signed = {
+      ...made,
+      fromOutside: limitation === undefined,
+      signature: signatures.signContainer(made),
+      origin: signatures.origin,
+    };
+    await containers.store(made.sandbox.sandbox_id, signed);
+    return signed;
   } catch (error) {
     await containers.delete(made.sandbox, { volumes: true });
     throw error;
   }
-  await watch.refresh(sandbox_id);
-  call.send(201, { Id: toDockerId(sandbox_id), Warnings: Warnings.concat(warning) });
+}
+
+async function create(engine: Engine, call: Exchange): Promise<void> {
+  const given = await call.json(containerConfigSchema);
+  const warnings = checkOptions(given);
+  const image = await getImage(engine.client, given.Image);
+  const { id, sandbox } = await engine.watch.create(async () => {
+    const made = await startSandbox(engine, call, given, image);
+    return made.ports.length + made.binds.length > 0 ? sign(engine, made, warnings) : made;
+  });
+  call.send(201, { Id: id, Warnings: warnings.concat(sandbox.warning ?? []) });
 }
 
 async function update({ containers }: Engine, call: Exchange, name: string) {

@@ -1,5 +1,7 @@
 /**
  * Follows the containers of the cluster. Their changes become events, and open ports and folders.
+ * Responses and the daemon's events arrive in any order, so the watch takes a state from them only
+ * if it must be later than the known one. Otherwise it asks the sandbox's node.
  */
 import type { IncomingMessage } from "node:http";
 import { createParser } from "eventsource-parser";
@@ -7,27 +9,31 @@ import {
   type ChangeEvent,
   KeyedLock,
   type NetworkRecord,
+  type SandboxEnd,
   type SandboxInfo,
   backoffMs,
   errorText,
   findMainEnd,
   isAppError,
   isMainRunning,
+  readOwner,
   toExitCode,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
-import { type Container, Containers } from "./containers.ts";
+import { isEndOfRun, listActions, toStateKey } from "./container-changes.ts";
+import { type Container, Containers, OWNER } from "./containers.ts";
 import { listUserNetworks } from "./default-bridge.ts";
-import { ignoreErrors } from "./errors.ts";
-import { toDockerId } from "./ids.ts";
+import { fromDockerId, toDockerId } from "./ids.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { ServedFolders } from "./served-folders.ts";
 import type { Signatures } from "./signatures.ts";
 
 const MAX_EVENTS_KEPT = 1_000;
 const UNREACHABLE_RETRY_MS = 5_000;
+/** Longest time for which a new sandbox's event waits for the response to a creation. */
+const MAX_HOLD_MS = 1_000;
 
 export interface EngineEvent {
   readonly type: "container" | "network";
@@ -44,26 +50,6 @@ interface WatchDeps {
   readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
   readonly signatures: Signatures;
-}
-
-/** One comparison may find several changes. */
-function listActions(before: SandboxInfo | undefined, now: SandboxInfo): string[] {
-  const hasStarted =
-    now.main?.pending !== true && now.main?.started_at !== before?.main?.started_at;
-  const hasDied = findMainEnd(now)?.at !== (before && findMainEnd(before)?.at);
-  const health = now.main?.health ?? "starting";
-  return [
-    before === undefined && "create",
-    hasDied && isMainRunning(now) && "die",
-    hasStarted && "start",
-    before !== undefined && before.name !== now.name && "rename",
-    before?.status !== "PAUSED" && now.status === "PAUSED" && "pause",
-    before?.status === "PAUSED" && now.status === "RUNNING" && "unpause",
-    health !== "starting" && health !== before?.main?.health && `health_status: ${health}`,
-    hasDied && now.end?.reason === "out_of_memory" && "oom",
-    hasDied && !isMainRunning(now) && "die",
-    now.status === "DELETED" && "destroy",
-  ].filter((action) => action !== false);
 }
 
 type NamedNetwork = Pick<NetworkRecord, "network_id" | "name">;
@@ -86,6 +72,14 @@ export class ContainerWatch {
   readonly #retries = new Set<string>();
   /** By sandbox: the refresh that has not begun yet. */
   readonly #queued = new Map<string, { done: Promise<void> }>();
+  /** By sandbox: the keys of the states that responses have had, and whose events are to come. */
+  readonly #expected = new Map<string, Set<string>>();
+  /** Sandboxes whose deletion is published, and whose last events are to come. */
+  readonly #deleted = new Set<string>();
+  /** For each creation under way: the sandboxes that have changed since it began. */
+  readonly #creations = new Set<Set<string>>();
+  /** By sandbox: handles its first event, which may belong to one of these creations. */
+  readonly #held = new Map<string, () => void>();
   readonly #lock = new KeyedLock();
 
   constructor(deps: WatchDeps) {
@@ -98,9 +92,60 @@ export class ContainerWatch {
     signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
   }
 
+  /**
+   * Another client may have changed or deleted the result, so use only what never changes.
+   * @param id docker's whole id
+   */
+  findLastSeen = (id: string): Container | undefined => this.#known.get(fromDockerId("sb", id));
+
+  /** Runs a request's creation of a container. Its event follows before the response. */
+  async create(work: () => Promise<Container>): Promise<Container> {
+    const changed = new Set<string>();
+    this.#creations.add(changed);
+    const container = await work().finally(() => this.#creations.delete(changed));
+    const { sandbox_id } = container.sandbox;
+    if (changed.has(sandbox_id)) await this.refresh(sandbox_id);
+    else await this.#lock.run(sandbox_id, () => this.#takeResponse(container));
+    this.#held.get(sandbox_id)?.();
+    return container;
+  }
+
   /** Runs a request's change of a container. Its events and ports follow before the response. */
-  change<T>({ sandbox: { sandbox_id } }: Container, work: () => Promise<T>): Promise<T> {
-    return this.#lock.run(sandbox_id, work).finally(() => this.refresh(sandbox_id));
+  change(container: Container, work: () => Promise<unknown>): Promise<void> {
+    return this.changeTo(container, () => work().then(() => undefined));
+  }
+
+  /** Like `change`, for work that may return the changed container, which saves a request. */
+  async changeTo(
+    { sandbox: { sandbox_id } }: Container,
+    work: () => Promise<Container | undefined>,
+  ): Promise<void> {
+    let changed: Container | undefined;
+    try {
+      await this.#lock.run(sandbox_id, async () => {
+        changed = await work();
+        if (changed !== undefined) await this.#takeResponse(changed);
+      });
+    } finally {
+      if (changed === undefined) await this.refresh(sandbox_id);
+    }
+  }
+
+  /** Publishes the events up to the state with which a wait has ended. */
+  async noteEnd(sandbox: SandboxInfo): Promise<void> {
+    const { sandbox_id } = sandbox;
+    const isDone = await this.#lock.run(sandbox_id, async () => {
+      const known = this.#known.get(sandbox_id);
+      if (known === undefined) return sandbox.status === "DELETED";
+      if (sandbox.status === "DELETED") {
+        this.#deleted.add(sandbox_id);
+        await this.#enter({ ...known, sandbox });
+      } else if (isEndOfRun(known.sandbox, sandbox))
+        await this.#takeResponse({ ...known, sandbox });
+      else return toStateKey(known.sandbox) === toStateKey(sandbox);
+      return true;
+    });
+    if (!isDone) await this.refresh(sandbox_id);
   }
 
   /**
@@ -108,6 +153,7 @@ export class ContainerWatch {
    * a refresh that has not begun yet.
    */
   refresh(sandboxId: string): Promise<void> {
+    for (const changed of this.#creations) changed.add(sandboxId);
     const queued = this.#queued.get(sandboxId);
     if (queued !== undefined) return queued.done;
     // Set first, because a free lock runs the refresh at once.
@@ -117,32 +163,102 @@ export class ContainerWatch {
   }
 
   #queueRefresh(sandboxId: string): Promise<void> {
-    const { client, containers, folders, ports } = this.#deps;
+    const { client, containers } = this.#deps;
     const compare = async (): Promise<void> => {
       this.#queued.delete(sandboxId);
+      this.#expected.delete(sandboxId);
       const before = this.#known.get(sandboxId);
-      let now = await containers.find(sandboxId);
-      if (now === undefined) {
-        if (before === undefined) return;
-        const ended = await client
-          .call("GET /v1/sandboxes/{id}", { params: before.params, query: { all: true } })
-          .catch(() => before.sandbox);
-        now = { ...before, sandbox: { ...ended, status: "DELETED" } };
-        this.#known.delete(sandboxId);
-      } else this.#known.set(sandboxId, now);
-      this.#publishChanges(before, now);
-      if (["STOPPED", "DELETED"].includes(now.sandbox.status)) folders.close(sandboxId);
-      else folders.open(now);
-      if (isMainRunning(now.sandbox)) await ports.open(now);
-      else ports.close(sandboxId);
+      const now = await containers.find(sandboxId);
+      if (now !== undefined) return this.#enter(now);
+      if (before === undefined) return;
+      const ended = await client
+        .call("GET /v1/sandboxes/{id}", { params: before.params, query: { all: true } })
+        .catch(() => before.sandbox);
+      await this.#enter({ ...before, sandbox: { ...ended, status: "DELETED" } });
     };
     return this.#lock
       .run(sandboxId, compare)
-      .catch(ignoreErrors("forbidden"))
-      .catch((error: unknown) => {
-        if (isAppError(error, "peer_unreachable")) this.#refreshLater(sandboxId);
-        else this.#warn(error);
-      });
+      .catch((error: unknown) => this.#onFailure(sandboxId, error));
+  }
+
+  #onFailure(sandboxId: string, error: unknown): void {
+    if (isAppError(error, "peer_unreachable")) this.#refreshLater(sandboxId);
+    else if (!isAppError(error, "forbidden")) this.#warn(error);
+  }
+
+  /** Makes it the known state. The caller holds the sandbox's lock. */
+  async #enter(now: Container): Promise<void> {
+    const { folders, ports } = this.#deps;
+    const { sandbox_id, status } = now.sandbox;
+    const before = this.#known.get(sandbox_id);
+    if (status === "DELETED") {
+      this.#known.delete(sandbox_id);
+      this.#expected.delete(sandbox_id);
+    } else this.#known.set(sandbox_id, now);
+    this.#publishChanges(before, now);
+    if (status === "STOPPED" || status === "DELETED") folders.close(sandbox_id);
+    else folders.open(now);
+    if (!isMainRunning(now.sandbox)) return ports.close(sandbox_id);
+    await ports.open(now).catch((error: unknown) => this.#onFailure(sandbox_id, error));
+  }
+
+  #takeResponse(now: Container): Promise<void> {
+    const { sandbox_id } = now.sandbox;
+    const keys = this.#expected.get(sandbox_id) ?? new Set();
+    this.#expected.set(sandbox_id, keys.add(toStateKey(now.sandbox)));
+    return this.#enter(now);
+  }
+
+  /** @returns false if only the sandbox's node can tell what has changed */
+  async #takeEvent(sandboxId: string, sandbox: SandboxInfo): Promise<boolean> {
+    if (this.#deleted.has(sandboxId)) return true;
+    if (this.#expected.get(sandboxId)?.delete(toStateKey(sandbox)) === true) return true;
+    const known = this.#known.get(sandboxId);
+    if (known === undefined || !isEndOfRun(known.sandbox, sandbox)) return false;
+    this.#expected.delete(sandboxId);
+    // The event of another node's sandbox has only some fields.
+    const { name, status, main, end } = sandbox;
+    await this.#enter({ ...known, sandbox: { ...known.sandbox, status, main, end } });
+    return name === known.sandbox.name;
+  }
+
+  /** @returns as `#takeEvent` */
+  async #takeDeletion(sandboxId: string, end: SandboxEnd | undefined): Promise<boolean> {
+    for (const changed of this.#creations) changed.add(sandboxId);
+    this.#deleted.delete(sandboxId);
+    const known = this.#known.get(sandboxId);
+    if (known === undefined) return true;
+    if (known.sandbox.status !== "STOPPED" || known.sandbox.end?.at !== end?.at) return false;
+    await this.#enter({ ...known, sandbox: { ...known.sandbox, status: "DELETED" } });
+    return true;
+  }
+
+  #onEvent({ subject: id = "", data = {}, node_id }: Partial<ChangeEvent>): void {
+    const sandbox = data as SandboxInfo;
+    const handle = async (): Promise<void> => {
+      const isDone = await this.#lock.run(id, () =>
+        data["deleted"] === true
+          ? this.#takeDeletion(id, sandbox.end)
+          : this.#takeEvent(id, sandbox),
+      );
+      if (!isDone) await this.refresh(id);
+    };
+    // Only a new sandbox has this status in an event, and another event follows.
+    if (sandbox.status === "STARTING") return;
+    const release = this.#held.get(id);
+    release?.();
+    if (this.#known.has(id) || data["deleted"] === true) return void handle();
+    // The events of a node with 0.3.0 may lack the owner.
+    const mayBeContainer = node_id !== undefined || readOwner(sandbox)?.client === OWNER.client;
+    if (sandbox.main === undefined || !mayBeContainer) return;
+    if (release !== undefined || this.#creations.size === 0 || sandbox.main.pending !== true)
+      return void handle();
+    const timer = this.#deps.io.clock.after(MAX_HOLD_MS, () => this.#held.get(id)?.());
+    this.#held.set(id, () => {
+      timer.cancel();
+      this.#held.delete(id);
+      void handle();
+    });
   }
 
   /** A node that returns sends no event about an unchanged container, whose ports must open. */
@@ -214,14 +330,13 @@ export class ContainerWatch {
 
   async #follow(): Promise<void> {
     const { io, client, containers } = this.#deps;
-    const onEvent = (message: { data: string }): void => {
-      const { subject = "", data } = JSON.parse(message.data) as Partial<ChangeEvent>;
-      if (this.#known.has(subject) || data?.["main"] !== undefined) void this.refresh(subject);
-    };
+    const onEvent = ({ data }: { data: string }) =>
+      this.#onEvent(JSON.parse(data) as Partial<ChangeEvent>);
     for (let failures = 1; !io.interrupted.aborted; failures++) {
       let response: IncomingMessage | undefined;
       try {
         response = await client.stream("GET /v1/events", { query: { types: "sandbox" } });
+        this.#deleted.clear();
         const listed = new Map(
           (await containers.list()).map(({ sandbox }) => [sandbox.sandbox_id, sandbox]),
         );

@@ -61,8 +61,15 @@ function toOutline(sandbox: SandboxInfo): Container {
   };
 }
 
+/** Describes a container without reading back what was stored for it. */
+export const toCreatedContainer = (
+  sandbox: SandboxInfo,
+  data: ClientData,
+  { main }: Pick<SandboxConfig, "main">,
+): Container => ({ ...toOutline(sandbox), ...data, stored: { env: [], main } });
+
 /** Undefined if the sandbox was not created by docker-api. */
-function toContainer(
+export function toContainer(
   sandbox: SandboxInfo,
   stored: SandboxConfig | undefined,
 ): Container | undefined {

@@ -1,5 +1,6 @@
 /** Routes that start, stop and remove containers, and wait for them. */
 import {
+  type SandboxInfo,
   type StopSandboxRequest,
   errorText,
   findMainEnd,
@@ -7,11 +8,13 @@ import {
   isMainRunning,
   toExitCode,
 } from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import { readJsonLines } from "../api/json-lines.ts";
 import { signalNumber } from "../sandboxes/signal-number.ts";
-import { relayProcess } from "./attachments.ts";
+import { type Attachment, relayProcess } from "./attachments.ts";
 import { unsupported } from "./container-config.ts";
 import { toContainerState } from "./container-views.ts";
-import type { Container } from "./containers.ts";
+import { type Container, toContainer } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, describeStartError, ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -33,19 +36,57 @@ function assertStartable({ signatures }: Engine, container: Container): void {
   }
 }
 
-async function start(engine: Engine, container: Container): Promise<void> {
-  const { client, containers, folders, ports, watch, waiting } = engine;
-  const { id, params, sandbox, config, stored } = container;
+/** Another client has started, paused or deleted the container. */
+const isOvertaken = (error: unknown): boolean =>
+  isAppError(error, "wrong_status") || isAppError(error, "sandbox_not_found");
+
+function takeAttachments({ waiting }: Engine, { id }: Container): Attachment[] {
   const attachments = [...(waiting.get(id) ?? [])];
   waiting.delete(id);
-  const endAll = () => attachments.forEach(({ call }) => call.end());
+  return attachments;
+}
+
+const endAll = (attachments: Attachment[]) => attachments.forEach(({ call }) => call.end());
+
+/** Resolves when the command runs. @returns the started container, unless its node runs 0.3.0 */
+async function startMain(engine: Engine, container: Container): Promise<Container | undefined> {
+  const { client } = engine;
+  const { params } = container;
+  const response = await client.stream("POST /v1/sandboxes/{id}/main", {
+    params,
+    headers: { prefer: "return=representation" },
+    silenceMs: 0,
+  });
+  const attachments = takeAttachments(engine, container);
+  return new Promise((resolve) => {
+    void relayProcess(
+      client,
+      {
+        params,
+        response,
+        onStarted(_pid, config) {
+          resolve(config?.sandbox && toContainer(config.sandbox, config));
+          if (attachments.length === 0) response.destroy();
+        },
+      },
+      attachments,
+    ).then(() => {
+      resolve(undefined);
+      endAll(attachments);
+    });
+  });
+}
+
+async function start(engine: Engine, container: Container): Promise<void> {
+  const { containers, folders, ports, watch } = engine;
+  const { sandbox, config, stored } = container;
   try {
     assertStartable(engine, container);
   } catch (error) {
-    endAll();
+    endAll(takeAttachments(engine, container));
     throw error;
   }
-  await watch.change(container, async () => {
+  await watch.changeTo(container, async () => {
     try {
       await ports.open(container);
       // `main` boots a guest itself, but not on a node of 0.3.0, and binds would connect late.
@@ -55,17 +96,12 @@ async function start(engine: Engine, container: Container): Promise<void> {
           .post(container, "start", { idle: true })
           .catch(ignoreErrors("wrong_status"));
       folders.open(container);
-      const response = await client.stream("POST /v1/sandboxes/{id}/main", {
-        params,
-        silenceMs: 0,
-      });
-      if (attachments.length === 0) response.destroy();
-      else void relayProcess(client, { params, response }, attachments).then(endAll);
+      return await startMain(engine, container);
     } catch (error) {
-      endAll();
-      // After `wrong_status`, another client has started it.
-      if (config.HostConfig.AutoRemove && !isAppError(error, "wrong_status"))
-        await containers.delete(sandbox, { volumes: true });
+      // The attached clients follow the other client's change.
+      if (isOvertaken(error)) throw error;
+      endAll(takeAttachments(engine, container));
+      if (config.HostConfig.AutoRemove) await containers.delete(sandbox, { volumes: true });
       if (!isAppError(error) || !error.code.startsWith("command_")) throw error;
       throw new DockerError(
         400,
@@ -73,6 +109,26 @@ async function start(engine: Engine, container: Container): Promise<void> {
       );
     }
   });
+}
+
+/**
+ * Starts a new container that needs nothing of this machine, without reading it first. Its node
+ * refuses if the container has changed meanwhile.
+ * @returns false if the container must be read
+ */
+async function startUnread(engine: Engine, name: string): Promise<boolean> {
+  const container = engine.watch.findLastSeen(name);
+  if (container === undefined) return false;
+  const { sandbox, ports, binds, shares } = container;
+  const isNew = sandbox.status === "RUNNING" && sandbox.main?.pending === true;
+  if (!isNew || ports.length + binds.length + shares.length > 0) return false;
+  try {
+    await start(engine, container);
+    return true;
+  } catch (error) {
+    if (isOvertaken(error)) return false;
+    throw error;
+  }
 }
 
 async function stop(
@@ -90,6 +146,29 @@ const readStop = (call: Exchange): StopSandboxRequest => ({
   signal: call.text("signal") === "" ? undefined : signalNumber(call.text("signal")),
 });
 
+/**
+ * Reads a container's state and begins the wait for it in one request.
+ * @returns undefined if only a lookup can tell more: the container is gone, or its node runs 0.3.0
+ */
+async function beginWait(client: Client, call: Exchange, seen: Container, deleted: boolean) {
+  try {
+    const lines = readJsonLines<SandboxInfo>(
+      await client.stream("GET /v1/sandboxes/{id}/wait", {
+        params: seen.params,
+        query: { after: "now", deleted, follow: true },
+        signal: call.signal,
+      }),
+    );
+    const first = await lines.next();
+    if (first.done !== true && first.value.status !== "DELETED")
+      return { container: { ...seen, sandbox: first.value }, lines };
+    await lines.return(undefined);
+  } catch (error) {
+    if (call.signal.aborted) throw error;
+  }
+  return undefined;
+}
+
 async function wait(
   { io, client, containers, watch }: Engine,
   call: Exchange,
@@ -98,15 +177,23 @@ async function wait(
   const condition = call.text("condition") || "not-running";
   if (!["not-running", "next-exit", "removed"].includes(condition))
     throw new DockerError(400, `invalid condition: "${condition}"`);
-  const container = await containers.get(name);
+  const deleted = condition === "removed";
+  const seen = watch.findLastSeen(name);
+  const begun = seen && (await beginWait(client, call, seen, deleted));
+  const container = begun?.container ?? (await containers.get(name));
   let { sandbox } = container;
   const findEndTime = () => findMainEnd(sandbox)?.at ?? "none";
-  const query = { after: findEndTime(), deleted: condition === "removed" };
+  const query = { after: findEndTime(), deleted };
   const isOver = () =>
     sandbox.status === "DELETED" ||
     (!query.deleted && findEndTime() !== query.after) ||
     (condition === "not-running" && !isMainRunning(sandbox));
   call.begin();
+  try {
+    if (begun !== undefined && !isOver()) for await (sandbox of begun.lines);
+  } catch {
+    // The requests below continue the wait.
+  }
   for (let failures = 0; !isOver();) {
     try {
       sandbox = await client.call("GET /v1/sandboxes/{id}/wait", {
@@ -121,7 +208,7 @@ async function wait(
       await io.clock.sleep(WAIT_RETRY.pauseMs, { signal: call.signal });
     }
   }
-  await watch.refresh(sandbox.sandbox_id);
+  await watch.noteEnd(sandbox);
   const end = findMainEnd(sandbox);
   await call.line({
     StatusCode: end
@@ -134,6 +221,7 @@ async function wait(
 export const lifecycleRoutes: EngineRoutes = {
   "POST /containers/*/wait": wait,
   async "POST /containers/*/start"(engine, call, name) {
+    if (await startUnread(engine, name)) return;
     const container = await engine.containers.get(name);
     if (container.sandbox.status === "PAUSED")
       throw new DockerError(409, "cannot start a paused container, try unpause instead");

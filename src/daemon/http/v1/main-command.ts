@@ -2,10 +2,10 @@
 import { z } from "@hono/zod-openapi";
 import { type SandboxInfo, findMainEnd, signalSandboxSchema } from "../../../domain/index.ts";
 import { awaitSandbox } from "../../control/sandboxes/await-sandbox.ts";
-import { json } from "../kit/response.ts";
+import { API_HEADERS, json } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
 import { unlessMissing } from "../scope/project-scope.ts";
-import { guestRoute, requireGuests } from "./guest-routes.ts";
+import { LINES, guestRoute, requireGuests, toResponseBody } from "./guest-routes.ts";
 import { Sandbox, named } from "./schemas.ts";
 
 const ownSandbox = {
@@ -40,15 +40,23 @@ const waitQuery = z.strictObject({
     .max(64)
     .optional()
     .describe(
-      "waits until its main command has another end than the one of this time, or any for `none`",
+      "waits until its main command has another end than the one of this time, or any for `none`; `now` stands for its last end",
     ),
+  follow: flag
+    .optional()
+    .describe("gives two lines: the sandbox at once, and again when the wait is over"),
 });
+
+const findEndTime = (sandbox: SandboxInfo): string => findMainEnd(sandbox)?.at ?? "none";
+
+async function* toLines(first: SandboxInfo, last: Promise<SandboxInfo>) {
+  yield Buffer.from(`${JSON.stringify(first)}\n`);
+  yield Buffer.from(`${JSON.stringify(await last)}\n`);
+}
 
 function isOver(sandbox: SandboxInfo, { deleted, after }: z.output<typeof waitQuery>): boolean {
   if (sandbox.status === "DELETED" || deleted === true) return sandbox.status === "DELETED";
-  return after === undefined
-    ? sandbox.status === "STOPPED"
-    : (findMainEnd(sandbox)?.at ?? "none") !== after;
+  return after === undefined ? sandbox.status === "STOPPED" : findEndTime(sandbox) !== after;
 }
 
 const wait = route(
@@ -60,28 +68,40 @@ const wait = route(
     summary: "Wait until a sandbox is STOPPED or DELETED",
     query: waitQuery,
     responses: {
-      200: { description: "the sandbox; with another status, repeat the request", schema: Sandbox },
+      200: {
+        description: "the sandbox; with another status, repeat the request",
+        schema: Sandbox,
+        orTypes: [LINES],
+      },
     },
   },
   async ({ services, streams, clock }, c, { query }) => {
-    let latest = services.sandboxes.get(param(c), { all: true });
-    const { sandbox_id: id } = latest;
+    const first = services.sandboxes.get(param(c), { all: true });
+    const { sandbox_id: id } = first;
+    const wanted = query.after === "now" ? { ...query, after: findEndTime(first) } : query;
+    let latest = first;
     const isReached = (): boolean => {
       const found = unlessMissing("sandbox_not_found", () =>
         services.sandboxes.get(id, { all: true }),
       );
       // After a move, the caller's next request reaches the new node.
-      return found === undefined || isOver((latest = found), query);
+      return found === undefined || isOver((latest = found), wanted);
     };
     // A move must not wait for this request.
     c.get("leaveGate")?.();
     const ms = (query.timeout_s ?? DEFAULT_WAIT_S) * 1_000;
-    await awaitSandbox({ hub: services.events, clock }, id, isReached, {
+    const last = awaitSandbox({ hub: services.events, clock }, id, isReached, {
       ms,
       signals: [c.req.raw.signal, streams.closing],
+    }).then(async () => {
+      if (latest.status === "DELETED") await services.sandboxes.awaitCleanup(id);
+      return latest;
     });
-    if (latest.status === "DELETED") await services.sandboxes.awaitCleanup(id);
-    return json(latest);
+    if (query.follow !== true) return json(await last);
+    // A client that leaves early never reads the second line.
+    last.catch(() => undefined);
+    const headers = { ...API_HEADERS, "content-type": LINES, "x-accel-buffering": "no" };
+    return new Response(toResponseBody(c, toLines(first, last)), { headers });
   },
 );
 

@@ -34,6 +34,8 @@ import { listSchema, named } from "./schemas.ts";
 import { borrowBody } from "../kit/upload.ts";
 import { changeFiles, readFiles, streamFiles } from "./file-leases.ts";
 import { leaseRoute } from "./leases.ts";
+import { Config, readConfigAndState } from "./sandbox-configs.ts";
+import { unlessMissing } from "../scope/project-scope.ts";
 
 const tag = "sandboxes";
 const TAR = "application/x-tar";
@@ -49,8 +51,11 @@ const readPid = (c: AppContext): number => {
   throw new AppError("invalid_request", "a process is named by its number");
 };
 
-async function* processEvents(pid: number, output: OutputReader): AsyncGenerator<ProcessEvent> {
-  yield { started: { pid } };
+async function* processEvents(
+  first: ProcessEvent,
+  output: OutputReader,
+): AsyncGenerator<ProcessEvent> {
+  yield first;
   try {
     for (;;) {
       const next = await output.next();
@@ -66,10 +71,10 @@ async function* processEvents(pid: number, output: OutputReader): AsyncGenerator
   }
 }
 
-/** Streams one event a line, as fast as the client reads. */
-function lines(deps: RouteDeps, process: GuestProcess): Response {
+/** Streams one event a line, as fast as the client reads. @param more fields of the first event */
+function lines(deps: RouteDeps, process: GuestProcess, more: object = {}): Response {
   const output = process.output();
-  const events = processEvents(process.pid, output);
+  const events = processEvents({ started: { pid: process.pid }, ...more }, output);
   const encoder = new TextEncoder();
   const encode = (event: ProcessEvent) => encoder.encode(`${JSON.stringify(event)}\n`);
   let timer: { cancel(): void } | undefined;
@@ -364,9 +369,23 @@ const startMain = route(
     summary:
       "Start the main command of a stopped sandbox, or a pending main command, and stream its output",
     tag,
-    responses: streamed,
+    headers: { Prefer: "return=representation adds `config` to the first event" },
+    responses: {
+      200: {
+        ...streamed[200],
+        schema: processEventSchema.extend({
+          config: Config.optional().describe("after the start; absent if the sandbox is gone"),
+        }),
+      },
+    },
   },
-  async (deps, c) => lines(deps, await requireGuests(deps, c).startPendingMain(param(c))),
+  async (deps, c) => {
+    const process = await requireGuests(deps, c).startPendingMain(param(c));
+    const config = /\breturn=representation\b/i.test(c.req.header("prefer") ?? "")
+      ? unlessMissing("sandbox_not_found", () => readConfigAndState(deps, c))
+      : undefined;
+    return lines(deps, process, { config });
+  },
 );
 
 export const processRoutes: readonly Route[] = [

@@ -6,13 +6,15 @@ import {
   mayWorkIn,
   sandboxConfigSchema,
 } from "../../../domain/index.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { json } from "../kit/response.ts";
 import { type Route, param, route } from "../kit/route.ts";
+import { unlessMissing } from "../scope/project-scope.ts";
 import { requireGuests } from "./guest-routes.ts";
 import { Sandbox, listSchema, named } from "./schemas.ts";
 
 const tag = "sandboxes";
-const Config = named(
+export const Config = named(
   "SandboxConfig",
   sandboxConfigSchema.extend({
     sandbox: Sandbox.optional().describe(
@@ -20,6 +22,12 @@ const Config = named(
     ),
   }),
 );
+
+/** @throws AppError sandbox_not_found, sandbox_unavailable */
+export function readConfigAndState(deps: RouteDeps, c: AppContext) {
+  const config = requireGuests(deps, c).readConfig(param(c));
+  return { ...config, sandbox: deps.services.sandboxes.get(param(c)) };
+}
 
 const one = route(
   {
@@ -32,10 +40,7 @@ const one = route(
     summary: "The variables, main command and options of a sandbox, and its last health checks",
     responses: { 200: { description: "as they are stored", schema: Config } },
   },
-  (deps, c) => {
-    const config = requireGuests(deps, c).readConfig(param(c));
-    return json({ ...config, sandbox: deps.services.sandboxes.get(param(c)) });
-  },
+  (deps, c) => json(readConfigAndState(deps, c)),
 );
 
 const many = route(
@@ -68,10 +73,12 @@ const many = route(
   },
   (deps, c, { query }) => {
     const guests = requireGuests(deps, c);
-    const local = new Map(deps.services.sandboxes.listLocal().map((it) => [it.sandbox_id, it]));
     const read = (sandbox_id: string) => {
-      const sandbox = local.get(sandbox_id);
-      if (sandbox === undefined) return [];
+      const sandbox = unlessMissing("sandbox_not_found", () =>
+        deps.services.sandboxes.get(sandbox_id),
+      );
+      // The service also finds names.
+      if (sandbox?.sandbox_id !== sandbox_id) return [];
       try {
         const isAllowed = mayWorkIn(c.get("caller"), sandbox);
         return [{ sandbox_id, ...(isAllowed && { config: guests.readConfig(sandbox_id) }) }];

@@ -4,6 +4,7 @@ import type { LogEvent, LogPart, LogSegment } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
+import { unlessMissing } from "../scope/project-scope.ts";
 import { ALIVE_MS, LINES, requireGuests } from "./guest-routes.ts";
 import { LogReader } from "./log-reader.ts";
 
@@ -32,10 +33,8 @@ function toEventLine({ source, atMs, position, bytes }: LogSegment): string {
 }
 
 function abortUnlessRunning({ services }: RouteDeps, id: string, stop: AbortController): void {
-  const isRunning = services.sandboxes
-    .listLocal()
-    .some((one) => one.sandbox_id === id && one.status === "RUNNING");
-  if (!isRunning) return stop.abort();
+  const sandbox = unlessMissing("sandbox_not_found", () => services.sandboxes.get(id));
+  if (sandbox?.status !== "RUNNING") return stop.abort();
   const unsubscribe = services.events.subscribe(({ type, subject, data }) => {
     if (type === "sandbox" && subject === id && data["status"] !== "RUNNING") stop.abort();
   });
