@@ -76,18 +76,20 @@ async function callApi(url, dispatcher, method, path, body) {
  * @param {string} [namespace] network namespace; the API is then called through the daemon's socket
  * @param {string[]} [nodeFlags] of Node.js
  * @param {string} [main] another build
+ * @param {string[]} [wrapper] a command that runs the daemon under its own process id
  */
 export async function startDaemon(
   extra = [],
   namespace = undefined,
   nodeFlags = [],
   main = join(root, "dist/daemon/main.js"),
+  wrapper = [],
 ) {
   const dir = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const dataDir = join(dir, "data");
   const args = [main, "daemon", "--data-dir", dataDir];
   args.push("--listen", "127.0.0.1:0", "--log-level", "warn", "--guest-dir", guestDir, ...extra);
-  const command = inside(namespace, [process.execPath, ...nodeFlags, ...args]);
+  const command = inside(namespace, [...wrapper, process.execPath, ...nodeFlags, ...args]);
   const socketPath = join(dataDir, "templatecenter.sock");
   const dispatcher = namespace === undefined ? undefined : new Agent({ connect: { socketPath } });
   const began = performance.now();

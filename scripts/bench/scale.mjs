@@ -1,16 +1,16 @@
 // Compares a daemon that has the catalog of a busy fleet with one ten times as large: start,
 // memory, and the time and the longest stall of the event loop for each operation. The catalogs are
 // filled through the storage layer while the daemons are stopped.
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { loadavg, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
-import { PROBE_SIGNAL } from "../lib/probe-signal.mjs";
 import { RELEASES, buildReleased } from "../lib/released.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { freePorts } from "./ports.mjs";
 import { FREQUENT, OPERATIONS } from "./scale-operations.mjs";
+import { probe } from "./stalls.mjs";
 import { median, printRow } from "./table.mjs";
 import { runTypeScript } from "./typescript.mjs";
 
@@ -39,17 +39,6 @@ async function start(name) {
   const [port] = await freePorts(1);
   const flags = ["--driver", "rootfs", "--node-id", name, "--log-level", "error"];
   return startDaemon([...flags, "--p2p-listen", `/ip4/127.0.0.1/tcp/${port}`], undefined, PROBE);
-}
-
-/** Returns the daemon's clocks, and its longest stall since the last call. */
-async function probe({ pid }) {
-  const path = join(process.env.STALL_PROBE_DIR, `${pid}.json`);
-  process.kill(pid, PROBE_SIGNAL);
-  // Signal 0 throws when the daemon has ended.
-  while (!existsSync(path) && process.kill(pid, 0)) await sleep(1);
-  const found = JSON.parse(readFileSync(path, "utf8"));
-  rmSync(path);
-  return found;
 }
 
 function memoryMb({ pid }, field) {

@@ -1,5 +1,6 @@
 // Loaded into a daemon with `--import`: finds the longest time for which its event loop stood
 // still. On PROBE_SIGNAL it writes that to `PID.json` in STALL_PROBE_DIR, and starts anew.
+// With `?waits` after its URL, it costs nothing until the first signal.
 import { openSync, readSync, renameSync, writeFileSync } from "node:fs";
 import { isMainThread } from "node:worker_threads";
 import { PROBE_SIGNAL } from "../lib/probe-signal.mjs";
@@ -26,8 +27,10 @@ function watch() {
     for (const key in now) longest[key] = Math.max(longest[key], now[key] - last[key]);
     last = now;
   };
-  setInterval(tick, TICK_MS).unref();
+  const startTicks = () => setInterval(tick, TICK_MS).unref();
+  let ticks = import.meta.url.endsWith("?waits") ? undefined : startTicks();
   process.on(PROBE_SIGNAL, () => {
+    ticks ??= startTicks();
     tick();
     const path = `${process.env.STALL_PROBE_DIR}/${process.pid}.json`;
     writeFileSync(`${path}.new`, JSON.stringify({ stall: longest, now: last }));

@@ -1,11 +1,9 @@
 // The cost of one operation, with real guests.
 import { run } from "../daemon-process.mjs";
-import { printRow } from "../table.mjs";
 import { runTypeScript } from "../typescript.mjs";
 import { compare, measure } from "./costs.mjs";
-import { RELEASE } from "./sides.mjs";
 
-const COUNTS = { warmUp: 10, runs: 20, execs: 100, listed: 20 };
+const COUNTS = { warmUp: 10, runs: 20, execs: 100 };
 const CONTAINER = ["--entrypoint", "busybox", "bench", "true"];
 
 async function repeat(count, work) {
@@ -48,27 +46,8 @@ async function* measureExec(sides) {
   yield compare("One exec: the main thread", execs, "main", 4);
 }
 
-async function* measureList(sides) {
-  const lists = [];
-  for (const side of await sides.getWithDocker()) {
-    await repeat(COUNTS.listed, () => side.docker("create", "--label", "listed", ...CONTAINER));
-    lists.push(await measure(side, 1, () => side.docker("ps", "-a", "--filter", "label=listed")));
-    await side.daemon.deleteSandboxes();
-  }
-  const [ours, theirs] = lists.map(({ requests }) => requests);
-  yield printRow({
-    name: `docker ps with a filter that ${COUNTS.listed} containers fit: requests`,
-    ours: String(ours),
-    reference: `${theirs} of release ${RELEASE}`,
-    ratio: (ours / theirs).toFixed(2),
-    target: "the list, and one for each page",
-    met: ours <= 2,
-  });
-}
-
 export const OPERATION_GROUPS = {
   run: measureRun,
   e2b: measureE2b,
   exec: measureExec,
-  ps: measureList,
 };

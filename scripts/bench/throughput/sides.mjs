@@ -41,9 +41,14 @@ export class Sides {
   async start(build, flags = []) {
     if (build === "release") this.#release ??= await prepareRelease(RELEASE);
     const start = build === "release" ? this.#release.start : startDaemon;
-    const side = { daemon: await start([...LOOPBACK, "--log-level", "error", ...flags]) };
-    this.#open.push(side);
+    const side = this.add({ daemon: await start([...LOOPBACK, "--log-level", "error", ...flags]) });
     side.templateId = (await makeDemoTemplate(side.daemon, await this.image())).template_id;
+    return side;
+  }
+
+  /** Makes `stop` end a node that the caller has started. */
+  add(side) {
+    this.#open.push(side);
     return side;
   }
 
@@ -59,9 +64,10 @@ export class Sides {
   }
 
   async stop() {
-    for (const { daemon, apiPid } of this.#open.splice(0)) {
+    for (const { daemon, apiPid, hasStandIns } of this.#open.splice(0)) {
       if (apiPid !== undefined) process.kill(apiPid);
-      await daemon.deleteSandboxes().finally(daemon.stop);
+      // Stand-ins end with their daemon.
+      await (hasStandIns ? daemon.stop() : daemon.deleteSandboxes().finally(daemon.stop));
     }
   }
 
