@@ -13,6 +13,7 @@ type Name =
   | "run-command"
   | "launcher"
   | "netfilter"
+  | "spawner"
   | "file-calls"
   | "listen-shim"
   | "open-shim";

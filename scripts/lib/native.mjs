@@ -42,7 +42,7 @@ const TARGETS = {
 const FOLDERS = [
   ...["guest/agent", "guest/grow-volume", "guest/mount-volumes", "guest/run-command"],
   ...["host/launcher", "host/netfilter", "host/listen-shim", "host/open-shim"],
-  "host/file-calls",
+  ...["host/file-calls", "host/spawner"],
 ];
 
 function describeBinary(folder, architecture) {

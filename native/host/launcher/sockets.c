@@ -1,7 +1,7 @@
 /* A confined QEMU cannot create Unix sockets, so it gets those that it needs ready-made. */
 #include "launcher.h"
 #include <errno.h>
-#include <fcntl.h>
+#include <poll.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -35,15 +35,33 @@ static void send_descriptor(int fd, int channel) {
   if (sendmsg(channel, &message, MSG_NOSIGNAL) != 1) fail("the control channel");
 }
 
-void send_connection(const char *name, int channel) {
+static int connect_to(const char *name) {
   struct sockaddr_un address = to_address(name);
   int fd = socket(AF_UNIX, SOCK_STREAM, 0);
   if (fd < 0 || connect(fd, (void *)&address, sizeof address)) fail(name);
-  send_descriptor(fd, channel);
+  return fd;
 }
 
-void send_file(const char *path, int channel) {
-  int fd = open(path, O_RDONLY);
-  if (fd < 0) fail(path);
-  send_descriptor(fd, channel);
+void send_connection(const char *name, int channel) { send_descriptor(connect_to(name), channel); }
+
+/* Returns 0 at the end of the input. What the other side no longer takes is discarded. */
+static int copy(int from, int to) {
+  char bytes[4096];
+  ssize_t count = read(from, bytes, sizeof bytes);
+  if (count > 0) send(to, bytes, count, MSG_NOSIGNAL);
+  return count > 0;
+}
+
+/* Lets QEMU close first: a failed write would close its monitor in one thread while another reads. */
+void relay(const char *name, int file, int channel) {
+  int monitor = connect_to(name);
+  /* The process that works in a guest's folder is its QEMU. */
+  if (chdir("/")) fail("/");
+  send_descriptor(file, monitor);
+  struct pollfd polled[] = {{monitor, POLLIN, 0}, {channel, POLLIN, 0}};
+  for (;;) {
+    if (poll(polled, 2, -1) < 0) fail("poll");
+    if (polled[0].revents && !copy(monitor, channel)) return;
+    if (polled[1].revents && !copy(channel, monitor)) shutdown(monitor, SHUT_WR), polled[1].fd = -1;
+  }
 }

@@ -160,7 +160,7 @@ test("a boot can be cancelled while its ready guest does not respond", async () 
   const onLog = (line: string) => {
     if (!line.includes("command started")) return;
     process.kill(
-      Number(execFileSync("pgrep", ["-P", `${process.pid}`, "-f", `boot-${name}`])),
+      Number(execFileSync("pgrep", ["-f", `guest=templatecenter-boot-${name} `])),
       "SIGSTOP",
     );
     setImmediate(() => cancel.abort(new Error("cancelled")));

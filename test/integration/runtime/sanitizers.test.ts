@@ -1,4 +1,4 @@
-/** Runs the tests of agent and launcher with AddressSanitizer and UndefinedBehaviorSanitizer. */
+/** Runs the tests of agent, launcher and spawner with the address and behaviour sanitizers. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import { underTest } from "../../support/native.ts";
 
 beforeAll(() => {
   const dir = mkdtempSync(join(tmpdir(), "tc-sanitizers-"));
-  for (const name of ["agent", "launcher"] as const) {
+  for (const name of ["agent", "launcher", "spawner"] as const) {
     underTest[name] = join(dir, name);
     compileSanitized(BINARIES[name], underTest[name]);
   }
@@ -21,4 +21,8 @@ describe("the agent with sanitizers", async () => {
 
 describe("the launcher with sanitizers", async () => {
   await import("./confinement.test.ts");
+});
+
+describe("the spawner with sanitizers", async () => {
+  await import("./spawner.test.ts");
 });

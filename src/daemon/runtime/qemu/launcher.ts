@@ -10,6 +10,7 @@ import { z } from "zod";
 import type { Extent } from "../../../domain/index.ts";
 import { findProgram } from "../../host/architecture.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
+import { spawnDetached } from "./spawner.ts";
 
 const LAUNCHER = findProgram("launcher");
 const OPEN_SHIM = findProgram("open-shim.so");
@@ -124,17 +125,12 @@ export async function listExtents(path: string): Promise<Extent[]> {
 }
 
 /**
- * Connects to a Unix socket, or opens a file for reading, and sends the descriptor through
- * `channel`, which is a Unix socket as well.
+ * Connects to a Unix socket, and sends the descriptor through `channel`, which is a Unix socket as
+ * well. This forks the daemon, because only its own children can inherit `channel`.
  * @param name relative to `dir`
  */
-export async function sendDescriptor(
-  channel: Duplex,
-  kind: "socket" | "file",
-  dir: string,
-  name: string,
-): Promise<void> {
-  const child = spawn(LAUNCHER, [kind === "file" ? "send-file" : "send", name], {
+export async function sendConnection(channel: Duplex, dir: string, name: string): Promise<void> {
+  const child = spawn(LAUNCHER, ["send", name], {
     cwd: dir,
     env: {},
     stdio: ["ignore", "ignore", "pipe", channel],
@@ -144,4 +140,23 @@ export async function sendDescriptor(
   const output = child.stderr === null ? "" : text(child.stderr).catch(() => "");
   const [code] = (await once(child, "exit")) as [number | null];
   if (code !== 0) throw new Error(`${name} could not be passed to QEMU: ${(await output).trim()}`);
+}
+
+/**
+ * Connects to a Unix socket, and sends a descriptor for reading a file before anything else.
+ * @param socket relative to `dir`, like `log`, which gets the reason if the connection fails
+ * @throws Error when the file cannot be opened
+ */
+export async function connectWithFile(
+  dir: string,
+  { socket, log, file }: { socket: string; log: string; file: string },
+): Promise<Duplex> {
+  const { channels } = await spawnDetached({
+    program: LAUNCHER,
+    args: ["relay", socket],
+    cwd: dir,
+    env: {},
+    descriptors: ["channel", { append: log }, { append: log }, { read: file }],
+  });
+  return channels[0] as Duplex;
 }

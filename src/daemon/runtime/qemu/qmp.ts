@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
 import { z } from "zod";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
-import { sendDescriptor } from "./launcher.ts";
+import { sendConnection } from "./launcher.ts";
 
 export interface QmpEvent {
   readonly event: string;
@@ -102,20 +102,8 @@ export class Qmp {
    */
   async passConnection(fdname: string, dir: string, socket: string): Promise<void> {
     this.#closed.signal.throwIfAborted();
-    await sendDescriptor(this.#stream, "socket", dir, socket);
+    await sendConnection(this.#stream, dir, socket);
     await this.execute("getfd", { fdname });
-  }
-
-  /**
-   * Lets QEMU read a file that its confinement does not allow. Calls must not overlap with each
-   * other, or with `passConnection`.
-   * @returns the path by which QEMU opens the file
-   */
-  async passFile(path: string): Promise<string> {
-    this.#closed.signal.throwIfAborted();
-    await sendDescriptor(this.#stream, "file", "/", path);
-    const { "fdset-id": id } = (await this.execute("add-fd")) as { "fdset-id": number };
-    return `/dev/fdset/${id}`;
   }
 
   /** Resolves with the first matching event. Call this before triggering the event. */

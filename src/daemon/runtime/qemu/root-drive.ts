@@ -1,17 +1,20 @@
 /** Exchanges the root disk of a VM whose guest has no driver for that drive. */
 import { rm } from "node:fs/promises";
+import type { Clock } from "../../../domain/index.ts";
 import { readDisk, replaceDiskFiles } from "../disk/disk-folder.ts";
 import type { LayeredDisks } from "../disk/layered-disks.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { FoundVm, RootDrive } from "../vm/hypervisor.ts";
 import { ROOT_DRIVE, ROOTFS_NODE, toDriveNode, toRootDrive } from "./block-nodes.ts";
+import { passFile } from "./pass-file.ts";
 import type { Qmp } from "./qmp.ts";
 import { toRootfsFile, toRootfsNode } from "./rootfs-node.ts";
 
 const EMPTY = { "node-name": "no-disk", driver: "null-co", size: 0, "read-zeroes": true };
 
 export interface RootDriveDeps {
+  readonly clock: Clock;
   readonly layeredDisks: LayeredDisks;
   readonly disks?: Pick<DiskServer, "attach">;
 }
@@ -19,7 +22,7 @@ export interface RootDriveDeps {
 export function createRootDrive(
   qmp: Qmp,
   vm: FoundVm,
-  { layeredDisks, disks }: RootDriveDeps,
+  { clock, layeredDisks, disks }: RootDriveDeps,
 ): RootDrive {
   const switchTo = async (node: { readonly "node-name": string }): Promise<void> => {
     const [devices] = await Promise.all([
@@ -36,7 +39,8 @@ export function createRootDrive(
   const addRootfs = async (path: string): Promise<void> => {
     const rootfs = await toRootfsFile(path);
     if (rootfs.onDemand !== undefined) await disks?.attach(vm.id, rootfs.onDemand);
-    const opened = rootfs.onDemand === undefined ? { path: await qmp.passFile(path) } : rootfs;
+    const opened =
+      rootfs.onDemand === undefined ? { path: await passFile(vm.dir, path, clock) } : rootfs;
     await qmp.execute("blockdev-add", { ...toRootfsNode(opened) });
   };
   return {

@@ -2,18 +2,19 @@
  * QEMU processes. They start confined, and detached in their own folder, so that a sandbox outlives
  * the daemon, and are found again by pid and start time.
  */
-import { closeSync, openSync, readlinkSync } from "node:fs";
-import { join } from "node:path";
+import { readlinkSync } from "node:fs";
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { execa, type Options } from "execa";
-import { AppError } from "../../../domain/index.ts";
+import { AppError, errorText } from "../../../domain/index.ts";
 import { formatNameServers } from "../network/name-servers.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { FoundVm, VmProcess } from "../vm/hypervisor.ts";
-import { raiseOomScore } from "../../host/oom-score.ts";
-import { findProcesses, startTicks } from "../../host/process-id.ts";
-import { VM_FDS, VM_FILES } from "./command.ts";
+import { raisedOomScore } from "../../host/oom-score.ts";
+import { findProcesses } from "../../host/process-id.ts";
+import { VM_FILES } from "./command.ts";
 import { SEARCH_PATH, withCgroup, withConfinement, type Access, type Command } from "./launcher.ts";
+import type { Descriptor } from "./spawner-process.ts";
+import { spawnDetached } from "./spawner.ts";
 
 export interface Spawned extends Omit<VmProcess, "agent"> {
   /** The host's end of the inherited control channel. */
@@ -32,10 +33,7 @@ export interface Launch {
   readonly stateFd?: number | undefined;
 }
 
-/** Any descriptor can be inherited, but execa's types allow only a fixed set. */
-const inherit = (fd: number | "ignore"): "ignore" => fd as "ignore";
-
-function isProgramReplaced(pid: number | undefined): boolean {
+function isProgramReplaced(pid: number): boolean {
   try {
     return readlinkSync(`/proc/${pid}/exe`).endsWith(" (deleted)");
   } catch {
@@ -45,59 +43,31 @@ function isProgramReplaced(pid: number | undefined): boolean {
 
 /** @throws AppError guest_boot_failed when the program cannot be started */
 export async function spawnVm(launch: Launch): Promise<Spawned> {
-  const { cwd, cgroup, stateFd = "ignore" } = launch;
+  const { cwd, cgroup, stateFd } = launch;
   const nameServers = formatNameServers();
   const confined = await withConfinement(launch.command, launch.access);
   const [program, args] = withCgroup((await launch.withHelpers?.(confined)) ?? confined, cgroup);
-  const output = openSync(join(cwd, VM_FILES.log), "a", 0o640);
-  try {
-    const options: Options = {
-      cwd,
-      detached: true,
-      cleanup: false,
-      reject: false,
-      buffer: false,
-      extendEnv: false,
-      env: { PATH: SEARCH_PATH },
-      stdio: ["ignore", inherit(output), inherit(output), inherit(stateFd), "pipe", "pipe"],
-    };
-    const child = execa(program, args, options);
-    let alive = true;
-    const exited = new Promise<void>((resolve) => {
-      const end = () => {
-        alive = false;
-        cgroup?.release();
-        resolve();
-      };
-      child.once("exit", end);
-      child.once("error", end);
-    });
-    void child.catch(() => undefined);
-    const channel = (fd: number): Duplex => child.stdio[fd] as unknown as Duplex;
-    const channels = [channel(VM_FDS.qmp), channel(VM_FDS.console)] as const;
-    for (const one of channels) one.on("error", () => undefined);
-    if (child.pid === undefined) {
-      throw new AppError("guest_boot_failed", `${program} cannot be started`);
-    }
-    raiseOomScore(child.pid);
-    const ticks = await startTicks(child.pid).catch((error: unknown) => {
-      // Without its start time, the process could never be found again.
-      child.kill("SIGKILL");
-      throw error;
-    });
-    const [qmp, console] = channels;
-    child.unref();
-    return {
-      id: { pid: child.pid, startTicks: ticks ?? "" },
-      alive: () => alive,
-      isOutdated: () => isProgramReplaced(child.pid) || formatNameServers() !== nameServers,
-      exited,
-      qmp,
-      console,
-    };
-  } finally {
-    closeSync(output);
-  }
+  const log = { append: VM_FILES.log };
+  // By path, because the spawner may not look into a daemon whose program has file capabilities.
+  const state: Descriptor =
+    stateFd === undefined ? "closed" : { read: readlinkSync(`/proc/self/fd/${stateFd}`) };
+  const { id, channels, alive, exited } = await spawnDetached({
+    program,
+    args,
+    cwd,
+    env: { PATH: SEARCH_PATH },
+    // As in VM_FDS.
+    descriptors: [{ read: "/dev/null" }, log, log, state, "channel", "channel"],
+    oomScore: raisedOomScore(),
+  }).catch((cause: unknown) => {
+    cgroup?.release();
+    const message = `${launch.command[0]} cannot be started: ${errorText(cause)}`;
+    throw new AppError("guest_boot_failed", message);
+  });
+  void exited.then(() => cgroup?.release());
+  const [qmp, console] = channels as readonly [Socket, Socket];
+  const isOutdated = () => isProgramReplaced(id.pid) || formatNameServers() !== nameServers;
+  return { id, alive, isOutdated, exited, qmp, console };
 }
 
 /**

@@ -51,10 +51,6 @@ const STATES: Readonly<Record<string, VmStatus["state"]>> = {
   "io-error": "disk_full",
 };
 
-interface QemuVmDeps extends RootDriveDeps {
-  readonly clock: Clock;
-}
-
 export class QemuVm implements Vm {
   dir: string;
   isDiskFull = false;
@@ -70,7 +66,7 @@ export class QemuVm implements Vm {
     { id, dir }: FoundVm,
     qmp: Qmp,
     filter: VmFilter,
-    { clock, layeredDisks }: QemuVmDeps,
+    { clock, layeredDisks }: RootDriveDeps,
   ) {
     this.#filter = filter;
     this.dir = dir;
@@ -183,7 +179,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
     { dir, process, qmp }: Machine,
     machine: MachineConfig,
     filter: VmFilter,
-    deps: QemuVmDeps,
+    deps: RootDriveDeps,
   ) {
     super({ id: process.id, dir }, qmp, filter, deps);
     this.process = process;
