@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { startDaemon } from "./daemon-process.mjs";
-import { readChildrenCpuS, readCpuS } from "./processor-time.mjs";
+import { readChildrenCpuS, readCpuS, readSpawnersCpuS } from "./processor-time.mjs";
 import { median, printRow } from "./table.mjs";
 
 const RUNS = 3;
@@ -14,7 +14,7 @@ const SIZES = [
 ];
 
 /** Processor time of a process, and of its children that have ended: the daemon's include QEMU. */
-const cpuMs = (pid) => (readCpuS(pid) + readChildrenCpuS(pid)) * 1_000;
+const cpuMs = (pid) => (readCpuS(pid) + readChildrenCpuS(pid) + readSpawnersCpuS(pid)) * 1_000;
 
 async function makeTemplate(daemon, reference, resources, more = {}) {
   const job = await daemon.call("POST", "/v1/templates/from-image", {

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { root, startDaemon } from "./daemon-process.mjs";
-import { readChildrenCpuS, readCpuS } from "./processor-time.mjs";
+import { readChildrenCpuS, readCpuS, readSpawnersCpuS } from "./processor-time.mjs";
 import { printRow } from "./table.mjs";
 
 const [FEW, MANY] = [50_000, 200_000];
@@ -28,7 +28,10 @@ function writeFiles(dir, from, to) {
 }
 
 /** Processor seconds of a process, and of its children that have ended. */
-const readSeconds = (pid) => ({ own: readCpuS(pid), children: readChildrenCpuS(pid) });
+const readSeconds = (pid) => ({
+  own: readCpuS(pid),
+  children: readChildrenCpuS(pid) + readSpawnersCpuS(pid),
+});
 
 async function build(daemon, dir, isWhole) {
   const main = join(root, "dist/daemon/main.js");

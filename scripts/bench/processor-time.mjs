@@ -1,6 +1,6 @@
 // Reads the processor time of processes, in seconds. Each function throws when the process is gone.
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, readdirSync } from "node:fs";
 
 const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 
@@ -15,6 +15,20 @@ export const readCpuS = (pid) => readTimes(pid, 11);
 
 /** Counts only children that have ended. */
 export const readChildrenCpuS = (pid) => readTimes(pid, 13);
+
+/** Of a daemon's spawners, and of the VMs that have ended, which are their children. */
+export function readSpawnersCpuS(daemonPid) {
+  const pattern = new RegExp(`^\\d+ \\(spawner-\\S+\\) \\S ${daemonPid} `);
+  const isSpawner = (name) => {
+    try {
+      return pattern.test(readFileSync(`/proc/${name}/stat`, "utf8"));
+    } catch {
+      return false;
+    }
+  };
+  const spawners = readdirSync("/proc").filter(isSpawner);
+  return spawners.reduce((sum, pid) => sum + readCpuS(pid) + readChildrenCpuS(pid), 0);
+}
 
 /** Of the main thread alone, by the scheduler's exact count. */
 export const readMainThreadS = (pid) =>
