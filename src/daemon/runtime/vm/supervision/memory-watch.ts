@@ -2,8 +2,15 @@
  * Enforces memory sizes on a host without cgroups. Root in a guest can bring all memory of its
  * machine online, so VMs with offline memory are measured regularly, and ended above their limit.
  */
-import { readFile } from "node:fs/promises";
-import { formatBytes, type Clock, type DriverExit, type Log } from "../../../../domain/index.ts";
+import { readFileSync } from "node:fs";
+import {
+  formatBytes,
+  slices,
+  slicesInTurns,
+  type Clock,
+  type DriverExit,
+  type Log,
+} from "../../../../domain/index.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import { hasOfflineMemory } from "../guests/machine-size.ts";
 import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
@@ -11,6 +18,12 @@ import { readVmRecord } from "../folders/vm-folder.ts";
 
 const PERIOD_MS = 1_000;
 const MIB = 1_048_576;
+/** All VMs are measured when the host's processes together have grown by this much. */
+const HOST_GROWTH_BYTES = 32 * MIB;
+/** A process that shrinks can hide a VM's growth, so each VM is measured in this many periods. */
+const MAX_PERIODS = 10;
+const MIN_CHECKS = 32;
+const CHECKS_PER_TURN = 100;
 
 export interface MemoryWatchDeps {
   readonly hypervisor: Pick<Hypervisor, "isolation" | "memoryLimitMib">;
@@ -26,19 +39,38 @@ interface Limit {
   readonly bytes: number;
 }
 
+interface Watched {
+  limit?: Limit | undefined;
+}
+
+/** Synchronous, because the files are in the kernel's memory, and that costs a tenth. */
+function readBytes(path: string, lines: RegExp): number[] {
+  try {
+    return [...readFileSync(path, "latin1").matchAll(lines)].map(([, kib]) => Number(kib) * 1_024);
+  } catch {
+    return [];
+  }
+}
+
 /** Memory that the process has written, in RAM or in swap. Undefined when the process is gone. */
-async function readWrittenBytes(pid: number): Promise<number | undefined> {
-  const status = await readFile(`/proc/${pid}/status`, "utf8").catch(() => "");
-  const sizes = [...status.matchAll(/^(?:RssAnon|VmSwap):\s+(\d+) kB/gm)];
-  return sizes.length === 0
-    ? undefined
-    : sizes.reduce((sum, [, kib]) => sum + Number(kib) * 1_024, 0);
+function readWrittenBytes(pid: number): number | undefined {
+  const sizes = readBytes(`/proc/${pid}/status`, /^(?:RssAnon|VmSwap):\s+(\d+) kB/gm);
+  return sizes.length === 0 ? undefined : sizes.reduce((sum, bytes) => sum + bytes);
+}
+
+/** The same for all processes of the host, plus a constant. NaN if the host does not report it. */
+function readHostWrittenBytes(): number {
+  const lines = /^(?:SwapFree|AnonPages):\s+(\d+) kB/gm;
+  const [freeSwap = NaN, inMemory = NaN] = readBytes("/proc/meminfo", lines);
+  return inMemory - freeSwap;
 }
 
 export class MemoryWatch {
   readonly #deps: MemoryWatchDeps;
   /** Each limit is read from the sandbox's record at the next check, to keep starts short. */
-  readonly #watched = new Map<string, { limit?: Limit | undefined }>();
+  readonly #watched = new Map<string, Watched>();
+  /** Since all VMs were last measured. */
+  #leastHostBytes = -Infinity;
   #timer: { cancel(): void } | undefined;
   #isClosed = false;
 
@@ -63,8 +95,30 @@ export class MemoryWatch {
     this.#timer ??= this.#deps.clock.after(PERIOD_MS, () => void this.#checkAll());
   }
 
+  /** Lists all VMs if any may have grown much, and otherwise those that have waited longest. */
+  #listDue(): [string, Watched][] {
+    const hostBytes = readHostWrittenBytes();
+    const isCalm = hostBytes - this.#leastHostBytes < HOST_GROWTH_BYTES;
+    this.#leastHostBytes = isCalm ? Math.min(this.#leastHostBytes, hostBytes) : hostBytes;
+    if (!isCalm) return [...this.#watched];
+    const count = Math.max(MIN_CHECKS, Math.ceil(this.#watched.size / MAX_PERIODS));
+    const [due = []] = slices(this.#watched, count);
+    for (const [sandboxId, watched] of due) {
+      this.#watched.delete(sandboxId);
+      this.#watched.set(sandboxId, watched);
+    }
+    return due;
+  }
+
   async #checkAll(): Promise<void> {
-    for (const [sandboxId, watched] of [...this.#watched]) {
+    for await (const some of slicesInTurns(this.#deps.clock, this.#listDue(), CHECKS_PER_TURN))
+      await this.#checkSome(some);
+    this.#timer = undefined;
+    this.#schedule();
+  }
+
+  async #checkSome(due: readonly [string, Watched][]): Promise<void> {
+    for (const [sandboxId, watched] of due) {
       const goesOn = await this.#check(sandboxId, watched).catch((error: unknown) => {
         const fields = { sandbox_id: sandboxId, err: error };
         this.#deps.log.warn("a sandbox's memory could not be checked", fields);
@@ -72,8 +126,6 @@ export class MemoryWatch {
       });
       if (!goesOn && this.#watched.get(sandboxId) === watched) this.#watched.delete(sandboxId);
     }
-    this.#timer = undefined;
-    this.#schedule();
   }
 
   async #readLimit(sandboxId: string): Promise<Limit | undefined> {
@@ -87,10 +139,10 @@ export class MemoryWatch {
   }
 
   /** @returns whether the VM needs further checks */
-  async #check(sandboxId: string, watched: { limit?: Limit | undefined }): Promise<boolean> {
+  async #check(sandboxId: string, watched: Watched): Promise<boolean> {
     const { onExceeded, clock, log } = this.#deps;
     watched.limit ??= await this.#readLimit(sandboxId);
-    const used = watched.limit && (await readWrittenBytes(watched.limit.process.pid));
+    const used = watched.limit && readWrittenBytes(watched.limit.process.pid);
     if (watched.limit === undefined || used === undefined) return false;
     if (used <= watched.limit.bytes) return true;
     // A resize may have raised the limit a moment ago.
