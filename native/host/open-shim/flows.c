@@ -7,10 +7,23 @@
 #include "flows.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <stdint.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+/*
+ * All guests and the host share one range of ports. Only a guest's first datagram sockets may use its
+ * upper half, so that guests with many cannot use up all of it. The option needs Linux 6.3.
+ */
+enum { LOCAL_PORT_RANGE = 51, UNRESTRICTED_SOCKETS = 32, MIDDLE_OF_DEFAULT_RANGE = 46883 };
+
+static void keep_to_lower_ports(int fd) {
+  uint32_t range = (uint32_t)MIDDLE_OF_DEFAULT_RANGE << 16;
+  syscall(SYS_setsockopt, fd, IPPROTO_IP, LOCAL_PORT_RANGE, &range, sizeof range);
+}
 
 int open_flow(int domain, int type, int protocol) {
   struct rlimit files;
@@ -18,8 +31,10 @@ int open_flow(int domain, int type, int protocol) {
   if (fd < 0 || syscall(SYS_prlimit64, 0, RLIMIT_NOFILE, 0, &files)) return fd;
   int is_stream = (type & ~(SOCK_CLOEXEC | SOCK_NONBLOCK)) == SOCK_STREAM;
   if (is_stream && fd < files.rlim_cur / 2) return fd;
-  int kept = is_stream ? -1 : syscall(SYS_fcntl, fd, F_DUPFD_CLOEXEC, files.rlim_cur - files.rlim_cur / 8);
+  long first = files.rlim_cur - files.rlim_cur / 8;
+  int kept = is_stream ? -1 : syscall(SYS_fcntl, fd, F_DUPFD_CLOEXEC, first);
   close(fd);
+  if (kept >= first + UNRESTRICTED_SOCKETS) keep_to_lower_ports(kept);
   if (kept < 0) errno = EMFILE;
   return kept;
 }

@@ -1,6 +1,7 @@
 /** Real guests with network rules, in a namespace with servers that the test has set up. */
 import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { release } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, describe, expect, test, onTestFinished } from "vitest";
 import { waitFor, processesBelow } from "../../support/daemon.ts";
@@ -67,8 +68,11 @@ describe("a guest", () => {
   test("gets 1,024 UDP ports of the host, and can then still connect and be saved", async () => {
     await start("busy", {});
     const [pid] = await processesBelow(join(lab.dir, "sandboxes"));
-    const countPorts = () => readFileSync(`/proc/${pid}/net/udp`, "utf8").split("\n").length;
-    const before = countPorts();
+    const listPorts = () =>
+      [...readFileSync(`/proc/${pid}/net/udp`, "utf8").matchAll(/^ *\d+: \w+:(\w+)/gm)].map(
+        ([, port = ""]) => parseInt(port, 16),
+      );
+    const before = listPorts();
     const program = join(lab.dir, "udp-flows");
     execFileSync("musl-gcc", [
       "-static",
@@ -81,7 +85,11 @@ describe("a guest", () => {
     const install = `echo ${readFileSync(program, "base64")} | busybox base64 -d > /flows; busybox chmod +x /flows`;
     expect(await lab.run("busy", `${install}; /flows`)).toEqual({ code: 0, text: "" });
     expect(await reached("busy", SERVERS)).toEqual(SERVERS);
-    expect(countPorts()).toBe(before + 1_024);
+    expect(listPorts()).toHaveLength(before.length + 1_024);
+    const upper = listPorts().filter((port) => port > 46_883 && !before.includes(port));
+    const [major = 0, minor = 0] = release().split(".").map(Number);
+    // Earlier kernels cannot narrow a socket's range of ports.
+    expect(upper.length <= 32).toBe(major * 100 + minor >= 603);
     await lab.snapshot("busy", "of-busy");
   });
 
