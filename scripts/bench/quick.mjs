@@ -4,6 +4,7 @@ import { release, tmpdir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
+import { readMainThreadS } from "./processor-time.mjs";
 import {
   LOOPBACK,
   convertImage,
@@ -45,6 +46,7 @@ async function* measure(daemon, image, transfers, { runs, burst }) {
   await daemon.deleteSandboxes();
 
   await untilPoolIsIdle(daemon);
+  const mainBeforeS = readMainThreadS(daemon.pid);
   const sandboxes = Array.from({ length: burst }, start);
   yield [
     `first burst of ${burst}, until the last output`,
@@ -57,6 +59,11 @@ async function* measure(daemon, image, transfers, { runs, burst }) {
     "MiB",
   ];
   await daemon.deleteSandboxes();
+  await untilPoolIsIdle(daemon);
+  // With the sandbox's command, its deletion, and the warm VM that replaces it.
+  const serialMs = ((readMainThreadS(daemon.pid) - mainBeforeS) * 1_000) / burst;
+  yield ["serial cost of each (daemon's main thread)", serialMs, "ms"];
+  yield ["estimate from that: most starts, with any cores", 1_000 / serialMs, "a second"];
 
   const sandbox = await start();
   for (const direction of ["download", "upload"])

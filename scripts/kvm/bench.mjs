@@ -8,5 +8,5 @@ const flags =
   "--kvm-trial-timeout 300s --storage-thresholds 100,100,100 --session-term 120 --log-level warn";
 const figures = await measureHost({ runs: 1, burst: 3, transferMib: 4, flags: flags.split(" ") });
 assert.equal(figures.accelerator, "KVM");
-assert.equal(Object.values(figures).filter((value) => value > 0).length, 10);
+assert.equal(Object.values(figures).filter((value) => value > 0).length, 12);
 console.log(PASSED);
