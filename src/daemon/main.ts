@@ -1,11 +1,11 @@
 /** The executable: the service and its client in one. */
 import { once, setMaxListeners } from "node:events";
 import { fstatSync, readFileSync } from "node:fs";
-import { availableParallelism } from "node:os";
 import { basename } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { isatty } from "node:tty";
 import { decodeText, findConcurrency } from "../domain/core.ts";
+import { usableCores } from "./host/effects/own-limits.ts";
 import { CUBE_NAME } from "./cli/cubemastercli/arguments.ts";
 import type { CliIo } from "../client/api/io.ts";
 import { formatError } from "./cli/kit/error-text.ts";
@@ -31,7 +31,7 @@ const isService = argv[0] === "daemon" && !argv.includes("--detach");
 if (!isService) process.once("SIGINT", () => interrupted.abort());
 // libuv reads this variable at the first use of its threads.
 if (isService) {
-  process.env["UV_THREADPOOL_SIZE"] ??= String(findConcurrency(availableParallelism()).poolThreads);
+  process.env["UV_THREADPOOL_SIZE"] ??= String(findConcurrency(usableCores()).poolThreads);
 }
 const EXIT_OUTPUT = 1;
 /** As the shell has it for whoever is ended by SIGPIPE. */

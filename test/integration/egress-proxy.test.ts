@@ -18,6 +18,7 @@ import { WebSocket, WebSocketServer } from "ws";
 import { realClock } from "../../src/system/clock.ts";
 import { createAddressCheck } from "../../src/daemon/proxy/address-rules.ts";
 import { createAuthority, issueCertificate } from "../../src/daemon/proxy/certificates.ts";
+import { ConnectionBudget, createBudget } from "../../src/daemon/proxy/connection-budget.ts";
 import { Masking } from "../../src/daemon/proxy/masking.ts";
 import type { RoutedPolicy } from "../../src/daemon/proxy/proxy-client.ts";
 import { ProxyServer } from "../../src/daemon/proxy/server.ts";
@@ -53,6 +54,7 @@ let policy: RoutedPolicy;
 let logged: LoggedRequest[];
 const proxy = new ProxyServer({
   clock: realClock,
+  budget: new ConnectionBudget(createBudget(16_384, 1), 0),
   secureContext: createSecureContext({ ca: web.authority.certificate }),
   loadPolicy: async () => policy,
   onRequest: (_id, one) => logged.push(one),

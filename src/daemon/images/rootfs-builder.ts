@@ -1,5 +1,4 @@
 /** Implements `RootfsBuilder`. Each build runs in threads of its own (thread-build.ts). */
-import { availableParallelism } from "node:os";
 import type {
   Clock,
   PackedBuildHooks,
@@ -8,6 +7,7 @@ import type {
   RootfsBuilder,
   RootfsBuildOptions,
 } from "../../domain/index.ts";
+import { usableCores } from "../host/effects/own-limits.ts";
 import { BuildMeter } from "./build-meter.ts";
 import { THREAD_ENTRY } from "./build-threads.ts";
 import { FREE_BYTES } from "./free-space.ts";
@@ -60,7 +60,7 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
       limits,
     };
     const input = { request, image, meter, signal, hooks };
-    const cores = deps.cores ?? availableParallelism();
+    const cores = deps.cores ?? usableCores();
     const work =
       entry === null
         ? buildHere(input, recentTree)

@@ -2,7 +2,6 @@
  * Connects to servers for one guest: directly, or through its own and its node's upstream proxy.
  */
 import type { LookupAddress } from "node:dns";
-import { lookup } from "node:dns/promises";
 import { connect, isIP, type Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import {
@@ -14,15 +13,14 @@ import {
   type UpstreamProxy,
 } from "../../domain/index.ts";
 import { createAddressCheck, isPublicAddress } from "./address-rules.ts";
+import type { NameCache } from "./name-cache.ts";
 import { type Endpoint, awaitReady, openTunnel, toProxyEndpoint } from "./tunnels.ts";
-
-const ADDRESS_MS = 10_000;
-const MAX_NAMES = 256;
 
 export interface DialerDeps {
   readonly clock: Clock;
   /** The authorities of real servers. */
   readonly secureContext: SecureContext;
+  readonly names: NameCache;
 }
 
 export interface EgressRoute extends Pick<ProxyPolicy, "network" | "proxy" | "isNarrowed"> {
@@ -36,7 +34,6 @@ export interface AllowedServer extends Endpoint {
 
 export class Dialer {
   readonly #deps: DialerDeps;
-  readonly #names = new Map<string, { addresses: readonly string[]; until: number }>();
   readonly #lookups = new KeyedLock();
 
   constructor(deps: DialerDeps) {
@@ -107,18 +104,8 @@ export class Dialer {
 
   async #lookUp(host: string): Promise<readonly string[]> {
     if (isIP(host) !== 0) return [host];
-    const { clock } = this.#deps;
-    const findKnown = () => {
-      const known = this.#names.get(host);
-      return known !== undefined && known.until > clock.monotonic() ? known.addresses : undefined;
-    };
-    const query = async () => {
-      const addresses = (await lookup(host, { all: true })).map(({ address }) => address);
-      if (this.#names.size >= MAX_NAMES) this.#names.clear();
-      this.#names.set(host, { addresses, until: clock.monotonic() + ADDRESS_MS });
-      return addresses;
-    };
-    // One at a time, because all lookups of the daemon share a few threads.
-    return findKnown() ?? this.#lookups.run("", async () => findKnown() ?? query());
+    const { names } = this.#deps;
+    // One at a time for each guest, because all lookups of the daemon share a few threads.
+    return names.find(host) ?? this.#lookups.run("", () => names.lookUp(host));
   }
 }

@@ -1,4 +1,4 @@
-/** The entry of the proxy's thread. */
+/** The entry of each of the proxy's threads. */
 import { createSecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
 import type { ProxyClients } from "../../domain/index.ts";
@@ -6,6 +6,7 @@ import { realClock } from "../../system/clock.ts";
 import { type CallThread, connectThread } from "../host/thread-calls.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
+import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";
 import { ProxyServer, type ProxyServerDeps } from "./server.ts";
 import { ignoreError } from "./sockets.ts";
 
@@ -15,7 +16,12 @@ export type MainMethods = {
   warn: (message: string) => void;
 };
 
-const { port, trust } = workerData as { port: MessagePort; trust: TrustPaths };
+const { port, trust, budget, index } = workerData as {
+  port: MessagePort;
+  trust: TrustPaths;
+  budget: SharedBudget;
+  index: number;
+};
 const clock = realClock;
 const warn = (message: string): void => void call("warn", message).catch(ignoreError);
 const started = new TrustStore(trust, { warn })
@@ -24,6 +30,7 @@ const started = new TrustStore(trust, { warn })
     const server: ProxyServer = new ProxyServer({
       clock,
       secureContext,
+      budget: new ConnectionBudget(budget, index),
       loadPolicy: (...input) => call("loadPolicy", ...input),
       onRequest: (...input) => void call("onRequest", ...input).catch(ignoreError),
     });

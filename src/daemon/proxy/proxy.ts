@@ -1,4 +1,4 @@
-/** The main thread's side of the proxy, whose thread starts when a guest first needs it. */
+/** The main thread's side of the proxy, whose threads start when guests need them. */
 import { MessageChannel, Worker } from "node:worker_threads";
 import {
   ALL_TRAFFIC,
@@ -12,6 +12,12 @@ import {
 import { type CallThread, connectThread } from "../host/thread-calls.ts";
 import type { TrustPaths } from "../images/source/trust.ts";
 import type { ProxyAddress } from "../runtime/network/node-rules.ts";
+import {
+  ConnectionBudget,
+  createBudget,
+  setGuestCount,
+  type SharedBudget,
+} from "./connection-budget.ts";
 import type { MainMethods, ThreadMethods } from "./proxy-thread.ts";
 
 const RESTART_MS = 1_000;
@@ -21,18 +27,42 @@ interface ProxyDeps {
   readonly log: Log;
   readonly nodeNetwork: NodeNetworkSource;
   readonly trust: TrustPaths;
+  readonly threads: number;
+  /** Of all threads together. */
+  readonly maxConnections: number;
+  /** The threads' compiled entry file. */
+  readonly entry?: URL;
+}
+
+/** Guests of templates and of the warm pool have no id. */
+interface Filter {
+  readonly onPort: (port: number) => void;
+  readonly slot: Slot;
+  guestId?: string;
+}
+
+/** The place of one thread. A guest stays in its slot, also when the thread is replaced. */
+interface Slot {
+  readonly index: number;
+  readonly tokens: Set<string>;
+  thread?: { worker: Worker; call: CallThread<ThreadMethods>; isListening: boolean } | undefined;
 }
 
 export class ThreadProxy implements EgressProxy, ProxyAddress {
   readonly #deps: ProxyDeps;
-  /** By token. Guests of templates and of the warm pool have no id. */
-  readonly #filters = new Map<string, { onPort: (port: number) => void; guestId?: string }>();
+  /** By token. */
+  readonly #filters = new Map<string, Filter>();
+  readonly #first: Slot = { index: 0, tokens: new Set() };
+  readonly #slots = [this.#first];
+  readonly #budget: SharedBudget;
   #clients: ProxyClients | undefined;
-  #thread: { worker: Worker; call: CallThread<ThreadMethods> } | undefined;
   #isClosed = false;
 
   constructor(deps: ProxyDeps) {
     this.#deps = deps;
+    this.#budget = createBudget(deps.maxConnections, deps.threads);
+    for (let index = 1; index < deps.threads; index++)
+      this.#slots.push({ index, tokens: new Set() });
   }
 
   serve(clients: ProxyClients): void {
@@ -40,15 +70,16 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
   }
 
   createAuthority = async (project: string | undefined) =>
-    this.#start()("createAuthority", project);
+    this.#start(this.#first)("createAuthority", project);
 
   async refresh(guestId?: string): Promise<void> {
-    const call = this.#start();
     // A sandbox has two guests during a rollback.
-    const tokens = [...this.#filters].flatMap(([token, filter]) =>
-      guestId !== undefined && filter.guestId === guestId ? token : [],
+    const calls = [...this.#filters].flatMap(([token, filter]) =>
+      guestId !== undefined && filter.guestId === guestId
+        ? this.#start(filter.slot)("refresh", token)
+        : [],
     );
-    await Promise.all((tokens.length > 0 ? tokens : [""]).map((token) => call("refresh", token)));
+    await Promise.all(calls.length > 0 ? calls : [this.#start(this.#first)("refresh", "")]);
   }
 
   assign(token: string, guestId: string): void {
@@ -56,27 +87,45 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     if (filter === undefined) return;
     filter.guestId = guestId;
     // The thread may still have the policy of a guest without an id.
-    this.#thread?.call("refresh", token).catch(() => undefined);
+    filter.slot.thread?.call("refresh", token).catch(() => undefined);
   }
 
   watchPort(token: string, onPort: (port: number) => void): () => void {
-    this.#filters.set(token, { onPort });
-    this.#add(token);
+    const slot = this.#chooseSlot();
+    slot.tokens.add(token);
+    this.#filters.set(token, { onPort, slot });
+    setGuestCount(this.#budget, this.#filters.size);
+    this.#add(slot, token);
     return () => {
+      slot.tokens.delete(token);
       this.#filters.delete(token);
-      this.#thread?.call("remove", token).catch(() => undefined);
+      setGuestCount(this.#budget, this.#filters.size);
+      slot.thread?.call("remove", token).catch(() => undefined);
     };
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#thread?.worker.terminate();
+    await Promise.all(this.#slots.map(async ({ thread }) => thread?.worker.terminate()));
   }
 
-  /** A thread that fails is replaced, and then gets all tokens. */
-  #add(token: string): void {
+  /**
+   * Takes the listening thread with the fewest guests. If that has any, one more thread starts for
+   * later guests, so that no guest waits for it.
+   */
+  #chooseSlot(): Slot {
+    const slot = this.#slots.reduce((best, one) =>
+      one.thread?.isListening === true && one.tokens.size < best.tokens.size ? one : best,
+    );
+    const next = this.#slots.find(({ thread }) => thread?.isListening !== true);
+    if (slot.tokens.size > 0 && next !== undefined && !this.#isClosed) this.#start(next);
+    return slot;
+  }
+
+  /** A thread that fails is replaced, and then gets all tokens of its slot. */
+  #add(slot: Slot, token: string): void {
     if (!this.#isClosed)
-      this.#start()("add", token).then(
+      this.#start(slot)("add", token).then(
         (port) => this.#filters.get(token)?.onPort(port),
         () => undefined,
       );
@@ -93,31 +142,37 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     return { guestId: "", secrets: [], network: { allowOut: [], denyOut: [ALL_TRAFFIC] }, node };
   };
 
-  #start(): CallThread<ThreadMethods> {
+  #start(slot: Slot): CallThread<ThreadMethods> {
     if (this.#isClosed) throw new AppError("daemon_draining");
-    if (this.#thread !== undefined) return this.#thread.call;
-    const { clock, log, trust } = this.#deps;
+    if (slot.thread !== undefined) return slot.thread.call;
+    const { clock, log, trust, entry = new URL("./proxy-thread.js", import.meta.url) } = this.#deps;
     const { port1, port2: port } = new MessageChannel();
-    const worker = new Worker(new URL("./proxy-thread.js", import.meta.url), {
+    const worker = new Worker(entry, {
       name: "proxy",
       execArgv: [],
-      workerData: { port, trust },
+      workerData: { port, trust, budget: this.#budget, index: slot.index },
       transferList: [port],
     });
     worker.on("error", (err) => log.error("the proxy's thread has failed", { err }));
     worker.once("exit", () => {
-      this.#thread = undefined;
+      slot.thread = undefined;
       port1.close();
-      for (const { onPort } of this.#filters.values()) onPort(0);
+      new ConnectionBudget(this.#budget, slot.index).clear();
+      for (const token of slot.tokens) this.#filters.get(token)?.onPort(0);
       if (!this.#isClosed)
-        clock.after(RESTART_MS, () => this.#filters.forEach((_filter, token) => this.#add(token)));
+        clock.after(RESTART_MS, () => slot.tokens.forEach((token) => this.#add(slot, token)));
     });
     const own: MainMethods = {
       loadPolicy: this.#loadPolicy,
       onRequest: (...input) => this.#clients?.onRequest(...input),
       warn: (detail) => log.warn("the proxy has met an error", { detail }),
     };
-    this.#thread = { worker, call: connectThread(port1, own) };
-    return this.#thread.call;
+    const thread = { worker, call: connectThread<ThreadMethods>(port1, own), isListening: false };
+    slot.thread = thread;
+    thread.call("refresh", "").then(
+      () => (thread.isListening = true),
+      () => undefined,
+    );
+    return thread.call;
   }
 }

@@ -4,18 +4,17 @@
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import { HostCertificates } from "./certificates.ts";
+import type { ConnectionBudget } from "./connection-budget.ts";
 import { type ConnectionDeps, ProxyConnection } from "./connection.ts";
+import { NameCache } from "./name-cache.ts";
 import { ProxyClient, type RoutedPolicy } from "./proxy-client.ts";
 import { ignoreError, peek } from "./sockets.ts";
 
 const PREAMBLE = { addressAt: 32, portAt: 36, hasPolicyAt: 38, bytes: 39 };
 const PREAMBLE_MS = 10_000;
-/** The daemon's other work needs descriptors too. */
-const MAX_CONNECTIONS = 16_384;
-/** The second half of them is for guests with fewer connections than this. */
-const RESERVED_PER_GUEST = 16;
 
-export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates"> {
+export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates" | "names"> {
+  readonly budget: ConnectionBudget;
   /** @param hasPolicy the guest has rules or secrets, and must not get the node's default */
   readonly loadPolicy: (token: string, hasPolicy: boolean) => Promise<RoutedPolicy>;
 }
@@ -23,16 +22,19 @@ export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates"> {
 export class ProxyServer {
   readonly #deps: ProxyServerDeps & ConnectionDeps;
   readonly #clients = new Map<string, { client: ProxyClient; hasPolicy: boolean }>();
-  #open = 0;
   readonly #listener = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
-    this.#open++;
-    socket.once("close", () => this.#open--);
+    const release = this.#deps.budget.take();
+    if (release === undefined) return void socket.destroy();
+    socket.once("close", release);
     this.#accept(socket.on("error", ignoreError)).catch(() => socket.destroy());
   });
 
   constructor(deps: ProxyServerDeps) {
-    this.#deps = { ...deps, certificates: new HostCertificates() };
-    this.#listener.maxConnections = MAX_CONNECTIONS;
+    this.#deps = {
+      ...deps,
+      certificates: new HostCertificates(),
+      names: new NameCache(deps.clock),
+    };
   }
 
   /** @returns the port on the host's loopback */
@@ -70,8 +72,7 @@ export class ProxyServer {
       bytes.length < PREAMBLE.bytes ? undefined : bytes,
     );
     const known = this.#clients.get(preamble?.toString("latin1", 0, PREAMBLE.addressAt) ?? "");
-    const hasRoom =
-      this.#open <= MAX_CONNECTIONS / 2 || (known?.client.sockets.size ?? 0) < RESERVED_PER_GUEST;
+    const hasRoom = this.#deps.budget.allows(known?.client.sockets.size ?? 0);
     const release = hasRoom ? known?.client.reserve() : undefined;
     if (preamble === undefined || known === undefined || release === undefined)
       return void socket.destroy();

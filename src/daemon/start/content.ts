@@ -1,7 +1,7 @@
 /** Starts the work on stored content: collection, merges and repairs. */
-import { availableParallelism } from "node:os";
 import { isAbsolute } from "node:path";
 import { findConcurrency, volumeKey, type HashOptions } from "../../domain/index.ts";
+import { usableCores } from "../host/effects/own-limits.ts";
 import { ContentScrub } from "../control/content/content-scrub.ts";
 import { startMerges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
@@ -34,7 +34,7 @@ export function startContentWork(
     ];
     const findProject = (key: string) =>
       isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
-    const concurrency = findConcurrency(availableParallelism()).merges;
+    const concurrency = findConcurrency(usableCores()).merges;
     queues.push(startMerges({ ...state, concurrency, layers, list, findProject, isMoving }));
   }
   return {

@@ -1,16 +1,19 @@
 /** The part of the composition root that runs guests: driver, sandboxes, replicas, references. */
-import { availableParallelism, networkInterfaces, totalmem } from "node:os";
+import { networkInterfaces, totalmem } from "node:os";
 import {
   AppError,
   type CheckpointFiles,
   type DriverSnapshot,
   type EgressProxy,
   type ForeignSandboxes,
+  findConcurrency,
   findMemoryReserveBytes,
+  findProxyConnections,
   type PacketForwarder,
   type RuntimeDriver,
   supportsMounts,
 } from "../../domain/index.ts";
+import { readDescriptorLimit, usableCores } from "../host/effects/own-limits.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory, usableMemory } from "../host/effects/memory.ts";
@@ -117,7 +120,14 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   await nodeNetwork.start();
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
   const trust = { ...trustPaths(process.env, config.registry_ca_file), hostDirs: [] };
-  const proxy = new ThreadProxy({ clock, log, nodeNetwork, trust });
+  const proxy = new ThreadProxy({
+    clock,
+    log,
+    nodeNetwork,
+    trust,
+    threads: findConcurrency(usableCores()).proxyThreads,
+    maxConnections: findProxyConnections(usableCores(), readDescriptorLimit()),
+  });
   opened.push(() => proxy.close());
   const forwarder = new ThreadForwarder({ clock, random, log });
   opened.push(() => forwarder.close());
@@ -193,7 +203,7 @@ export async function createRuntime(
     memory,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
-    cpuCount: availableParallelism(),
+    cpuCount: usableCores(),
     onStarted: (milliseconds) => metrics.sandboxStarted(milliseconds),
     onWoken: (milliseconds) => metrics.sandboxWoken(milliseconds),
   });

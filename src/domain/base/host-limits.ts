@@ -38,8 +38,17 @@ export function findConcurrency(cores: number) {
     merges: scale(2, 1 / 8, 16),
     /** The threads of libuv, which serve files, the catalog's flushes and name lookups. */
     poolThreads: scale(4, 1 / 2, 64),
+    /** They start one by one, as guests come. */
+    proxyThreads: scale(1, 1 / 8, 16),
   };
 }
+
+/**
+ * Returns the most connections of all guests to the proxy. Each takes two descriptors, and the
+ * daemon's other work keeps half of them.
+ */
+export const findProxyConnections = (cores: number, descriptorLimit: number): number =>
+  Math.floor(Math.min(findConcurrency(cores).proxyThreads * 16_384, descriptorLimit / 4));
 
 /** Returns the most warm VMs that a host keeps, if its memory allows them. */
 export const findWarmPoolLimits = (cores: number) => ({

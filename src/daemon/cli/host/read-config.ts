@@ -1,7 +1,8 @@
 /** Reads the daemon's configuration from flags, environment and file. */
-import { availableParallelism, hostname } from "node:os";
+import { hostname } from "node:os";
 import type { Command } from "commander";
 import { isNoFile } from "../../../domain/core.ts";
+import { usableCores } from "../../host/effects/own-limits.ts";
 import { usableMemory } from "../../host/effects/memory.ts";
 import { loadConfig, type LoadedConfig } from "../../host/config.ts";
 import { SYSTEM_DATA_DIR, commandDataDir, namedDataDir } from "../../../system/data-folder.ts";
@@ -55,7 +56,7 @@ export async function readUncheckedConfig(
     ]),
   );
   return loadConfig({
-    host: { cores: availableParallelism(), memoryBytes: usableMemory() },
+    host: { cores: usableCores(), memoryBytes: usableMemory() },
     flags,
     environment: io.env,
     hostname: hostname(),

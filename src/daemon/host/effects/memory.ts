@@ -1,34 +1,13 @@
 /** The host's memory, as far as this process and its children may use it. */
-import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { totalmem } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
+import { listGroupFolders, readProcFile } from "./own-limits.ts";
 
 const KIBIBYTE = 1_024;
-const CGROUPS = "/sys/fs/cgroup";
-
-/** Synchronous, because the file is in the kernel's memory, and each start waits for it. */
-function readProcFile(path: string): string {
-  try {
-    return readFileSync(path, "utf8");
-  } catch {
-    return "";
-  }
-}
 
 const numberIn = async (path: string): Promise<number> =>
   Number((await readFile(path, "utf8").catch(() => "")).trim() || NaN);
-
-/** Lists the folders of this process's cgroup and of its ancestors. */
-function listGroupFolders(): string[] {
-  const folders: string[] = [];
-  let group = /^0::(\/.*)$/m.exec(readProcFile("/proc/self/cgroup"))?.[1];
-  while (group !== undefined) {
-    folders.push(join(CGROUPS, group));
-    group = group === "/" ? undefined : dirname(group);
-  }
-  return folders;
-}
 
 /** The host's memory, or the lowest limit of this cgroup and its ancestors. */
 export function usableMemory(): number {

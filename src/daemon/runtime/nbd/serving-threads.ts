@@ -3,9 +3,9 @@
  * neither wait for another thread nor pay for its memory. A thread that dies or hangs only loses
  * its connections: QEMU sends its unanswered reads again on the next one.
  */
-import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
 import { errorText, type CompactManifest } from "../../../domain/core.ts";
+import { usableCores } from "../../host/effects/own-limits.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import type { FromServer, ServedGuest } from "./messages.ts";
 import { ThreadServer, type FromThread, type ThreadSetup, type ToThread } from "./thread-server.ts";
@@ -120,7 +120,7 @@ export class ServingThreads {
   }
 
   #addThreadIfNeeded(): void {
-    const { entry, maxThreads = Math.min(MAX_THREADS, availableParallelism()) } = this.#options;
+    const { entry, maxThreads = Math.min(MAX_THREADS, usableCores()) } = this.#options;
     if (this.#threads.size >= maxThreads || !this.#areBusy()) return;
     if (clock.monotonic() - this.#diedAt < RESTART_MS) return;
     let worker: Worker;

@@ -1,8 +1,13 @@
-import { expect, test } from "vitest";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
 import { loadConfig } from "../../../../src/daemon/host/config.ts";
+import { readQuotaCores } from "../../../../src/daemon/host/effects/own-limits.ts";
 import {
   findConcurrency,
   findMemoryReserveBytes,
+  findProxyConnections,
   findWarmPoolLimits,
 } from "../../../../src/domain/index.ts";
 
@@ -41,4 +46,29 @@ test.each([
   [512_000, 5_120],
 ])("a host with %i MiB leaves %i MiB free", (total, reserve) => {
   expect(findMemoryReserveBytes(total * MIB)).toBe(reserve * MIB);
+});
+
+test.each([
+  [["max 100000\n"], Infinity],
+  [["max 100000\n", "250000 100000\n", "800000 100000\n"], 3],
+  [["1000 100000\n"], 1],
+  [[""], Infinity],
+])("cgroups whose cpu.max is %j allow %d cores", (texts, cores) => {
+  const dir = mkdtempSync(join(tmpdir(), "cgroups-"));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const folders = texts.map((text, at) => {
+    const folder = join(dir, String(at));
+    mkdirSync(folder);
+    writeFileSync(join(folder, "cpu.max"), text);
+    return folder;
+  });
+  expect(readQuotaCores([...folders, dir])).toBe(cores);
+});
+
+test.each([
+  [2, 524_288, 16_384],
+  [48, 524_288, 98_304],
+  [96, 65_536, 16_384],
+])("%i cores and %i descriptors allow %i connections to the proxy", (cores, files, count) => {
+  expect(findProxyConnections(cores, files)).toBe(count);
 });

@@ -1,6 +1,5 @@
 /** Starts copies of a running sandbox from a snapshot that exists only meanwhile. */
 import { rm } from "node:fs/promises";
-import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import PQueue from "p-queue";
 import {
@@ -10,6 +9,7 @@ import {
   withoutUndefined,
   findConcurrency,
 } from "../../../../domain/index.ts";
+import { usableCores } from "../../../host/effects/own-limits.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
@@ -68,7 +68,7 @@ export async function forkGuest(
     const save = (live: LiveSandbox) =>
       saveOriginal(live, dir, wanted).finally(() => vms.clocks.soon(sandboxId));
     const { snapshot, copies } = await vms.withLive(sandboxId, save, options);
-    const queue = new PQueue({ concurrency: findConcurrency(availableParallelism()).forks });
+    const queue = new PQueue({ concurrency: findConcurrency(usableCores()).forks });
     const start = (copy: Copy) =>
       queue.add(async () => {
         try {

@@ -1,7 +1,6 @@
 /** Starts new sandboxes from snapshots, and owns the warm pool and the base snapshots for that. */
 import { lstatSync } from "node:fs";
 import { rm } from "node:fs/promises";
-import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import {
   AppError,
@@ -15,6 +14,7 @@ import {
   toGuestSize,
   untilAborted,
 } from "../../../../domain/index.ts";
+import { usableCores } from "../../../host/effects/own-limits.ts";
 import { isEarlierAgent } from "../../guest/guest-agent.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { alreadyExists } from "../folders/sandbox-folders.ts";
@@ -60,7 +60,7 @@ export class SandboxStarts {
     this.#vms = vms;
     this.pool = new WarmPool({
       folder: join(sandboxesDir, POOL_FOLDER),
-      concurrency: Math.max(1, availableParallelism() - 1),
+      concurrency: Math.max(1, usableCores() - 1),
       clock,
       log,
     });

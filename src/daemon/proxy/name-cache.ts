@@ -1,0 +1,43 @@
+/** Looks names up for all guests of one thread. Each guest's rules apply to the result. */
+import { lookup } from "node:dns/promises";
+import { type Clock, RecentValues } from "../../domain/index.ts";
+
+const ADDRESS_MS = 10_000;
+const MAX_NAMES = 4_096;
+
+type Addresses = Promise<readonly string[]>;
+
+const lookUpAll = async (name: string): Addresses =>
+  (await lookup(name, { all: true })).map(({ address }) => address);
+
+export class NameCache {
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #query: (name: string) => Addresses;
+  readonly #names = new RecentValues<{ addresses: Addresses; until: number }>(MAX_NAMES);
+
+  constructor(clock: Pick<Clock, "monotonic">, query = lookUpAll) {
+    this.#clock = clock;
+    this.#query = query;
+  }
+
+  /** Returns a recent result, or that of a lookup which is under way. */
+  find(name: string): Addresses | undefined {
+    const known = this.#names.get(name);
+    return known !== undefined && known.until > this.#clock.monotonic()
+      ? known.addresses
+      : undefined;
+  }
+
+  /** A failure is not kept. */
+  lookUp(name: string): Addresses {
+    const known = this.find(name);
+    if (known !== undefined) return known;
+    const entry = { addresses: this.#query(name), until: Infinity };
+    this.#names.set(name, entry);
+    entry.addresses.then(
+      () => (entry.until = this.#clock.monotonic() + ADDRESS_MS),
+      () => (entry.until = -Infinity),
+    );
+    return entry.addresses;
+  }
+}
