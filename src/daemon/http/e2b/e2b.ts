@@ -54,7 +54,8 @@ export function createGetPath(allowedHosts: readonly string[]): (request: Reques
   const domains = createSandboxDomains(allowedHosts);
   return (request) => {
     const path = getPath(request);
-    if (!domains.isApi(hostName(request.headers.get("host") ?? "")) || isE2bPath(path)) return path;
+    const host = request.headers.get("host") ?? "";
+    if (!/api\./i.test(host) || !domains.isApi(hostName(host)) || isE2bPath(path)) return path;
     return `${E2B_BASE}${path}`;
   };
 }

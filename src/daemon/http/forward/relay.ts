@@ -4,16 +4,10 @@
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { isAppError } from "../../../domain/index.ts";
-import { assertMayAccessInside } from "../middleware/auth.ts";
+import { assertMayAccessInside, mayChange } from "../middleware/auth.ts";
 import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
-import {
-  listenerKind,
-  type AppContext,
-  type AppDeps,
-  type AppMiddleware,
-  type SandboxRelay,
-} from "../kit/ports.ts";
+import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { routePolicy, targetParam } from "../kit/route-table.ts";
 import { forwardingContext } from "./context.ts";
@@ -48,8 +42,9 @@ async function findTargetNode(
       return undefined;
     case "sandbox":
       // The other node trusts this one, and would show everything.
-      if (inside !== undefined && findLocalSandbox(services, targetParam(c)) === undefined) {
-        assertMayAccessInside(c, auth);
+      if (inside !== undefined && !mayChange({ trusted: c.get("trusted") }, auth)) {
+        if (findLocalSandbox(services, targetParam(c)) === undefined)
+          assertMayAccessInside(c, auth);
       }
       // Also for a sandbox of this node, which may have a duplicate.
       return relay.findNode(targetParam(c));
@@ -73,39 +68,40 @@ function findNewNode(
   return isHere ? undefined : nodeId;
 }
 
-export const relayToNode =
-  (deps: Pick<AppDeps, "relay" | "services" | "auth">): AppMiddleware =>
-  async (c, next) => {
-    const { relay, services } = deps;
-    const { incoming, outgoing } = c.env ?? {};
-    const canRelay = relay !== undefined && incoming !== undefined && outgoing !== undefined;
-    if (!canRelay) return next();
-    const isForSandbox = routePolicy(c).target === "sandbox";
-    const leave = isForSandbox ? await relay.gate?.enter(targetParam(c)) : undefined;
-    if (leave !== undefined) outgoing.once("close", leave);
-    if (outgoing.closed) leave?.();
-    c.set("leaveGate", leave);
-    const node =
-      listenerKind(c) === "member"
-        ? findNewNode(services, relay, c)
-        : await findTargetNode(deps, relay, c);
-    if (node === undefined) return next();
-    leave?.();
-    c.set("passedOn", true);
-    const clientGone = new AbortController();
-    outgoing.once("close", () => clientGone.abort());
-    const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
-    // The other node must not see the secret.
-    const { authorization: _token, "x-api-key": _key, ...rest } = endToEndHeaders(incoming.headers);
-    const response = await requestMember(relay, node, {
-      method: incoming.method,
-      path: c.req.path + new URL(c.req.url).search,
-      headers: { ...rest, ...headers },
-      body: incoming,
-      isInteractive: routePolicy(c).upload?.interactive,
-      onBehalfOf,
-      signal: clientGone.signal,
-    });
-    await pipeResponse(response, outgoing);
-    return RESPONSE_ALREADY_SENT;
-  };
+/** Forwards the request, unless this node serves it. @returns undefined in that case */
+export async function relayToNode(
+  deps: Pick<AppDeps, "relay" | "services" | "auth">,
+  c: AppContext,
+): Promise<Response | undefined> {
+  const { relay, services } = deps;
+  const { incoming, outgoing } = c.env ?? {};
+  if (relay === undefined || incoming === undefined || outgoing === undefined) return undefined;
+  const isForSandbox = routePolicy(c).target === "sandbox";
+  const leave = isForSandbox ? await relay.gate?.enter(targetParam(c)) : undefined;
+  if (leave !== undefined) outgoing.on("close", leave);
+  if (outgoing.closed) leave?.();
+  c.set("leaveGate", leave);
+  const node =
+    listenerKind(c) === "member"
+      ? findNewNode(services, relay, c)
+      : await findTargetNode(deps, relay, c);
+  if (node === undefined) return undefined;
+  leave?.();
+  c.set("passedOn", true);
+  const clientGone = new AbortController();
+  outgoing.once("close", () => clientGone.abort());
+  const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
+  // The other node must not see the secret.
+  const { authorization: _token, "x-api-key": _key, ...rest } = endToEndHeaders(incoming.headers);
+  const response = await requestMember(relay, node, {
+    method: incoming.method,
+    path: c.req.path + new URL(c.req.url).search,
+    headers: { ...rest, ...headers },
+    body: incoming,
+    isInteractive: routePolicy(c).upload?.interactive,
+    onBehalfOf,
+    signal: clientGone.signal,
+  });
+  await pipeResponse(response, outgoing);
+  return RESPONSE_ALREADY_SENT;
+}

@@ -42,14 +42,16 @@ export async function countedBody(
 
 /**
  * Limits the body before any handler reads it, by its declared length or by counting it.
+ * @returns a promise only if it counts
  * @throws AppError payload_too_large
  */
-export async function boundBody(c: AppContext, limit?: number): Promise<void> {
+export function boundBody(c: AppContext, limit?: number): Promise<void> | undefined {
   checkDeclaredLength(c.req.header("content-length"), limit);
-  if (c.req.header("transfer-encoding") === undefined) return;
+  if (c.req.header("transfer-encoding") === undefined) return undefined;
   const { url, method, headers, signal } = c.req.raw;
-  const body = await countedBody(c.req.raw, limit);
-  c.req.raw = new Request(url, { method, headers, signal, body });
+  return countedBody(c.req.raw, limit).then((body) => {
+    c.req.raw = new Request(url, { method, headers, signal, body });
+  });
 }
 
 /** @throws AppError unsupported_media_type */

@@ -12,7 +12,10 @@ const CHARACTERS_PER_TURN = 128 * 1024;
 export function isLong(value: unknown, depth = DEPTH): value is object {
   if (typeof value !== "object" || value === null || "toJSON" in value) return false;
   if (Array.isArray(value) && value.length > SHORT_ITEMS) return true;
-  return depth > 0 && Object.values(value).some((part) => isLong(part, depth - 1));
+  if (depth === 0) return false;
+  for (const part of Object.values(value))
+    if (typeof part === "object" && isLong(part, depth - 1)) return true;
+  return false;
 }
 
 /** Returns the bytes of `JSON.stringify(value)`. The value must not change until all are read. */

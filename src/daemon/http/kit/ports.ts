@@ -241,6 +241,8 @@ export interface AppEnv {
     via: string;
     /** Another node serves the request, and has it in its audit trail. */
     passedOn: boolean;
+    /** The response is that of an earlier request with the same Idempotency-Key. */
+    isReplayed: boolean | undefined;
     /** Keeps a move of the request's sandbox from waiting for the request. */
     leaveGate: (() => void) | undefined;
     /** The request's span, if it is traced. */

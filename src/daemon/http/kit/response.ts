@@ -22,21 +22,26 @@ export const API_HEADERS: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
+const WITH_API_HEADERS = new WeakSet<Response>();
+
+/** Reports whether `json` has made the response. */
+export const hasApiHeaders = (response: Response): boolean => WITH_API_HEADERS.has(response);
+
 /** Creates a JSON response. One with a long list is sent in chunks, unless it is an error. */
-export const json = (
+export function json(
   value: unknown,
   status = 200,
   headers?: Readonly<Record<string, string>>,
-): Response =>
-  new Response(
+): Response {
+  const response = new Response(
     status === 200 && isLong(value)
       ? ReadableStream.from(jsonInChunks(value))
       : JSON.stringify(value),
-    {
-      status,
-      headers: headers === undefined ? { ...API_HEADERS } : { ...API_HEADERS, ...headers },
-    },
+    { status, headers: headers === undefined ? API_HEADERS : { ...API_HEADERS, ...headers } },
   );
+  WITH_API_HEADERS.add(response);
+  return response;
+}
 
 /** Creates an RFC 9457 response. Errors other than AppError become `internal`, without details. */
 export function problem(

@@ -93,7 +93,8 @@ const UNDECLARED = local("admin");
 /** For a change that gets 404 or 405. */
 const UNMATCHED_CHANGE = local("use");
 
-export const isChange = (method: string): boolean => !["GET", "HEAD", "OPTIONS"].includes(method);
+export const isChange = (method: string): boolean =>
+  method !== "GET" && method !== "HEAD" && method !== "OPTIONS";
 
 /** Converts `/v1/jobs/{id}` to the router's syntax. */
 export const routerPath = (path: string): string => path.replaceAll(/\{(\w+)\}/g, ":$1");
@@ -143,21 +144,58 @@ function selectPolicy(method: string, matches: readonly RouterRoute[]): RoutePol
   return POLICIES.get(endpoint.handler) ?? UNDECLARED;
 }
 
+const PATTERNS = new Map<string, string>();
+
+function toPattern(path: string): string {
+  let pattern = PATTERNS.get(path);
+  if (pattern === undefined) {
+    pattern = path.replace("/:version{v[0-9]}", "").replaceAll(/:(\w+)(?:\{[^}]*\})?/g, "{$1}");
+    PATTERNS.set(path, pattern);
+  }
+  return pattern;
+}
+
+interface MatchedRoute {
+  readonly policy: RoutePolicy;
+  readonly pattern: string;
+  /** Decoded path parameter that names the target. */
+  readonly target: string;
+}
+
+/** Each step of a request asks for its route. */
+const MATCHED = new WeakMap<AppContext, MatchedRoute>();
+
+function findRoute(c: AppContext): MatchedRoute {
+  const known = MATCHED.get(c);
+  if (known !== undefined) return known;
+  const matches = matchedRoutes(c);
+  const policy = selectPolicy(c.req.method, matches);
+  const path = matches.findLast(({ method }) => method !== "ALL")?.path;
+  const parameter = PATH_PARAMETERS[policy.target];
+  let target = "";
+  if (parameter !== undefined) {
+    // In middleware, `c.req.param` has only the parameters of the middleware's own path.
+    const index = matches.find(isEndpoint)?.path.split("/").indexOf(`:${parameter}`) ?? -1;
+    target = tryDecodeURIComponent(c.req.path.split("/")[index] ?? "");
+  }
+  const route = { policy, pattern: path === undefined ? "unmatched" : toPattern(path), target };
+  MATCHED.set(c, route);
+  return route;
+}
+
 /** Returns the policy of the route that serves the request. */
-export const routePolicy = (c: AppContext): RoutePolicy =>
-  selectPolicy(c.req.method, matchedRoutes(c));
+export const routePolicy = (c: AppContext): RoutePolicy => findRoute(c).policy;
+
+/** Pattern of the matching route with OpenAPI's braces, or `unmatched`. */
+export const routePattern = (c: AppContext): string => findRoute(c).pattern;
 
 /**
  * Returns the path parameter that names the route's target, decoded as for the handler. Names of
  * sandboxes and volumes are qualified by the caller's project.
  */
 export function targetParam(c: AppContext): string {
-  // In middleware, `c.req.param` has only the parameters of the middleware's own path.
-  const parts = matchedRoutes(c).find(isEndpoint)?.path.split("/") ?? [];
-  const { target } = routePolicy(c);
-  const index = parts.indexOf(`:${PATH_PARAMETERS[target] ?? ""}`);
-  const text = tryDecodeURIComponent(c.req.path.split("/")[index] ?? "");
-  return target === "node" ? text : ownReference(c.get("caller")?.project, text);
+  const { policy, target } = findRoute(c);
+  return policy.target === "node" ? target : ownReference(c.get("caller")?.project, target);
 }
 
 export type FindPolicy = (method: string, path: string) => RoutePolicy;

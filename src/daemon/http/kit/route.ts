@@ -60,7 +60,9 @@ export function route<Q extends ZodType = typeof noQuery, B extends ZodType = z.
     register(app, deps) {
       const serve = async (c: AppContext) =>
         handle(deps.scope(deps, c), c, {
-          query: readQuery(c, query) as output<Q>,
+          query: (query === noQuery && !c.req.url.includes("?")
+            ? {}
+            : readQuery(c, query)) as output<Q>,
           body: (body === undefined
             ? undefined
             : await readBody(c, body, mayOmitBody)) as output<B>,

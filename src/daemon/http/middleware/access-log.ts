@@ -3,12 +3,10 @@
  * error's own level with its causes. The query string is left out, because it may contain an
  * artifact's token.
  */
-import type { Clock, Log } from "../../../domain/index.ts";
+import type { Log } from "../../../domain/index.ts";
 import { failureText, toAppError } from "../kit/response.ts";
-import { listenerKind, type AppMiddleware } from "../kit/ports.ts";
-import { routePattern } from "./metrics.ts";
-
-const isRead = (method: string): boolean => ["GET", "HEAD", "OPTIONS"].includes(method);
+import { listenerKind, type AppContext } from "../kit/ports.ts";
+import { isChange, routePattern } from "../kit/route-table.ts";
 
 /** Logs the details that a 5xx response hides. */
 export function logFailure(log: Log, error: unknown, fields: Record<string, unknown>): void {
@@ -19,21 +17,16 @@ export function logFailure(log: Log, error: unknown, fields: Record<string, unkn
   else log.warn("request failed", detail);
 }
 
-export const accessLog =
-  (log: Log, clock: Clock): AppMiddleware =>
-  async (c, next) => {
-    const started = clock.monotonic();
-    await next();
-    const fields = {
-      request_id: c.get("requestId"),
-      method: c.req.method,
-      route: routePattern(c),
-      path: c.req.path,
-      status: c.res.status,
-      ms: Math.round((clock.monotonic() - started) * 100) / 100,
-      actor: c.get("actor") ?? "anonymous",
-      door: listenerKind(c),
-    };
-    if (isRead(c.req.method)) log.debug("request", fields);
-    else log.info("request", fields);
-  };
+export function logRequest(log: Log, c: AppContext, status: number, ms: number): void {
+  const { method, path } = c.req;
+  log[isChange(method) ? "info" : "debug"]("request", {
+    request_id: c.get("requestId"),
+    method,
+    route: routePattern(c),
+    path,
+    status,
+    ms: Math.round(ms * 100) / 100,
+    actor: c.get("actor") ?? "anonymous",
+    door: listenerKind(c),
+  });
+}

@@ -4,9 +4,8 @@
  */
 import { tryDecodeURIComponent } from "hono/utils/url";
 import { isAppError, isSandboxId, type Services } from "../../../domain/index.ts";
-import type { AppContext, AppMiddleware, RouteDeps } from "../kit/ports.ts";
-import { isChange, routePolicy } from "../kit/route-table.ts";
-import { routePattern } from "./metrics.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 
 export type SubjectDeps = Pick<RouteDeps, "servicesFor">;
 
@@ -68,12 +67,9 @@ export function setSubject(deps: SubjectDeps, c: AppContext, named: NamedInPath)
 }
 
 /** Runs before the handler, after which the object may be gone, or have another name. */
-export const noteSubject =
-  (deps: SubjectDeps): AppMiddleware =>
-  (c, next) => {
-    // The page signs its visitor in later.
-    const isAudited = isChange(c.req.method) || routePolicy(c).inside !== undefined;
-    const id = isAudited && !c.req.path.startsWith("/ui/") ? findSubjectId(deps, c) : undefined;
-    if (id !== undefined) c.set("subject", id);
-    return next();
-  };
+export function noteSubject(deps: SubjectDeps, c: AppContext): void {
+  if (!isChange(c.req.method) && routePolicy(c).inside === undefined) return;
+  // The page signs its visitor in later.
+  const id = c.req.path.startsWith("/ui/") ? undefined : findSubjectId(deps, c);
+  if (id !== undefined) c.set("subject", id);
+}

@@ -4,17 +4,10 @@
  */
 import { reaches } from "../../../domain/index.ts";
 import { toAppError } from "../kit/response.ts";
-import {
-  callerAddress,
-  type AppContext,
-  type AppMiddleware,
-  type AuditRow,
-  type RouteDeps,
-} from "../kit/ports.ts";
-import { isChange, routePolicy } from "../kit/route-table.ts";
+import { callerAddress, type AppContext, type AuditRow, type RouteDeps } from "../kit/ports.ts";
+import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 import { createAuditWriter } from "./audit-writer.ts";
 import { findSubjectId, namedInPath, type SubjectDeps } from "./audit-subject.ts";
-import { routePattern } from "./metrics.ts";
 
 /** The changed resource, from the handler, the path or the Location header. */
 const auditSubject = (deps: SubjectDeps, c: AppContext): string =>
@@ -28,7 +21,7 @@ function isWritten(c: AppContext, isRefused: boolean): boolean {
   const { role, inside } = routePolicy(c);
   if (isRefused || inside !== undefined) return true;
   const reads = role !== "open" && !reaches(role, "use");
-  return isChange(c.req.method) && !reads && !c.res.headers.has("idempotency-replayed");
+  return isChange(c.req.method) && !reads && c.get("isReplayed") !== true;
 }
 
 const toAuditRow = (c: AppContext, subject: string, result: string, status: number): AuditRow => {
@@ -60,16 +53,16 @@ type AuditDeps = Pick<RouteDeps, "audit" | "log" | "clock">;
 export const auditPart = (deps: AuditDeps, c: AppContext, subject: string): Promise<void> =>
   createAuditWriter(deps.audit, deps.log, deps.clock)(toAuditRow(c, subject, "ok", 201), false);
 
-export function audit(deps: AuditDeps & SubjectDeps): AppMiddleware {
+/** The function runs after the handler. It returns a promise only if it writes a row. */
+export function createAudit(deps: AuditDeps & SubjectDeps) {
   const write = createAuditWriter(deps.audit, deps.log, deps.clock);
-  return async (c, next) => {
-    await next();
+  return (c: AppContext): Promise<void> | undefined => {
     const failure = c.get("failure");
-    if (c.get("passedOn") && failure === undefined) return;
+    if (failure === undefined && c.get("passedOn")) return undefined;
     const result = failure === undefined ? undefined : toAppError(failure);
     const isRefused = result !== undefined && [401, 403, 429].includes(result.row.status);
-    if (!isWritten(c, isRefused)) return;
+    if (!isWritten(c, isRefused)) return undefined;
     const row = toAuditRow(c, auditSubject(deps, c), result?.code ?? "ok", c.res.status);
-    await write(row, isRefused);
+    return write(row, isRefused);
   };
 }

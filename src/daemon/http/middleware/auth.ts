@@ -8,7 +8,7 @@ import { AppError, reaches, type Caller } from "../../../domain/index.ts";
 import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 import { type TokenCipher, callerAddress, listenerKind } from "../kit/ports.ts";
-import type { AppContext, AppMiddleware, AuthConfig, ListenerKind } from "../kit/ports.ts";
+import type { AppContext, AuthConfig, ListenerKind } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
 import { readVolumeToken } from "../kit/volume-tokens.ts";
 
@@ -46,32 +46,38 @@ function assertRole(c: AppContext, caller: Caller): void {
   );
 }
 
+function admit(c: AppContext, caller: Caller): void {
+  c.set("actor", caller.actor);
+  c.set("caller", caller);
+  c.set("trusted", isTrusted(caller));
+  assertRole(c, caller);
+}
+
 /**
  * Sets the caller. Leaves paths below `/ui/` to the status page, which has its own sign-in.
+ * @returns a promise only if a volume's token has to be decrypted
  * @throws AppError unauthorized, forbidden, too_many_requests
  */
-export const authenticate =
-  (identify: Identify, cipher?: TokenCipher): AppMiddleware =>
-  async (c, next) => {
-    c.set("actor", "anonymous");
-    c.set("from", callerAddress(c));
-    if (c.env?.authError !== undefined) throw c.env.authError;
-    const passed = listenerKind(c) === "member" ? forwardedCaller(c) : undefined;
-    if (passed !== undefined) {
-      c.set("from", passed.from);
-      c.set("via", passed.via);
-    }
-    const header =
-      passed === undefined && routePolicy(c).takesVolumeToken
-        ? await readVolumeToken(c, cipher)
-        : (name: string) => c.req.header(name);
-    const caller = passed?.caller ?? identify(listenerKind(c), header, callerAddress(c));
-    c.set("actor", caller.actor);
-    c.set("caller", caller);
-    c.set("trusted", isTrusted(caller));
-    assertRole(c, caller);
-    await next();
-  };
+export function authenticate(
+  c: AppContext,
+  identify: Identify,
+  cipher?: TokenCipher,
+): Promise<void> | undefined {
+  const listener = listenerKind(c);
+  const from = callerAddress(c);
+  c.set("actor", "anonymous");
+  c.set("from", from);
+  if (c.env?.authError !== undefined) throw c.env.authError;
+  const passed = listener === "member" ? forwardedCaller(c) : undefined;
+  if (passed !== undefined) {
+    c.set("from", passed.from);
+    c.set("via", passed.via);
+  } else if (routePolicy(c).takesVolumeToken) {
+    return readVolumeToken(c, cipher).then((header) => admit(c, identify(listener, header, from)));
+  }
+  admit(c, passed?.caller ?? identify(listener, (name) => c.req.header(name), from));
+  return undefined;
+}
 
 /** Reports whether the caller may make changes and see secrets. */
 export const mayChange = (caller: { trusted: boolean }, auth: AuthConfig): boolean =>

@@ -3,14 +3,14 @@
  * reads them. Uploads have no such limit.
  */
 import { boundBody } from "../kit/body.ts";
-import type { AppMiddleware } from "../kit/ports.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 
-/** @throws AppError payload_too_large */
-export const bodyLimit: AppMiddleware = async (c, next) => {
-  if (isChange(c.req.method)) {
-    const { upload, maxBodyBytes } = routePolicy(c);
-    if (upload === undefined) await boundBody(c, maxBodyBytes);
-  }
-  await next();
-};
+/**
+ * @returns a promise only if the body has to be counted
+ * @throws AppError payload_too_large
+ */
+export function limitBody(c: AppContext): Promise<void> | undefined {
+  const { upload, maxBodyBytes } = routePolicy(c);
+  return isChange(c.req.method) && upload === undefined ? boundBody(c, maxBodyBytes) : undefined;
+}

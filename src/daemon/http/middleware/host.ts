@@ -5,7 +5,7 @@
  */
 import { isIP } from "node:net";
 import { AppError } from "../../../domain/index.ts";
-import { listenerKind, type AppMiddleware, type ListenerKind } from "../kit/ports.ts";
+import type { ListenerKind } from "../kit/ports.ts";
 
 /**
  * Extracts the lower-case host name from a Host header, without port, brackets and trailing dot.
@@ -72,10 +72,3 @@ export function createHostCheck(allowedHosts: readonly string[]): HostCheck {
     if (passed.size < 64) passed.add(header);
   };
 }
-
-export const hostMiddleware =
-  (check: HostCheck): AppMiddleware =>
-  async (c, next) => {
-    check(listenerKind(c), c.req.header("host"));
-    await next();
-  };

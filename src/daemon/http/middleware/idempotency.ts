@@ -4,12 +4,15 @@
  * failed request has changed nothing, so its key may be used again. Each caller has its own keys.
  */
 import { createHash } from "node:crypto";
+import type { Next } from "hono";
 import { AppError, callerKey, sortKeys } from "../../../domain/index.ts";
 import { readBodyText } from "../kit/body.ts";
-import type { AppContext, AppMiddleware, IdempotencyPort, StoredResponse } from "../kit/ports.ts";
+import { CUBE_API_BASE, E2B_BASE } from "../kit/ports.ts";
+import type { AppContext, IdempotencyPort, StoredResponse } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 
 const KEY = /^[\x21-\x7e]{1,255}$/;
+const DIALECTS = new RegExp(`^(?:/v1|${E2B_BASE}|${CUBE_API_BASE})(?:/|$)`);
 const KEPT_HEADERS = ["content-type", "location"];
 
 /**
@@ -63,30 +66,38 @@ async function captureResponse(c: AppContext): Promise<StoredResponse> {
   return { status, headers: Object.fromEntries(kept), body: body.toString() };
 }
 
-/** @throws AppError invalid_request, idempotency_mismatch, idempotency_in_progress */
-export const idempotency =
-  (port: IdempotencyPort): AppMiddleware =>
-  async (c, next) => {
-    const header = c.req.header("idempotency-key");
-    if (header === undefined || !isChange(c.req.method)) return next();
-    const { replayable, upload } = routePolicy(c);
-    // An upload can't be hashed without reading it, and importing a bundle twice has no effect.
-    if (replayable === false || upload !== undefined) return next();
-    if (!KEY.test(header)) {
-      throw new AppError("invalid_request", "Idempotency-Key must be 1 to 255 visible characters");
-    }
-    const key = `${callerKey(c.get("caller"))} ${header}`;
-    const begun = await port.begin(key, await requestHash(c));
-    if (begun.state === "replay") {
-      c.res = replay(begun.answer);
-      return;
-    }
-    try {
-      await next();
-    } catch (error) {
-      await port.abandon(key);
-      throw error;
-    }
-    if (c.res.status >= 400) await port.abandon(key);
-    else await port.finish(key, await captureResponse(c), c.get("caller").project);
-  };
+/** Returns the request's key, unless its route ignores keys. @throws AppError invalid_request */
+export function findIdempotencyKey(c: AppContext): string | undefined {
+  const header = isChange(c.req.method) ? c.req.header("idempotency-key") : undefined;
+  if (header === undefined || !DIALECTS.test(c.req.path)) return undefined;
+  const { replayable, upload } = routePolicy(c);
+  // An upload can't be hashed without reading it, and importing a bundle twice has no effect.
+  if (replayable === false || upload !== undefined) return undefined;
+  if (!KEY.test(header)) {
+    throw new AppError("invalid_request", "Idempotency-Key must be 1 to 255 visible characters");
+  }
+  return `${callerKey(c.get("caller"))} ${header}`;
+}
+
+/** @throws AppError idempotency_mismatch, idempotency_in_progress */
+export async function serveOnce(
+  port: IdempotencyPort,
+  key: string,
+  c: AppContext,
+  next: Next,
+): Promise<void> {
+  const begun = await port.begin(key, await requestHash(c));
+  if (begun.state === "replay") {
+    c.res = replay(begun.answer);
+    c.set("isReplayed", true);
+    return;
+  }
+  try {
+    await next();
+  } catch (error) {
+    await port.abandon(key);
+    throw error;
+  }
+  if (c.res.status >= 400) await port.abandon(key);
+  else await port.finish(key, await captureResponse(c), c.get("caller").project);
+}

@@ -3,20 +3,19 @@
  * Other programs send neither header.
  */
 import { AppError } from "../../../domain/index.ts";
-import { listenerKind, type AppMiddleware } from "../kit/ports.ts";
+import { listenerKind, type AppContext } from "../kit/ports.ts";
 import { isChange } from "../kit/route-table.ts";
 
-export const sameOrigin: AppMiddleware = async (c, next) => {
-  if (isChange(c.req.method) && listenerKind(c) === "tcp") {
-    const site = c.req.header("sec-fetch-site");
-    const origin = c.req.header("origin");
-    const foreignSite = site !== undefined && site !== "same-origin" && site !== "none";
-    if (foreignSite || (origin !== undefined && !isOwnOrigin(origin, c.req.header("host")))) {
-      throw new AppError("forbidden", "changes from a page of another site are not allowed");
-    }
+/** @throws AppError forbidden */
+export function assertSameOrigin(c: AppContext): void {
+  if (!isChange(c.req.method) || listenerKind(c) !== "tcp") return;
+  const site = c.req.header("sec-fetch-site");
+  const origin = c.req.header("origin");
+  const foreignSite = site !== undefined && site !== "same-origin" && site !== "none";
+  if (foreignSite || (origin !== undefined && !isOwnOrigin(origin, c.req.header("host")))) {
+    throw new AppError("forbidden", "changes from a page of another site are not allowed");
   }
-  await next();
-};
+}
 
 function isOwnOrigin(origin: string, host: string | undefined): boolean {
   try {

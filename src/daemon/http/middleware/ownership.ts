@@ -3,7 +3,7 @@
  * stopped or deleted. It runs after forwarding, on the node that has the sandbox.
  */
 import { assertMayWorkIn } from "../../../domain/index.ts";
-import type { AppMiddleware, RouteDeps } from "../kit/ports.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { routePolicy, targetParam } from "../kit/route-table.ts";
 
 /**
@@ -11,17 +11,16 @@ import { routePolicy, targetParam } from "../kit/route-table.ts";
  * sandbox, and means another one in each project.
  * @throws AppError sandbox_not_found, also for that of another project; forbidden
  */
-export const checkOwnership =
-  ({ servicesFor }: Pick<RouteDeps, "servicesFor">): AppMiddleware =>
-  async (c, next) => {
-    const { target, ownership } = routePolicy(c);
-    const caller = c.get("caller");
-    const needsOwner = caller.role === "use" && ownership === "sandbox";
-    if (target === "sandbox" && (needsOwner || caller.project !== undefined)) {
-      const { sandboxes } = servicesFor({ trusted: c.get("trusted"), caller });
-      const sandbox = sandboxes.get(targetParam(c), { all: true });
-      assertMayWorkIn(caller, sandbox);
-      c.set("sandboxId", sandbox.sandbox_id);
-    }
-    await next();
-  };
+export function checkOwnership(
+  { servicesFor }: Pick<RouteDeps, "servicesFor">,
+  c: AppContext,
+): void {
+  const { target, ownership } = routePolicy(c);
+  const caller = c.get("caller");
+  const needsOwner = caller.role === "use" && ownership === "sandbox";
+  if (target !== "sandbox" || (!needsOwner && caller.project === undefined)) return;
+  const { sandboxes } = servicesFor({ trusted: c.get("trusted"), caller });
+  const sandbox = sandboxes.get(targetParam(c), { all: true });
+  assertMayWorkIn(caller, sandbox);
+  c.set("sandboxId", sandbox.sandbox_id);
+}

@@ -5,14 +5,15 @@
  */
 import { isActiveJob, type Clock, type Services } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import type { AppMiddleware, EventStreams } from "../kit/ports.ts";
+import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { routePolicy } from "../kit/route-table.ts";
 
 const MAX_WAIT_SECONDS = 900;
 
 /** Requested seconds, limited to the maximum, or undefined. */
 export function waitSeconds(prefer: string | undefined): number | undefined {
-  const match = /(?:^|[,;\s])wait\s*=\s*"?(\d{1,9})"?\s*(?:$|[,;])/i.exec(prefer ?? "");
+  if (prefer === undefined) return undefined;
+  const match = /(?:^|[,;\s])wait\s*=\s*"?(\d{1,9})"?\s*(?:$|[,;])/i.exec(prefer);
   return match === null ? undefined : Math.min(Number(match[1]), MAX_WAIT_SECONDS);
 }
 
@@ -44,18 +45,18 @@ function jobEnded(
   });
 }
 
-export const preferWait =
-  (services: Services, clock: Clock, streams: EventStreams): AppMiddleware =>
-  async (c, next) => {
-    await next();
-    if (routePolicy(c).upload !== undefined) return;
-    const seconds = waitSeconds(c.req.header("prefer"));
-    const location = c.res.headers.get("location") ?? "";
-    const jobId = /^\/v1\/jobs\/([^/]+)$/.exec(location)?.[1];
-    if (seconds === undefined || jobId === undefined || c.res.status !== 202) return;
-    const signals = [streams.closing, c.req.raw.signal];
-    await jobEnded(services, clock, jobId, { seconds, signals });
-    const job = services.jobs.get(jobId);
-    // Hono copies the other headers of the first response to this one.
-    c.res = json(job, isActiveJob(job) ? 202 : 200, { "preference-applied": `wait=${seconds}` });
-  };
+/** Call this when the handler has responded with 202. */
+export async function preferWait(
+  { services, clock, streams }: Pick<RouteDeps, "services" | "clock" | "streams">,
+  c: AppContext,
+): Promise<void> {
+  if (routePolicy(c).upload !== undefined || !c.req.path.startsWith("/v1/")) return;
+  const seconds = waitSeconds(c.req.header("prefer"));
+  const jobId = /^\/v1\/jobs\/([^/]+)$/.exec(c.res.headers.get("location") ?? "")?.[1];
+  if (seconds === undefined || jobId === undefined) return;
+  const signals = [streams.closing, c.req.raw.signal];
+  await jobEnded(services, clock, jobId, { seconds, signals });
+  const job = services.jobs.get(jobId);
+  // Hono copies the other headers of the first response to this one.
+  c.res = json(job, isActiveJob(job) ? 202 : 200, { "preference-applied": `wait=${seconds}` });
+}

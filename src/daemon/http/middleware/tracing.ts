@@ -4,9 +4,8 @@
  */
 import { spanErrorCode, type Tracer } from "../../../domain/index.ts";
 import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
-import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
+import { isChange, routePattern, routePolicy, targetParam } from "../kit/route-table.ts";
 import { listenerKind, type AppContext, type AppMiddleware } from "../kit/ports.ts";
-import { routePattern } from "./metrics.ts";
 
 export const traceRequests =
   (tracer: Tracer): AppMiddleware =>

@@ -41,7 +41,7 @@ export function scopeDeps<Deps extends RouteDeps>(deps: Deps, c: AppContext): De
   const caller = c.get("caller");
   const services = deps.servicesFor({ trusted: c.get("trusted"), caller });
   const { project } = caller;
-  if (project === undefined) return { ...deps, services };
+  if (project === undefined) return services === deps.services ? deps : { ...deps, services };
   return {
     ...deps,
     services,

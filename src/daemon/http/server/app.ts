@@ -8,32 +8,18 @@ import { problem } from "../kit/response.ts";
 import { noteUnserved, registerCube } from "../cube/cube.ts";
 import { isForCube, cubeErrorResponse as refuseCube } from "../cube/envelope.ts";
 import { cubeApiErrorResponse, isForCubeApi, registerCubeApi } from "../cube-api/cube-api.ts";
-import { accessLog, logFailure } from "../middleware/access-log.ts";
+import { logFailure } from "../middleware/access-log.ts";
 import { createGetPath, isForE2b, unknownRouteResponse, registerE2b } from "../e2b/e2b.ts";
 import { e2bErrorResponse } from "../e2b/error-response.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
-import { noteSubject } from "../middleware/audit-subject.ts";
-import { audit } from "../middleware/audit.ts";
-import { authenticate } from "../middleware/auth.ts";
-import { bodyLimit } from "../middleware/body-limit.ts";
-import { createHostCheck, hostMiddleware } from "../middleware/host.ts";
-import { idempotency } from "../middleware/idempotency.ts";
-import { createHttpMetrics, measure, routePattern } from "../middleware/metrics.ts";
-import { sameOrigin } from "../middleware/origin.ts";
-import { checkOwnership } from "../middleware/ownership.ts";
-import { preferWait } from "../middleware/prefer-wait.ts";
-import { relayToNode } from "../forward/relay.ts";
-import { requestId } from "../middleware/request-id.ts";
-import { endWithToken } from "../middleware/revocation.ts";
-import { createRevocations } from "../kit/revocations.ts";
-import { noteSandboxUse } from "../middleware/sandbox-use.ts";
-import { secureHeaders } from "../middleware/secure-headers.ts";
+import { createHostCheck } from "../middleware/host.ts";
+import { createHttpMetrics } from "../middleware/metrics.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
 import { openApiDocument } from "../v1/openapi.ts";
+import { requestSteps } from "./request-steps.ts";
+import { CachingRouter } from "./router.ts";
 import { createGate, type Gate } from "./overload/gate.ts";
 import {
-  CUBE_API_BASE,
-  E2B_BASE,
   type AppContext,
   type AppDeps,
   type AppEnv,
@@ -45,6 +31,7 @@ import {
   OPEN,
   addRoute,
   createFindPolicy,
+  routePattern,
   routerPath,
   withPolicy,
   type FindPolicy,
@@ -73,39 +60,26 @@ export function createApp(given: AppDeps): HttpApp {
   const { clock, log } = deps;
   const metrics = createHttpMetrics(deps.metrics, () => streams.size());
   const checkHost = createHostCheck(deps.allowedHosts);
-  const app = new Hono<AppEnv>({ getPath: createGetPath(deps.allowedHosts) });
+  const app = new Hono<AppEnv>({
+    getPath: createGetPath(deps.allowedHosts),
+    router: new CachingRouter(),
+  });
 
-  app.onError((error, c) => {
+  const onError = (error: Error, c: AppContext): Response => {
     c.set("failure", error);
     const fields = { request_id: c.get("requestId"), method: c.req.method, route: routePattern(c) };
     logFailure(log, error, fields);
     if (isForCube(c)) return refuseCube(c, error);
     if (isForCubeApi(c)) return cubeApiErrorResponse(error);
     return isForE2b(c) ? e2bErrorResponse(error) : problem(error, c.get("requestId"));
-  });
+  };
+  app.onError(onError);
   const identify = createIdentify(deps.auth, createTokenCheck(deps.auth, clock));
   const resolve = createResolve(deps, { checkHost, identify, metrics });
   if (deps.tracer !== undefined) app.use(traceRequests(deps.tracer));
   if (deps.awaitResponse !== undefined) app.use(traceGuestResponses(deps.awaitResponse));
-  app.use(
-    requestId(deps.random),
-    accessLog(log, clock),
-    measure(metrics, clock),
-    secureHeaders,
-    audit(deps),
-    hostMiddleware(checkHost),
-    sameOrigin,
-    authenticate(identify, deps.tokenCipher),
-    endWithToken(createRevocations(deps.auth, clock)),
-    relayToNode(deps),
-    noteSubject(deps),
-    checkOwnership(deps),
-    noteSandboxUse(deps),
-    bodyLimit,
-  );
-  app.use("/v1/*", preferWait(deps.services, clock, streams), idempotency(deps.idempotency));
+  app.use(requestSteps(deps, { checkHost, identify, metrics, onError }));
   for (const route of ROUTES) route.register(app, deps);
-  for (const base of [E2B_BASE, CUBE_API_BASE]) app.use(`${base}/*`, idempotency(deps.idempotency));
   const e2bDeps = registerE2b(app, deps);
   if (e2bDeps !== undefined) registerCubeApi(app, e2bDeps);
   registerCube(app, deps);

@@ -136,6 +136,7 @@ function boundBodyTime(
     request.once("end", () => timed.setTimeout(0));
     return;
   }
+  if (request.complete) return;
   const timer = clock.after(REQUEST_MS, () => {
     if (request.complete) return;
     if (request.httpVersionMajor > 1) return void request.destroy();

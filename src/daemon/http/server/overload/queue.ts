@@ -41,17 +41,27 @@ export interface Queued {
   refuse(): void;
 }
 
+/** A request in progress. */
+interface Started {
+  readonly request: Queued;
+  readonly at: number;
+  readonly endTurn: () => void;
+}
+
 export class RequestQueue {
   readonly #clock: Clock;
   readonly #onCapacity: () => void;
   readonly #waiting = new FairQueue<Queued>();
   /** Times of arrival. */
   readonly #arrivals = new FairShares<Queued, number>(WAITING_SHARES);
-  readonly #started = { running: 0, slow: 0 };
+  /** Both have the oldest first. */
+  readonly #running = new Set<Started>();
+  readonly #slow = new Set<Started>();
   readonly #slowByProject = new Map<Queued["project"], number>();
   readonly #overloaded = new Set<Queued["project"]>();
   #meanCostMs = 0;
   #isWatched = false;
+  #isAging = false;
 
   /** @param onCapacity is called when a waiting request may be able to start */
   constructor(clock: Clock, onCapacity: () => void) {
@@ -64,10 +74,10 @@ export class RequestQueue {
   }
 
   get canStart(): boolean {
-    const { running, slow } = this.#started;
-    const next = running < QUEUE_LIMITS.running ? this.#waiting.peek() : undefined;
-    if (next === undefined) return false;
-    return hasShareLeft(SLOW_SHARES, this.#slowByProject.get(next.project) ?? 0, slow);
+    if (this.size === 0 || this.#running.size >= QUEUE_LIMITS.running) return false;
+    if (this.#slow.size === 0) return true;
+    const own = this.#slowByProject.get(this.#waiting.peek()?.project) ?? 0;
+    return hasShareLeft(SLOW_SHARES, own, this.#slow.size);
   }
 
   add(request: Queued): void {
@@ -84,6 +94,8 @@ export class RequestQueue {
     for (const { key } of this.#arrivals.set(project, request, this.#clock.monotonic())) {
       this.#refuse(key);
     }
+    this.#age();
+    if (!this.canStart) this.#keepAging();
     this.#onCapacity();
   }
 
@@ -101,7 +113,16 @@ export class RequestQueue {
     const endTurn = this.#waiting.begin(request.project);
     const ended = request.start();
     if (ended === undefined) endTurn();
-    else this.#count(request, ended, endTurn);
+    else {
+      const started = { request, at: this.#clock.monotonic(), endTurn };
+      this.#running.add(started);
+      const end = (): void => {
+        this.#end(started);
+        if (this.canStart) this.#onCapacity();
+      };
+      ended.then(end, end);
+    }
+    if (this.size > 0) this.#keepAging();
   }
 
   /** Notes how long the start of a request has held the event loop. */
@@ -109,27 +130,42 @@ export class RequestQueue {
     this.#meanCostMs += (Math.min(ms, COST.maxMs) - this.#meanCostMs) / COST.samples;
   }
 
-  #count(request: Queued, ended: Promise<unknown>, endTurn: () => void): void {
-    let stage: "running" | "slow" | undefined;
-    const enter = (next: typeof stage): void => {
-      if (stage !== undefined) this.#started[stage]--;
-      if (next !== undefined) this.#started[next]++;
-      this.#countSlow(request.project, Number(next === "slow") - Number(stage === "slow"));
-      if (stage !== undefined && next === undefined) endTurn();
-      stage = next;
+  #end(started: Started): void {
+    if (this.#slow.delete(started)) this.#countSlow(started.request.project, -1);
+    else if (!this.#running.delete(started)) return;
+    started.endTurn();
+  }
+
+  /** Frees the slots of requests that take long. */
+  #age(): void {
+    if (this.#running.size + this.#slow.size === 0) return;
+    const { runningMs, slowMs } = QUEUE_LIMITS;
+    const now = this.#clock.monotonic();
+    for (const started of this.#running) {
+      if (now - started.at < runningMs) break;
+      if (started.request.staysOpen()) this.#end(started);
+      else {
+        this.#running.delete(started);
+        this.#slow.add(started);
+        this.#countSlow(started.request.project, 1);
+      }
+    }
+    for (const started of this.#slow) {
+      if (now - started.at < runningMs + slowMs) break;
+      this.#end(started);
+    }
+  }
+
+  /** Slots matter only to waiting requests, so a request that starts at once costs no timer. */
+  #keepAging(): void {
+    if (this.#isAging) return;
+    this.#isAging = true;
+    this.#clock.after(QUEUE_LIMITS.runningMs / 10, () => {
+      this.#isAging = false;
+      this.#age();
       if (this.canStart) this.#onCapacity();
-    };
-    const end = (): void => {
-      timer.cancel();
-      enter(undefined);
-    };
-    let timer = this.#clock.after(QUEUE_LIMITS.runningMs, () => {
-      if (request.staysOpen()) return end();
-      timer = this.#clock.after(QUEUE_LIMITS.slowMs, end);
-      enter("slow");
+      if (this.size > 0) this.#keepAging();
     });
-    enter("running");
-    ended.then(end, end);
   }
 
   #countSlow(project: Queued["project"], change: number): void {

@@ -23,7 +23,9 @@ export class Scheduler {
   }
 
   get waiting(): number {
-    return [...this.#queues.values()].reduce((sum, queue) => sum + queue.size, 0);
+    let sum = 0;
+    for (const queue of this.#queues.values()) sum += queue.size;
+    return sum;
   }
 
   queue(name: string): RequestQueue {
@@ -69,7 +71,8 @@ export class Scheduler {
   }
 
   #next(): [string, RequestQueue] | undefined {
-    return [...this.#queues].find(([, queue]) => queue.canStart);
+    for (const entry of this.#queues) if (entry[1].canStart) return entry;
+    return undefined;
   }
 
   #startNext(): RequestQueue | undefined {

@@ -1,0 +1,58 @@
+/**
+ * Responses whose body a handler writes while it arises. Where possible it writes to the connection
+ * itself: a web stream between them costs more than a short command's other work.
+ */
+import { PassThrough, type Writable } from "node:stream";
+import type { AppContext } from "./ports.ts";
+import { API_HEADERS } from "./response.ts";
+
+/** Must end the body, or stop when that is destroyed, which it may be already. */
+type WriteBody = (body: Writable) => void;
+
+const WRITERS = new WeakMap<Response, { readonly type: string; readonly write: WriteBody }>();
+
+/** The page and the Idempotency-Key's store read the body, and HEAD has none. */
+const ownsConnection = (c: AppContext): boolean =>
+  c.env?.incoming?.httpVersionMajor === 1 &&
+  c.req.method !== "HEAD" &&
+  c.req.header("idempotency-key") === undefined;
+
+function toWebStream(write: WriteBody): ReadableStream<Uint8Array> {
+  const body = new PassThrough();
+  const chunks = body[Symbol.asyncIterator]() as AsyncIterator<Buffer, void>;
+  write(body);
+  return new ReadableStream<Uint8Array>(
+    {
+      async pull(controller) {
+        const next = await chunks.next();
+        if (next.done === true) controller.close();
+        else controller.enqueue(next.value);
+      },
+      cancel: () => void body.destroy(),
+    },
+    { highWaterMark: 0 },
+  );
+}
+
+/** Creates a response with the status 200 and that media type. */
+export function writtenResponse(c: AppContext, type: string, write: WriteBody): Response {
+  if (!ownsConnection(c))
+    return new Response(toWebStream(write), { headers: { ...API_HEADERS, "content-type": type } });
+  const response = new Response(null);
+  WRITERS.set(response, { type, write });
+  return response;
+}
+
+/**
+ * Sends the head and starts the body, if the response has waited for the connection.
+ * @returns false for any other response
+ */
+export function startBody(c: AppContext): boolean {
+  const writer = WRITERS.get(c.res);
+  const outgoing = c.env?.outgoing;
+  if (writer === undefined || outgoing === undefined) return false;
+  const own = { "content-type": writer.type, "x-request-id": c.get("requestId") };
+  outgoing.writeHead(200, { ...API_HEADERS, ...own });
+  writer.write(outgoing);
+  return true;
+}

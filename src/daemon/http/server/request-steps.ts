@@ -1,0 +1,79 @@
+/**
+ * The steps around the handler of every request, in their order. They are one middleware, and are
+ * synchronous where they can be: a chain of promises would cost more than the steps themselves.
+ */
+import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
+import { relayToNode } from "../forward/relay.ts";
+import { listenerKind, type AppContext, type AppMiddleware, type RouteDeps } from "../kit/ports.ts";
+import { createRevocations } from "../kit/revocations.ts";
+import { routePattern, routePolicy } from "../kit/route-table.ts";
+import { startBody } from "../kit/written-body.ts";
+import { logRequest } from "../middleware/access-log.ts";
+import { noteSubject } from "../middleware/audit-subject.ts";
+import { createAudit } from "../middleware/audit.ts";
+import { authenticate, type Identify } from "../middleware/auth.ts";
+import { limitBody } from "../middleware/body-limit.ts";
+import { addCommonHeaders } from "../middleware/common-headers.ts";
+import type { HostCheck } from "../middleware/host.ts";
+import { findIdempotencyKey, serveOnce } from "../middleware/idempotency.ts";
+import type { HttpMetrics } from "../middleware/metrics.ts";
+import { assertSameOrigin } from "../middleware/origin.ts";
+import { checkOwnership } from "../middleware/ownership.ts";
+import { preferWait } from "../middleware/prefer-wait.ts";
+import { chooseRequestId } from "../middleware/request-id.ts";
+import { endWithToken } from "../middleware/revocation.ts";
+import { noteSandboxUse } from "../middleware/sandbox-use.ts";
+
+interface StepDeps {
+  readonly checkHost: HostCheck;
+  readonly identify: Identify;
+  readonly metrics: HttpMetrics;
+  readonly onError: (error: Error, c: AppContext) => Response;
+}
+
+export function requestSteps(
+  deps: RouteDeps,
+  { checkHost, identify, metrics, onError }: StepDeps,
+): AppMiddleware {
+  const { clock, log, random } = deps;
+  const revocations = createRevocations(deps.auth, clock);
+  const audit = createAudit(deps);
+  const serve: AppMiddleware = async (c, next) => {
+    if (listenerKind(c) === "tcp") checkHost("tcp", c.req.header("host"));
+    assertSameOrigin(c);
+    const identifying = authenticate(c, identify, deps.tokenCipher);
+    if (identifying !== undefined) await identifying;
+    endWithToken(revocations, c);
+    const forwarded = routePolicy(c).target === "local" ? undefined : await relayToNode(deps, c);
+    if (forwarded !== undefined) return void (c.res = forwarded);
+    noteSubject(deps, c);
+    checkOwnership(deps, c);
+    noteSandboxUse(deps, c);
+    const counting = limitBody(c);
+    if (counting !== undefined) await counting;
+    const key = findIdempotencyKey(c);
+    await (key === undefined ? next() : serveOnce(deps.idempotency, key, c, next));
+    if (c.res.status === 202) await preferWait(deps, c);
+  };
+  return async (c, next) => {
+    const started = clock.monotonic();
+    c.set("requestId", chooseRequestId(c.req.header("x-request-id"), random));
+    try {
+      await serve(c, next);
+    } catch (error) {
+      if (!(error instanceof Error)) throw error;
+      c.res = onError(error, c);
+    }
+    const auditing = audit(c);
+    if (auditing !== undefined) await auditing;
+    const { status } = c.res;
+    if (startBody(c)) {
+      // Hono would otherwise merge both responses.
+      c.res = undefined;
+      c.res = RESPONSE_ALREADY_SENT;
+    } else addCommonHeaders(c);
+    const ms = clock.monotonic() - started;
+    metrics.observe(routePattern(c), c.req.method, status, ms / 1_000);
+    logRequest(log, c, status, ms);
+  };
+}
