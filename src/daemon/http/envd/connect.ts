@@ -60,10 +60,18 @@ export const readChunks = (body: Readable): AsyncIterable<Buffer> => ({
     body.iterator({ destroyOnReturn: false }) as AsyncIterableIterator<Buffer>,
 });
 
+/** A short request has mostly arrived whole, and a stream's iterator costs more than its call. */
+function readParts(request: IncomingMessage): Iterable<Buffer> | AsyncIterable<Buffer> {
+  if (!request.complete || request.httpVersionMajor > 1 || request.destroyed)
+    return readChunks(request);
+  const whole = request.read() as Buffer | null;
+  return whole === null ? [] : [whole];
+}
+
 export async function readMessage(request: IncomingMessage): Promise<unknown> {
   const parts: Buffer[] = [];
   let size = 0;
-  for await (const part of readChunks(request)) {
+  for await (const part of readParts(request)) {
     size += part.length;
     if (size > MESSAGE_BYTES) throw tooLarge();
     parts.push(part);
@@ -77,7 +85,7 @@ export async function* readMessages(request: IncomingMessage): AsyncGenerator<un
   let buffered: Buffer[] = [];
   let size = 0;
   let wanted = HEAD_BYTES;
-  for await (const part of readChunks(request)) {
+  for await (const part of readParts(request)) {
     buffered.push(part);
     size += part.length;
     while (size >= wanted) {
@@ -121,6 +129,11 @@ function frame(message: object, flags = 0): Buffer {
 
 const seconds = z.coerce.number().positive().max(86_400);
 const KEEP_ALIVE_S = 90;
+/** A reason of its own would take a stack trace at the end of every stream. */
+const GONE = new DOMException("the stream has ended", "AbortError");
+
+const readNumber = (header: string | string[] | undefined, schema: ZodType<number>) =>
+  header === undefined ? undefined : schema.safeParse(single(header)).data;
 
 export interface StreamDeps {
   readonly onMessage?: () => void;
@@ -140,12 +153,12 @@ export class MessageStream {
   constructor(request: IncomingMessage, response: ServerResponse, deps: StreamDeps) {
     this.#response = response;
     this.#deps = deps;
-    const requested = seconds.safeParse(single(request.headers["keepalive-ping-interval"]));
-    this.#quietMs = 1_000 * (requested.success ? requested.data : KEEP_ALIVE_S);
+    const requested = readNumber(request.headers["keepalive-ping-interval"], seconds);
+    this.#quietMs = 1_000 * (requested ?? KEEP_ALIVE_S);
     response.setMaxListeners(0);
     response.once("close", () => {
       this.#timer?.cancel();
-      this.#gone.abort();
+      this.#gone.abort(GONE);
     });
     response.writeHead(200, { ...SAFE_HEADERS, "content-type": STREAM });
     response.flushHeaders();
@@ -186,7 +199,7 @@ export class MessageStream {
   /** Ends the stream early. */
   cut(error: RpcError): void {
     this.end(error);
-    this.#gone.abort();
+    this.#gone.abort(GONE);
   }
 
   #wait(): void {
@@ -201,6 +214,5 @@ const timeout = z.coerce.number().int().positive().max(2_147_483_647);
 
 /** The client's timeout for the call. Undefined if there is none. */
 export function readTimeout({ headers }: IncomingMessage): number | undefined {
-  const read = timeout.safeParse(single(headers["connect-timeout-ms"]));
-  return read.success ? read.data : undefined;
+  return readNumber(headers["connect-timeout-ms"], timeout);
 }

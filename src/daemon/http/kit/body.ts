@@ -1,4 +1,5 @@
 /** Reads request bodies: limits their size, parses JSON, and validates it once. */
+import type { Readable } from "node:stream";
 import type { ZodType, output } from "zod";
 import { AppError, decodeText, isTooDeep, JSON_LEVELS, LIMITS } from "../../../domain/index.ts";
 import { invalidFields } from "./response.ts";
@@ -40,6 +41,28 @@ export async function countedBody(
   return Buffer.concat(parts);
 }
 
+/** Like `countedBody`, without the cost of web streams. The rest of a large body stays unread. */
+function readCounted(body: Readable, limit: number = LIMITS.requestBodyBytes): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const parts: Buffer[] = [];
+    let size = 0;
+    const onData = (part: Buffer): void => {
+      size += part.length;
+      if (size <= limit) return void parts.push(part);
+      body.off("data", onData).pause();
+      reject(tooLarge(limit));
+    };
+    const onClose = (): void => {
+      if (!body.readableEnded) reject(body.errored ?? new Error("the client has disconnected"));
+    };
+    if (body.destroyed) return onClose();
+    body
+      .on("data", onData)
+      .on("close", onClose)
+      .on("end", () => resolve(Buffer.concat(parts)));
+  });
+}
+
 /**
  * Limits the body before any handler reads it, by its declared length or by counting it.
  * @returns a promise only if it counts
@@ -48,9 +71,12 @@ export async function countedBody(
 export function boundBody(c: AppContext, limit?: number): Promise<void> | undefined {
   checkDeclaredLength(c.req.header("content-length"), limit);
   if (c.req.header("transfer-encoding") === undefined) return undefined;
-  const { url, method, headers, signal } = c.req.raw;
-  return countedBody(c.req.raw, limit).then((body) => {
-    c.req.raw = new Request(url, { method, headers, signal, body });
+  const incoming = c.env?.incoming;
+  const counted =
+    incoming === undefined ? countedBody(c.req.raw, limit) : readCounted(incoming, limit);
+  return counted.then((body) => {
+    // All of Hono's readers of the body use this cache.
+    Object.assign(c.req.bodyCache, { arrayBuffer: Promise.resolve(new Uint8Array(body).buffer) });
   });
 }
 

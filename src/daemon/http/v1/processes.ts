@@ -28,6 +28,8 @@ import {
   onResponseEnd,
   requireGuests,
 } from "./guest-routes.ts";
+import { writeJsonLines } from "../kit/json-lines.ts";
+import { writtenResponse } from "../kit/written-body.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
@@ -72,33 +74,12 @@ async function* processEvents(
 }
 
 /** Streams one event a line, as fast as the client reads. @param more fields of the first event */
-function lines(deps: RouteDeps, process: GuestProcess, more: object = {}): Response {
+function lines(deps: RouteDeps, c: AppContext, process: GuestProcess, more: object = {}): Response {
   const output = process.output();
   const events = processEvents({ started: { pid: process.pid }, ...more }, output);
-  const encoder = new TextEncoder();
-  const encode = (event: ProcessEvent) => encoder.encode(`${JSON.stringify(event)}\n`);
-  let timer: { cancel(): void } | undefined;
-  const body = new ReadableStream<Uint8Array>(
-    {
-      async pull(controller) {
-        const beat = () => {
-          controller.enqueue(encode({}));
-          timer = deps.clock.after(ALIVE_MS, beat);
-        };
-        timer = deps.clock.after(ALIVE_MS, beat);
-        const next = await events.next().finally(() => timer?.cancel());
-        if (next.done === true) controller.close();
-        else controller.enqueue(encode(next.value));
-      },
-      // The process continues without its reader.
-      cancel: () => {
-        timer?.cancel();
-        output.leave();
-      },
-    },
-    { highWaterMark: 0 },
-  );
-  return new Response(body, { headers: { ...API_HEADERS, "content-type": LINES } });
+  // The process continues without its reader.
+  const source = { events, onCancel: () => output.leave(), aliveMs: ALIVE_MS };
+  return writtenResponse(c, LINES, (body) => void writeJsonLines(body, deps.clock, source));
 }
 
 const streamed = { 200: { description: "one event a line", contentType: LINES, schema: Event } };
@@ -122,7 +103,7 @@ const start = route(
     c.set("object", body.command[0] ?? "");
     const guests = requireGuests(deps, c);
     if (body.main === true) onResponseEnd(c, guests.attach(param(c)));
-    return lines(deps, await guests.start(param(c), body));
+    return lines(deps, c, await guests.start(param(c), body));
   },
 );
 
@@ -153,7 +134,7 @@ const attach = route(
     tag,
     responses: streamed,
   },
-  async (deps, c) => lines(deps, await requireGuests(deps, c).process(param(c), readPid(c))),
+  async (deps, c) => lines(deps, c, await requireGuests(deps, c).process(param(c), readPid(c))),
 );
 
 const input = route(
@@ -384,7 +365,7 @@ const startMain = route(
     const config = /\breturn=representation\b/i.test(c.req.header("prefer") ?? "")
       ? unlessMissing("sandbox_not_found", () => readConfigAndState(deps, c))
       : undefined;
-    return lines(deps, process, { config });
+    return lines(deps, c, process, { config });
   },
 );
 
