@@ -16,6 +16,12 @@ interface PendingItem<T, R> {
   readonly reject: (error: unknown) => void;
 }
 
+/** A tick that is requested by a microtask runs when no microtask is left. */
+async function afterMicrotasks(): Promise<void> {
+  await Promise.resolve();
+  await new Promise((resolve) => process.nextTick(resolve));
+}
+
 export class GroupWriter<T, R> {
   readonly #commit: (group: readonly T[]) => Promise<readonly R[]>;
   #waiting: PendingItem<T, R>[] = [];
@@ -45,9 +51,9 @@ export class GroupWriter<T, R> {
   }
 
   async #run(): Promise<void> {
-    // Waits one microtask, so that callers of the same moment join the first group.
-    await Promise.resolve();
-    while (this.#waiting.length > 0) {
+    do {
+      // Callers of the same moment join the group, also those that the last commit has resumed.
+      await afterMicrotasks();
       const group = this.#waiting.splice(0, MAX_GROUP_SIZE);
       try {
         const results = await this.#commit(group.map(({ item }) => item));
@@ -56,7 +62,7 @@ export class GroupWriter<T, R> {
       } catch (error) {
         for (const { reject } of group) reject(error);
       }
-    }
+    } while (this.#waiting.length > 0);
     this.#running = undefined;
   }
 }

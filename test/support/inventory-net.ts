@@ -8,6 +8,7 @@ import { createFacts } from "../../src/daemon/control/records/records.ts";
 import { RequestGate } from "../../src/daemon/control/sandboxes/request-gate.ts";
 import { createSandboxRpc } from "../../src/daemon/control/sandboxes/sandbox-rpc.ts";
 import {
+  findSandbox,
   AppError,
   sandboxKeys,
   type ChangeEvent,
@@ -128,7 +129,9 @@ export class InventoryNet {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
         startingIds: () => [...rows.keys()].filter((id) => rows.get(id)?.status === "STARTING"),
         gate: new RequestGate(clock),
+        find: (idOrName) => findSandbox([...rows.values()], idOrName),
         ended: () => [],
+        findEnded: () => undefined,
         findSigner: () => undefined,
       },
       ownVolumes: async () => [],

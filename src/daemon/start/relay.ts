@@ -25,6 +25,9 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
   return {
     gate: deps.sandboxes.gate,
     async findNode(sandboxId) {
+      // Nearly every request is for a sandbox of this node that has no duplicate.
+      const known = deps.inventory.findSandboxes(sandboxId);
+      if (known.length === 1 && known[0]?.node_id === nodes.self) return undefined;
       try {
         const locate = () => locateOnBusyNodes(deps, sandboxId);
         const nodeId = await deps.durability.lostSandboxes.findNode(sandboxId, locate);

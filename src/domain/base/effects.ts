@@ -27,8 +27,11 @@ export interface Folders {
   link(from: string, to: string): Promise<void>;
   /** Undefined when the file does not exist. @throws when it cannot be read now */
   read(path: string): Promise<string | undefined>;
-  /** Writes a file atomically, and resolves when it is durable. The folder must exist. */
-  write(path: string, text: string): Promise<void>;
+  /**
+   * Writes a file atomically, and resolves when it is durable. The folder must exist.
+   * @param options.isInPlace cheaper, and not atomic: for a file that nothing refers to yet
+   */
+  write(path: string, text: string, options?: { readonly isInPlace?: boolean }): Promise<void>;
 }
 
 export type LogFields = Record<string, unknown>;

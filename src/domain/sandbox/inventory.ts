@@ -87,15 +87,22 @@ function ownerField(object: Pick<VolumeInfo, "owner" | "labels">) {
   return owner && { owner };
 }
 
+/** The fields that a summary has as the sandbox has them. Parsing each event would cost more. */
+const COPIED_FIELDS = sandboxFields.omit({ labels: true, needed_volumes: true }).keyof().options;
+
 export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
-  const characters = Object.entries(info.labels).flat().join("").length;
-  const limit = readOwner(info) === undefined ? MAX_LABEL_CHARACTERS : MAX_OWNED_LABEL_CHARACTERS;
-  const hasLabels = characters > 0 && characters <= limit;
-  const { labels, ...others } = info;
-  const fields = sandboxFields.parse(hasLabels ? info : others);
+  const summary: Record<string, unknown> = {};
+  for (const field of COPIED_FIELDS) if (info[field] !== undefined) summary[field] = info[field];
+  let characters = 0;
+  for (const [key, value] of Object.entries(info.labels)) characters += key.length + value.length;
+  const owner = readOwner(info);
+  const limit = owner === undefined ? MAX_LABEL_CHARACTERS : MAX_OWNED_LABEL_CHARACTERS;
+  if (characters > 0 && characters <= limit) summary["labels"] = info.labels;
   const needed = listNeededVolumes(info);
-  if (needed.length > 0) fields.needed_volumes = needed;
-  return Object.assign(fields, ownerField(info), { node_id: info.node_id });
+  if (needed.length > 0) summary["needed_volumes"] = needed;
+  if (owner !== undefined) summary["owner"] = owner;
+  summary["node_id"] = info.node_id;
+  return summary as SandboxSummary;
 }
 
 export const summarizeVolume = (

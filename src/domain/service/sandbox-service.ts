@@ -36,8 +36,11 @@ export interface StartOptions {
 }
 
 export interface SandboxService {
-  /** This node's sandboxes, without deleted ones. */
-  listLocal(): readonly SandboxInfo[];
+  /**
+   * This node's sandboxes, without deleted ones.
+   * @param idOrName lets it leave out the sandboxes that this does not mean, and take constant time
+   */
+  listLocal(idOrName?: string): readonly SandboxInfo[];
   /** Newest first. @throws AppError invalid_request */
   list(filter?: SandboxFilter): Promise<SandboxPage>;
   /**

@@ -17,6 +17,8 @@ import { RESYNC_MS, RETRY, WorkQueue } from "../work/work-queue.ts";
 const PREFIX = "kept-content/";
 const KEPT_MS = 60 * 60_000;
 const SETTLE_MS = 200;
+/** Every deletion of a sandbox ends leases, so a busy node would otherwise never stop collecting. */
+const MIN_PERIOD_MS = 2_000;
 /** A run examines every stored file, so a large store gets longer pauses. */
 const PAUSE_MS_PER_FILE = 1;
 
@@ -38,14 +40,20 @@ export class ContentCollector {
   }
 
   start(): WorkQueue {
-    const { nodeId, catalog, content, queues } = this.#deps;
+    const { nodeId, clock, catalog, content, queues } = this.#deps;
     let pauseMs = SETTLE_MS;
+    let releaseRunAt = -Infinity;
+    const onRelease = (): void => {
+      const now = clock.monotonic();
+      if (releaseRunAt <= now) releaseRunAt = Math.max(now + pauseMs, releaseRunAt + MIN_PERIOD_MS);
+      queue.addAfter(releaseRunAt - now);
+    };
     const queue: WorkQueue = queues.start({
       name: "content-collection",
       resyncMs: RESYNC_MS,
       retry: RETRY.bulk,
       watch: () => [
-        content.onRelease(() => queue.addAfter(pauseMs)),
+        content.onRelease(onRelease),
         catalog.subscribe(({ kind, owner, id, value }) => {
           const isOwnerGone = value === undefined && id.startsWith(OWNER_PREFIX);
           if (isOwnerGone || (kind === "replica" && owner === nodeId)) queue.addAfter(pauseMs);

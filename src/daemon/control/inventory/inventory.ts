@@ -153,7 +153,8 @@ export class Inventory {
 
   /** @returns false if nothing has changed */
   #setOwn(key: string, item: InventoryItem | undefined): boolean {
-    if (isSameItem(this.#own.get(key), item)) return false;
+    const before = this.#own.get(key);
+    if (getStatus(before) === getStatus(item) && isSameItem(before, item)) return false;
     if (item === undefined) this.#own.delete(key);
     else this.#own.set(key, item);
     for (const index of [this.#index, this.#ownIndex])
@@ -218,6 +219,9 @@ export class Inventory {
     }
   }
 }
+
+const getStatus = (item: InventoryItem | undefined) =>
+  item !== undefined && isSandboxSummary(item) ? item.status : undefined;
 
 const toSandboxId = ({ sandbox_id }: SandboxSummary): string => sandbox_id;
 

@@ -107,6 +107,8 @@ class NodeRefs implements RuntimeRefs {
   readonly #fences = new Map<string, number>();
   /** By snapshot id: time when a ref was last acquired or released since the start. */
   readonly #lastUsed = new Map<string, string>();
+  /** Snapshots whose facts are being written. True if their refs have changed meanwhile. */
+  readonly #publishing = new Map<string, boolean>();
   /** Released refs that are kept for inspection, oldest first. */
   #released: number[] = [];
   #lastId = 0;
@@ -348,24 +350,32 @@ class NodeRefs implements RuntimeRefs {
     if (all.length === 0) return;
     const before = rows.map((row) => this.#active.get(row));
     for (const row of rows) if (row.status === "ACTIVE") this.#active.set(row);
+    const publishAll = (): void => {
+      for (const id of new Set(rows.map((row) => row.snapshot_id))) {
+        this.#lastUsed.set(id, this.#now());
+        void this.#publish(id);
+      }
+    };
+    // Counting a ref too early does no harm, so the fact of a start shares the batch of its rows.
+    const isOnlyAdding = rows.every(({ status }) => status === "ACTIVE");
+    const written = this.#deps.catalog.merge([], { local: all, sync: true });
+    if (isOnlyAdding) publishAll();
     try {
-      await this.#deps.catalog.merge([], { local: all, sync: true });
+      await written;
     } catch (error) {
       rows.forEach((row, index) => {
         const known = before[index];
         if (known !== undefined) this.#active.set(known);
         else if (row.status === "ACTIVE") this.#unindex(row);
       });
+      if (isOnlyAdding) publishAll();
       throw error;
     }
     for (const row of rows) {
       this.#sawGeneration(row);
       if (row.status !== "ACTIVE") this.#unindex(row);
     }
-    for (const id of new Set(rows.map((row) => row.snapshot_id))) {
-      this.#lastUsed.set(id, this.#now());
-      void this.#publish(id);
-    }
+    if (!isOnlyAdding) publishAll();
   }
 
   /** Deletes the oldest released refs above the number to keep. */
@@ -394,15 +404,21 @@ class NodeRefs implements RuntimeRefs {
    * Publishes what other nodes must know before they release the snapshot. Starting a sandbox does
    * not wait for it, because `fence` queries this node directly.
    */
-  #publish(templateId: string): Promise<void> {
+  async #publish(templateId: string): Promise<void> {
     const { facts, log } = this.#deps;
-    const value = this.#buildFact(templateId);
-    if (value === undefined) this.#lastUsed.delete(templateId);
-    return facts
-      .put("refs", templateId, value, { sync: false })
-      .catch((error: unknown) =>
-        log.warn("runtime refs could not be published", { reason: errorText(error) }),
-      );
+    // The changes during one write share the next.
+    if (this.#publishing.has(templateId)) return void this.#publishing.set(templateId, true);
+    do {
+      this.#publishing.set(templateId, false);
+      const value = this.#buildFact(templateId);
+      if (value === undefined) this.#lastUsed.delete(templateId);
+      try {
+        await facts.put("refs", templateId, value, { sync: false });
+      } catch (error) {
+        log.warn("runtime refs could not be published", { reason: errorText(error) });
+      }
+    } while (this.#publishing.get(templateId) === true);
+    this.#publishing.delete(templateId);
   }
 
   #buildFact(templateId: string): RefsFact | undefined {

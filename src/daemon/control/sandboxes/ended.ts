@@ -5,16 +5,18 @@
  */
 import { join } from "node:path";
 import {
+  FairShares,
   LIMITS,
   errorText,
+  findSandbox,
   findSurplus,
   type Folders,
   type LocalWrite,
   type LogPart,
   type SandboxInfo,
-  type ShareLimits,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { SandboxNames } from "./sandbox-names.ts";
 
 export interface EndedDeps extends NodeDeps<"clock" | "log" | "catalog"> {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
@@ -33,35 +35,24 @@ interface Ended {
 
 const getProject = ({ info }: Ended) => info.project;
 const endedAt = ({ info }: Ended): string => info.end?.at ?? info.created_at;
+const newestFirst = (a: Ended, b: Ended): number => (endedAt(a) < endedAt(b) ? 1 : -1);
 
-const sizes = new WeakMap<Ended, number>();
-
-function recordBytes(one: Ended): number {
-  const bytes = sizes.get(one) ?? Buffer.byteLength(JSON.stringify(one.info));
-  sizes.set(one, bytes);
-  return bytes;
-}
-
-/** Picks the records that exceed a project's share of their number, of logs or of memory. */
-function findExcess(all: readonly Ended[]): Ended[] {
-  const kept = new Set(
-    all.toSorted((a, b) => Number(endedAt(a) > endedAt(b)) - Number(endedAt(a) < endedAt(b))),
-  );
-  const drop = (items: Ended[], limits: ShareLimits, getSize?: (one: Ended) => number): void => {
-    for (const one of findSurplus(items, limits, getProject, getSize)) kept.delete(one);
-  };
-  drop([...kept], LIMITS.endedSandboxesKept);
-  const withLogs = [...kept].filter(({ logBytes }) => logBytes > 0);
-  drop(withLogs, LIMITS.endedLogsBytes, ({ logBytes }) => logBytes);
-  // The largest go first, so that large records displace no ordinary record.
-  const largestFirst = [...kept].sort((a, b) => recordBytes(b) - recordBytes(a));
-  drop(largestFirst, LIMITS.endedRecordsBytes, recordBytes);
-  return all.filter((one) => !kept.has(one));
-}
+/** Finding the largest records takes a pass over all, so it makes room for further records. */
+const RECORDS_AFTER_TRIM = {
+  each: 0.98 * LIMITS.endedRecordsBytes.each,
+  total: 0.98 * LIMITS.endedRecordsBytes.total,
+};
 
 export class EndedSandboxes {
   readonly #deps: EndedDeps;
-  readonly #kept = new Map<string, Ended>();
+  /** By id, in the order of their deletion. */
+  readonly #kept = new FairShares<string, Ended>(LIMITS.endedSandboxesKept);
+  readonly #withLogs = new FairShares<string, Ended>(LIMITS.endedLogsBytes);
+  readonly #names = new SandboxNames<Ended>();
+  readonly #recordBytes = new Map<Ended, number>();
+  #allRecordBytes = 0;
+  /** Ids of the records that are dropped, and whose rows and logs are still there. */
+  readonly #dropped = new Set<string>();
   readonly #logBytes = new Map<string, number>();
 
   constructor(deps: EndedDeps) {
@@ -71,21 +62,30 @@ export class EndedSandboxes {
   /** Reads what earlier runs have kept, and drops what is too old. */
   async load(): Promise<void> {
     const { catalog } = this.#deps;
-    for await (const [key, row] of catalog.table("setting").range({ prefix: PREFIX })) {
-      this.#kept.set(key.slice(PREFIX.length), row as Ended);
-    }
+    const rows: Ended[] = [];
+    for await (const [, row] of catalog.table("setting").range({ prefix: PREFIX }))
+      rows.push(row as Ended);
+    rows.sort((a, b) => Number(endedAt(a) > endedAt(b)) - Number(endedAt(a) < endedAt(b)));
+    for (const row of rows) this.#add(row);
     await this.trim();
     const { folders, dir } = this.#deps;
     for (const name of await folders.names(dir).catch(() => [])) {
-      if (!this.#kept.has(name.replace(/\.log(\.new)?$/, "")))
+      if (this.#kept.get(name.replace(/\.log(\.new)?$/, "")) === undefined)
         await folders.remove(join(dir, name));
     }
   }
 
   /** Newest first. */
   list(): readonly SandboxInfo[] {
-    const all = [...this.#kept.values()].filter((one) => !this.#isOld(one));
-    return all.sort((a, b) => (endedAt(a) < endedAt(b) ? 1 : -1)).map(({ info }) => info);
+    const all = [...this.#recordBytes.keys()].filter((one) => !this.#isOld(one));
+    return all.sort(newestFirst).map(({ info }) => info);
+  }
+
+  /** Finds a sandbox of `list` by its id, or the newest one with that name. */
+  find(idOrName: string, isWanted: (info: SandboxInfo) => boolean): SandboxInfo | undefined {
+    const named = this.#names.list(idOrName).filter((one) => !this.#isOld(one));
+    const infos = named.sort(newestFirst).map(({ info }) => info);
+    return findSandbox(infos.filter(isWanted), idOrName);
   }
 
   /** Stores the tail of a log. On a full disk the log is lost, but the sandbox is still deleted. */
@@ -95,7 +95,9 @@ export class EndedSandboxes {
     const part = Buffer.from(bytes.subarray(-LIMITS.endedLogBytes));
     try {
       // One character for each byte, because a log may contain anything.
-      await this.#deps.folders.write(this.#path(sandboxId), part.toString("latin1"));
+      await this.#deps.folders.write(this.#path(sandboxId), part.toString("latin1"), {
+        isInPlace: true,
+      });
       this.#logBytes.set(sandboxId, part.length);
     } catch (error) {
       const fields = { sandbox_id: sandboxId, reason: errorText(error) };
@@ -111,10 +113,41 @@ export class EndedSandboxes {
   /** Adds the record of a sandbox that is deleted now. */
   keep(info: SandboxInfo): void {
     const { sandbox_id: id } = info;
-    // Deleting the key first keeps the newest record at the end of the map.
-    this.#kept.delete(id);
-    this.#kept.set(id, { info, logBytes: this.#logBytes.get(id) ?? 0 });
+    this.#add({ info, logBytes: this.#logBytes.get(id) ?? 0 });
     this.#logBytes.delete(id);
+  }
+
+  #add(one: Ended): void {
+    const { sandbox_id: id, project } = one.info;
+    const earlier = this.#kept.get(id);
+    if (earlier !== undefined) this.#drop(earlier);
+    this.#dropped.delete(id);
+    const bytes = Buffer.byteLength(JSON.stringify(one.info));
+    this.#recordBytes.set(one, bytes);
+    this.#allRecordBytes += bytes;
+    this.#names.set(one, one.info);
+    for (const { value } of this.#kept.set(project, id, one)) this.#drop(value);
+    if (one.logBytes === 0) return;
+    for (const { value } of this.#withLogs.set(project, id, one, one.logBytes)) this.#drop(value);
+  }
+
+  #drop(one: Ended): void {
+    const { sandbox_id: id } = one.info;
+    this.#kept.delete(id);
+    this.#withLogs.delete(id);
+    this.#names.delete(one);
+    this.#allRecordBytes -= this.#recordBytes.get(one) ?? 0;
+    this.#recordBytes.delete(one);
+    this.#dropped.add(id);
+  }
+
+  /** The largest go first, so that large records displace no ordinary record. */
+  #dropLargest(): void {
+    const { each, total } = LIMITS.endedRecordsBytes;
+    if (this.#allRecordBytes <= Math.min(each, total)) return;
+    const getBytes = (one: Ended) => this.#recordBytes.get(one) ?? 0;
+    const all = [...this.#recordBytes.keys()].sort((a, b) => getBytes(b) - getBytes(a));
+    for (const one of findSurplus(all, RECORDS_AFTER_TRIM, getProject, getBytes)) this.#drop(one);
   }
 
   /** Gives the record's row, for the write that deletes the sandbox's own row. */
@@ -127,12 +160,14 @@ export class EndedSandboxes {
    * Removes the oldest records above the limits. If the disk is full, the next start removes them.
    */
   async trim(): Promise<void> {
-    const all = [...this.#kept.values()];
-    const old = new Set(all.filter((one) => this.#isOld(one)));
-    const excess = findExcess(all.filter((one) => !old.has(one)));
-    const gone = [...old, ...excess].map(({ info }) => info.sandbox_id);
-    if (gone.length === 0) return;
-    for (const id of gone) this.#kept.delete(id);
+    for (const one of this.#recordBytes.keys()) {
+      if (!this.#isOld(one)) break;
+      this.#drop(one);
+    }
+    this.#dropLargest();
+    if (this.#dropped.size === 0) return;
+    const gone = [...this.#dropped];
+    this.#dropped.clear();
     const local = gone.map((id): LocalWrite => ({ table: "setting", key: `${PREFIX}${id}` }));
     try {
       await this.#deps.catalog.merge([], { local, sync: false });

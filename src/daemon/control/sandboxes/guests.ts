@@ -19,7 +19,6 @@ import {
   type StartSandboxRequest,
   assertCapability,
   errorText,
-  findSandbox,
   fromMainCommand,
   timestampNow,
   toErrorCode,
@@ -337,8 +336,8 @@ export function createGuests({
     },
     async log(idOrName, options) {
       const sandboxId = sandboxes.resolveId(idOrName);
-      if (!sandboxes.list().some(({ sandbox_id }) => sandbox_id === sandboxId)) {
-        const ended = findSandbox(sandboxes.ended(), idOrName);
+      if (sandboxes.list([sandboxId]).length === 0) {
+        const ended = sandboxes.findEnded(idOrName);
         // The log of a deleted sandbox has other positions.
         if (ended !== undefined && options.page === undefined)
           return sandboxes.endedLog(ended.sandbox_id);

@@ -1,7 +1,6 @@
 /** Turns the id or name in a request into a sandbox and its node, or into an error. */
 import {
   AppError,
-  findSandbox,
   isSandboxId,
   nodesOfSandboxId,
   parseReference,
@@ -16,7 +15,7 @@ import type { Sandboxes } from "./sandboxes.ts";
 
 export interface LocateDeps {
   readonly nodes: Pick<Nodes, "self">;
-  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly sandboxes: Pick<Sandboxes, "find">;
   /** Absent without other nodes. */
   readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
 }
@@ -31,7 +30,7 @@ const onSilentNode = (reference: string, nodeId: string): AppError =>
 
 async function find(deps: LocateDeps, reference: string): Promise<FoundSandbox> {
   if (deps.sandboxRpc !== undefined) return deps.sandboxRpc.find(reference);
-  const sandboxId = findSandbox(deps.sandboxes.list(), reference)?.sandbox_id;
+  const sandboxId = deps.sandboxes.find(reference)?.sandbox_id;
   if (sandboxId === undefined) return { unanswered: [] };
   return { location: { sandboxId, nodeId: deps.nodes.self, isEnded: false }, unanswered: [] };
 }
@@ -90,7 +89,7 @@ export async function nodeOfSandbox(deps: LocateDeps, sandboxId: string): Promis
  */
 export async function idOfSandbox(deps: LocateDeps, reference: string): Promise<string> {
   if (isSandboxId(reference)) {
-    return findSandbox(deps.sandboxes.list(), reference)?.sandbox_id ?? reference;
+    return deps.sandboxes.find(reference)?.sandbox_id ?? reference;
   }
   return (await find(deps, reference)).location?.sandboxId ?? reference;
 }

@@ -19,7 +19,7 @@ export interface MemoryDeps extends NodeDeps<"nodeId"> {
   readonly reserveBytes: number;
   /** All memory of the host. Absent if that sets no limit. */
   readonly totalBytes?: number;
-  readonly clock: Pick<Clock, "after">;
+  readonly clock: Pick<Clock, "monotonic">;
 }
 
 /** Frees memory by putting idle sandboxes to sleep. */
@@ -100,10 +100,14 @@ const LOW_SANDBOXES = 8;
 
 export class MemoryAdmission {
   readonly #deps: MemoryDeps;
-  readonly #held = new Set<{ readonly bytes: number }>();
+  /** The sum of all reservations for sandboxes. */
+  #heldBytes = 0;
+  /** Reservations of sandboxes that have started, oldest first, with their monotonic ends. */
+  readonly #settling = new Map<() => void, number>();
   readonly #builds = new Set<RunningBuild>();
   /** Measured use of a sandbox, by the template or snapshot that it runs on. */
   readonly #learned = new Map<string, number>();
+  readonly #learning = new Set<string>();
 
   #reclaimer: Reclaimer | undefined;
 
@@ -127,7 +131,7 @@ export class MemoryAdmission {
   }
 
   async #available(): Promise<number> {
-    await Promise.all([...this.#builds].map((one) => one.sample()));
+    if (this.#builds.size > 0) await Promise.all([...this.#builds].map((one) => one.sample()));
     return this.#deps.available();
   }
 
@@ -135,7 +139,13 @@ export class MemoryAdmission {
 
   /** Negative when the reserve is in use. */
   #balance(available: number): number {
-    const held = [...this.#held, ...this.#builds].reduce((sum, { bytes }) => sum + bytes, 0);
+    const now = this.#deps.clock.monotonic();
+    for (const [release, endsAt] of this.#settling) {
+      if (endsAt > now) break;
+      release();
+    }
+    let held = this.#heldBytes;
+    for (const { bytes } of this.#builds) held += bytes;
     return available - this.#deps.reserveBytes - held;
   }
 
@@ -154,6 +164,13 @@ export class MemoryAdmission {
     return this.#learned.get(origin) ?? LIMITS.sandboxMemoryBytes;
   }
 
+  /** Of a burst, one sandbox is measured. @returns undefined if another one is about to be */
+  beginLearning(key: string): (() => void) | undefined {
+    if (this.#learning.has(key)) return undefined;
+    this.#learning.add(key);
+    return () => void this.#learning.delete(key);
+  }
+
   learn(origin: string, bytes: number): void {
     this.#learned.set(origin, bytes);
   }
@@ -165,10 +182,16 @@ export class MemoryAdmission {
   async reserve(origin: string, count = 1): Promise<MemoryReservation> {
     const need = this.expectedBytes(origin) * count;
     const what = count === 1 ? "another sandbox" : `${count} more sandboxes`;
-    const one = { bytes: need };
-    await this.#admit(need, what, () => this.#held.add(one));
-    const release = () => void this.#held.delete(one);
-    return { release, started: () => void this.#deps.clock.after(SETTLING_MS, release) };
+    await this.#admit(need, what, () => (this.#heldBytes += need));
+    let isHeld = true;
+    const release = (): void => {
+      if (isHeld) this.#heldBytes -= need;
+      isHeld = false;
+      this.#settling.delete(release);
+    };
+    const started = () =>
+      void this.#settling.set(release, this.#deps.clock.monotonic() + SETTLING_MS);
+    return { release, started };
   }
 
   /**
@@ -227,7 +250,10 @@ export function learnUse(
     readonly memory: MemoryAdmission;
   },
 ): void {
+  const endLearning = deps.memory.beginLearning(origins.join());
+  if (endLearning === undefined) return;
   deps.clock.after(LEARNING_MS, () => {
+    endLearning();
     const measured = deps.driver.measure?.(sandboxId) ?? Promise.reject(new Error());
     const learn = ({ ownMemoryBytes = 0 }: DriverUse) => {
       if (ownMemoryBytes > 0)

@@ -3,12 +3,14 @@ import {
   AppError,
   originSnapshotId,
   findSandbox,
+  hasProcess,
   isListed,
   sandboxKeys,
   type ObservedRef,
   type SandboxInfo,
   type SandboxState,
 } from "../../../domain/index.ts";
+import { SandboxNames } from "./sandbox-names.ts";
 import { readSandboxRows, type SandboxRow } from "./sandbox-row.ts";
 import { Sandbox, notFoundError, type SandboxDeps, type SandboxParent } from "./sandbox.ts";
 
@@ -17,6 +19,10 @@ export class SandboxRegistry implements SandboxParent {
   readonly checkpointRefs = new Map<string, ObservedRef>();
   readonly #deps: SandboxDeps;
   readonly #sandboxes = new Map<string, Sandbox>();
+  readonly #names = new SandboxNames<Sandbox>();
+  /** What each sandbox with a process adds to `#vcpus`. */
+  readonly #counted = new Map<string, number>();
+  #vcpus = 0;
   readonly #listeners: ((sandbox: Sandbox) => void)[] = [];
   readonly #closing = new AbortController();
   readonly closing = this.#closing.signal;
@@ -38,16 +44,28 @@ export class SandboxRegistry implements SandboxParent {
 
   /** @param ids only those of them that exist */
   listed(ids?: readonly string[]): Sandbox[] {
-    const all = ids?.flatMap((id) => this.get(id) ?? []) ?? this.all();
-    return all.filter(({ state }) => isListed(state));
+    const listed: Sandbox[] = [];
+    for (const id of ids ?? this.#sandboxes.keys()) {
+      const sandbox = this.#sandboxes.get(id);
+      if (sandbox !== undefined && isListed(sandbox.state)) listed.push(sandbox);
+    }
+    return listed;
+  }
+
+  /** Processors of all sandboxes that have a process. */
+  get vcpus(): number {
+    return this.#vcpus;
   }
 
   infos = (): SandboxInfo[] => this.listed().map(({ info }) => info);
 
   /** Finds a listed sandbox. */
   find(idOrName: string): Sandbox | undefined {
-    const [byId] = this.listed([idOrName]);
-    return byId ?? this.get(findSandbox(this.infos(), idOrName)?.sandbox_id ?? "");
+    const byId = this.#sandboxes.get(idOrName);
+    if (byId !== undefined && isListed(byId.state)) return byId;
+    const named = this.#names.list(idOrName).filter(({ state }) => isListed(state));
+    const infos = named.map(({ info }) => info);
+    return this.get(findSandbox(infos, idOrName)?.sandbox_id ?? "");
   }
 
   /** @throws AppError sandbox_not_found */
@@ -60,7 +78,7 @@ export class SandboxRegistry implements SandboxParent {
   /** Adds a sandbox whose id and name must be free. @throws AppError sandbox_already_exists */
   claim(row: SandboxRow, state: SandboxState): Sandbox {
     const keys = sandboxKeys(row.info);
-    for (const other of this.#sandboxes.values()) {
+    for (const other of keys.flatMap((key) => this.#names.list(key))) {
       if (other.state.kind === "deleted") continue;
       // The folder of a sandbox that has left is still being removed.
       const otherKeys = other.state.kind === "left" ? [other.id] : sandboxKeys(other.info);
@@ -73,14 +91,36 @@ export class SandboxRegistry implements SandboxParent {
 
   add(row: SandboxRow, state?: SandboxState): Sandbox {
     const sandbox = new Sandbox(this.#deps, this, row, state);
+    this.#drop(sandbox.id);
     this.#sandboxes.set(sandbox.id, sandbox);
+    this.#index(sandbox);
     return sandbox;
+  }
+
+  #index(sandbox: Sandbox): void {
+    const { id, info, state } = sandbox;
+    this.#names.set(sandbox, info);
+    this.#count(id, isListed(state) && hasProcess(info) ? (info.cpu_count ?? 1) : 0);
+  }
+
+  #count(sandboxId: string, vcpus: number): void {
+    this.#vcpus += vcpus - (this.#counted.get(sandboxId) ?? 0);
+    if (vcpus === 0) this.#counted.delete(sandboxId);
+    else this.#counted.set(sandboxId, vcpus);
+  }
+
+  #drop(sandboxId: string): void {
+    const sandbox = this.get(sandboxId);
+    if (sandbox === undefined) return;
+    this.#sandboxes.delete(sandboxId);
+    this.#names.delete(sandbox);
+    this.#count(sandboxId, 0);
   }
 
   /** Forgets a sandbox that has left, or whose arrival has failed. Does nothing for others. */
   dropMoved(sandboxId: string): void {
     const kind = this.get(sandboxId)?.state.kind;
-    if (kind === "left" || kind === "arriving") this.#sandboxes.delete(sandboxId);
+    if (kind === "left" || kind === "arriving") this.#drop(sandboxId);
   }
 
   /** Calls the listener for each sandbox now, and after each of its changes. */
@@ -89,11 +129,15 @@ export class SandboxRegistry implements SandboxParent {
     this.all().forEach(listener);
   }
 
+  beforeEvent(sandbox: Sandbox): void {
+    if (this.get(sandbox.id) === sandbox) this.#index(sandbox);
+  }
+
   onChange(sandbox: Sandbox): void {
     // A new sandbox may have got the id of a deleted sandbox.
     if (this.get(sandbox.id) !== sandbox) return;
     for (const listener of this.#listeners) listener(sandbox);
-    if (sandbox.state.kind === "deleted" && !sandbox.isUnsaved) this.#sandboxes.delete(sandbox.id);
+    if (sandbox.state.kind === "deleted" && !sandbox.isUnsaved) this.#drop(sandbox.id);
   }
 
   /** Makes sure that every sandbox has its ref, and that this daemon has no other refs. */

@@ -13,7 +13,6 @@ import {
   type SandboxSummary,
   type VolumeInfo,
   architectureField,
-  findSandbox,
   firstOfPage,
   listNeededVolumes,
   qualifiedName,
@@ -130,7 +129,10 @@ export interface SandboxRpc {
 export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "members"> {
   readonly nodes: Pick<Nodes, "get" | "all">;
   readonly records: Pick<Records, "get">;
-  readonly sandboxes: Pick<Sandboxes, "list" | "startingIds" | "ended" | "findSigner" | "gate">;
+  readonly sandboxes: Pick<
+    Sandboxes,
+    "list" | "startingIds" | "ended" | "find" | "findEnded" | "findSigner" | "gate"
+  >;
   readonly inventory: Inventory;
   readonly ownVolumes: (key?: string, user?: SandboxSummary) => Promise<readonly VolumeInfo[]>;
 }
@@ -166,14 +168,14 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     return selectSandboxes([...sandboxes.list(ids), ...ended], filter);
   };
   const findHere = async (key: string) => {
-    let live = findSandbox(sandboxes.list(), key);
+    let live = sandboxes.find(key);
     if (live === undefined) {
       // While a sandbox changes its node, there is a moment in which neither node lists it.
       (await sandboxes.gate.enter(key))();
-      live = findSandbox(sandboxes.list(), key);
+      live = sandboxes.find(key);
     }
     const moved_to = live === undefined ? sandboxes.gate.movedTo(key) : undefined;
-    const found = live ?? findSandbox(sandboxes.ended(), key);
+    const found = live ?? sandboxes.findEnded(key);
     if (found === undefined) return { moved_to };
     const { sandbox_id, move_count } = found;
     return { moved_to, found: { sandbox_id, is_ended: live === undefined, move_count } };

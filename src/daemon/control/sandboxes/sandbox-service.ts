@@ -12,7 +12,6 @@ import {
   assertNetwork,
   assertNoProblems,
   chooseDurability,
-  findSandbox,
   splitName,
   labelProblems,
   projectField,
@@ -76,15 +75,19 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     const { project, name } = splitName(id);
     const found =
       sandboxes.list([name]).find((one) => project === undefined || one.project === project) ??
-      findSandbox(sandboxes.list(), id) ??
-      (all ? findSandbox(sandboxes.ended(), id) : undefined);
+      sandboxes.find(id) ??
+      (all ? sandboxes.findEnded(id) : undefined);
     if (found !== undefined) return found;
     throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
   };
   return {
     ...sandboxes.lifecycle,
     get,
-    listLocal: () => sandboxes.list(),
+    listLocal(idOrName) {
+      if (idOrName === undefined) return sandboxes.list();
+      const found = sandboxes.find(idOrName);
+      return found === undefined ? [] : [found];
+    },
     async list(filter = {}) {
       if (filter.cluster === true || filter.node !== undefined) return sandboxRpc.list(filter);
       const ended = filter.all === true ? sandboxes.ended() : [];
@@ -215,8 +218,8 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       await sandboxes.whileStopping(before.sandbox_id, (info) => stopSandbox(deps, info, request));
       // A sandbox with `delete_when` may have left the first list without being in the second list
       // yet.
-      const after = [...sandboxes.list([before.sandbox_id]), ...sandboxes.ended()];
-      const found = after.find(({ sandbox_id }) => sandbox_id === before.sandbox_id);
+      const { sandbox_id } = before;
+      const found = sandboxes.list([sandbox_id])[0] ?? sandboxes.findEnded(sandbox_id);
       return found ?? { ...before, status: "DELETED" };
     },
     async changeSettings(id, settings) {

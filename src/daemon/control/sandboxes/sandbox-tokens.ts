@@ -30,8 +30,11 @@ const MAX_RECIPIENTS = 32;
 const TOKEN_BYTES = 32;
 
 export function createTokens(random: Random): SandboxTokens {
-  const make = () => Buffer.from(random.bytes(TOKEN_BYTES)).toString("base64url");
-  return { envd: make(), traffic: make() };
+  const bytes = Buffer.from(random.bytes(2 * TOKEN_BYTES));
+  return {
+    envd: bytes.toString("base64url", 0, TOKEN_BYTES),
+    traffic: bytes.toString("base64url", TOKEN_BYTES),
+  };
 }
 
 const recipientKey = ({ token_id, actor }: TokenRecipient): string => token_id ?? actor;

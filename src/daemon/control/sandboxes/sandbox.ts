@@ -55,6 +55,8 @@ export interface SandboxDeps extends NodeDeps<"clock" | "random" | "log" | "cata
 export interface SandboxParent {
   /** Aborted when the daemon stops. */
   readonly closing: AbortSignal;
+  /** Called for a new state before listeners hear of it, and may look the sandbox up. */
+  beforeEvent(sandbox: Sandbox): void;
   onChange(sandbox: Sandbox): void;
 }
 
@@ -241,7 +243,8 @@ export class Sandbox implements SandboxModel {
   ): Promise<SandboxInfo> {
     const before = this.#current;
     const next = { ...this.#transition(before, event), spec: more.spec ?? before.spec };
-    if (!this.#isUnsaved && isDeepStrictEqual(before, next)) return before.info;
+    const isSame = before.state.kind === next.state.kind && isDeepStrictEqual(before, next);
+    if (!this.#isUnsaved && isSame) return before.info;
     this.#tokens = more.tokens ?? this.#tokens;
     this.#pending = next;
     // These two writes change the sandbox's ref, which `compareRefs` must not undo meanwhile.
@@ -284,8 +287,10 @@ export class Sandbox implements SandboxModel {
   async record(...events: readonly SandboxEvent[]): Promise<SandboxInfo> {
     const before = this.#current;
     const next = events.reduce((version, event) => this.#transition(version, event), before);
-    this.#isUnsaved ||= !isDeepStrictEqual(toStored(before), toStored(next));
+    this.#isUnsaved ||= !isEqual(toStored(before), toStored(next));
     this.#enter(before, next);
+    // Its deletion follows at once, and removes the row. If that fails, the next refresh saves it.
+    if (before.info.status !== "STOPPED" && awaitsDeletion(next.info)) return next.info;
     await this.save().catch((err: unknown) => {
       this.#deps.log.warn("the sandbox's row could not be updated", { sandbox_id: this.id, err });
     });
@@ -354,6 +359,7 @@ export class Sandbox implements SandboxModel {
     if (hasNewTimeout || isNewRun) this.idleTimer.restart();
     if (before.state.kind === "arriving") this.targetRef = undefined;
     if (next.state.kind === "deleted" && info.end !== undefined) this.#deps.ended.keep(info);
+    this.#parent.beforeEvent(this);
     const event = describeChange(before, next);
     if (event !== undefined) this.#deps.hub.publish("sandbox", this.id, event);
     this.#parent.onChange(this);
@@ -377,6 +383,12 @@ export class Sandbox implements SandboxModel {
 }
 
 const READING_FIELDS = ["status", "pid", "asleep_since"] as const;
+
+const isEqual = (a: SandboxInfo | undefined, b: SandboxInfo | undefined): boolean =>
+  a?.status === b?.status && isDeepStrictEqual(a, b);
+
+const awaitsDeletion = ({ status, delete_when, stop_keeps }: SandboxInfo): boolean =>
+  status === "STOPPED" && delete_when !== undefined && stop_keeps !== true;
 
 const toStored = (model: SandboxModel): SandboxInfo | undefined =>
   isListed(model.state) ? toStoredInfo(model) : undefined;
@@ -405,6 +417,8 @@ function describeChange(before: Version, next: Version): Record<string, unknown>
       ...projectField(info),
     };
   }
-  const isEqual = isDeepStrictEqual(toPublished(before), toPublished(next));
-  return isEqual && before.spec === next.spec ? undefined : toPublished(next);
+  const published = toPublished(next);
+  return before.spec === next.spec && isEqual(toPublished(before), published)
+    ? undefined
+    : published;
 }

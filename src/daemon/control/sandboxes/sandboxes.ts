@@ -229,9 +229,11 @@ export class Sandboxes {
     const sandbox = this.#registry.require(idOrName);
     if (this.deletions.prepare && sandbox.state.kind !== "starting")
       await this.deletions.prepare(sandbox.id, withVolumes);
-    const reason = new AppError("sandbox_not_found", `sandbox ${sandbox.id} is being deleted`);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
-    void sandbox.interrupt("deletion", reason);
+    if (sandbox.operation !== undefined) {
+      const reason = new AppError("sandbox_not_found", `sandbox ${sandbox.id} is being deleted`);
+      void sandbox.interrupt("deletion", reason);
+    }
     await sandbox.run("delete", () => {
       const at = timestampNow(this.#context.clock);
       return deleteSandbox(
@@ -324,27 +326,44 @@ export class Sandboxes {
 
   /** Newest first. @param ids only those of them that exist */
   list(ids?: readonly string[]): readonly SandboxInfo[] {
-    const { driver, durability } = this.#context;
-    const infos = this.#registry.listed(ids).map((sandbox) => {
-      const { id, info } = sandbox;
-      const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
-      let shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
-      const damage = driver.layers?.findWarning(id);
-      if (damage !== undefined)
-        shown = { ...shown, warning: [info.warning ?? [], damage].flat().join("; ") };
-      return withStopNote(durability.describe(withIdleEnd(this.#context, sandbox, shown)));
-    });
-    return infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
+    const infos = this.#registry.listed(ids).map(this.#describe);
+    return infos.length < 2 ? infos : infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   }
+
+  /** Finds a sandbox of `list` by its id or name. */
+  find(idOrName: string): SandboxInfo | undefined {
+    const sandbox = this.#registry.find(idOrName);
+    return sandbox && this.#describe(sandbox);
+  }
+
+  readonly #describe = (sandbox: Sandbox): SandboxInfo => {
+    const { driver, durability } = this.#context;
+    const { id, info } = sandbox;
+    const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
+    let shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
+    const damage = driver.layers?.findWarning(id);
+    if (damage !== undefined)
+      shown = { ...shown, warning: [info.warning ?? [], damage].flat().join("; ") };
+    return withStopNote(durability.describe(withIdleEnd(this.#context, sandbox, shown)));
+  };
+
+  /** Counts the processors of all sandboxes that have a process. */
+  countVcpus = (): number => this.#registry.vcpus;
 
   startingIds = (): string[] =>
     this.#registry.all().flatMap(({ id, state }) => (state.kind === "starting" ? id : []));
 
   /** Lists the sandboxes that were deleted within the last day, newest first. */
   ended(): readonly SandboxInfo[] {
-    const isReplaced = (info: SandboxInfo) => this.#registry.listed([info.sandbox_id]).length > 0;
-    return this.#context.ended.list().filter((info) => !isReplaced(info));
+    return this.#context.ended.list().filter((info) => !this.#isReplaced(info));
   }
+
+  /** Finds a sandbox of `ended` by its id, or the newest one with that name. */
+  findEnded(idOrName: string): SandboxInfo | undefined {
+    return this.#context.ended.find(idOrName, (info) => !this.#isReplaced(info));
+  }
+
+  #isReplaced = (info: SandboxInfo) => this.#registry.listed([info.sandbox_id]).length > 0;
 
   /** Reads the kept log of a deleted sandbox. */
   endedLog = (sandboxId: string): Promise<LogPart> => this.#context.ended.log(sandboxId);

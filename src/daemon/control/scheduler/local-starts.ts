@@ -1,7 +1,6 @@
 /** Starts sandboxes and creates volumes here for any node's scheduler, and reports the load. */
 import {
   AppError,
-  isAsleep,
   type CallContext,
   type CreateVolumeRequest,
   type NodeLoad,
@@ -24,11 +23,11 @@ export interface HostLoad {
 }
 
 export interface LocalStartDeps extends NodeDeps<"nodeId"> {
-  readonly local: Pick<LocalSandboxService, "run" | "listLocal">;
+  readonly local: Pick<LocalSandboxService, "run">;
   readonly volumes: Pick<VolumeService, "create">;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
-  readonly sandboxes: Pick<Sandboxes, "tokens">;
+  readonly sandboxes: Pick<Sandboxes, "tokens" | "countVcpus">;
   readonly memory: Pick<MemoryAdmission, "free" | "reclaimable" | "expectedBytes">;
   readonly host: HostLoad;
   readonly isDrained: () => boolean;
@@ -96,14 +95,13 @@ export class LocalStarts {
   }
 
   async load(templateId: string): Promise<NodeLoad> {
-    const { local, memory, host } = this.#deps;
+    const { sandboxes, memory, host } = this.#deps;
     // Counted before anything is awaited: the scheduler adds the starts that it sends from now on.
     const starting = this.#pending;
-    const running = local.listLocal().filter((one) => one.status === "RUNNING" && !isAsleep(one));
     return {
       cpu_count: host.cpuCount,
       busy_cpus: host.busyCpus?.() ?? 0,
-      vcpus: running.reduce((sum, { cpu_count = 1 }) => sum + cpu_count, 0),
+      vcpus: sandboxes.countVcpus(),
       starting,
       memory_bytes: host.memoryBytes,
       free_bytes: Math.min(await memory.free(), Number.MAX_SAFE_INTEGER),

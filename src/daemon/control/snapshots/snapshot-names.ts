@@ -71,6 +71,7 @@ export function idOfTemplateOrSnapshot(
   templates: { get(idOrName: string): { readonly template_id: string } },
   reference: string,
 ): string {
+  if (records.get("template", reference) !== undefined) return reference;
   try {
     return templates.get(reference).template_id;
   } catch (error) {

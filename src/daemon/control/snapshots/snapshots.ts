@@ -44,7 +44,7 @@ import { findSnapshot } from "./snapshot-reads.ts";
 export interface SnapshotDeps extends NodeDeps<
   "clock" | "random" | "catalog" | "records" | "nodes"
 > {
-  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly sandboxes: Pick<Sandboxes, "find">;
   /** Absent without other nodes. */
   readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
   readonly deletions: Pick<Deletions, "remove">;

@@ -65,6 +65,8 @@ export interface TemplateReads extends Pick<
   readonly builds: TemplateList["builds"];
 }
 
+const MAX_UNLISTED = 256;
+
 export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   const { catalog } = deps;
   const record = {
@@ -104,8 +106,14 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     toView: templateInfo,
     toPseudoTemplate: pseudoTemplate,
   });
+  /** Each start by E2B's clients tries several spellings of a name, and a search reads all. */
+  const unlisted = new Set<string>();
+  catalog.subscribe(({ kind }) => {
+    if (kind !== "refs") unlisted.clear();
+  });
   /** Finds builds without a record, and names that have no tag. */
   const findListed = (id: string): ListedTemplate | undefined => {
+    if (unlisted.has(id)) return undefined;
     let named: ListedTemplate | undefined;
     for (const { item } of id === "" ? [] : templates.from()) {
       if (item.template_id === id) return item;
@@ -115,6 +123,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       if (named === undefined || (named.status !== "READY" && item.status === "READY"))
         named = item;
     }
+    if (named === undefined && unlisted.size < MAX_UNLISTED) unlisted.add(id);
     return named;
   };
   const findTemplate = (idOrName: string): TemplateInfo => {

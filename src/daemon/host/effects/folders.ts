@@ -1,3 +1,5 @@
+import { writeFile } from "node:fs";
+import { promisify } from "node:util";
 import { readFile, readdir, rm } from "node:fs/promises";
 import { KeyedLock, isNoFile, noneIfMissing } from "../../../domain/core.ts";
 import type { Folders } from "../../../domain/index.ts";
@@ -6,6 +8,11 @@ import { linkOrCopy } from "./file-copy.ts";
 
 /** Two writes of one file would share its scratch file. */
 const writing = new KeyedLock();
+
+const MODE = 0o640;
+/** ext4, XFS and Btrfs flush a new file's name with the file. */
+const writeInPlace = (path: string, text: string): Promise<void> =>
+  promisify(writeFile)(path, text, { mode: MODE, flush: true });
 
 /** The host's file system. */
 export const realFolders: Folders = {
@@ -17,6 +24,8 @@ export const realFolders: Folders = {
       if (isNoFile(error)) return undefined;
       throw error;
     }),
-  write: (path, text) =>
-    writing.run(path, () => replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" })),
+  write: (path, text, options) =>
+    options?.isInPlace === true
+      ? writeInPlace(path, text)
+      : writing.run(path, () => replaceFile(path, text, { mode: MODE, flush: "file-and-folder" })),
 };

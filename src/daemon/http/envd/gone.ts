@@ -27,7 +27,7 @@ export async function orGone(
 ): Promise<unknown> {
   if (!isAppError(error, "sandbox_unavailable")) return error;
   for (let attempt = 1; attempt <= MAX_CHECKS; attempt++) {
-    const found = services.sandboxes.listLocal().find(({ sandbox_id }) => sandbox_id === id);
+    const found = services.sandboxes.listLocal(id).find(({ sandbox_id }) => sandbox_id === id);
     // Clients search for these words.
     const what = `the sandbox ${id} was not found: the sandbox was killed or reached its end of life, or is paused`;
     if (found?.status !== "RUNNING") return new AppError("sandbox_not_found", what);

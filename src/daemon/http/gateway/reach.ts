@@ -54,7 +54,7 @@ export class SandboxPorts {
    * @throws AppError sandbox_not_found, name_ambiguous, peer_unreachable
    */
   async find(sandboxId: string, canRelay: boolean): Promise<SandboxLocation> {
-    const here = this.#deps.services.sandboxes.listLocal();
+    const here = this.#deps.services.sandboxes.listLocal(sandboxId);
     const own = findSandbox(here, sandboxId);
     if (own !== undefined && own.status !== "STOPPED") {
       // Refuses the traffic if a partition has left a duplicate.

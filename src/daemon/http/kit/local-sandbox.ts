@@ -7,5 +7,5 @@ export function findLocalSandbox(
   services: Pick<AppDeps["services"], "sandboxes">,
   idOrName: string,
 ): SandboxInfo | undefined {
-  return findSandbox(services.sandboxes.listLocal(), idOrName);
+  return findSandbox(services.sandboxes.listLocal(idOrName), idOrName);
 }

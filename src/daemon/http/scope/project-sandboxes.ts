@@ -24,7 +24,8 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
   const { sandboxes } = scope.services;
   const own = (idOrName: string): string => scope.sandbox(idOrName).sandbox_id;
   return {
-    listLocal: () => sandboxes.listLocal().filter((sandbox) => maySee(scope, sandbox)),
+    listLocal: (idOrName) =>
+      sandboxes.listLocal(idOrName).filter((sandbox) => maySee(scope, sandbox)),
     list: (filter) => sandboxes.list({ ...filter, project }),
     get: (idOrName, options) => scope.sandbox(idOrName, options),
     stats: async (id) => sandboxes.stats(own(id)),

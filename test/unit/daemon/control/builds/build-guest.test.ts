@@ -24,7 +24,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     nodeId: "a",
     reserveBytes: 0,
     available: async () => (freeMib - host.used) * MEBIBYTE,
-    clock: { after: () => ({ cancel: () => undefined }) },
+    clock: { monotonic: () => 0 },
   });
   const driver: Partial<RuntimeDriver> = {
     capabilities: toCapabilities(["buildSteps"]),

@@ -95,6 +95,8 @@ const sandboxes = () =>
     sandboxes: {
       list: () => [],
       ended: () => [{ sandbox_id: "s" }],
+      find: () => undefined,
+      findEnded: () => ({ sandbox_id: "s" }),
       findSigner: () => "s",
       gate: { movedTo: () => undefined, enter: async () => () => undefined },
     },

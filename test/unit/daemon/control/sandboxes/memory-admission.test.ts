@@ -6,20 +6,15 @@ import { LIMITS } from "../../../../../src/domain/index.ts";
 const MEBIBYTE = 1_048_576;
 
 function createAdmission(freeMib: number, reserveMib = 0) {
-  const timers: (() => void)[] = [];
+  let now = 0;
   const host = { free: freeMib * MEBIBYTE };
   const admission = new MemoryAdmission({
     nodeId: "a",
     available: () => Promise.resolve(host.free),
     reserveBytes: reserveMib * MEBIBYTE,
-    clock: {
-      after(_ms, call) {
-        timers.push(call);
-        return { cancel: () => undefined };
-      },
-    },
+    clock: { monotonic: () => now },
   });
-  return { admission, host, settle: () => timers.splice(0).forEach((call) => call()) };
+  return { admission, host, settle: () => void (now += 3_000) };
 }
 const accepted = (results: PromiseSettledResult<unknown>[]) =>
   results.filter(({ status }) => status === "fulfilled").length;

@@ -82,6 +82,65 @@ describe("a sandbox with a timeout", () => {
   });
 });
 
+describe("the catalog", () => {
+  /** Counts the batches of the work, and of what it has left to the background. */
+  async function countBatches(work: () => Promise<unknown>): Promise<number> {
+    const { catalog } = setup;
+    await catalog.merge([], { sync: false });
+    const before = catalog.stats().batches;
+    await work();
+    await catalog.merge([], { sync: false });
+    return catalog.stats().batches - before;
+  }
+  const countPublished = () => [...setup.catalog.list("refs", { id: "tpl-1" })][0]?.value?.count;
+
+  it("gets two batches for a start, and two for a deletion", async () => {
+    expect(await countBatches(() => run({ sandbox_id: "one" }))).toBe(2);
+    expect(countPublished()).toBe(2);
+    expect(await countBatches(() => setup.node.sandboxes.remove("one"))).toBe(2);
+    expect(countPublished()).toBe(1);
+  });
+
+  it("gets at most three batches for twenty starts at once, and has their count", async () => {
+    const ids = Array.from({ length: 20 }, (_, index) => `burst-${index}`);
+    const batches = await countBatches(async () => {
+      await Promise.all(ids.map((sandbox_id) => run({ sandbox_id })));
+      await expect.poll(countPublished).toBe(21);
+    });
+    expect(batches).toBeLessThanOrEqual(3);
+  });
+
+  it("gets the end of a sandbox whose deletion has not followed it", async () => {
+    await run({ sandbox_id: "one", delete_when: "stopped" });
+    setup.fake.sandboxes.delete("one");
+    await setup.node.sandboxes.refresh();
+    expect(await setup.catalog.table("sandbox").get("one")).toMatchObject({ status: "STOPPED" });
+  });
+});
+
+describe("a sandbox's name", () => {
+  it("follows a change, is free afterwards, and finds the latest deleted sandbox", async () => {
+    const { sandboxes } = setup.node;
+    await run({ sandbox_id: "first", name: "old" });
+    await sandboxes.changeSettings("first", { name: "new" });
+    expect([sandboxes.find("old"), sandboxes.find("new")?.sandbox_id]).toEqual([
+      undefined,
+      "first",
+    ]);
+    await run({ sandbox_id: "second", name: "old" });
+    await expect(run({ sandbox_id: "third", name: "new" })).rejects.toThrow("already exists");
+    expect(sandboxes.countVcpus()).toBe(
+      sandboxes.list().reduce((sum, { cpu_count = 1 }) => sum + cpu_count, 0),
+    );
+    await sandboxes.remove("new");
+    expect([sandboxes.find("new"), sandboxes.find("first")]).toEqual([undefined, undefined]);
+    expect(sandboxes.findEnded("new")?.sandbox_id).toBe("first");
+    expect((await restart()).sandboxes.findEnded("new")?.sandbox_id).toBe("first");
+    await run({ sandbox_id: "first" });
+    expect(sandboxes.findEnded("first")).toBeUndefined();
+  });
+});
+
 /** Holds the driver's next step until `end` is called. */
 function blockStep(): { begun: Promise<void>; end: () => void } {
   let end = (): void => undefined;
