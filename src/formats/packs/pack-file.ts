@@ -2,21 +2,23 @@
  * A pack is a file of chunks that is only appended to. It describes itself, so that the index can
  * be rebuilt. Encoding (little-endian):
  *
- *   header   8 bytes magic `TCPACK01`; 32 bytes: in the cache, the digest of the image for which the
+ *   header   8 bytes magic `TCPACK02`; 32 bytes: in the cache, the digest of the image for which the
  *            chunks were fetched, otherwise zeros
- *   record   the chunk's hash, u32 length of the chunk, u32 length of the data with the highest bit
- *            set if it is deflated, and the data: the chunk without the zeros at its end
+ *   record   u32 CRC-32 of the rest of the record, the chunk's hash, u32 length of the chunk, u32
+ *            length of the data with the highest bit set if it is deflated, and the data: the chunk
+ *            without the zeros at its end
  */
 import { hash } from "node:crypto";
 import { closeSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { constants, deflateRawSync, inflateRawSync } from "node:zlib";
+import { constants, crc32, deflateRawSync, inflateRawSync } from "node:zlib";
 import { CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES, isNoFile, packPath } from "../../domain/core.ts";
 import { KEY_BYTES, encodeEntry, type ChunkLocation } from "./entries.ts";
 
-const MAGIC = "TCPACK01";
+const MAGIC = "TCPACK02";
 export const PACK_HEADER_BYTES = MAGIC.length + CHUNK_HASH_BYTES;
-const RECORD_HEADER_BYTES = CHUNK_HASH_BYTES + 8;
+const AT = { hash: 4, chunkBytes: 36, dataBytes: 40 } as const;
+const RECORD_HEADER_BYTES = 44;
 export const MAX_RECORD_BYTES = RECORD_HEADER_BYTES + CHUNK_SIZE_BYTES;
 const DEFLATED = 2 ** 31;
 /** A prime, so that the samples do not follow the layout of inodes or blocks. */
@@ -77,18 +79,20 @@ export function encodeRecord(target: Buffer, chunkHash: Uint8Array, chunk: Uint8
     ? deflateRawSync(plain, { level: constants.Z_BEST_SPEED })
     : plain;
   const data = deflated.length < plain.length ? deflated : plain;
-  target.set(chunkHash);
-  target.writeUInt32LE(chunk.length, CHUNK_HASH_BYTES);
-  target.writeUInt32LE(data.length + (data === plain ? 0 : DEFLATED), CHUNK_HASH_BYTES + 4);
+  target.set(chunkHash, AT.hash);
+  target.writeUInt32LE(chunk.length, AT.chunkBytes);
+  target.writeUInt32LE(data.length + (data === plain ? 0 : DEFLATED), AT.dataBytes);
   target.set(data, RECORD_HEADER_BYTES);
-  return RECORD_HEADER_BYTES + data.length;
+  const length = RECORD_HEADER_BYTES + data.length;
+  target.writeUInt32LE(crc32(target.subarray(AT.hash, length)));
+  return length;
 }
 
 /** Undefined for bytes that are no record's header. */
 function parseHeader(record: Buffer) {
   if (record.length < RECORD_HEADER_BYTES) return undefined;
-  const chunkBytes = record.readUInt32LE(CHUNK_HASH_BYTES);
-  const stored = record.readUInt32LE(CHUNK_HASH_BYTES + 4);
+  const chunkBytes = record.readUInt32LE(AT.chunkBytes);
+  const stored = record.readUInt32LE(AT.dataBytes);
   const dataBytes = stored % DEFLATED;
   if (chunkBytes === 0 || chunkBytes > CHUNK_SIZE_BYTES || dataBytes > chunkBytes) return undefined;
   return { chunkBytes, length: RECORD_HEADER_BYTES + dataBytes, isDeflated: stored >= DEFLATED };
@@ -102,7 +106,8 @@ function parseHeader(record: Buffer) {
 export function decodeRecord(record: Buffer, wanted: Uint8Array): Buffer | undefined {
   const header = parseHeader(record);
   if (header?.length !== record.length) return undefined;
-  if (record.compare(wanted, 0, wanted.length, 0, wanted.length) !== 0) return undefined;
+  if (record.compare(wanted, 0, wanted.length, AT.hash, AT.hash + wanted.length) !== 0)
+    return undefined;
   const { chunkBytes, isDeflated } = header;
   let data = record.subarray(RECORD_HEADER_BYTES);
   try {
@@ -115,11 +120,21 @@ export function decodeRecord(record: Buffer, wanted: Uint8Array): Buffer | undef
   return data.length === chunkBytes ? data : Buffer.concat([data], chunkBytes);
 }
 
-export const recordHash = (record: Buffer): Buffer => record.subarray(0, CHUNK_HASH_BYTES);
+export const recordHash = (record: Buffer): Buffer => record.subarray(AT.hash, AT.chunkBytes);
 
-/** Like `decodeRecord`, and undefined if the chunk does not match its hash. */
+/**
+ * Like `decodeRecord`, and undefined if the record has changed since it was written. That suffices
+ * for a guest's read, because each chunk is hashed before it is written.
+ */
+export function checkRecord(record: Buffer, wanted: Uint8Array): Buffer | undefined {
+  if (record.length < RECORD_HEADER_BYTES) return undefined;
+  const isIntact = crc32(record.subarray(AT.hash)) === record.readUInt32LE();
+  return isIntact ? decodeRecord(record, wanted) : undefined;
+}
+
+/** Like `checkRecord`, and undefined if the chunk does not match its hash. */
 export function verifyRecord(record: Buffer, wanted: Uint8Array): Buffer | undefined {
-  const chunk = decodeRecord(record, wanted);
+  const chunk = checkRecord(record, wanted);
   return chunk && hash("sha256", chunk, "buffer").equals(recordHash(record)) ? chunk : undefined;
 }
 
@@ -180,7 +195,7 @@ export function* scanPack(dir: string, pack: number): Generator<Buffer> {
     for (let offset = PACK_HEADER_BYTES; ;) {
       const header = parseHeader(bytes.subarray(0, readSync(fd, bytes, 0, bytes.length, offset)));
       if (header === undefined || offset + header.length > size) return;
-      yield encodeEntry(bytes, { pack, offset, length: header.length });
+      yield encodeEntry(recordHash(bytes), { pack, offset, length: header.length });
       offset += header.length;
     }
   } finally {

@@ -16,10 +16,12 @@ import { ChunkReader } from "./chunk-reader.ts";
 import { encodeEntry, toKey, type ChunkLocation } from "./entries.ts";
 import {
   MAX_RECORD_BYTES,
+  checkRecord,
   decodeRecord,
   encodePackHeader,
   encodeRecord,
   readRecordSync,
+  recordHash,
   verifyRecord,
 } from "./pack-file.ts";
 
@@ -77,7 +79,7 @@ export class PackWriter {
       if (this.#lookups++ % LOOKUPS_PER_REFRESH === 0) this.#reader.refresh();
       const location = this.#reader.locateInOpenIndex(hash);
       if (location === undefined || isCachePack(location.pack)) return false;
-      const stored = decodeRecord(readRecordSync(this.#ticket.dir, location), hash);
+      const stored = checkRecord(readRecordSync(this.#ticket.dir, location), hash);
       if (stored?.equals(chunk) !== true) return false;
       this.#note(hash, location);
       return true;
@@ -128,7 +130,8 @@ export class PackWriter {
       }
       const pack = toPack(this.#ticket.writer, this.#part);
       for (const record of this.#buffered.values()) {
-        this.#note(record, { pack, offset: this.#packBytes, length: record.length });
+        const location = { pack, offset: this.#packBytes, length: record.length };
+        this.#note(recordHash(record), location);
         this.#packBytes += record.length;
       }
       this.#writtenBytes += this.#bufferedBytes;

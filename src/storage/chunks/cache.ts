@@ -1,6 +1,6 @@
 /**
  * The chunks of images that this node does not hold, in small packs within a size limit. The packs
- * are not flushed, because every reader verifies a chunk and a damaged one is fetched again. The
+ * are not flushed, because every reader checks a chunk and a damaged one is fetched again. The
  * pack that was used least recently is evicted first, as a whole.
  */
 import { randomInt } from "node:crypto";

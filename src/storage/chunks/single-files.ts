@@ -1,11 +1,12 @@
 /** Moves the cache of 0.3.0, which has one file for each chunk, into packs. */
+import { hash } from "node:crypto";
 import { readFile, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { CHUNK_SIZE_BYTES, noneIfMissing, type ChunkCache } from "../../domain/index.ts";
 
 const NAME = /^[0-9a-f]{64}$/;
 
-/** May be interrupted and repeated. The chunks are not verified, because their readers do that. */
+/** May be interrupted and repeated. Damaged chunks are left out. */
 export async function adoptSingleFiles(cache: ChunkCache, signal: AbortSignal): Promise<void> {
   const data = join(cache.dir, "data");
   const writer = cache.openWriter("");
@@ -17,7 +18,7 @@ export async function adoptSingleFiles(cache: ChunkCache, signal: AbortSignal): 
       // First, so that a full disk has room for the copy.
       await rm(path, { force: true, recursive: true });
       if (bytes === undefined || bytes.length === 0 || bytes.length > CHUNK_SIZE_BYTES) continue;
-      if (await cache.has(name)) continue;
+      if (hash("sha256", bytes) !== name || (await cache.has(name))) continue;
       const release = await cache.reserve(1);
       try {
         writer.write(Buffer.from(name, "hex"), bytes);

@@ -153,6 +153,17 @@ test("the cache of 0.3.0 moves into packs, and its chunks need no holder", async
   expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
 });
 
+test("a damaged file in the cache of 0.3.0 does not enter a pack", async () => {
+  const bytes = randomChunks(1);
+  const node = await prepared(await hold(bytes));
+  const name = chunkName(createManifest(bytes), 0);
+  const folder = join(node.cache.dir, "data", name.slice(0, 2));
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, name), randomChunks(1));
+  await adoptSingleFiles(node.cache, signal);
+  expect(await node.cache.has(name)).toBe(false);
+});
+
 test("the cached chunks of an image go when the image no longer exists", async () => {
   const [one, two] = [await hold(randomChunks(3)), await hold(randomChunks(2), ["a"], "art-2")];
   const node = await prepared(one);

@@ -42,7 +42,7 @@ const IMAGE = Buffer.concat([
   Buffer.concat([randomBytes(1_000)], CHUNK),
   Buffer.alloc(CHUNK, Buffer.concat([randomBytes(9)], 256)),
   Buffer.alloc(300 * CHUNK),
-  randomBytes(3 * CHUNK + 4_096),
+  randomBytes(50 * CHUNK + 4_096),
 ]);
 const MANIFEST = createManifest(IMAGE);
 const digest = `sha256:${hash("sha256", encodeChunkManifest(MANIFEST))}`;
@@ -138,6 +138,17 @@ test("every thread returns each range exactly, also from records that are known"
     for (const [offset, length] of [...ranges, ...ranges]) await expectRead(offset, length);
   };
   await Promise.all(vms.map(readAll));
+  expect(listNeeds()).toEqual([]);
+});
+
+test("guests that read the whole disk in sequence get each byte, in requests of any size", async () => {
+  const sizes = [16 * CHUNK, 2 * CHUNK + 4_096, 64 * CHUNK];
+  const reads = (await attachThree()).map(async ({ expectRead }, n) => {
+    for (let at = 0; at < IMAGE.length; at += sizes[n]!) {
+      await expectRead(at, Math.min(sizes[n]!, IMAGE.length - at));
+    }
+  });
+  await Promise.all(reads);
   expect(listNeeds()).toEqual([]);
 });
 

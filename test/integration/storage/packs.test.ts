@@ -8,6 +8,7 @@ import {
   rmSync,
   statSync,
   truncateSync,
+  writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,6 +17,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import {
   CHUNK_SIZE_BYTES as CHUNK,
+  chunkHash,
   chunkName,
   heldManifestPath,
   packIndexPath,
@@ -23,7 +25,9 @@ import {
   seededRandom,
 } from "../../../src/domain/index.ts";
 import { ChunkReader } from "../../../src/formats/packs/chunk-reader.ts";
+import { encodeEntry } from "../../../src/formats/packs/entries.ts";
 import { PackWriter } from "../../../src/formats/packs/pack-writer.ts";
+import { PackIndex } from "../../../src/storage/chunks/pack-index.ts";
 import { range } from "../../support/chunks.ts";
 import { DAMAGES } from "../../support/file-damage.ts";
 import {
@@ -273,6 +277,53 @@ describe("damage", () => {
     await publish("two", [5, 6]);
     await expectImage("two", [5, 6]);
     await expectImage("one", BASE);
+  });
+
+  it("to a record's checksum alone is found, and replaced by a conversion", async () => {
+    const { digest } = await publish("one", BASE);
+    const [first, second] = listStoredChunks(dir, "packs");
+    const bytes = readFileSync(packPath(dir, first!.pack));
+    for (const { offset } of [first!, second!]) bytes[offset]! ^= 1;
+    writeFileSync(packPath(dir, first!.pack), bytes);
+    await publish("two", [1]);
+    await expect(store.verify(digest)).rejects.toMatchObject({ meta: { chunks: [1] } });
+  });
+
+  it("that came before the checksum is found by the scrub", async () => {
+    const { digest } = await publish("one", BASE);
+    const session = store.packed.begin();
+    const writer = new PackWriter({ ...session.ticket, reuses: false });
+    writer.put(Buffer.from(nameOf(5), "hex"), numberedChunks([6]));
+    await session.add(writer.takeEntries());
+    session.close();
+    await store.verify(digest);
+    // The scrub has gone back to the first copy.
+    await expectImage("one", BASE);
+  });
+
+  it("is what a pack of the format without checksums counts as", async () => {
+    const { digest } = await publish("image", BASE);
+    const [pack] = listPacks(dir, "packs") as [number];
+    const manifest = createManifest(numberedChunks(BASE));
+    const lengths = Buffer.from(Uint32Array.of(CHUNK, CHUNK).buffer);
+    const records = BASE.map((number, index) =>
+      Buffer.concat([chunkHash(manifest, index), lengths, numberedChunks([number])]),
+    );
+    const header = Buffer.concat([Buffer.from("TCPACK01")], 40);
+    writeFileSync(packPath(dir, pack), Buffer.concat([header, ...records]));
+    const entries = records.map((record, n) =>
+      encodeEntry(record, { pack, offset: 40 + n * record.length, length: record.length }),
+    );
+    const index = new PackIndex(dir);
+    await index.put(Buffer.concat(entries), () => true);
+    await index.close();
+    store = await openPackingStore(root);
+    await collect();
+    await expect(store.verify(digest)).rejects.toMatchObject({ code: "artifact_corrupt" });
+    await publish("image", BASE);
+    await collect();
+    await expectImage("image", BASE);
+    expect(listPacks(dir, "packs")).not.toContain(pack);
   });
 
   it("is looked for once in a round, however many images share the chunks", async () => {

@@ -8,6 +8,7 @@ import { MAX_START_CHUNKS, digestToHex, listChunks } from "../../../domain/core.
 import { realClock as clock } from "../../../system/clock.ts";
 import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
 import { NbdSession, createReply, type NbdEvent } from "./protocol.ts";
+import { ReadAhead } from "./read-ahead.ts";
 import type { ReadBuffers } from "./read-buffers.ts";
 import type { ServedImage } from "./served-image.ts";
 
@@ -28,6 +29,7 @@ export interface GuestDiskDeps {
 export class GuestDisk {
   readonly #guest: ServedGuest;
   readonly #deps: GuestDiskDeps;
+  readonly #ahead: ReadAhead;
   /** The times at which the unanswered reads began. */
   readonly #reads = new Set<{ readonly since: number }>();
   /** The chunks that the guest has read, until its start is over. */
@@ -37,6 +39,7 @@ export class GuestDisk {
   constructor(guest: ServedGuest, deps: GuestDiskDeps) {
     this.#guest = guest;
     this.#deps = deps;
+    this.#ahead = new ReadAhead(deps.image, deps.buffers);
   }
 
   /** The time at which the oldest unanswered read began. */
@@ -76,6 +79,7 @@ export class GuestDisk {
     });
     socket.on("error", () => undefined);
     await new Promise((resolve) => socket.once("close", resolve));
+    this.#ahead.stop();
     this.#endStart();
     return this.#startTimer !== undefined;
   }
@@ -91,13 +95,16 @@ export class GuestDisk {
     const indexes = listChunks(request.offset, request.length);
     if (this.#start !== undefined) this.#record(this.#start, indexes);
     const scratch = buffers.take(indexes.length);
+    const ahead = this.#ahead.take(request);
     const read = { since: clock.monotonic() };
     this.#reads.add(read);
-    const parts = await image.read(request, scratch, () => !socket.destroyed);
+    const parts = await image.read(request, scratch, await ahead.chunks, () => !socket.destroyed);
     this.#reads.delete(read);
     // A read that was given up lacks chunks.
     if (!socket.destroyed) await writeTogether(socket, [createReply(request.cookie), ...parts]);
     buffers.giveBack(scratch);
+    ahead.release();
+    if (!socket.destroyed) this.#ahead.advance();
   }
 
   #record(start: Set<number>, indexes: readonly number[]): void {

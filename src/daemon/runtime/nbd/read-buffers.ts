@@ -2,10 +2,13 @@
 import { MAX_RECORD_BYTES } from "../../../formats/packs/pack-file.ts";
 
 const MAX_FREE_BYTES = 8 * 1024 * 1024;
+/** Enough to read ahead for about eight guests of one thread. */
+const MAX_SPARE_BUFFERS = 16;
 
 export class ReadBuffers {
   /** By length. */
   readonly #free = new Map<number, Buffer[]>();
+  readonly #spare = new Set<Buffer>();
   #freeBytes = 0;
 
   /** Returns a buffer with room for that many records, which holds the bytes of earlier reads. */
@@ -17,7 +20,16 @@ export class ReadBuffers {
     return buffer;
   }
 
+  /** Like `take`, for a read that nobody waits for. Undefined while too many of these are in use. */
+  takeSpare(records: number): Buffer | undefined {
+    if (this.#spare.size >= MAX_SPARE_BUFFERS) return undefined;
+    const buffer = this.take(records);
+    this.#spare.add(buffer);
+    return buffer;
+  }
+
   giveBack(buffer: Buffer): void {
+    this.#spare.delete(buffer);
     // Buffers of other lengths must not keep out those that are needed now.
     if (this.#freeBytes + buffer.length > MAX_FREE_BYTES) this.#dropOthers(buffer.length);
     if (this.#freeBytes + buffer.length > MAX_FREE_BYTES) return;

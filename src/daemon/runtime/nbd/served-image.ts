@@ -21,6 +21,11 @@ const HOLE = Buffer.alloc(CHUNK_SIZE_BYTES);
 
 type Need = Extract<FromServer, { kind: "need" }>;
 
+export interface ByteRange {
+  readonly offset: number;
+  readonly length: number;
+}
+
 export class ServedImage {
   readonly digest: string;
   readonly manifest: CompactManifest;
@@ -46,20 +51,18 @@ export class ServedImage {
   /**
    * Returns the bytes of a range in parts, which the caller must not change.
    * @param scratch has `MAX_RECORD_BYTES` for each chunk of the range. The parts may lie in it
+   * @param chunks those that were read ahead, by index. Gets the others
    * @param isWanted when this turns false, the read ends with zeros for the missing chunks
    */
   async read(
-    { offset, length }: { offset: number; length: number },
+    { offset, length }: ByteRange,
     scratch: Buffer,
+    chunks: Map<number, Buffer>,
     isWanted: () => boolean,
   ): Promise<Buffer[]> {
     const indexes = listChunks(offset, length);
-    const chunks = new Map<number, Buffer>();
-    const data = indexes.flatMap((index) => {
-      const hash = findHash(this.manifest, index);
-      return hash === undefined ? [] : [{ index, hash }];
-    });
-    let lacking = await this.#readPresent(data, scratch, chunks);
+    const data = this.#listData(indexes.filter((index) => !chunks.has(index)));
+    let lacking = data.length === 0 ? [] : await this.#readPresent(data, scratch, chunks);
     for (let supplies = 0; lacking.length > 0 && isWanted();) {
       // A chunk that is supplied but cannot be read must not keep both processes busy.
       if (lacking.some(({ index }) => !this.#requested.has(index)) && ++supplies > 2) {
@@ -80,6 +83,19 @@ export class ServedImage {
     });
   }
 
+  /** Returns the chunks that the packs have intact, by index. Requests none, and never rejects. */
+  async readStored(indexes: readonly number[], scratch: Buffer): Promise<Map<number, Buffer>> {
+    const data = this.#listData(indexes);
+    const hashes = data.map(({ hash }) => hash);
+    const packed = await this.#chunks.read(hashes, scratch);
+    const chunks = new Map<number, Buffer>();
+    for (const [n, { index }] of data.entries()) {
+      const chunk = packed[n];
+      if (typeof chunk === "object") chunks.set(index, chunk);
+    }
+    return chunks;
+  }
+
   onSupplied(indexes: readonly number[]): void {
     for (const index of indexes) {
       this.#requested.delete(index);
@@ -90,6 +106,13 @@ export class ServedImage {
   /** Asks for the missing chunks again, because a new daemon knows no earlier requests. */
   onNewDaemon(): void {
     this.onSupplied([...this.#requested]);
+  }
+
+  #listData(indexes: readonly number[]): { index: number; hash: Buffer }[] {
+    return indexes.flatMap((index) => {
+      const hash = findHash(this.manifest, index);
+      return hash === undefined ? [] : [{ index, hash }];
+    });
   }
 
   /** Puts the chunks that the node has into `chunks`, by index. @returns the others */

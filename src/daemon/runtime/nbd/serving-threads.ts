@@ -9,7 +9,7 @@ import { usableCores } from "../../host/effects/own-limits.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import type { FromServer, ServedGuest } from "./messages.ts";
 import { ThreadServer, type FromThread, type ThreadSetup, type ToThread } from "./thread-server.ts";
-import { VerifiedRecords } from "./verified-records.ts";
+import { RecordLocations } from "./record-locations.ts";
 
 /** A thread serves about a gigabyte a second, so more would wait for the disk. */
 const MAX_THREADS = 8;
@@ -20,8 +20,6 @@ const MAX_UNANSWERED_POLLS = 40;
 const MAX_IDLE_POLLS = 20;
 /** After a thread's death, the remaining threads take its guests for this long. */
 const RESTART_MS = 5_000;
-/** A record is hashed again after this time, because a disk may damage it later. */
-const VERIFIED_MS = 10 * 60_000;
 
 export interface ServingThreadsOptions {
   /** The chunk store's folder. */
@@ -59,16 +57,14 @@ const createThread = (parts: Pick<Thread, "worker" | "send">): Thread => ({
 
 export class ServingThreads {
   readonly #options: ServingThreadsOptions;
-  readonly #verified = new VerifiedRecords();
   readonly #setup: ThreadSetup;
   readonly #threads = new Set<Thread>();
   #lastId = 0;
   #diedAt = -Infinity;
-  #clearedAt = clock.monotonic();
 
   constructor(options: ServingThreadsOptions) {
     this.#options = options;
-    this.#setup = { dir: options.dir, verified: this.#verified.memory };
+    this.#setup = { dir: options.dir, locations: new RecordLocations().memory };
     const server = new ThreadServer(this.#setup, (message) => this.#hear(main, message));
     const main = createThread({ send: (message) => server.hear(message) });
     this.#threads.add(main);
@@ -97,10 +93,6 @@ export class ServingThreads {
 
   /** Call this twice a second. @returns the guests that have waited long for a read */
   poll(): ServedGuest[] {
-    if (clock.monotonic() - this.#clearedAt > VERIFIED_MS) {
-      this.#verified.clear();
-      this.#clearedAt = clock.monotonic();
-    }
     for (const thread of this.#threads) {
       const isIdle = thread.connections.size === 0 && !this.#areBusy(thread);
       thread.idlePolls = isIdle ? thread.idlePolls + 1 : 0;

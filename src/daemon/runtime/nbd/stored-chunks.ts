@@ -20,22 +20,29 @@ import {
   findBucket,
   findInBucket,
 } from "../../../formats/packs/index-file.ts";
-import { MAX_RECORD_BYTES, decodeRecord, verifyRecord } from "../../../formats/packs/pack-file.ts";
+import { MAX_RECORD_BYTES, checkRecord } from "../../../formats/packs/pack-file.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import { OpenFiles } from "./open-files.ts";
-import type { VerifiedRecords } from "./verified-records.ts";
+import type { RecordLocations } from "./record-locations.ts";
 
 const MAX_INFLATED_BYTES = 8 * 1024 * 1024;
+/** For fewer records, a guess saves less than a wrong one costs. */
+const MIN_GUESSED_RUN = 6;
 
 export type ReadChunk = Buffer | "missing" | "damaged";
 
-interface FoundRecord {
+interface WantedRecord {
   /** The chunk's place in the request. */
   readonly n: number;
   readonly hash: Buffer;
-  readonly location: ChunkLocation;
-  readonly isVerified: boolean;
+  location: ChunkLocation | undefined;
+  /** Whether an earlier read has left the location. */
+  readonly isKnown: boolean;
 }
+
+type FoundRecord = WantedRecord & { readonly location: ChunkLocation };
+
+const isFound = (record: WantedRecord): record is FoundRecord => record.location !== undefined;
 
 type Run = [FoundRecord, ...FoundRecord[]];
 
@@ -63,7 +70,7 @@ function toRuns(records: readonly FoundRecord[]): Run[] {
 
 export class StoredChunks {
   readonly #dir: string;
-  readonly #verified: VerifiedRecords;
+  readonly #locations: RecordLocations;
   /** Metadata is stored deflated, and guests read it in small pieces. By hash. */
   readonly #inflated = new RecentValues<Buffer>(MAX_INFLATED_BYTES, ({ length }) => length);
   readonly #packs = new OpenFiles((pack: number) => this.#openPack(pack));
@@ -75,24 +82,24 @@ export class StoredChunks {
   });
 
   /** @param dir the chunk store's folder */
-  constructor(dir: string, verified: VerifiedRecords) {
+  constructor(dir: string, locations: RecordLocations) {
     this.#dir = dir;
-    this.#verified = verified;
+    this.#locations = locations;
   }
 
   /**
-   * Returns verified chunks, and never rejects.
+   * Returns intact chunks, and never rejects.
    * @param scratch has `MAX_RECORD_BYTES` for each hash. The chunks may share its memory
    */
   async read(hashes: readonly Buffer[], scratch: Buffer): Promise<ReadChunk[]> {
-    const chunks = await this.#readOnce(hashes, scratch);
+    const chunks = await this.#readOnce(hashes, scratch, true);
     const failed = hashes.filter((_, n) => chunks[n] === "damaged");
     if (failed.length === 0) return chunks;
-    // The collector may have moved these chunks.
-    for (const hash of failed) this.#verified.remove(hash);
+    // The collector may have moved these chunks, or their places were guessed.
+    for (const hash of failed) this.#locations.remove(hash);
     this.#index.drop(this.#dir);
     const room = Buffer.allocUnsafeSlow(failed.length * MAX_RECORD_BYTES);
-    const again = await this.#readOnce(failed, room);
+    const again = await this.#readOnce(failed, room, false);
     return chunks.map((chunk) => (chunk === "damaged" ? (again.shift() ?? chunk) : chunk));
   }
 
@@ -106,22 +113,21 @@ export class StoredChunks {
     return chunk && computeHash("sha256", chunk, "buffer").equals(hash) ? chunk : undefined;
   }
 
-  async #readOnce(hashes: readonly Buffer[], scratch: Buffer): Promise<ReadChunk[]> {
+  async #readOnce(hashes: readonly Buffer[], scratch: Buffer, mayGuess: boolean) {
     const chunks = hashes.map(
       (hash): ReadChunk => this.#inflated.get(hash.toString("latin1")) ?? "missing",
     );
-    const lookups = hashes.map(async (hash, n): Promise<FoundRecord[]> => {
-      if (chunks[n] !== "missing") return [];
-      const known = this.#verified.find(hash);
-      const location = known ?? (await this.#locate(hash));
-      if (location === undefined) return [];
-      chunks[n] = "damaged";
-      // The daemon also cuts a damaged length, and would find nothing to repair.
-      const length = Math.min(location.length, MAX_RECORD_BYTES);
-      return [{ n, hash, location: { ...location, length }, isVerified: known !== undefined }];
+    const wanted: WantedRecord[] = [];
+    hashes.forEach((hash, n) => {
+      if (chunks[n] !== "missing") return;
+      const location = this.#locations.find(hash);
+      wanted.push({ n, hash, location, isKnown: location !== undefined });
     });
+    const unknown = wanted.filter(({ isKnown }) => !isKnown);
+    if (mayGuess && unknown.length >= MIN_GUESSED_RUN) await this.#locateRun(unknown);
+    else await this.#locateEach(unknown);
     let used = 0;
-    const reads = toRuns((await Promise.all(lookups)).flat()).map((run) => {
+    const reads = toRuns(wanted.filter(isFound)).map((run) => {
       const length = run.reduce((sum, { location }) => sum + location.length, 0);
       return this.#readRun(run, scratch.subarray(used, (used += length)), chunks);
     });
@@ -129,26 +135,52 @@ export class StoredChunks {
     return chunks;
   }
 
-  /** Puts the intact chunks into `chunks`. */
+  /** Puts the results into `chunks`. */
   async #readRun(run: Run, target: Buffer, chunks: ReadChunk[]): Promise<void> {
     const { pack, offset: start } = run[0].location;
     const bytes = await this.#packs
       .use(pack, ({ fd }) => readAt(fd, target, start))
       .catch(() => Buffer.alloc(0));
-    for (const { n, hash, location, isVerified } of run) {
+    for (const { n, hash, location, isKnown } of run) {
       const at = location.offset - start;
       const record = bytes.subarray(at, at + location.length);
-      // Deflated and trimmed chunks are cached in memory, so each of them is hashed first.
-      const isTrusted = isVerified && record.length === MAX_RECORD_BYTES;
-      const chunk = isTrusted ? decodeRecord(record, hash) : verifyRecord(record, hash);
+      const chunk = checkRecord(record, hash);
+      chunks[n] = chunk ?? "damaged";
       if (chunk === undefined) {
         this.#packs.drop(pack);
         continue;
       }
-      chunks[n] = chunk;
-      if (!isVerified) this.#verified.add(hash, location);
+      if (!isKnown) this.#locations.add(hash, location);
       if (chunk.buffer !== record.buffer) this.#inflated.set(hash.toString("latin1"), chunk);
     }
+  }
+
+  /**
+   * The chunks of a large file mostly follow each other in a pack. If the first and the last record
+   * are exactly that far apart, the others need no lookup: their headers show a wrong guess.
+   */
+  async #locateRun(records: readonly WantedRecord[]): Promise<void> {
+    const ends = records.filter((_, at) => at === 0 || at === records.length - 1);
+    const between = records.slice(1, -1);
+    await this.#locateEach(ends);
+    const [first, last] = ends.filter(isFound);
+    if (first === undefined || last === undefined) return this.#locateEach(between);
+    const { pack, offset } = first.location;
+    const guessOffset = (n: number) => offset + (n - first.n) * MAX_RECORD_BYTES;
+    const isRun = last.location.pack === pack && last.location.offset === guessOffset(last.n);
+    if (!isRun) return this.#locateEach(between);
+    for (const record of between) {
+      record.location = { pack, offset: guessOffset(record.n), length: MAX_RECORD_BYTES };
+    }
+  }
+
+  async #locateEach(records: readonly WantedRecord[]): Promise<void> {
+    const lookups = records.map(async (record) => {
+      const found = await this.#locate(record.hash);
+      // The daemon also cuts a damaged length, and would find nothing to repair.
+      record.location = found && { ...found, length: Math.min(found.length, MAX_RECORD_BYTES) };
+    });
+    await Promise.all(lookups);
   }
 
   /** Also undefined if the index cannot be read: the daemon looks itself before it fetches. */

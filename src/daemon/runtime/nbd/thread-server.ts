@@ -6,7 +6,7 @@ import type { FromServer, ServedGuest, ToServer } from "./messages.ts";
 import { ReadBuffers } from "./read-buffers.ts";
 import { ServedImage } from "./served-image.ts";
 import { StoredChunks } from "./stored-chunks.ts";
-import { VerifiedRecords } from "./verified-records.ts";
+import { RecordLocations } from "./record-locations.ts";
 
 /** A guest is reported when a read has taken this long. */
 const WAITING_MS = 2_000;
@@ -14,8 +14,8 @@ const WAITING_MS = 2_000;
 export interface ThreadSetup {
   /** The chunk store's folder. */
   readonly dir: string;
-  /** The memory of `VerifiedRecords`. */
-  readonly verified: SharedArrayBuffer;
+  /** The memory of `RecordLocations`. */
+  readonly locations: SharedArrayBuffer;
 }
 
 export type ToThread =
@@ -45,8 +45,8 @@ export class ThreadServer {
   /** By digest. */
   readonly #images = new Map<string, { readonly image: ServedImage; connections: number }>();
 
-  constructor({ dir, verified }: ThreadSetup, send: (message: FromThread) => void) {
-    this.#chunks = new StoredChunks(dir, new VerifiedRecords(verified));
+  constructor({ dir, locations }: ThreadSetup, send: (message: FromThread) => void) {
+    this.#chunks = new StoredChunks(dir, new RecordLocations(locations));
     this.#send = send;
   }
 

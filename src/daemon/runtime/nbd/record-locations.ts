@@ -1,8 +1,8 @@
 /**
- * Remembers where chunks were found intact, for all images and threads of the disk server. Such a
- * chunk needs neither a lookup in the index nor another hash. The table has one place for each
- * chunk, and a newer entry replaces an older one. It needs no lock: an entry that two threads have
- * mixed names no record of its chunk, which the reader sees in the record's header.
+ * Remembers where chunks were found, for all images and threads of the disk server, which saves
+ * their lookups in the index. The table has one place for each chunk, and a newer entry replaces an
+ * older one. It needs no lock: an entry that two threads have mixed names no record of its chunk,
+ * which the reader sees in the record's header.
  */
 import {
   ENTRY_BYTES,
@@ -18,7 +18,7 @@ const ENTRIES = 2 ** 17;
 
 const findPlace = (hash: Buffer): number => (hash.readUInt32LE(KEY_BYTES) % ENTRIES) * ENTRY_BYTES;
 
-export class VerifiedRecords {
+export class RecordLocations {
   readonly memory: SharedArrayBuffer;
   readonly #entries: Buffer;
 
@@ -43,9 +43,5 @@ export class VerifiedRecords {
   remove(hash: Buffer): void {
     const at = findPlace(hash);
     this.#entries.fill(0, at, at + ENTRY_BYTES);
-  }
-
-  clear(): void {
-    this.#entries.fill(0);
   }
 }
