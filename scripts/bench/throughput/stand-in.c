@@ -43,6 +43,7 @@ static size_t handle_command(int fd, char *line, size_t length) {
   if (strstr(line, ":\"cont\"")) is_running = 1;
   else if (strstr(line, ":\"stop\"")) is_running = 0;
   else if (strstr(line, ":\"human-monitor-command\"")) result = "\"\"";
+  else if (strstr(line, ":\"add-fd\"")) result = "{\"fdset-id\":0}";
   else if (strstr(line, ":\"query-chardev\"")) result = "[]";
   else if (strstr(line, ":\"query-block\""))
     result = "[{\"qdev\":\"root\",\"inserted\":{\"node-name\":\"disk\"}}]";
@@ -102,7 +103,7 @@ static size_t handle_frame(int fd, char *bytes, size_t length) {
 static void receive(struct channel *one) {
   ssize_t count = read(one->fd, one->bytes + one->length, sizeof one->bytes - one->length);
   if (count <= 0) {
-    if (one->handle == handle_command) exit(0);
+    if (one->fd == QMP_FD) exit(0);
     close(one->fd);
     one->fd = -1;
     return;
@@ -128,15 +129,17 @@ int main(int count, char **words) {
     return 1;
   }
   signal(SIGPIPE, SIG_IGN);
-  static struct channel monitor, agent;
-  monitor.fd = QMP_FD, monitor.handle = handle_command;
-  agent.fd = -1, agent.handle = handle_frame;
+  static struct channel monitor, second, agent;
+  monitor.fd = QMP_FD, second.fd = agent.fd = -1;
+  monitor.handle = second.handle = handle_command, agent.handle = handle_frame;
   for (;;) {
-    struct pollfd polled[] = {{QMP_LISTENER, POLLIN, 0}, {AGENT_LISTENER, POLLIN, 0},
-                              {monitor.fd, POLLIN, 0}, {agent.fd, POLLIN, 0}};
-    if (poll(polled, 4, -1) < 0) continue;
-    if (polled[0].revents) take_connection(&monitor, QMP_LISTENER);
-    else if (polled[1].revents) take_connection(&agent, AGENT_LISTENER);
-    else receive(polled[2].revents ? &monitor : &agent);
+    struct pollfd polled[] = {{monitor.fd, POLLIN, 0}, {second.fd, POLLIN, 0}, {agent.fd, POLLIN, 0},
+                              {QMP_LISTENER, POLLIN, 0}, {AGENT_LISTENER, POLLIN, 0}};
+    if (poll(polled, 5, -1) < 0) continue;
+    if (polled[0].revents) receive(&monitor);
+    if (polled[1].revents) receive(&second);
+    if (polled[2].revents) receive(&agent);
+    if (polled[3].revents) take_connection(&second, QMP_LISTENER);
+    if (polled[4].revents) take_connection(&agent, AGENT_LISTENER);
   }
 }
