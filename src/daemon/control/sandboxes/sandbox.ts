@@ -20,6 +20,7 @@ import {
   type LocalWrite,
   type ObservedRef,
   type RuntimeDriver,
+  type Quota,
   type SandboxEvent,
   type SandboxInfo,
   type SandboxModel,
@@ -118,6 +119,8 @@ export class Sandbox implements SandboxModel {
   guestUse: GuestUse | undefined;
   /** When the sandbox's time is over: as its row says, and by the monotonic clock. */
   deadline: { readonly at?: string; readonly monotonic: number } | undefined;
+  /** The last state whose deadlines were found to follow from its project's limits. */
+  fitsLimits: { readonly info: SandboxInfo; readonly limits: Quota } | undefined;
   readonly idleTimer: IdleTimer;
   /**
    * Counts the requests that are stopping the guest. They do not hold the lock, which the handling

@@ -63,10 +63,13 @@ export async function changeTimeout(
 export async function applyLimits({ registry, admission, clock }: SandboxContext): Promise<void> {
   for (const sandbox of registry.listed()) {
     const { info, operation } = sandbox;
-    const limited = withTimeLimits(info, admission.limits(info), clock.now());
     // A busy sandbox is left to the next pass, so that its operation delays no other sandbox.
-    if (operation !== undefined || LIMIT_FIELDS.every((at) => limited[at] === info[at])) continue;
-    await sandbox.run("update", () => sandbox.record({ type: "update", fields: {} }));
+    if (info.project === undefined || operation !== undefined) continue;
+    const limits = admission.limits(info);
+    if (sandbox.fitsLimits?.info === info && sandbox.fitsLimits.limits === limits) continue;
+    const limited = withTimeLimits(info, limits, clock.now());
+    if (LIMIT_FIELDS.every((at) => limited[at] === info[at])) sandbox.fitsLimits = { info, limits };
+    else await sandbox.run("update", () => sandbox.record({ type: "update", fields: {} }));
   }
 }
 
