@@ -1,0 +1,70 @@
+/** Reads an asynchronous iterable of another thread, at the pace of its reader. */
+import type { Remote } from "./remote.ts";
+
+type Step = IteratorResult<unknown, unknown>;
+
+export class ServedIterable {
+  readonly #iterable: AsyncIterable<unknown>;
+  #iterator: AsyncIterator<unknown, unknown> | undefined;
+
+  constructor(iterable: AsyncIterable<unknown>) {
+    this.#iterable = iterable;
+  }
+
+  next(): Promise<Step> {
+    return this.#open().next();
+  }
+
+  async return(): Promise<void> {
+    await this.#open().return?.();
+  }
+
+  #open(): AsyncIterator<unknown, unknown> {
+    return (this.#iterator ??= this.#iterable[Symbol.asyncIterator]());
+  }
+}
+
+/** Not a generator function, whose `return` would wait for a pending `next`. */
+export class RemoteIterator implements AsyncIterableIterator<unknown> {
+  #source: Remote<ServedIterable> | undefined;
+  readonly #onEnd: () => void;
+
+  /** @param onEnd called once, when the source is no longer needed */
+  constructor(source: Remote<ServedIterable>, onEnd: () => void) {
+    this.#source = source;
+    this.#onEnd = onEnd;
+  }
+
+  [Symbol.asyncIterator](): this {
+    return this;
+  }
+
+  async next(): Promise<Step> {
+    try {
+      const step = (await this.#source?.next()) ?? { done: true, value: undefined };
+      if (step.done === true) this.#end();
+      return step;
+    } catch (error) {
+      this.#end();
+      throw error;
+    }
+  }
+
+  async return(value?: unknown): Promise<Step> {
+    const ending = this.#source?.return();
+    this.#end();
+    // The reader has left, so a source that was lost with its thread does not concern it.
+    await ending?.catch(() => undefined);
+    return { done: true, value };
+  }
+
+  async throw(error: unknown): Promise<never> {
+    await this.return();
+    throw error;
+  }
+
+  #end(): void {
+    if (this.#source !== undefined) this.#onEnd();
+    this.#source = undefined;
+  }
+}
