@@ -23,6 +23,7 @@ export const ENTRIES = [
   "daemon/images/rootfs-thread.ts",
   "daemon/runtime/nbd/main.ts",
   "daemon/runtime/nbd/serving-thread.ts",
+  "daemon/runtime/qemu/worker-thread.ts",
   "daemon/proxy/proxy-thread.ts",
   "daemon/packets/packet-thread.ts",
   "daemon/start/refs-thread.ts",

@@ -42,6 +42,12 @@ export const listContentFolders = (dataDir: string): string[] => [
   ),
 ];
 
+/** What a copy in another thread needs for `countLeases` and `isSuspect`. */
+export type ContentChange =
+  /** `inode` is `DEV:INO`. */
+  | { readonly inode: string; readonly entries: number }
+  | { readonly digest: string; readonly isSuspect: boolean };
+
 export class FileContentStore implements ContentStore {
   readonly #folders: readonly string[];
   readonly #dataDir: string;
@@ -53,6 +59,7 @@ export class FileContentStore implements ContentStore {
   readonly #suspects = new Set<string>();
   readonly #releaseListeners = new Set<() => void>();
   readonly #suspectListeners = new Set<(digest: string) => void>();
+  readonly #changeListeners = new Set<(changes: readonly ContentChange[]) => void>();
 
   constructor(dataDir: string, log: Log) {
     this.#folders = listContentFolders(dataDir);
@@ -158,6 +165,7 @@ export class FileContentStore implements ContentStore {
   #remember(entry: Entry): void {
     this.#entries.set(entry.digest, entry);
     this.#inodes.set(entry.inode, [...(this.#inodes.get(entry.inode) ?? []), entry]);
+    this.#report(this.#describeInode(entry.inode));
   }
 
   async #remove(digest: string): Promise<void> {
@@ -168,6 +176,26 @@ export class FileContentStore implements ContentStore {
     const others = this.#inodes.get(entry.inode)?.filter((one) => one !== entry) ?? [];
     if (others.length > 0) this.#inodes.set(entry.inode, others);
     else this.#inodes.delete(entry.inode);
+    this.#report(this.#describeInode(entry.inode));
+  }
+
+  /** Reports the present state at once, and then each change, until the result is called. */
+  watch(listener: (changes: readonly ContentChange[]) => void): () => void {
+    listener([
+      ...[...this.#inodes.keys()].map(this.#describeInode),
+      ...[...this.#suspects].map((digest) => ({ digest, isSuspect: true })),
+    ]);
+    this.#changeListeners.add(listener);
+    return () => void this.#changeListeners.delete(listener);
+  }
+
+  readonly #describeInode = (inode: string): ContentChange => ({
+    inode,
+    entries: this.#inodes.get(inode)?.length ?? 0,
+  });
+
+  #report(change: ContentChange): void {
+    for (const listener of this.#changeListeners) listener([change]);
   }
 
   noteRelease(): void {
@@ -180,8 +208,9 @@ export class FileContentStore implements ContentStore {
   }
 
   setSuspect(digest: string, isSuspect: boolean): void {
+    if (this.#suspects.has(digest) === isSuspect) return;
+    this.#report({ digest, isSuspect });
     if (!isSuspect) return void this.#suspects.delete(digest);
-    if (this.#suspects.has(digest)) return;
     this.#suspects.add(digest);
     for (const listener of this.#suspectListeners) listener(digest);
   }

@@ -13,7 +13,7 @@ export { FileLayerStates } from "./chunks/layer-states.ts";
 export { PackStore } from "./chunks/pack-store.ts";
 export { adoptSingleFiles } from "./chunks/single-files.ts";
 export { ROW_VERSION, storedVersion, tooNew } from "./codec.ts";
-export { FileContentStore, listContentFolders } from "./content-store.ts";
+export { FileContentStore, listContentFolders, type ContentChange } from "./content-store.ts";
 export type { Database, KeyRange, Operation, Row } from "./database.ts";
 export { MIGRATIONS_DONE } from "./load.ts";
 export { PREEXISTING_FILES, withLockedCatalog } from "./schema.ts";

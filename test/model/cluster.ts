@@ -58,9 +58,14 @@ export class Cluster {
       const dataDir = join(cluster.dir, node);
       // Warm pools on all nodes would take much of the processors.
       const pool = node === NODES[0] ? ["--sandbox-pool-size", "auto"] : [];
+      // The other nodes have the host's default, which is one worker on up to seven cores.
+      const workers = node === NODES[0] && { TEMPLATECENTER_VM_WORKERS: "3" };
       cluster.daemons.set(
         node,
-        await guestDaemon([...FLAGS, ...pool, "--node-id", node], { dataDir, env }),
+        await guestDaemon([...FLAGS, ...pool, "--node-id", node], {
+          dataDir,
+          env: { ...env, ...workers },
+        }),
       );
     }
     return cluster;

@@ -137,6 +137,7 @@ export async function openDriver(
     hasSnapshotsBy?: DriverOptions["hasSnapshotsBy"];
     nodeNetwork?: DriverOptions["nodeNetwork"];
     disks?: DriverOptions["disks"];
+    workers?: DriverOptions["workers"];
   } = {},
 ) {
   const sandboxesDir = join(dataDir, "sandboxes");
@@ -148,6 +149,8 @@ export async function openDriver(
   const selected = await createDriver({
     makeFileSystem: volumeFileSystem.make,
     layeredDisks,
+    content,
+    workers: options.workers ?? { count: 2 },
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,
     trialMs: 10_000,

@@ -13,6 +13,7 @@ import {
   LIMITS,
   MAX_CONCURRENT_JOBS,
   type HostSize,
+  findConcurrency,
   findConcurrentJobs,
   MAX_NODE_LABELS,
   MIN_CHUNK_CACHE_BYTES,
@@ -325,6 +326,9 @@ export const configSchema = z.strictObject({
   concurrent_boots: count(1, MAX_CONCURRENT_JOBS)
     .default(LIMITS.concurrentBoots)
     .describe("guests booted concurrently; the default grows with a host above eight cores"),
+  vm_workers: count(1, 64)
+    .default(1)
+    .describe("threads that run VMs; the default is one for every four cores, and at most 32"),
   on_demand_builds: z
     .enum(["off", "on"])
     .default("off")
@@ -518,6 +522,7 @@ export function loadConfig(input: {
   const defaults: Record<string, unknown> = {
     concurrent_builds: input.host && findConcurrentJobs(input.host, LIMITS.concurrentBuilds),
     concurrent_boots: input.host && findConcurrentJobs(input.host, LIMITS.concurrentBoots),
+    vm_workers: input.host && findConcurrency(input.host.cores).vmWorkers,
     node_id: input.hostname,
     data_dir: input.defaultDataDir,
   };

@@ -25,22 +25,21 @@ import { ExecDriver } from "./exec/driver.ts";
 import type { DiskServer } from "./nbd/disk-server.ts";
 import type { ProxyAddress } from "./network/node-rules.ts";
 import { tryFindQemu } from "./qemu/hosts.ts";
-import { QemuHypervisor } from "./qemu/hypervisor.ts";
-import { probeKernel } from "./qemu/launcher.ts";
+import { openQemuDriver, type QemuDriverDeps } from "./qemu/driver.ts";
 import { TRIAL_FILE } from "./qemu/trial.ts";
 import { findVms } from "./qemu/vm-process.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";
 import type { CgroupMode } from "./vm/cgroups/cgroup-tree.ts";
-import { VmCgroups } from "./vm/cgroups/cgroups.ts";
-import { createVmDriver } from "./vm/driver.ts";
 import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
 import { endVm, findVmProcesses } from "./vm/folders/vm-folder.ts";
 import { endProcess } from "../host/process-id.ts";
-import type { VmDriverDeps } from "./vm/supervision/supervisor.ts";
 
 export { listExtents } from "./qemu/launcher.ts";
 
-export interface DriverOptions extends Pick<VmDriverDeps, "makeFileSystem"> {
+export interface DriverOptions extends Pick<
+  QemuDriverDeps,
+  "makeFileSystem" | "content" | "workers"
+> {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */
   readonly execDriver?: string;
@@ -129,16 +128,8 @@ export async function createDriver(options: DriverOptions): Promise<SelectedDriv
     }
     const { last } = options;
     const known = last?.driver === "qemu" ? { lastVersions: last.versions } : {};
-    const [cgroups, kernel] = await Promise.all([
-      VmCgroups.open(options.cgroups ?? "off", options),
-      probeKernel().catch((error: unknown) => {
-        options.log.error("the launcher of QEMU cannot be run", { err: error });
-        return { landlock: 0, seccomp: false };
-      }),
-    ]);
     const further = await Promise.all(others.map((name) => tryFindQemu(options.guestDir, name)));
-    const qemu = new QemuHypervisor({ ...options, ...known, cgroups, kernel }, found, ...further);
-    return { driver: createVmDriver(options, qemu), detail: qemu.detail, failure: qemu.failure };
+    return openQemuDriver({ ...options, ...known }, [found, ...further]);
   }
   const why = errorText(found);
   if (options.requested === "qemu") throw withoutQemu(found);

@@ -152,6 +152,8 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
     log: log.child({ module: "runtime" }),
     readManifest: bulk.readManifest,
     layeredDisks: state.layeredDisks,
+    content: state.content,
+    workers: { count: config.vm_workers },
     makeFileSystem: volumeFileSystem.make,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });

@@ -66,6 +66,7 @@ import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
 import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
+import { LocalLocks } from "../runtime/disk/shared-locks.ts";
 import { createVolumeImages } from "../runtime/disk/volume-images.ts";
 import { endScratchVms, listExtents } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
@@ -177,6 +178,7 @@ export interface State extends DaemonDeps, AllNodeDeps, DiskState, ClusterState 
 /** The state of a real host, whose guests have files. */
 export interface HostState extends State {
   readonly layeredDisks: LayeredDisks;
+  readonly content: FileContentStore;
 }
 
 async function makeDirectories(dataDir: string): Promise<Directories> {
@@ -289,7 +291,8 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   });
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
   const content = await new FileContentStore(dataDir, log).load();
-  const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, random });
+  const locks = new LocalLocks();
+  const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, locks, random });
   const images = createVolumeImages(layeredDisks, volumeFileSystem);
   const volumes = new Volumes({ folders, images, dirs, clock, log });
   await volumes.load();
@@ -312,7 +315,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
     { ...own, compress: zlibCompressor, dataChannels },
     opened,
   );
-  return { ...state, layeredDisks, takeReadRefs: readAhead.take };
+  return { ...state, content, layeredDisks, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */

@@ -36,6 +36,8 @@ export function findConcurrency(cores: number) {
     /** No request waits for sleeps or merges, so they leave most cores to the guests. */
     sleeps: scale(2, 1 / 8, 16),
     merges: scale(2, 1 / 8, 16),
+    /** Threads that run VMs. A start keeps one busy for a fraction of what it costs in QEMU. */
+    vmWorkers: scale(1, 1 / 4, 32),
     /** The threads of libuv, which serve files, the catalog's flushes and name lookups. */
     poolThreads: scale(4, 1 / 2, 64),
     /** They start one by one, as guests come. */

@@ -234,7 +234,7 @@ export interface GuestAccess {
    * Kills all processes, after which the guest flushes its disks and powers off.
    * @returns false if the guest has no main process that it would end with
    */
-  killMain(): boolean;
+  killMain(): Promise<boolean>;
   /** Lists the processes that `start` has started, also those from before a daemon's restart. */
   processes(): Promise<readonly GuestProcess[]>;
   /** Lists every process of the sandbox, without those that only keep it running. */

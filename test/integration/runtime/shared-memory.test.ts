@@ -9,6 +9,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
 import { realClock } from "../../../src/system/clock.ts";
 import { writeLayer } from "../../../src/daemon/runtime/memory/layer-writer.ts";
+import { DigestCache } from "../../../src/daemon/runtime/memory/digest-cache.ts";
 import { MemoryDigests } from "../../../src/daemon/runtime/memory/memory-digests.ts";
 import {
   PAGE_BYTES,
@@ -32,7 +33,7 @@ const PROBE = join(root, "qemu/bin/probe");
 const [IN_FULL_MEMORY, IN_LAYER, WRITTEN] = [1, 2, 255];
 /** More than are mapped, so that the last ones are copied. */
 const RUNS = 4_200;
-const digests = new MemoryDigests(readManifest, realClock);
+const digests = new MemoryDigests(readManifest, new DigestCache(realClock));
 const newFolder = () => fs.mkdtempSync(join(root, "folder-"));
 let full: SavedMemory;
 let layered: SavedMemory;

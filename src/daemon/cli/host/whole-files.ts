@@ -13,6 +13,8 @@ import { hashChunks, readManifest } from "../../host/bulk/file-manifest.ts";
 import { keepOwner } from "../../host/effects/file-copy.ts";
 import { realRandom } from "../../host/effects/random.ts";
 import { LayeredDisks } from "../../runtime/disk/layered-disks.ts";
+import { LocalLocks } from "../../runtime/disk/shared-locks.ts";
+import { DigestCache } from "../../runtime/memory/digest-cache.ts";
 import { listExtents } from "../../runtime/drivers.ts";
 import { MemoryDigests } from "../../runtime/memory/memory-digests.ts";
 import { expandDataFolder } from "../../runtime/vm/snapshots/expand-memory.ts";
@@ -55,7 +57,11 @@ async function report(
 export async function expandAll(dataDir: string, io: CliIo): Promise<void> {
   await findUnusedCatalog(dataDir);
   await report(
-    expandDataFolder(dataDir, new MemoryDigests(readManifest, io.clock), io.interrupted),
+    expandDataFolder(
+      dataDir,
+      new MemoryDigests(readManifest, new DigestCache(io.clock)),
+      io.interrupted,
+    ),
     io,
   );
 }
@@ -76,6 +82,7 @@ export async function flattenAll(dataDir: string, io: CliIo): Promise<void> {
         await rm(dir, { recursive: true, force: true });
       const content = new FileContentStore(dataDir, SILENT_LOG);
       const disks = new LayeredDisks({
+        locks: new LocalLocks(),
         readManifest,
         hashChunks,
         listExtents,

@@ -68,7 +68,7 @@ export async function stopSandbox(
   }
   const hint = `delete it instead: templatecenter rm -f ${id}`;
   // The main process may also be missing because it has just ended.
-  const waitMs = guest.killMain() ? POWER_OFF_MS : grace_s * 1_000;
+  const waitMs = (await guest.killMain()) ? POWER_OFF_MS : grace_s * 1_000;
   if (await awaitEnd(deps, id, waitMs)) return;
   throw new AppError("sandbox_unavailable", `sandbox ${id} did not power off`, { meta: { hint } });
 }

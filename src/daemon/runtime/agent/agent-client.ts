@@ -27,7 +27,7 @@ import { toDeviceLink } from "./mount-plan.ts";
 import { acceptPort, connectPort, toConnection } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
 import { REQUEST, type Part } from "./frames.ts";
-import { readAccounts } from "./guest-accounts.ts";
+import { parseAccounts, readAccountFiles, type AccountFiles } from "./guest-accounts.ts";
 import { AgentFolders } from "./guest-files.ts";
 import { OPEN, readEntry, workOn } from "./file-work.ts";
 import { makeFolder, startCommand, resolveUser } from "./guest-commands.ts";
@@ -171,14 +171,22 @@ export class AgentClient implements GuestAccess {
     (own?.isOver === false ? own : template)?.control(REQUEST.signal, number, 0);
   }
 
-  killMain(): boolean {
+  async killMain(): Promise<boolean> {
     const { template } = this.#main;
     template?.control(REQUEST.signal, constants.signals.SIGKILL, 0);
     return template !== undefined;
   }
 
-  accounts(): Promise<GuestAccounts> {
-    return readAccounts(this.#connection);
+  get protocol(): number {
+    return this.#connection.protocol;
+  }
+
+  readAccountFiles(): Promise<AccountFiles> {
+    return readAccountFiles(this.#connection);
+  }
+
+  async accounts(): Promise<GuestAccounts> {
+    return parseAccounts(await this.readAccountFiles());
   }
 
   async connect(port: number, options?: PortOptions): Promise<GuestConnection> {

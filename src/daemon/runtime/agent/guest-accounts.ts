@@ -14,11 +14,20 @@ function parseNames(text: string): ReadonlyMap<string, string> {
   return names;
 }
 
-export async function readAccounts(connection: AgentConnection): Promise<GuestAccounts> {
+export interface AccountFiles {
+  readonly passwd: string;
+  readonly group: string;
+}
+
+export async function readAccountFiles(connection: AgentConnection): Promise<AccountFiles> {
   const [passwd, group] = await Promise.all([
     readText(connection, "/etc/passwd"),
     readText(connection, "/etc/group"),
   ]);
+  return { passwd, group };
+}
+
+export function parseAccounts({ passwd, group }: AccountFiles): GuestAccounts {
   const [users, groups] = [parseNames(passwd), parseNames(group)];
   return {
     find: (wanted) => findUser(wanted, passwd, group),

@@ -42,7 +42,11 @@ const refusal = (what: string, errno: number): AppError =>
   new AppError("invalid_request", `the guest refuses ${what}: ${describeErrno(errno)}`);
 
 /** @throws AppError driver_unsupported */
-export function assertProtocol({ protocol }: AgentConnection, needed: number, what: string): void {
+export function assertProtocol(
+  { protocol }: Pick<AgentConnection, "protocol">,
+  needed: number,
+  what: string,
+): void {
   if (protocol >= needed) return;
   const advice = "run `guest install`, and make the template again (`tpl redo`)";
   throw new AppError(

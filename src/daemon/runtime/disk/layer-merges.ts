@@ -103,7 +103,7 @@ async function leaseIntact(
   to: string,
   signal: AbortSignal,
 ) {
-  const stored = content.find(digest);
+  const stored = await content.find(digest);
   if (stored === undefined) return undefined;
   const found = await link(stored.path, to)
     .then(() => readManifest(to, { signal }))

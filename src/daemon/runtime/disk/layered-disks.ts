@@ -8,12 +8,13 @@ import { join } from "node:path";
 import { z } from "zod";
 import {
   AppError,
-  KeyedLock,
   allEnded,
   noneIfMissing,
   readingFile,
   type ContentStore,
+  type FileIdentity,
   type Random,
+  type StoredFile,
 } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import { bootMark, isAlive, type ProcessId } from "../../host/process-id.ts";
@@ -37,12 +38,23 @@ import { FileReader } from "./file-reader.ts";
 import { DamagedLayer, parseLayerName, readLayerManifest, type DiskIo } from "./layer-file.ts";
 import { mergeToLayer } from "./merge-files.ts";
 import { sealOverlay } from "./seal-overlay.ts";
+import type { SharedLocks } from "./shared-locks.ts";
 
 /** Layers whose check is remembered. */
 const MAX_CHECKED = 16_384;
 
+/** What disks need of the content store, which may be in another thread. */
+export interface DiskContent extends Pick<
+  ContentStore,
+  "add" | "drop" | "countLeases" | "noteRelease" | "setSuspect" | "isSuspect"
+> {
+  find(digest: string): StoredFile | undefined | Promise<StoredFile | undefined>;
+  findByIdentity(file: FileIdentity): StoredFile | undefined | Promise<StoredFile | undefined>;
+}
+
 export interface DiskDeps extends DiskIo {
-  readonly content: ContentStore;
+  readonly content: DiskContent;
+  readonly locks: SharedLocks;
   readonly random: Random;
 }
 
@@ -61,19 +73,17 @@ export interface OpenedDisk extends Disk {
 
 const writerSchema = z.object({ pid: z.int(), startTicks: z.string(), boot: z.string() });
 
+/** The keys of a disk's locks and users. */
+const KEY = {
+  change: (dir: string) => `change ${dir}`,
+  /** Also by the name of an overlay, which two folders have while a stopped disk boots. */
+  seal: (dirOrName: string) => `seal ${dirOrName}`,
+  read: (dir: string) => `read ${dir}`,
+  write: (dir: string) => `write ${dir}`,
+};
+
 export class LayeredDisks {
   readonly deps: DiskDeps;
-  /** By folder. */
-  readonly #lock = new KeyedLock();
-  /**
-   * By folder, and by the name of an overlay, which two folders have while a stopped disk boots.
-   */
-  readonly #sealing = new KeyedLock();
-  readonly #readers = new Set<{
-    readonly dir: string;
-    readonly isWriter: boolean;
-    readonly done: Promise<void>;
-  }>();
   /** The versions of files whose hashes and header were found intact. */
   readonly #checked = new Set<string>();
 
@@ -95,25 +105,20 @@ export class LayeredDisks {
   }
 
   /** The caller must not change the disk before it has released the result. @throws DamagedFile */
-  open(location: DiskLocation, isWriter = false): OpenedDisk {
-    const disk = readDisk(location);
-    let onDone = (): void => undefined;
-    const reader = {
-      dir: location.dir,
-      isWriter,
-      done: new Promise<void>((resolve) => (onDone = resolve)),
-    };
-    this.#readers.add(reader);
-    const release = (): void => {
-      this.#readers.delete(reader);
-      onDone();
-    };
-    return { ...disk, release };
+  async open(location: DiskLocation): Promise<OpenedDisk> {
+    // Comes first, so that a change in another thread either waits for this reader or precedes it.
+    const release = await this.deps.locks.use(KEY.read(location.dir));
+    try {
+      return { ...readDisk(location), release };
+    } catch (error) {
+      release();
+      throw error;
+    }
   }
 
   /** Runs work on the disk's files. The scrub learns of a layer that turns out to be damaged. */
   async read<T>(location: DiskLocation, work: (disk: Disk) => T | Promise<T>): Promise<T> {
-    const { release, ...disk } = this.open(location);
+    const { release, ...disk } = await this.open(location);
     try {
       return await work(disk);
     } catch (error) {
@@ -161,21 +166,21 @@ export class LayeredDisks {
     location: DiskLocation,
     change: (disk: Disk) => Disk | undefined | Promise<Disk>,
   ): Promise<Disk> {
-    return this.#lock.run(location.dir, async () =>
+    return this.#withLock(location.dir, async () =>
       this.#commit(location, await change(readDisk(location))),
     );
   }
 
   /** Creates the disk, or replaces it even if it is damaged. @throws AppError volume_busy */
   replace(location: DiskLocation, disk: Disk): Promise<Disk> {
-    return this.#lock.run(location.dir, async () => {
+    return this.#withLock(location.dir, async () => {
       await this.#assertNoWriter(location);
       return this.#commit(location, disk);
     });
   }
 
   remove({ dir, flatFiles }: DiskLocation): Promise<void> {
-    return this.#lock.run(dir, async () => {
+    return this.#withLock(dir, async () => {
       // These go first, or they would be taken for the disk's present content.
       for (const { path } of flatFiles) await rm(path, { recursive: true, force: true });
       await removeDiskFolder(dir);
@@ -183,14 +188,16 @@ export class LayeredDisks {
     });
   }
 
+  #withLock<T>(dir: string, work: () => Promise<T>): Promise<T> {
+    return this.deps.locks.run(KEY.change(dir), work);
+  }
+
   async #commit(location: DiskLocation, disk: Disk | undefined): Promise<Disk> {
-    const { content } = this.deps;
+    const { content, locks } = this.deps;
     try {
       if (disk !== undefined) await commitDisk(location.dir, disk);
     } finally {
-      await Promise.all(
-        [...this.#readers].filter(({ dir }) => dir === location.dir).map(({ done }) => done),
-      );
+      await locks.awaitUsers(KEY.read(location.dir));
       // The next change removes what is left.
       await removeUnlisted(location).catch(() => undefined);
     }
@@ -207,10 +214,16 @@ export class LayeredDisks {
    * @throws AppError volume_busy
    */
   openToWrite(location: DiskLocation): Promise<OpenedDisk> {
-    return this.#lock.run(location.dir, async () => {
+    return this.#withLock(location.dir, async () => {
       await this.#assertNoWriter(location);
       await this.#commit(location, await this.withOverlay(readDisk(location)));
-      return this.open(location, true);
+      const disk = await this.open(location);
+      const endWrite = await this.deps.locks.use(KEY.write(location.dir));
+      const release = (): void => {
+        endWrite();
+        disk.release();
+      };
+      return { ...disk, release };
     });
   }
 
@@ -226,7 +239,7 @@ export class LayeredDisks {
 
   /** Returns the pid of the VM that writes to a volume, or 0 while that VM starts. */
   async findWriter({ dir }: DiskLocation): Promise<number | undefined> {
-    if ([...this.#readers].some((one) => one.dir === dir && one.isWriter)) return 0;
+    if (await this.deps.locks.isUsed(KEY.write(dir))) return 0;
     const text = await readFile(join(dir, WRITER), "utf8").catch(noneIfMissing);
     const writer = parseWriter(String(text));
     return writer?.boot === (await bootMark()) && (await isAlive(writer)) ? writer.pid : undefined;
@@ -243,19 +256,15 @@ export class LayeredDisks {
    * @throws DamagedFile, AppError volume_busy, errors of the disk, or the signal's reason
    */
   seal(location: DiskLocation, options: SealOptions = {}): Promise<void> {
-    const { signal } = options;
-    return this.#sealing.run(
-      location.dir,
-      () => this.#seal(location, options),
-      signal && { signal },
-    );
+    const seal = () => this.#seal(location, options);
+    return this.deps.locks.run(KEY.seal(location.dir), seal, options.signal);
   }
 
   async #seal(
     location: DiskLocation,
     { signal, isWritten = false, keepsFlatFiles = false }: SealOptions,
   ) {
-    const { sizeBytes, files } = await this.#lock.run(location.dir, async () => {
+    const { sizeBytes, files } = await this.#withLock(location.dir, async () => {
       if (!isWritten) await this.#assertNoWriter(location);
       return readDisk(location);
     });
@@ -264,7 +273,7 @@ export class LayeredDisks {
     const results = new Map<string, DiskEntry[]>();
     for (const file of closed.filter(isOverlay)) {
       await this.#checkFile(file, sizeBytes);
-      const layer = await this.#sealing.run(file.name, () =>
+      const layer = await this.deps.locks.run(KEY.seal(file.name), () =>
         sealOverlay(this.deps, file, sizeBytes, signal),
       );
       results.set(file.name, layer === undefined ? [] : [toLayerEntry(file.path, layer)]);

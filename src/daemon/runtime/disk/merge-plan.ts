@@ -75,7 +75,7 @@ export function planMerge(layers: readonly LayerUse[]): MergePlan | undefined {
 
 /** Reads only the tables of the files. @throws DamagedFile */
 export function measureUse(
-  io: DiskIo & { readonly content: ContentStore },
+  io: DiskIo & { readonly content: Pick<ContentStore, "countLeases"> },
   { files, sizeBytes }: MergeInput,
 ): Promise<LayerUse[]> {
   return FileReader.withAll(io, files, sizeBytes, async (readers) => {

@@ -1,10 +1,8 @@
-/**
- * Checks saved memory against its digests. Hashing a large file takes seconds, so its digest is
- * remembered by the file's stamp: inode, size and time of the last write.
- */
+/** Checks saved memory against its digests. */
 import { stat } from "node:fs/promises";
-import { DamagedFile, readingFile, type Clock, type ReadManifest } from "../../../domain/index.ts";
+import { DamagedFile, readingFile, type ReadManifest } from "../../../domain/index.ts";
 import { readManifest as readManifestHere } from "../../host/bulk/file-manifest.ts";
+import type { DigestCache } from "./digest-cache.ts";
 import { PAGE_BYTES, type MemoryLayer, type SavedMemory } from "./saved-memory.ts";
 
 /** Up to this size a file is hashed at each use, which takes less than a thread needs to start. */
@@ -13,7 +11,6 @@ const SMALL_BYTES = 16 * 1_048_576;
  * A disk can damage a file without changing its stamp, so a large pack is hashed again after this.
  */
 const PACK_TRUSTED_MS = 10 * 60_000;
-const MAX_REMEMBERED = 4_096;
 
 interface Stamped {
   readonly path: string;
@@ -29,13 +26,11 @@ async function readStamp(path: string): Promise<Stamped> {
 
 export class MemoryDigests {
   readonly #readManifest: ReadManifest;
-  readonly #clock: Pick<Clock, "monotonic">;
-  /** By stamp, the least recently used first. */
-  readonly #known = new Map<string, { readonly at: number; readonly digest: Promise<string> }>();
+  readonly #cache: Pick<DigestCache, "get">;
 
-  constructor(readManifest: ReadManifest, clock: Pick<Clock, "monotonic">) {
+  constructor(readManifest: ReadManifest, cache: Pick<DigestCache, "get">) {
     this.#readManifest = readManifest;
-    this.#clock = clock;
+    this.#cache = cache;
   }
 
   /**
@@ -64,10 +59,8 @@ export class MemoryDigests {
     layer,
   }: SavedMemory): Promise<Pick<MemoryLayer, "fullDigest" | "fullStamp" | "memoryPages">> {
     const file = await readStamp(fullPath);
-    if (file.stamp === layer?.fullStamp && !this.#known.has(file.stamp)) {
-      this.#remember(file.stamp, this.#clock.monotonic(), Promise.resolve(layer.fullDigest));
-    }
-    const fullDigest = await readingFile(fullPath, () => this.#digest(file, Infinity));
+    const recorded = file.stamp === layer?.fullStamp ? layer.fullDigest : undefined;
+    const fullDigest = await readingFile(fullPath, () => this.#digest(file, Infinity, recorded));
     const memoryPages = file.bytes / PAGE_BYTES;
     if (layer && (fullDigest !== layer.fullDigest || memoryPages !== layer.memoryPages)) {
       throw new DamagedFile(
@@ -83,25 +76,10 @@ export class MemoryDigests {
     return this.#digest(await readStamp(path), Infinity);
   }
 
-  async #digest({ path, bytes, stamp }: Stamped, maxAgeMs: number): Promise<string> {
+  /** @param recorded the digest that a layer has recorded for the file's present stamp */
+  async #digest({ path, bytes, stamp }: Stamped, maxAgeMs: number, recorded?: string) {
     if (bytes <= SMALL_BYTES) return (await readManifestHere(path)).digest;
-    const now = this.#clock.monotonic();
-    const known = this.#known.get(stamp);
-    if (known !== undefined && now - known.at < maxAgeMs) {
-      this.#remember(stamp, known.at, known.digest);
-      // The other caller's link to the file may have been removed.
-      const digest = await known.digest.catch(() => undefined);
-      if (digest !== undefined) return digest;
-    }
-    const reading = this.#readManifest(path).then(({ digest }) => digest);
-    this.#remember(stamp, now, reading);
-    return reading;
-  }
-
-  #remember(stamp: string, at: number, digest: Promise<string>): void {
-    this.#known.delete(stamp);
-    this.#known.set(stamp, { at, digest });
-    const [oldest = ""] = this.#known.keys();
-    if (this.#known.size > MAX_REMEMBERED) this.#known.delete(oldest);
+    const read = async () => recorded ?? (await this.#readManifest(path)).digest;
+    return this.#cache.get(stamp, maxAgeMs, read);
   }
 }

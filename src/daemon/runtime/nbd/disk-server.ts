@@ -40,6 +40,8 @@ const ENVIRONMENT = { UV_THREADPOOL_SIZE: "16" };
 const PING_MS = 5_000;
 /** Counted in periods, not in time, so that a stall of the daemon itself does not count. */
 const MAX_UNANSWERED_PINGS = 4;
+/** The cause for which a guest waits changes without a message from the server. */
+const NOTE_MS = 250;
 const START_MS = 30_000;
 const RESTART = { firstMs: 20, maxMs: 5_000 };
 /** A server that has lived this long is restarted without a pause. */
@@ -60,6 +62,9 @@ interface Connection {
   readonly send: (message: ToServer) => void;
 }
 
+/** The results of `DiskServer.note`, by pid. */
+export type DiskNotes = ReadonlyMap<number, string | undefined>;
+
 export class DiskServer {
   readonly source: ChunkSource;
   readonly #deps: DiskServerDeps;
@@ -70,6 +75,10 @@ export class DiskServer {
   readonly #needs = new Map<string, AbortController>();
   /** The digest that each waiting VM reads, by pid. */
   #waiting = new Map<number, string>();
+  /** The notes that the listeners have got, as JSON. */
+  #reportedNotes = "[]";
+  #noteTimer: { cancel(): void } | undefined;
+  readonly #noteListeners = new Set<(notes: DiskNotes) => void>();
   #connection: Promise<Connection> | undefined;
   #newestWarmVm: ProcessId | undefined;
   #unansweredPings = 0;
@@ -132,6 +141,28 @@ export class DiskServer {
     if (digest === undefined) return undefined;
     const problem = this.source.problem(digest);
     return `its guest waits for parts of its image${problem === undefined ? "" : `: ${problem}`}`;
+  }
+
+  /** Reports the notes of all waiting VMs, now and after each change, until the result is called. */
+  watchNotes(listener: (notes: DiskNotes) => void): () => void {
+    listener(this.#listNotes());
+    this.#noteListeners.add(listener);
+    return () => void this.#noteListeners.delete(listener);
+  }
+
+  #listNotes = (): DiskNotes =>
+    new Map([...this.#waiting.keys()].map((pid) => [pid, this.note(pid)]));
+
+  #setWaiting(waiting: Map<number, string>): void {
+    this.#waiting = waiting;
+    this.#noteTimer?.cancel();
+    if (waiting.size > 0)
+      this.#noteTimer = this.#deps.clock.after(NOTE_MS, () => this.#setWaiting(waiting));
+    const notes = this.#listNotes();
+    const text = JSON.stringify([...notes]);
+    if (text === this.#reportedNotes) return;
+    this.#reportedNotes = text;
+    for (const listener of this.#noteListeners) listener(notes);
   }
 
   /** Leaves the server running while it has guests. */
@@ -239,7 +270,7 @@ export class DiskServer {
     this.#connection = undefined;
     this.#failures = livedMs < STABLE_MS ? this.#failures + 1 : 0;
     for (const digest of [...this.#needs.keys()]) this.#dropNeeds(digest);
-    this.#waiting.clear();
+    this.#setWaiting(new Map());
     void this.#restartIfNeeded(true);
   }
 
@@ -275,8 +306,7 @@ export class DiskServer {
       case "started":
         return this.source.onStarted(message.digest, message.indexes);
       case "waiting":
-        this.#waiting = new Map(message.guests.map(({ pid, digest }) => [pid, digest]));
-        return;
+        return this.#setWaiting(new Map(message.guests.map(({ pid, digest }) => [pid, digest])));
       case "problem":
         return this.#deps.log.warn("a VM's disk is not served", {
           pid: message.pid,

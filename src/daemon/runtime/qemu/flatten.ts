@@ -13,7 +13,6 @@ import {
   isAppError,
   parseWholeFilePath,
   slices,
-  type ChunkSource,
   type DriverSnapshot,
   type ReadManifest,
   type RuntimeDriver,
@@ -23,7 +22,6 @@ import { isLayer, readDisk, toLayerEntry, type Disk, type DiskEntry } from "../d
 import { DamagedLayer } from "../disk/layer-file.ts";
 import { listChangedRuns, mergeToLayer, mergeToRaw, type MergeInput } from "../disk/merge-files.ts";
 import { CLUSTER } from "../disk/qcow2.ts";
-import { copyRootfs } from "../disk/rootfs-file.ts";
 import { readSuperblock } from "../disk/superblock.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { listSavedDisks } from "../vm/folders/saved-volumes.ts";
@@ -51,7 +49,8 @@ export async function flattenDisk(
   input: FileInput,
   deps: FlattenDeps & {
     readonly readManifest: ReadManifest;
-    readonly chunks?: ChunkSource | undefined;
+    /** Writes a root file system to a new sparse file. */
+    readonly copyRootfs: (path: string, to: string, signal: AbortSignal) => Promise<void>;
   },
   signal: AbortSignal,
 ): ReturnType<RuntimeDriver["flattenSnapshot"]> {
@@ -63,7 +62,7 @@ export async function flattenDisk(
   const raw = { files: [{ path: to, kind: "raw" }], sizeBytes, signal } as const;
   try {
     await disks.check(location);
-    await copyRootfs(rootfsPath, to, deps.chunks, signal);
+    await deps.copyRootfs(rootfsPath, to, signal);
     await disks.read(location, ({ files }) => mergeToRaw(io, { ...raw, files }, to, "over"));
     const kept: DiskEntry[] = [];
     const volumes = listVolumes(input, record);

@@ -3,7 +3,8 @@
  * has proved to work. Some may be missing for a while, for example during a package upgrade. The
  * driver then reports that, keeps running guests, and continues as soon as they are back.
  */
-import { readFile, stat } from "node:fs/promises";
+import { statSync } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import {
@@ -20,8 +21,6 @@ import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";
 import { LoadResults } from "./load-results.ts";
-import type { MachineType } from "./machines/machine-type.ts";
-import { findMachineType } from "./machines/machine-types.ts";
 import { canOpenKvm, chooseAccelerator, type Chosen } from "./trial.ts";
 
 /** Minimum time between two searches for a missing QEMU, however often callers ask. */
@@ -42,12 +41,17 @@ export interface FoundQemu {
   readonly assets: GuestAssets;
 }
 
-/** Blank while the program is missing. */
-async function readFileId(program: string): Promise<string> {
-  const paths = SEARCH_PATH.split(":").map((folder) => join(folder, program));
-  const files = await Promise.all(paths.map((path) => stat(path).catch(() => undefined)));
-  const file = files.find(Boolean);
-  return file === undefined ? "" : `${file.dev} ${file.ino} ${file.ctimeMs}`;
+/** Blank while the program is missing. Each start asks, and a synchronous call costs the least. */
+function readFileId(program: string): string {
+  for (const folder of SEARCH_PATH.split(":")) {
+    try {
+      const file = statSync(join(folder, program), { throwIfNoEntry: false });
+      if (file !== undefined) return `${file.dev} ${file.ino} ${file.ctimeMs}`;
+    } catch {
+      // A VM could not run the program from this folder either.
+    }
+  }
+  return "";
 }
 
 /**
@@ -73,7 +77,7 @@ export async function findQemu(
   const { uname, qemuPackage } = describeArchitecture(architecture);
   const program = `qemu-system-${uname}`;
   const assets = await readGuestAssets(guestDir, architecture);
-  const fileId = await readFileId(program);
+  const fileId = readFileId(program);
   const requested = await execa(program, ["--version"], { reject: false, timeout: 10_000 });
   const qemuVersion = /version (\S+)/.exec(requested.stdout)?.[1];
   if (requested.failed || qemuVersion === undefined) {
@@ -109,11 +113,9 @@ export interface HostDeps {
 
 /** QEMU after its trial boot. */
 export interface TriedQemu {
-  readonly type: MachineType;
-  readonly program: string;
+  readonly found: FoundQemu;
   readonly chosen: Chosen;
   readonly versions: GuestVersions;
-  readonly loads: LoadResults;
 }
 
 /** QEMU and the assets, with the trial boot that chooses the accelerator. */
@@ -152,7 +154,7 @@ export class QemuHost {
     const { log, clock, stateDir } = this.#deps;
     const found = { architecture, program, qemuVersion, fileId, cpuinfo, assets };
     const loads = new LoadResults(stateDir, qemuVersion, log, architecture);
-    const trial = loads.read().then(() => this.#try(found, loads));
+    const trial = loads.read().then(() => this.#try(found));
     const present: Present = { ...found, trial, loads, triedMs: clock.monotonic() };
     this.#present = present;
     this.#missing = undefined;
@@ -166,20 +168,19 @@ export class QemuHost {
     );
   }
 
-  async #try(found: FoundQemu, loads: LoadResults): Promise<TriedQemu> {
+  async #try(found: FoundQemu): Promise<TriedQemu> {
     const chosen = await chooseAccelerator({ ...this.#deps, ...found }, this.#closing);
     const versions = new GuestVersions(found, chosen, this.#deps.isNested === true);
-    return {
-      program: found.program,
-      type: findMachineType(found.architecture),
-      chosen,
-      versions,
-      loads,
-    };
+    return { found, chosen, versions };
   }
 
   needsTrialLoad = ({ extra }: ComponentVersions): boolean =>
     this.#present?.loads.needsTrial(extra["qemu_version"]) ?? true;
+
+  /** @param savedBy the version of QEMU that has saved the guest */
+  async noteLoad(savedBy: string | undefined, isLoaded: boolean): Promise<void> {
+    await this.#present?.loads.note(savedBy, isLoaded);
+  }
 
   /** Why no guest can be started, as of the last check. Undefined when guests can be started. */
   failure(): string | undefined {
@@ -233,7 +234,7 @@ export class QemuHost {
     }
     const isDue = clock.monotonic() - present.triedMs >= TRY_AGAIN_MS;
     if (!hasKvm || accelerator === "kvm" || !isDue || this.#again !== undefined) return;
-    this.#again = this.#try(present, present.loads)
+    this.#again = this.#try(present.tried.found)
       .then(
         (tried) => {
           const triedMs = clock.monotonic();
@@ -252,8 +253,8 @@ export class QemuHost {
     const isDue =
       present === undefined
         ? clock.monotonic() - this.#searchedAt >= SEARCH_INTERVAL_MS
-        : !["", present.fileId].includes(await readFileId(present.program));
-    if (!isDue || this.#present !== present || this.#closing.aborted) return;
+        : !["", present.fileId].includes(readFileId(present.program));
+    if (!isDue || this.#closing.aborted) return;
     this.#searching ??= findQemu(guestDir, this.#deps.architecture)
       .then(
         (found) => {

@@ -1,11 +1,7 @@
 /** One QEMU for each architecture that this node runs. The node's health depends on the first. */
-import {
-  AppError,
-  type ComponentVersions,
-  EMULATION_HINT,
-  describeUnrun,
-} from "../../../domain/index.ts";
+import { AppError, type ComponentVersions } from "../../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
+import { notRunHere } from "./tried-qemus.ts";
 import { type FoundQemu, type HostDeps, QemuHost, type TriedQemu, findQemu } from "./host.ts";
 
 export interface HostsDeps extends Omit<HostDeps, "architecture"> {
@@ -52,9 +48,7 @@ export class QemuHosts {
   get(architecture = this.#firstName): QemuHost {
     const host = this.find(architecture);
     if (host !== undefined) return host;
-    throw new AppError("driver_unavailable", `this node ${describeUnrun(architecture)}`, {
-      meta: { hint: EMULATION_HINT },
-    });
+    throw notRunHere(architecture);
   }
 
   detail = (): string =>
@@ -65,17 +59,14 @@ export class QemuHosts {
 
   /**
    * Waits for the trial boots. The failure of a further architecture concerns only its guests.
-   * @throws AppError driver_unavailable; so does the returned function
+   * @returns the result of each architecture, the preferred one first
+   * @throws AppError driver_unavailable
    */
-  async awaitTrials(): Promise<(architecture: string) => TriedQemu> {
-    const results = new Map<QemuHost, TriedQemu | Error>([[this.first, await this.first.chosen()]]);
-    for (const host of this.#others.values())
-      results.set(host, await host.chosen().catch((error: unknown) => error as Error));
-    return (architecture) => {
-      const result = results.get(this.get(architecture)) ?? new AppError("driver_unavailable");
-      if (result instanceof Error) throw result;
-      return result;
-    };
+  async awaitTrials(): Promise<[string, TriedQemu | Error][]> {
+    const results: [string, TriedQemu | Error][] = [[this.#firstName, await this.first.chosen()]];
+    for (const [name, host] of this.#others)
+      results.push([name, await host.chosen().catch((error: unknown) => error as Error)]);
+    return results;
   }
 
   async versions(): Promise<ComponentVersions> {

@@ -1,13 +1,13 @@
-/** Runs micro-VMs with the distribution's QEMU. */
+/** Runs a worker's micro-VMs with the distribution's QEMU. */
 import { join } from "node:path";
 import {
   AppError,
+  type Clock,
   type ComponentVersions,
   DRIVER_CAPABILITIES,
-  type DriverProbe,
   type HostIsolation,
+  type Log,
   type NodeNetworkSource,
-  type ReadManifest,
   findSavedArchitecture,
   toCapabilities,
   toDamagedFile,
@@ -18,13 +18,12 @@ import { LayeredDisks } from "../disk/layered-disks.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
 import { BASE_PARAMETER } from "../guest/guest-init.ts";
 import { assertKernelFits } from "../guest/kernel-memory.ts";
-import { MemoryDigests } from "../memory/memory-digests.ts";
+import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import { NodeRules, type ProxyAddress } from "../network/node-rules.ts";
-import { canPing } from "../network/ping.ts";
 import { toMemoryLimitMib } from "../vm/cgroups/cgroup-settings.ts";
-import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
+import type { WorkerCgroups } from "../vm/cgroups/cgroups.ts";
 import { snapshotDisk, vmDisk } from "../vm/folders/vm-folder.ts";
 import { hasOfflineMemory, withRoomFor } from "../vm/guests/machine-size.ts";
 import type {
@@ -43,30 +42,32 @@ import { toMachineConfig, VM_FILES } from "./command.ts";
 import { VmFilter } from "./filter.ts";
 import { flattenChanges, flattenDisk } from "./flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
-import type { FoundQemu, TriedQemu } from "./host.ts";
-import { type HostsDeps, QemuHosts } from "./hosts.ts";
-import type { KernelSupport } from "./launcher.ts";
 import { assertLayerMapped, writePlan } from "./layer-plan.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
-import { type Accelerator, toBootFiles } from "./machines/machine-type.ts";
+import { toBootFiles } from "./machines/machine-type.ts";
 import { toVmNetwork } from "./network.ts";
 import { offlineParameters } from "./offline-memory.ts";
 import { Qmp } from "./qmp.ts";
 import { repairImage, type ReplayDeps } from "./replay.ts";
 import { toRootfsFile } from "./rootfs-node.ts";
 import { measureSave } from "./save-size.ts";
+import type { TriedQemus, UsableQemu } from "./tried-qemus.ts";
 import { findVms } from "./vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
 import { withVolumeDrives } from "./volume-drives.ts";
 
-export interface QemuDeps extends HostsDeps {
-  readonly readManifest: ReadManifest;
-  readonly nodeNetwork?: NodeNetworkSource;
-  readonly proxy?: ProxyAddress;
-  readonly cgroups: VmCgroups;
-  readonly kernel: KernelSupport;
-  readonly disks?: DiskServer;
+export interface QemuDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly qemus: TriedQemus;
+  readonly isolation: HostIsolation;
+  readonly nodeNetwork: NodeNetworkSource | undefined;
+  readonly proxy: ProxyAddress | undefined;
+  readonly cgroups: WorkerCgroups;
+  readonly disks: Pick<DiskServer, "attach" | "expect" | "note"> | undefined;
   readonly layeredDisks: LayeredDisks;
+  readonly memoryDigests: MemoryDigests;
+  readonly copyRootfs: (path: string, to: string, signal: AbortSignal) => Promise<void>;
 }
 
 export class QemuHypervisor implements Hypervisor {
@@ -79,39 +80,24 @@ export class QemuHypervisor implements Hypervisor {
   readonly memoryDigests: MemoryDigests;
   readonly layeredDisks: LayeredDisks;
   readonly #deps: QemuDeps;
-  readonly #hosts: QemuHosts;
   readonly #nodeRules: NodeRules;
-  readonly #closing = new AbortController();
   readonly #ownPids = new Set<number>();
 
-  /** @param found for each architecture: QEMU and the guest assets, or why they are missing */
-  constructor(deps: QemuDeps, ...found: (FoundQemu | AppError)[]) {
+  constructor(deps: QemuDeps) {
     this.#deps = deps;
     this.layeredDisks = deps.layeredDisks;
-    this.memoryDigests = new MemoryDigests(deps.readManifest, deps.clock);
+    this.memoryDigests = deps.memoryDigests;
     this.#nodeRules = new NodeRules(deps.nodeNetwork, deps.proxy);
-    this.#hosts = new QemuHosts(deps, found, this.#closing.signal);
   }
 
-  /** Describes QEMU without waiting for the trial boot. */
-  detail = (): string => this.#hosts.detail();
-  /** Why no guest can be started now. Undefined when guests can be started. */
-  failure = (): string | undefined => this.#hosts.first.failure();
-  probe = (): Promise<DriverProbe> => this.#hosts.first.probe();
-  versions = (): Promise<ComponentVersions> => this.#hosts.versions();
-  assets: Hypervisor["assets"] = async (architecture) => this.#hosts.get(architecture).assets();
+  assets: Hypervisor["assets"] = (architecture) => this.#deps.qemus.readAssets(architecture);
   diskNote = (pid: number): string | undefined => this.#deps.disks?.note(pid);
-  isolation = (): HostIsolation => ({
-    ...this.#deps.kernel,
-    ...this.#deps.cgroups.status(),
-    ...(canPing() === false && { lacks_ping: true }),
-  });
-
-  needsTrialLoad = (saved: ComponentVersions): boolean =>
-    this.#hosts.find(findSavedArchitecture(saved.extra))?.needsTrialLoad(saved) ?? false;
+  isolation = (): HostIsolation => this.#deps.isolation;
+  needsTrialLoad = (saved: ComponentVersions): Promise<boolean> =>
+    this.#deps.qemus.needsTrialLoad(saved);
 
   async launcher(): Promise<VmLauncher> {
-    const getQemu = await this.#hosts.awaitTrials();
+    const getQemu = await this.#deps.qemus.awaitTrials();
     const forAssets = ({ record }: GuestAssets) => getQemu(record.architecture);
     const forSaved = ({ extra }: ComponentVersions) => getQemu(findSavedArchitecture(extra));
     return {
@@ -128,7 +114,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   async #boot(
-    { type, program, chosen, versions }: TriedQemu,
+    { type, program, chosen, versions }: UsableQemu,
     config: BootConfig,
     dir: string,
     signal: AbortSignal,
@@ -159,7 +145,7 @@ export class QemuHypervisor implements Hypervisor {
       accelerator: chosen.accelerator,
       machine,
       cpu: versions.toCpuArgument(cpu, versions.ofBoot),
-      cgroup: this.#deps.cgroups.reserve(resources),
+      cgroup: await this.#deps.cgroups.reserve(resources),
       ...toVmNetwork(guest, this.#nodeRules.text),
       memory: { path: VM_FILES.memory, share: true },
       disk,
@@ -182,7 +168,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   async #prepare(
-    { type, program, chosen, versions, loads }: TriedQemu,
+    { type, program, chosen, versions, noteLoad }: UsableQemu,
     config: RestoreConfig,
     dir: string,
   ) {
@@ -213,7 +199,7 @@ export class QemuHypervisor implements Hypervisor {
         record.machine.cpu,
         versions.ofRestore(saved, record.machine.cpu),
       ),
-      cgroup: this.#deps.cgroups.reserve(resources),
+      cgroup: await this.#deps.cgroups.reserve(resources),
       limits: config.resources.limits,
       syncsDisk: config.resources.skipsDiskSync !== true,
       ...toVmNetwork(config.network, this.#nodeRules.text),
@@ -254,7 +240,7 @@ export class QemuHypervisor implements Hypervisor {
       await this.#connectFilter(started),
       this.#deps,
     );
-    vm.onLoad = (isLoaded) => loads.note(saved["qemu_version"], isLoaded);
+    vm.onLoad = (isLoaded) => noteLoad(saved["qemu_version"], isLoaded);
     return vm;
   }
 
@@ -301,41 +287,33 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   async memoryLimitMib(machine: MachineConfig): Promise<number> {
-    return toMemoryLimitMib(toResources(await this.#accelerator(), machine, { cpuMillis: 0 }));
-  }
-
-  setResources: Hypervisor["setResources"] = async (pid, machine, guest) => {
-    await this.#deps.cgroups.change(pid, toResources(await this.#accelerator(), machine, guest));
-  };
-
-  /** Emulation needs more memory, so its limits suit all VMs, also while QEMU is missing. */
-  async #accelerator(): Promise<Accelerator> {
-    if (this.#hosts.all().length > 1) return "tcg";
-    return (await this.#hosts.first.probe()).accelerator ?? "tcg";
-  }
-
-  ownPids = (): readonly number[] => [...this.#ownPids];
-
-  owns({ id, dir }: FoundVm): boolean {
-    const isTrial = dir.startsWith(`${join(this.#deps.stateDir, "work")}/`);
-    return (
-      this.#ownPids.has(id.pid) || (isTrial && this.#hosts.all().some((host) => host.isTrying))
+    return toMemoryLimitMib(
+      toResources(await this.#deps.qemus.findAccelerator(), machine, { cpuMillis: 0 }),
     );
   }
 
+  setResources: Hypervisor["setResources"] = async (pid, machine, guest) => {
+    await this.#deps.cgroups.change(
+      pid,
+      toResources(await this.#deps.qemus.findAccelerator(), machine, guest),
+    );
+  };
+
+  ownPids = (): readonly number[] => [...this.#ownPids];
+
   /** Programs and files for a guest that replays a journal. */
   async #replayDeps(): Promise<ReplayDeps> {
-    const { program, chosen } = await this.#hosts.first.chosen();
-    const assets = await this.#hosts.first.assets();
+    const { program, chosen } = (await this.#deps.qemus.awaitTrials())();
+    const assets = await this.assets();
     const onProcess = (process: VmProcess) => this.#own(process);
     const { clock, log, cgroups, layeredDisks, disks } = this.#deps;
     return { program, chosen, assets, clock, log, cgroups, layeredDisks, disks, onProcess };
   }
 
   flatten: Hypervisor["flatten"] = async (input, signal) => {
-    const { readManifest } = this.#deps;
+    const { readManifest } = this.layeredDisks.deps;
     const deps = { ...(await this.#replayDeps()), readManifest, digests: this.memoryDigests };
-    return flattenDisk(input, { ...deps, chunks: this.#deps.disks?.source }, signal);
+    return flattenDisk(input, { ...deps, copyRootfs: this.#deps.copyRootfs }, signal);
   };
 
   flattenChanges: Hypervisor["flattenChanges"] = async (input, signal) =>
@@ -343,11 +321,5 @@ export class QemuHypervisor implements Hypervisor {
 
   repairVolume(path: string, signal: AbortSignal): Promise<void> {
     return repairImage(this.layeredDisks, path, () => this.#replayDeps(), signal);
-  }
-
-  async close(reason: Error): Promise<void> {
-    this.#closing.abort(reason);
-    this.#deps.cgroups.close();
-    for (const host of this.#hosts.all()) await host.settled();
   }
 }

@@ -16,7 +16,7 @@ import type { GuestAssets } from "../guest/guest-assets.ts";
 import { LOAD_MODULES, TIMER_CHECK } from "../guest/guest-init.ts";
 import { getMinMemoryMib } from "../guest/kernel-memory.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
-import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
+import type { WorkerCgroups } from "../vm/cgroups/cgroups.ts";
 import { vmDisk } from "../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../vm/hypervisor.ts";
 import { toResources } from "./access.ts";
@@ -37,7 +37,7 @@ export interface ReplayDeps {
   readonly assets: GuestAssets;
   readonly clock: Clock;
   readonly log: Log;
-  readonly cgroups: VmCgroups;
+  readonly cgroups: WorkerCgroups;
   readonly layeredDisks: LayeredDisks;
   /** Serves a root file system that is `onDemand`. */
   readonly disks?: Pick<DiskServer, "attach" | "expect"> | undefined;
@@ -157,7 +157,9 @@ async function bootAndReplay(
       type,
       accelerator: chosen.accelerator,
       machine,
-      cgroup: deps.cgroups.reserve(toResources(chosen.accelerator, machine, { cpuMillis: 1_000 })),
+      cgroup: await deps.cgroups.reserve(
+        toResources(chosen.accelerator, machine, { cpuMillis: 1_000 }),
+      ),
       isolated: true,
       rules: undefined,
       memory: { path: VM_FILES.memory, share: true },

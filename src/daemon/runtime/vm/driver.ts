@@ -1,18 +1,19 @@
 /**
- * The runtime driver over a hypervisor. All lasting state is on disk: each sandbox has a folder
- * with a record of its process, so that a new driver over the same folders finds it again.
+ * The part of the runtime driver that runs in a worker, for that worker's sandboxes. All lasting
+ * state is on disk: each sandbox has a folder with a record of its process, so that a new worker
+ * over the same folders finds it again.
  */
-import { join } from "node:path";
 import {
   AppError,
   assertCapability,
   ChangeSource,
   surveyDriver,
+  type DriverMoves,
   type RuntimeDriver,
   type Sighting,
 } from "../../../domain/index.ts";
+import type { AgentClient } from "../agent/agent-client.ts";
 import { volumesFrom } from "./folders/data-paths.ts";
-import { endLeftovers } from "./folders/leftovers.ts";
 import { hasSavedMemory, isPaused, readVmRecord, requireVmRecord } from "./folders/vm-folder.ts";
 import type { Hypervisor } from "./hypervisor.ts";
 import { snapshotSandboxDisk } from "./operations/disk-snapshot.ts";
@@ -35,7 +36,33 @@ import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
 import { TrafficReader } from "./supervision/traffic.ts";
 import { measureMemory, measureUsage } from "./supervision/usage.ts";
 
-export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): RuntimeDriver {
+/** What concerns the whole node, and so stays in the main thread. */
+type OfNode =
+  | "name"
+  | "capabilities"
+  | "probe"
+  | "versions"
+  | "isolation"
+  | "verifySnapshot"
+  | "redirectsToProxy"
+  | "reap";
+
+export interface VmDriver extends Required<
+  Omit<RuntimeDriver, OfNode | "guest" | "moves" | "listUnfiltered">
+> {
+  readonly moves: Required<DriverMoves>;
+  guest(sandboxId: string): Promise<AgentClient>;
+  isUnfiltered(sandboxId: string): boolean;
+  /** Whether a folder, or the process in it, belongs to work in progress. */
+  isInUse(dir: string, pid?: number): boolean;
+  /** Whether the process is the VM of one of this worker's sandboxes. */
+  hasVm(pid: number): boolean;
+  dropWarmVms(snapshotDir: string): Promise<void>;
+  /** Removes the base snapshots that nothing has used lately. */
+  collectBases(): Promise<void>;
+}
+
+export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDriver {
   const vms = new Supervisor({ ...deps, hypervisor });
   const { running, agents, exits, readers } = vms;
   const starts = new SandboxStarts(vms);
@@ -43,12 +70,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
   const traffic = new TrafficReader(vms);
   const sightings = new ChangeSource<Sighting>();
 
-  const driver: RuntimeDriver = {
-    name: hypervisor.format.driver,
-    capabilities: hypervisor.capabilities,
-    probe: () => hypervisor.probe(),
-    versions: () => hypervisor.versions(),
-    isolation: () => hypervisor.isolation(),
+  const driver: VmDriver = {
     ...createSnapshotStore(vms, starts),
     sleep,
     moves: createVmMoves(vms),
@@ -92,7 +114,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
         resizeWithLimits(live, guest, { isNew: false }).finally(() => vms.memory.follow(id)),
       ),
     async setNetwork(id, guest) {
-      assertCapability(driver, "networkRules");
+      const { format, capabilities } = hypervisor;
+      assertCapability({ name: format.driver, capabilities }, "networkRules");
       await vms.withLive(id, ({ vm, record }) => vm.setNetwork(guest, record.sandbox.ports));
     },
     bindPorts: (id, hostPorts) => vms.withLive(id, (live) => bindHostPorts(live, hostPorts)),
@@ -123,12 +146,10 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
     ended: () => running.folders.ended(),
     takeSurveyChanges: async ({ isFull, ...scope }) =>
       sightings.take(await surveyDriver(driver, scope), isFull),
-    redirectsToProxy: true,
-    listUnfiltered: () =>
-      running.known().filter((id) => {
-        const vm = running.connectedVm(id);
-        return vm?.closed.aborted === false && vm.isUnfiltered();
-      }),
+    isUnfiltered(id) {
+      const vm = running.connectedVm(id);
+      return vm?.closed.aborted === false && vm.isUnfiltered();
+    },
 
     measure: async (id) => measureUsage(await vms.disks.measure(id), running.get(id)?.pid),
     async measureSave(id) {
@@ -151,21 +172,16 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): Runt
       return { sandboxes: sandboxes.length, processes: pids, memoryBytes: bytes };
     },
 
-    async reap(known = new Set()) {
-      await starts.bases.collect();
-      const living = (await running.folders.living()).map(({ sandbox }) => sandbox.sandboxId);
-      const owners = [starts.pool, starts.bases, readers];
-      return endLeftovers({
-        ...vms.deps,
-        scratchDir: join(deps.stateDir, "work"),
-        sandboxes: new Set([...known, ...living]),
-        isOwnFolder: (dir) => vms.work.isUsed(dir) || owners.some((owner) => owner.owns(dir)),
-      });
-    },
+    isInUse: (dir, pid) =>
+      vms.work.isUsed(dir) ||
+      [starts.pool, readers].some((owner) => owner.owns(dir)) ||
+      (pid !== undefined && hypervisor.ownPids().includes(pid)),
+    hasVm: (pid) => running.known().some((id) => running.get(id)?.pid === pid),
+    dropWarmVms: (dir) => starts.pool.drop(dir),
+    collectBases: () => starts.bases.collect(),
     async close({ keepSandboxes }) {
       const reason = new AppError("daemon_draining", "the runtime driver is closed");
       vms.closing.abort(reason);
-      await hypervisor.close(reason);
       await starts.pool.close();
       await starts.bases.close();
       sleep.close();

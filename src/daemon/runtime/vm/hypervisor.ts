@@ -77,6 +77,18 @@ export interface FoundVm {
   readonly dir: string;
 }
 
+/** The part of a hypervisor that exists once on a node, in the main thread. */
+export interface HypervisorHost extends Pick<Hypervisor, "capabilities" | "format" | "find"> {
+  probe(): Promise<DriverProbe>;
+  versions(): Promise<ComponentVersions>;
+  isolation(): HostIsolation;
+  /** Whether the folder is that of a trial guest which may still run. */
+  isTrialFolder(dir: string): boolean;
+  /** Ends background work, and waits for it. */
+  close(reason: Error): Promise<void>;
+}
+
+/** The part of a hypervisor that each worker has. */
 export interface Hypervisor {
   /** Its name in messages. */
   readonly label: string;
@@ -85,13 +97,11 @@ export interface Hypervisor {
   readonly format: VmFormat;
   readonly memoryDigests: MemoryDigests;
   readonly layeredDisks: LayeredDisks;
-  probe(): Promise<DriverProbe>;
-  versions(): Promise<ComponentVersions>;
   isolation(): HostIsolation;
   /** Describes what the VM waits for, if its root file system is read on demand. */
   diskNote?(pid: number): string | undefined;
   /** Whether it is still unknown if the hypervisor loads guests saved with these versions. */
-  needsTrialLoad(saved: ComponentVersions): boolean;
+  needsTrialLoad(saved: ComponentVersions): Promise<boolean>;
   /**
    * @param architecture default: the one that the node prefers
    * @throws AppError guest_assets_missing, driver_unavailable
@@ -122,10 +132,6 @@ export interface Hypervisor {
   ): Promise<void>;
   /** Pids of the living VMs that this instance has launched. */
   ownPids(): readonly number[];
-  /**
-   * Whether this instance has launched the VM or uses it for a trial, so that it is no leftover.
-   */
-  owns(vm: FoundVm): boolean;
   /** Creates an error that includes the hypervisor's own output from the VM's folder. */
   explain(
     code: "guest_boot_failed" | "restore_failed" | "snapshot_failed",
@@ -147,8 +153,6 @@ export interface Hypervisor {
   measureSave(pid: number, dir: string): Promise<SaveSize>;
   /** Replays the journal of a volume's image, if a guest has left it open. */
   repairVolume(path: string, signal: AbortSignal): Promise<void>;
-  /** Ends background work, and waits for it. Leaves VMs running. */
-  close(reason: Error): Promise<void>;
 }
 
 /** What most parts of the driver need. */

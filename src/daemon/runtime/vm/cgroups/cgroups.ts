@@ -15,6 +15,11 @@ export interface VmCgroup {
   release(): void;
 }
 
+/** How a worker uses the main thread's `VmCgroups`. */
+export interface WorkerCgroups extends Pick<VmCgroups, "change" | "sweepSoon"> {
+  reserve(resources: VmResources): Promise<VmCgroup | undefined>;
+}
+
 interface CgroupDeps {
   readonly clock: Clock;
   readonly random: Random;

@@ -17,21 +17,27 @@ import {
   type SwapFolders,
 } from "./vm-folder.ts";
 
+export interface OwnerDeps extends VmDeps {
+  /** False for the sandboxes of other workers, whose operations may be under way. */
+  readonly owns: (sandboxId: string) => boolean;
+}
+
 /** @throws Error when a sandbox's folder cannot be put in its place, or VMs cannot be listed */
-export async function recoverFolders(deps: VmDeps): Promise<void> {
-  const { hypervisor, sandboxesDir, clock, log } = deps;
+export async function recoverFolders(deps: OwnerDeps): Promise<void> {
+  const { hypervisor, sandboxesDir, clock, log, owns } = deps;
   let all: Promise<readonly FoundVm[]> | undefined;
   const findVms = async (folder: string) =>
     (await (all ??= hypervisor.find([sandboxesDir]))).filter(({ dir }) => dir === folder);
 
   for (const name of await foldersIn(sandboxesDir)) {
-    if (!name.startsWith(NEXT_PREFIX)) continue;
-    const dirs = toSwapFolders(sandboxesDir, name.slice(NEXT_PREFIX.length));
+    const sandboxId = name.slice(NEXT_PREFIX.length);
+    if (!name.startsWith(NEXT_PREFIX) || !owns(sandboxId)) continue;
+    const dirs = toSwapFolders(sandboxesDir, sandboxId);
     await settleSwap(dirs, await findVms(dirs.next), clock);
   }
   for (const name of await foldersIn(sandboxesDir)) {
     const dir = join(sandboxesDir, name);
-    if (name.startsWith(".")) continue;
+    if (!owns(name)) continue;
     await undoVolumeRestore(deps, dir);
     // A saved state means that the pause has succeeded, so only its cleanup is left.
     if (!(await isPaused(dir).catch(() => false))) continue;

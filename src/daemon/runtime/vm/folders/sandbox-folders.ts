@@ -11,6 +11,13 @@ import {
 } from "../../../../domain/index.ts";
 import { LEGACY_MARKS } from "./earlier-releases.ts";
 
+/** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
+export const POOL_FOLDER = ".waiting";
+/**
+ * Also below the sandboxes' folder, because sandboxes have hard links to the base snapshots' files.
+ */
+export const BASES_FOLDER = ".bases";
+
 /**
  * Returns the sorted names in a folder, or none when it does not exist.
  * @throws Error when it cannot be read: the caller would remove the sandboxes of an empty folder

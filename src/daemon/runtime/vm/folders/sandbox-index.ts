@@ -4,11 +4,11 @@
  */
 import { join } from "node:path";
 import type { DriverSandbox } from "../../../../domain/index.ts";
-import type { FoundVm, VmDeps } from "../hypervisor.ts";
+import type { FoundVm } from "../hypervisor.ts";
 import { isAliveSync } from "../../../host/process-id.ts";
 import { mapInBatches } from "./batches.ts";
 import { RecordCache } from "./record-cache.ts";
-import { recoverFolders } from "./recovery.ts";
+import { recoverFolders, type OwnerDeps } from "./recovery.ts";
 import { findDriver, foldersIn, withoutRecord } from "./sandbox-folders.ts";
 import { isPaused, readVmRecord, VM_RECORD, type VmRecord } from "./vm-folder.ts";
 
@@ -23,7 +23,7 @@ interface InMemory {
 }
 
 export class SandboxIndex {
-  readonly #deps: VmDeps;
+  readonly #deps: OwnerDeps;
   readonly #memory: InMemory;
   /** Sandboxes whose folder is being swapped at this moment. */
   readonly #switching = new Map<string, DriverSandbox>();
@@ -35,7 +35,7 @@ export class SandboxIndex {
   readonly #records = new RecordCache();
   #recovered: Promise<void> | undefined;
 
-  constructor(deps: VmDeps, memory: InMemory) {
+  constructor(deps: OwnerDeps, memory: InMemory) {
     this.#deps = deps;
     this.#memory = memory;
   }
@@ -71,9 +71,7 @@ export class SandboxIndex {
     const found: Living[] = [];
     let vms: readonly FoundVm[] | undefined;
     const all =
-      only === undefined
-        ? [...(await foldersIn(this.#deps.sandboxesDir)), ...this.#memory.known()]
-        : [only];
+      only === undefined ? [...(await this.#listOwnFolders()), ...this.#memory.known()] : [only];
     const mayLive = (name: string) =>
       !name.startsWith(".") && !this.#switching.has(name) && !this.#paused.has(name);
     const names = [...new Set(all)].filter(mayLive);
@@ -97,6 +95,10 @@ export class SandboxIndex {
       });
     }
     return found;
+  }
+
+  async #listOwnFolders(): Promise<string[]> {
+    return (await foldersIn(this.#deps.sandboxesDir)).filter(this.#deps.owns);
   }
 
   ended(): Promise<readonly DriverSandbox[]> {
@@ -125,9 +127,7 @@ export class SandboxIndex {
   ): Promise<readonly DriverSandbox[]> {
     const living = new Set((await this.living()).map(({ sandbox }) => sandbox.sandboxId));
     const found: DriverSandbox[] = [];
-    const names = (await foldersIn(this.#deps.sandboxesDir)).filter(
-      (name) => !name.startsWith(".") && !living.has(name),
-    );
+    const names = (await this.#listOwnFolders()).filter((name) => !living.has(name));
     const wanted = await mapInBatches(names, (name) => isWanted(this.path(name)));
     for (const name of names.filter((_, at) => wanted[at])) {
       const recorded = this.#paused.get(name) ?? (await readVmRecord(this.path(name)))?.sandbox;

@@ -7,7 +7,6 @@ import {
   AppError,
   explainFailure,
   isAppError,
-  type GuestAccess,
   type GuestTraffic,
   type Log,
   type LogPart,
@@ -222,7 +221,7 @@ export class AgentConnections {
     return (await AgentClient.of(connection)).killMain();
   }
 
-  async guest(sandboxId: string): Promise<GuestAccess> {
+  async guest(sandboxId: string): Promise<AgentClient> {
     const refusal = this.#refusals.get(sandboxId);
     if (refusal !== undefined) throw refusal;
     const { connection } = await this.getResponsive(sandboxId);

@@ -25,7 +25,7 @@ import { readConsole } from "./console.ts";
 import type { BootedVm, VmDeps } from "../hypervisor.ts";
 import { within } from "../within.ts";
 
-/** Bounds the memory of these guests, which the admission of sandboxes does not reserve. */
+/** For each worker. Bounds the memory of these guests, which the admission of sandboxes does not reserve. */
 const MAX_READERS = 4;
 /** A reader ends between one and two of these periods after its last use. */
 const IDLE_MS = 30_000;
@@ -134,7 +134,7 @@ export class DiskReaders {
     if (this.#readers.size >= MAX_READERS) {
       const unused = [...this.#readers].find(([, { users }]) => users === 0);
       if (unused === undefined) {
-        const what = `this node reads the disks of ${MAX_READERS} stopped sandboxes already: retry later`;
+        const what = `this node reads the disks of too many stopped sandboxes already: retry later`;
         throw new AppError("too_many_requests", what);
       }
       this.#drop(...unused);

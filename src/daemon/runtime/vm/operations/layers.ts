@@ -46,14 +46,15 @@ async function listFolder(
   const findFullMemory = async (): Promise<StoredFile[]> => {
     if (memory === undefined) return [];
     const { fullPath: path } = memory;
-    const identity = await stat(path);
-    if (content.findByIdentity(identity) === undefined) {
+    const { dev, ino, nlink } = await stat(path);
+    const findStored = async () => content.findByIdentity({ dev, ino, nlink });
+    if ((await findStored()) === undefined) {
       const { fullDigest: digest } = await memoryDigests.describeFullMemory(memory);
-      if (content.find(digest) !== undefined) return [];
+      if ((await content.find(digest)) !== undefined) return [];
       await content.add({ path, digest });
-      if (content.findByIdentity(identity) === undefined) await content.drop(digest);
+      if ((await findStored()) === undefined) await content.drop(digest);
     }
-    return [content.findByIdentity(identity) ?? []].flat();
+    return [(await findStored()) ?? []].flat();
   };
   const packs = memory === undefined ? [] : listMemoryContent(memory).slice(1);
   return [

@@ -126,7 +126,7 @@ async function renameFolder(
   await flushFolder(deps.sandboxesDir, to);
 }
 
-export const createVmMoves = (vms: Supervisor): DriverMoves => ({
+export const createVmMoves = (vms: Supervisor): Required<DriverMoves> => ({
   preview: (id, options) => exportRunning(vms, id, "preview", options),
   checkpoint: (id, options) => exportRunning(vms, id, "checkpoint", options),
   rename: (id, to, volumes) =>

@@ -14,10 +14,9 @@ import {
   toGuestSize,
   untilAborted,
 } from "../../../../domain/index.ts";
-import { usableCores } from "../../../host/effects/own-limits.ts";
 import { isEarlierAgent } from "../../guest/guest-agent.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
-import { alreadyExists } from "../folders/sandbox-folders.ts";
+import { BASES_FOLDER, POOL_FOLDER, alreadyExists } from "../folders/sandbox-folders.ts";
 import { listSavedDisks, planVolumeRestore } from "../folders/saved-volumes.ts";
 import { roundTiming, snapshotIds, workFolder } from "../folders/snapshot-folders.ts";
 import { writeVmRecord, flushVmFolder } from "../folders/vm-folder.ts";
@@ -40,13 +39,6 @@ import {
 import { restoreSized } from "../starts/sized-restore.ts";
 import { WarmPool } from "../starts/warm-pool.ts";
 
-/** Below the sandboxes' folder, because a warm VM's folder becomes a sandbox's by rename. */
-const POOL_FOLDER = ".waiting";
-/**
- * Also below the sandboxes' folder, because sandboxes have hard links to the base snapshots' files.
- */
-const BASES_FOLDER = ".bases";
-
 /** The volumes that a restored guest has yet to mount, and its names for their drives. */
 type Unmounted = Pick<RestoreInput, "volumes"> & { readonly drives: readonly string[] };
 
@@ -56,11 +48,12 @@ export class SandboxStarts {
   readonly #vms: Supervisor;
 
   constructor(vms: Supervisor) {
-    const { sandboxesDir, clock, log } = vms.deps;
+    const { sandboxesDir, clock, random, log, worker } = vms.deps;
     this.#vms = vms;
     this.pool = new WarmPool({
       folder: join(sandboxesDir, POOL_FOLDER),
-      concurrency: Math.max(1, usableCores() - 1),
+      prefix: `${random.uuid().slice(0, 8)}-`,
+      concurrency: worker.poolConcurrency,
       clock,
       log,
     });
@@ -276,8 +269,10 @@ export class SandboxStarts {
     // Nothing may be awaited before the size is set, because the last call counts.
     const needs = Promise.all([
       this.#vms.restoreDeps(),
-      readRestoreConfig(this.#vms.deps, { snapshot, guest }).then((config) =>
-        this.bases.isBase(snapshot) ? withScratchDisk(this.bases, config) : config,
+      readRestoreConfig(this.#vms.deps, { snapshot, guest }).then(async (config) =>
+        this.bases.isBase(snapshot)
+          ? withScratchDisk(await this.#vms.deps.worker.prepareScratchDisk(), config)
+          : config,
       ),
     ]);
     const filling = this.pool.fill(snapshot, guest, size, async (dir, signal) =>

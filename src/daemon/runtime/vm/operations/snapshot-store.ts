@@ -7,26 +7,23 @@ import {
   isAppError,
   untilAborted,
 } from "../../../../domain/index.ts";
-import { findProblem } from "../folders/data-paths.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findTemplateClass } from "../starts/base-snapshots.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
-import { readIntactSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import { copyFiles, exportFiles, importFiles } from "../snapshots/transfer.ts";
 
 const ignore = (): void => undefined;
 
-export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxStarts) {
-  const { hypervisor } = vms.deps;
-  const { format } = hypervisor;
+export function createSnapshotStore(vms: Supervisor, { bases }: SandboxStarts) {
+  const { hypervisor, worker } = vms.deps;
 
   /** Ends the warm VMs of a snapshot that the work has replaced. */
   const write = (dir: string, work: () => Promise<DriverSnapshot>) =>
     vms.work.during([workFolder(dir)], async () => {
       const snapshot = await work();
-      await pool.drop(dir);
+      await worker.dropWarmVms(dir);
       return snapshot;
     });
 
@@ -58,11 +55,10 @@ export function createSnapshotStore(vms: Supervisor, { pool, bases }: SandboxSta
       );
     },
     async removeSnapshot({ dir }) {
-      await pool.drop(dir);
+      await worker.dropWarmVms(dir);
       await rm(dir, { recursive: true, force: true });
       hypervisor.layeredDisks.deps.content.noteRelease();
     },
-    verifySnapshot: ({ dir }, mayBlock) => findProblem(readIntactSnapshot(format, dir, mayBlock)),
     flattenSnapshot: (input, { signal } = {}) => hypervisor.flatten(input, vms.until(signal)),
     flattenChanges: (input, { signal } = {}) => hypervisor.flattenChanges(input, vms.until(signal)),
     exportSnapshot: (snapshot, options = {}) => exportFiles(vms, snapshot, options),

@@ -43,7 +43,6 @@ import { countBlocks, maxSize, onlineSize } from "../guests/machine-size.ts";
 import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
 import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
-import type { VmDriverDeps } from "../supervision/supervisor.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;
@@ -101,9 +100,6 @@ const UNUSED_MS = 60 * 60_000;
 /** Stands in for the root filesystem during the boot. */
 const PLACEHOLDER = { name: "placeholder", bytes: 4_096 } as const;
 
-/** An empty file system, on which warm guests take the steps of a start. */
-const SCRATCH = { name: "scratch.ext4", freeBytes: 16 * 1_048_576 } as const;
-
 function toPrefix({ max, bootMib, volumeCount }: SizeClass): string {
   const drives = countDrives(volumeCount);
   const size = `cpus${max.cpus}-mib${bootMib}to${max.memoryMib}-`;
@@ -121,8 +117,7 @@ export const toBaseGuest = ({ bootMib }: Pick<SizeClass, "bootMib">): GuestSpec 
   exposedPorts: [],
 });
 
-export interface BaseDeps
-  extends Omit<RestoreDeps, "launcher">, Pick<VmDriverDeps, "makeFileSystem"> {
+export interface BaseDeps extends Omit<RestoreDeps, "launcher"> {
   /** Exclusive folder, on the file system of the sandboxes. */
   readonly dir: string;
   readonly closing: AbortSignal;
@@ -157,17 +152,12 @@ export class BaseSnapshots {
   readonly #deps: BaseDeps;
   /** Checks and boots under way, by the base's name. All callers share them. */
   readonly #preparing = new Map<string, Promise<DriverSnapshot>>();
-  /** Calls of `link` under way. No base is removed meanwhile. */
-  #users = 0;
-  #scratch: Promise<string> | undefined;
   #collecting: Promise<void> = Promise.resolve();
   #timer: { cancel(): void } | undefined;
 
   constructor(deps: BaseDeps) {
     this.#deps = deps;
   }
-
-  owns = (dir: string): boolean => dir === this.#deps.dir;
 
   isBase = ({ dir }: DriverSnapshot): boolean => dirname(dir) === this.#deps.dir;
 
@@ -180,10 +170,18 @@ export class BaseSnapshots {
   ): Promise<{ base: DriverSnapshot; bootMib: number }> {
     const current = await this.#current();
     const sizeClass = fitKernel(wanted, current.assets);
-    await this.#collecting;
-    if (!(await exists(join(this.#deps.dir, toPrefix(sizeClass) + current.suffix))))
-      await beforeBoot();
-    return { base: await this.#prepare(sizeClass, current, ignore), bootMib: sizeClass.bootMib };
+    const dir = join(this.#deps.dir, toPrefix(sizeClass) + current.suffix);
+    if (!(await this.#use(() => exists(dir)))) await beforeBoot();
+    const base = await this.#prepare(sizeClass, current, ignore);
+    return { base, bootMib: sizeClass.bootMib };
+  }
+
+  /** No thread removes a base while the work runs. */
+  async #use<T>(work: () => Promise<T>): Promise<T> {
+    const { dir, hypervisor } = this.#deps;
+    const { locks } = hypervisor.layeredDisks.deps;
+    const release = await locks.run(dir, () => locks.use(dir));
+    return work().finally(release);
   }
 
   /** Finds the base that a snapshot has links to. Undefined for one that came from another host. */
@@ -205,20 +203,6 @@ export class BaseSnapshots {
     return undefined;
   }
 
-  /** Each daemon writes the file anew, so it needs no flush and no check. */
-  prepareScratchDisk(): Promise<string> {
-    const path = join(this.#deps.dir, SCRATCH.name);
-    const write = async () => {
-      await rm(path, { force: true });
-      await this.#deps.makeFileSystem(path, SCRATCH.freeBytes, this.#deps.random);
-      return path;
-    };
-    return (this.#scratch ??= write().catch((error: unknown) => {
-      this.#scratch = undefined;
-      throw error;
-    }));
-  }
-
   /**
    * Makes a snapshot of an image that has not started yet. Boots the base if this host lacks it.
    * @throws AppError size_unavailable when this host's guest cannot be a base; guest_boot_failed,
@@ -230,9 +214,7 @@ export class BaseSnapshots {
   ): Promise<DriverSnapshot> {
     const { clock } = this.#deps;
     const began = clock.monotonic();
-    this.#users++;
-    try {
-      await this.#collecting;
+    const link = async () => {
       const diskBytes = await readDiskSize(image.rootfsPath);
       const current = await untilAborted(this.#current(image.architecture), signal);
       assertKernelFits(current.assets.record, image.memoryMib);
@@ -241,10 +223,8 @@ export class BaseSnapshots {
       const bytes = await this.#publish(base, image, diskBytes, signal);
       const timings = { base_ms: roundTiming(clock.monotonic() - began) };
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
-    } finally {
-      this.#users--;
-      this.#schedule();
-    }
+    };
+    return this.#use(link).finally(() => this.#schedule());
   }
 
   /** @returns the bytes that only the new snapshot takes */
@@ -299,9 +279,13 @@ export class BaseSnapshots {
 
   #prepare(sizeClass: SizeClass, current: Current, onStep: (step: string) => void) {
     const name = toPrefix(sizeClass) + current.suffix;
+    const { dir, hypervisor, closing } = this.#deps;
+    const { locks } = hypervisor.layeredDisks.deps;
+    const findOrBoot = () => this.#findOrBoot(name, sizeClass, current, onStep);
+    // The boot goes on when its callers have left, and another thread may need the same base.
     const preparing =
       this.#preparing.get(name) ??
-      this.#findOrBoot(name, sizeClass, current, onStep).finally(() =>
+      this.#use(() => locks.run(join(dir, name), findOrBoot, closing)).finally(() =>
         this.#preparing.delete(name),
       );
     this.#preparing.set(name, preparing);
@@ -362,8 +346,9 @@ export class BaseSnapshots {
    * rejects.
    */
   collect(): Promise<void> {
+    const { dir, hypervisor } = this.#deps;
     this.#collecting = this.#collecting
-      .then(() => this.#removeUnused())
+      .then(() => hypervisor.layeredDisks.deps.locks.run(dir, () => this.#removeUnused()))
       .catch((error: unknown) => {
         this.#deps.log.warn("unused base snapshots could not be removed", { err: error });
       });
@@ -372,8 +357,8 @@ export class BaseSnapshots {
 
   async #removeUnused(): Promise<void> {
     const { dir, hypervisor, clock } = this.#deps;
-    if (this.#users > 0 || this.#preparing.size > 0) return this.#schedule();
-    const { content } = hypervisor.layeredDisks.deps;
+    const { content, locks } = hypervisor.layeredDisks.deps;
+    if (await locks.isUsed(dir)) return this.#schedule();
     const names = await foldersIn(dir);
     for (const name of names) {
       const uses = hypervisor.format.stateFiles.map((file) =>

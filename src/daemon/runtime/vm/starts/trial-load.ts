@@ -21,7 +21,7 @@ interface SavedGuest {
  */
 export async function tryLoad(vms: Supervisor, saved: SavedGuest): Promise<void> {
   const { hypervisor, sandboxesDir, random } = vms.deps;
-  if (!hypervisor.needsTrialLoad(saved.versions)) return;
+  if (!(await hypervisor.needsTrialLoad(saved.versions))) return;
   const launcher = await hypervisor.launcher();
   const { format } = hypervisor;
   const dir = join(sandboxesDir, `.trial-${random.uuid()}`);

@@ -6,7 +6,7 @@ import type { DriverSnapshot, PoolKind } from "../../../../domain/index.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import type { NetworkPolicy, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
 import { readDiskSize } from "../snapshots/template-boot.ts";
-import { BaseSnapshots, toBaseGuest } from "./base-snapshots.ts";
+import { toBaseGuest } from "./base-snapshots.ts";
 import type { WarmVm } from "./warm-pool.ts";
 
 /** Keeps of the guest's settings only those that a running VM cannot change. */
@@ -23,11 +23,11 @@ export const toBaseKind = (
   },
 });
 
+/** @param rootfsPath an empty file system, on which the warm guest takes the steps of a start */
 export async function withScratchDisk(
-  bases: BaseSnapshots,
+  rootfsPath: string,
   config: RestoreConfig,
 ): Promise<RestoreConfig> {
-  const rootfsPath = await bases.prepareScratchDisk();
   const disk = { rootfsPath, diskBytes: await readDiskSize(rootfsPath) };
   return {
     ...config,

@@ -57,8 +57,10 @@ interface Group {
 }
 
 export interface PoolDeps {
-  /** Exclusive folder for the folders of the warm VMs. */
+  /** Has the folders of the warm VMs of all workers. */
   readonly folder: string;
+  /** Begins the names of this pool's folders. */
+  readonly prefix: string;
   /** No VM begins to start while this many VMs and sandboxes are starting. */
   readonly concurrency: number;
   readonly clock: Pick<Clock, "after" | "monotonic">;
@@ -152,9 +154,10 @@ export class WarmPool {
     await Promise.all(group.entries.splice(0).map(endEntry));
   }
 
-  /** Reports whether the folder is the pool's own, or one in which it starts a process now. */
+  /** Reports whether the folder is the pool's own, or that of one of its processes. */
   owns(dir: string): boolean {
-    if (dir !== this.#deps.folder) return this.#startingDirs.has(dir);
+    const { folder, prefix } = this.#deps;
+    if (dir !== folder) return dir.startsWith(join(folder, prefix));
     // A process that was just taken from its group is still in the folder.
     return this.#groups.size > 0 || this.#startingDirs.size > 0;
   }
@@ -177,7 +180,7 @@ export class WarmPool {
   }
 
   #start(group: Group): void {
-    const dir = join(this.#deps.folder, String(++this.#started));
+    const dir = join(this.#deps.folder, `${this.#deps.prefix}${++this.#started}`);
     const ending = new AbortController();
     this.#startingDirs.add(dir);
     group.missing--;

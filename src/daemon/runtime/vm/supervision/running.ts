@@ -10,10 +10,11 @@ import {
   toErrorCode,
   type DriverSandbox,
 } from "../../../../domain/index.ts";
+import type { OwnerDeps } from "../folders/recovery.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { SandboxIndex } from "../folders/sandbox-index.ts";
 import { requireVmRecord, type VmRecord } from "../folders/vm-folder.ts";
-import type { Hypervisor, OwnVm, Vm, VmDeps } from "../hypervisor.ts";
+import type { Hypervisor, OwnVm, Vm } from "../hypervisor.ts";
 import { HealthChecks, RESPONSE_MS } from "./health.ts";
 
 interface Running {
@@ -24,7 +25,7 @@ interface Running {
   readonly adopted?: Vm;
 }
 
-export interface RunningDeps extends VmDeps {
+export interface RunningDeps extends OwnerDeps {
   /** Called for each sandbox that another daemon has started, when its VM responds. */
   readonly onAdopted: (sandboxId: string, process: VmRecord["process"], vm: Vm) => void;
 }
@@ -47,10 +48,12 @@ export class RunningSandboxes {
   readonly #lock = new KeyedLock();
   readonly #adopting = new Map<string, Promise<Vm>>();
   readonly #onAdopted: RunningDeps["onAdopted"];
+  readonly #owns: RunningDeps["owns"];
 
   constructor(deps: RunningDeps) {
     this.#hypervisor = deps.hypervisor;
     this.#onAdopted = deps.onAdopted;
+    this.#owns = deps.owns;
     this.folders = new SandboxIndex(deps, this);
     this.health = new HealthChecks(deps, this);
   }
@@ -117,6 +120,7 @@ export class RunningSandboxes {
     const open = async (): Promise<Vm> => {
       const folder = this.folder(sandboxId);
       const record = await requireVmRecord(sandboxId, folder);
+      if (!this.#owns(sandboxId)) throw unavailable(sandboxId, "it is being started");
       const signal = AbortSignal.timeout(RESPONSE_MS);
       const vm = await this.#hypervisor.attach({ id: record.process, dir: folder }, signal);
       vm.assignTo(sandboxId);

@@ -36,14 +36,23 @@ export interface VmDriverDeps {
   readonly templatesDir: string;
   /** Folder of snapshots that belong to no template. */
   readonly buildsDir?: string;
-  /** The data directory. The hypervisor may run VMs in its subfolder `work`. */
-  readonly stateDir: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   readonly readManifest: ReadManifest;
-  /** Writes an empty ext4 file system with that much free space. */
-  readonly makeFileSystem: (path: string, freeBytes: number, random: Random) => Promise<void>;
+  readonly worker: WorkerRole;
+}
+
+/** What distinguishes one of the node's workers, and what it needs of the others. */
+export interface WorkerRole {
+  /** Whether the sandbox is this worker's. A worker leaves all other sandboxes alone. */
+  readonly owns: (sandboxId: string) => boolean;
+  /** This worker's share of the VMs that may start at once for the warm pool. */
+  readonly poolConcurrency: number;
+  /** Ends the warm VMs that any worker has for the snapshot in that folder. */
+  readonly dropWarmVms: (snapshotDir: string) => Promise<void>;
+  /** Returns the path of an empty file system for warm guests. */
+  readonly prepareScratchDisk: () => Promise<string>;
 }
 
 /** A running sandbox whose lock the caller holds. */
@@ -98,6 +107,7 @@ export class Supervisor {
     this.exits = new SandboxExits((id) => join(sandboxesDir, id), clock);
     this.running = new RunningSandboxes({
       ...deps,
+      owns: deps.worker.owns,
       onAdopted: (id, process, vm) => {
         this.exits.adopt(id, process, vm);
         this.#logRefusals(id, vm);

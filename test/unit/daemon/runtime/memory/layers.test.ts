@@ -11,6 +11,7 @@ import {
   writeLayer,
   writeLayerAfter,
 } from "../../../../../src/daemon/runtime/memory/layer-writer.ts";
+import { DigestCache } from "../../../../../src/daemon/runtime/memory/digest-cache.ts";
 import { MemoryDigests } from "../../../../../src/daemon/runtime/memory/memory-digests.ts";
 import {
   decodeLayer,
@@ -47,7 +48,7 @@ class Guest {
   /** As after a restart of the daemon. */
   newDigests(): MemoryDigests {
     const read: typeof readManifest = (path) => (this.hashed.push(path), readManifest(path));
-    return new MemoryDigests(read, { monotonic: () => this.now });
+    return new MemoryDigests(read, new DigestCache({ monotonic: () => this.now }));
   }
 
   pages = ({ page, count }: PageRun) =>

@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { realRandom as random } from "../../../../../../src/daemon/host/effects/random.ts";
-import { volumeFileSystem } from "../../../../../../src/daemon/images/volume-image.ts";
 import { createDiskFolder } from "../../../../../../src/daemon/runtime/disk/disk-folder.ts";
 import { agentVersion } from "../../../../../../src/daemon/runtime/guest/guest-agent.ts";
 import { QEMU_FORMAT as format } from "../../../../../../src/daemon/runtime/qemu/format.ts";
@@ -50,7 +49,6 @@ async function withBase() {
   const { signal } = new AbortController();
   const log = recordedLog();
   const bases = new BaseSnapshots({
-    makeFileSystem: volumeFileSystem.make,
     hypervisor,
     clock,
     random,

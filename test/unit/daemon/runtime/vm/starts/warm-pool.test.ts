@@ -10,7 +10,7 @@ const snapshot = (dir: string) => ({ dir }) as DriverSnapshot;
 
 function createPool(concurrency: number) {
   const [clock, log] = [manualClock(), recordedLog()];
-  const pool = new WarmPool({ folder: "/nonexistent/pool", concurrency, clock, log });
+  const pool = new WarmPool({ folder: "/nonexistent/pool", prefix: "", concurrency, clock, log });
   const starting: { name: string; end(error?: Error): void }[] = [];
   const fill = (name: string, size: number) =>
     pool.fill(snapshot(name), guest, size, (dir, signal) => {

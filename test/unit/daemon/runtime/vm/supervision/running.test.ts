@@ -21,7 +21,7 @@ async function createSandboxes(count: number) {
   const clock = { ...manualClock(), monotonic: () => now };
   const hypervisor = { label: "QEMU", find: async () => [] } as unknown as Hypervisor;
   const deps = { hypervisor, sandboxesDir, clock, log: recordedLog(), onAdopted: () => undefined };
-  const sandboxes = new RunningSandboxes(deps);
+  const sandboxes = new RunningSandboxes({ ...deps, owns: () => true });
   const id = { pid: process.pid, startTicks: (await startTicks(process.pid))! };
   const suspenders = new Map<string, () => void>();
   const checked: string[] = [];

@@ -1,0 +1,139 @@
+/** Opens the qemu driver: the node's QEMUs in the main thread, and the workers that run the VMs. */
+import { join } from "node:path";
+import { Worker, type MessagePort } from "node:worker_threads";
+import {
+  AppError,
+  DRIVER_CAPABILITIES,
+  toCapabilities,
+  type NodeNetworkSource,
+} from "../../../domain/index.ts";
+import { usableCores } from "../../host/effects/own-limits.ts";
+import type { Remote } from "../../host/threads/remote.ts";
+import { canPing } from "../network/ping.ts";
+import type { CgroupMode } from "../vm/cgroups/cgroup-tree.ts";
+import { VmCgroups } from "../vm/cgroups/cgroups.ts";
+import type { HypervisorHost } from "../vm/hypervisor.ts";
+import { createWorkerDriver } from "../vm/workers/driver.ts";
+import type { StartWorker, WorkerThread } from "../vm/workers/vm-worker.ts";
+import { WorkerPool, type WorkerPoolDeps } from "../vm/workers/worker-pool.ts";
+import { QEMU_FORMAT } from "./format.ts";
+import { createHostServices, type HostListener, type HostServiceDeps } from "./host-services.ts";
+import type { FoundQemu } from "./host.ts";
+import { QemuHosts, type HostsDeps } from "./hosts.ts";
+import { probeKernel } from "./launcher.ts";
+import { findVms } from "./vm-process.ts";
+import type { QemuWorkerSetup } from "./worker.ts";
+
+/** Undefined when this file runs as TypeScript (under vitest), where a thread could not load it. */
+const ENTRY = import.meta.url.endsWith(".js")
+  ? new URL("./worker-thread.js", import.meta.url)
+  : undefined;
+/** By default V8 lets the young generation of a busy thread grow to 48 MB. */
+const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 6 };
+
+export interface QemuDriverDeps
+  extends HostsDeps, WorkerPoolDeps, Pick<HostServiceDeps, "disks" | "proxy"> {
+  readonly nodeNetwork?: NodeNetworkSource;
+  readonly cgroups?: CgroupMode;
+  readonly workers: {
+    readonly count: number;
+    /** The compiled worker-thread.ts, for callers that run this file as TypeScript. */
+    readonly entry?: URL;
+  };
+}
+
+function startThread(entry: URL, port: MessagePort, setup: QemuWorkerSetup): WorkerThread {
+  const worker = new Worker(entry, {
+    name: "vms",
+    execArgv: [],
+    workerData: { port, setup },
+    transferList: [port],
+    resourceLimits: RESOURCE_LIMITS,
+  });
+  let failure: unknown;
+  worker.on("error", (error) => (failure = error));
+  const exited = new Promise((resolve) => worker.once("exit", () => resolve(failure)));
+  return { exited, end: () => worker.terminate() };
+}
+
+/** Runs a worker's code in the caller's thread, behind the same messages. */
+function startHere(deps: QemuDriverDeps, port: MessagePort, setup: QemuWorkerSetup): WorkerThread {
+  const effects = { ...deps.layeredDisks.deps, clock: deps.clock, random: deps.random };
+  const link = import("./worker.ts").then(({ serveWorker }) => serveWorker(port, setup, effects));
+  const reason = new AppError("daemon_draining", "the runtime driver is closed");
+  return {
+    exited: new Promise((resolve) => void link.catch(resolve)),
+    end: async () => (await link).close(reason),
+  };
+}
+
+function createStarter(
+  deps: QemuDriverDeps,
+  host: HypervisorHost,
+  shared: HostServiceDeps,
+): StartWorker {
+  const { sandboxesDir, templatesDir, buildsDir, nodeNetwork, workers } = deps;
+  const { count, entry = ENTRY } = workers;
+  const poolConcurrency = Math.ceil(Math.max(1, usableCores() - 1) / count);
+  const listeners = new Set<Remote<HostListener>>();
+  nodeNetwork?.onChange(() => {
+    for (const listener of listeners) listener.onNodeNetwork.notify(nodeNetwork.current());
+  });
+  return (port, link, ended) => {
+    const setup = {
+      vms: { sandboxesDir, templatesDir, poolConcurrency, ...(buildsDir && { buildsDir }) },
+      isolation: host.isolation(),
+      isNested: deps.isNested === true,
+      nodeNetwork: nodeNetwork?.current(),
+    };
+    const thread = entry ? startThread(entry, port, setup) : startHere(deps, port, setup);
+    const { host: listener } = link.connect<{ host: HostListener }>();
+    listeners.add(listener);
+    ended.addEventListener("abort", () => listeners.delete(listener));
+    return { thread, services: { host: createHostServices(shared, listener, ended) } };
+  };
+}
+
+/** @param found for each architecture: QEMU and the guest assets, or why they are missing */
+export async function openQemuDriver(
+  deps: QemuDriverDeps,
+  found: readonly (FoundQemu | AppError)[],
+) {
+  const [cgroups, kernel] = await Promise.all([
+    VmCgroups.open(deps.cgroups ?? "off", deps),
+    probeKernel().catch((error: unknown) => {
+      deps.log.error("the launcher of QEMU cannot be run", { err: error });
+      return { landlock: 0, seccomp: false };
+    }),
+  ]);
+  const closing = new AbortController();
+  const hosts = new QemuHosts(deps, found, closing.signal);
+  const host: HypervisorHost = {
+    capabilities: toCapabilities(DRIVER_CAPABILITIES),
+    format: QEMU_FORMAT,
+    find: findVms,
+    probe: () => hosts.first.probe(),
+    versions: () => hosts.versions(),
+    isolation: () => ({
+      ...kernel,
+      ...cgroups.status(),
+      ...(canPing() === false && { lacks_ping: true }),
+    }),
+    isTrialFolder: (dir) =>
+      dir.startsWith(`${join(deps.stateDir, "work")}/`) && hosts.all().some((one) => one.isTrying),
+    async close(reason) {
+      closing.abort(reason);
+      cgroups.close();
+      for (const one of hosts.all()) await one.settled();
+    },
+  };
+  const start = createStarter(deps, host, { ...deps, hosts, cgroups });
+  const pool = new WorkerPool(deps, host, deps.workers.count, start);
+  return {
+    driver: createWorkerDriver(pool, host, deps.layeredDisks),
+    /** Describes QEMU without waiting for the trial boot. */
+    detail: () => hosts.detail(),
+    /** Why no guest can be started now. Undefined when guests can be started. */
+    failure: () => hosts.first.failure(),
+  };
+}

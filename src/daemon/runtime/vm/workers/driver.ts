@@ -1,0 +1,291 @@
+/** The runtime driver of the main thread. It passes each call to the worker of the call's sandbox. */
+import { isAbsolute } from "node:path";
+import type {
+  AwaitTurn,
+  Changes,
+  DriverDisks,
+  DriverLayers,
+  DriverMoves,
+  DriverSandbox,
+  DriverSleep,
+  GuestFiles,
+  PoolKind,
+  RuntimeDriver,
+} from "../../../../domain/index.ts";
+import { expose, type Remote } from "../../../host/threads/remote.ts";
+import type { LayeredDisks } from "../../disk/layered-disks.ts";
+import { volumeDisk } from "../../disk/volume-images.ts";
+import { findProblem } from "../folders/data-paths.ts";
+import { readIntactSnapshot } from "../folders/snapshot-record.ts";
+import type { HypervisorHost } from "../hypervisor.ts";
+import type { Assignments, SandboxWork } from "./assignments.ts";
+import { RemoteGuest } from "./remote-guest.ts";
+import type { ServedDriver, StartOptions } from "./served-driver.ts";
+import type { VmWorker } from "./vm-worker.ts";
+import type { WorkerPool } from "./worker-pool.ts";
+
+/** Ends the turn also when the worker dies during the start. */
+async function withTurn<T>(
+  awaitTurn: AwaitTurn | undefined,
+  start: (turn: StartOptions["turn"]) => Promise<T>,
+): Promise<T> {
+  if (awaitTurn === undefined) return start(undefined);
+  let turn: Promise<() => void> | undefined;
+  const end = (): void => {
+    turn?.then((endTurn) => endTurn()).catch(() => undefined);
+    turn = undefined;
+  };
+  return start({ take: async () => void (await (turn = awaitTurn())), end }).finally(end);
+}
+
+/** Runs work after whose success the sandbox has no folder under its id. */
+const remove = (assignments: Assignments, sandboxId: string, work: SandboxWork<void>) =>
+  assignments.use(sandboxId, async (remote, assignment) => {
+    await work(remote, assignment);
+    const gone = { exists: false, isAsleep: false, guest: undefined, status: undefined };
+    Object.assign(assignment, gone);
+  });
+
+function routeStarts(
+  pool: WorkerPool,
+): Pick<Required<RuntimeDriver>, "restore" | "restart" | "fork"> {
+  const { assignments, warm, followers } = pool;
+  return {
+    restore(input, { signal, awaitTurn, onPoolKind, onRefusal } = {}) {
+      const restore: SandboxWork<DriverSandbox> = (remote, { worker }) => {
+        let kind: PoolKind | undefined;
+        const onEnded = warm.noteStart(input, worker);
+        const options = {
+          signal,
+          refusals: onRefusal && expose({ onRefusal }),
+          onPoolKind: (found: PoolKind | undefined) => {
+            kind = found;
+            onPoolKind?.(found);
+          },
+        };
+        return withTurn(awaitTurn, (turn) => remote.restore(input, { ...options, turn })).finally(
+          () => onEnded(kind),
+        );
+      };
+      return assignments.use(input.sandboxId, restore, () => warm.choose(input));
+    },
+    restart: (input, { signal, awaitTurn } = {}) =>
+      assignments.use(input.sandboxId, (remote) =>
+        withTurn(awaitTurn, (turn) => remote.restart(input, { signal, turn })),
+      ),
+    // The copies start in the original's worker, which has their snapshot's folder.
+    fork: (input, options) =>
+      assignments.use(input.sandboxId, async ({ driver }, { worker }) => {
+        const ids = input.copies.map(({ sandboxId }) => sandboxId);
+        const moved = ids.filter((id) => assignments.move(id, worker));
+        const held = ids.map((id) => assignments.hold(id, () => worker));
+        followers.resume((id) => moved.includes(id)).catch(() => undefined);
+        return driver.fork(input, options).finally(() => held.forEach(({ release }) => release()));
+      }),
+  };
+}
+
+const routeSleep = ({ assignments, workers, listeners }: WorkerPool): DriverSleep => ({
+  async readActivities(sandboxIds) {
+    const read = async (worker: VmWorker) => {
+      const own = sandboxIds.filter((id) => worker.sandboxes.has(id));
+      return own.length === 0
+        ? []
+        : [...(await worker.use(({ driver }) => driver.sleep.readActivities(own)))];
+    };
+    return new Map((await Promise.all(workers.map(read))).flat());
+  },
+  dropCaches: (id) => assignments.use(id, ({ driver }) => driver.sleep.dropCaches(id)),
+  begin: (id, options) =>
+    assignments.use(id, async ({ driver }, assignment) => {
+      return (assignment.isAsleep = await driver.sleep.begin(id, options));
+    }),
+  adopt: (sandbox) =>
+    assignments.use(sandbox.sandboxId, ({ driver }, assignment) => {
+      assignment.isAsleep = true;
+      return driver.sleep.adopt(sandbox);
+    }),
+  end: (id) =>
+    assignments.use(id, ({ driver }, assignment) => {
+      assignment.isAsleep = false;
+      return driver.sleep.end(id);
+    }),
+  onDemand: (wake) => void Object.assign(listeners, { wake }),
+});
+
+function routeMoves(pool: WorkerPool): Required<DriverMoves> {
+  const { assignments } = pool;
+  return {
+    preview: (id, options) =>
+      assignments.use(id, ({ driver }) => driver.moves.preview(id, options)),
+    checkpoint: (id, options) =>
+      assignments.use(id, ({ driver }) => driver.moves.checkpoint(id, options)),
+    export: (id, options) => assignments.use(id, ({ driver }) => driver.moves.export(id, options)),
+    import: (id, files) => assignments.use(id, ({ driver }) => driver.moves.import(id, files)),
+    tryLoad: (id) => assignments.use(id, ({ driver }) => driver.moves.tryLoad(id)),
+    flush: (id) => assignments.use(id, ({ driver }) => driver.moves.flush(id)),
+    rename: (id, to, volumes) =>
+      remove(assignments, id, ({ driver }) => driver.moves.rename(id, to, volumes)),
+    findFullMemory: ({ dir }) => pool.useAny(({ driver }) => driver.moves.findFullMemory({ dir })),
+    prepareFullMemory: (path) => pool.useAny(({ driver }) => driver.moves.prepareFullMemory(path)),
+  };
+}
+
+const joinChanges = <T>(all: readonly Changes<T>[]): Changes<T> => ({
+  changed: all.flatMap(({ changed }) => changed),
+  removed: all.flatMap(({ removed }) => removed),
+  size: all.reduce((sum, { size }) => sum + size, 0),
+});
+
+const routeDisks = (pool: WorkerPool): DriverDisks => ({
+  measure: (id) => pool.assignments.use(id, ({ driver }) => driver.disks.measure(id)),
+  takeSizeChanges: (options) =>
+    pool.useAll(({ driver }) => driver.disks.takeSizeChanges(options)).then(joinChanges),
+  takeGuestChanges: (options) =>
+    pool.useAll(({ driver }) => driver.disks.takeGuestChanges(options)).then(joinChanges),
+  stop: async (...args) => void (await pool.useAll(({ driver }) => driver.disks.stop(...args))),
+});
+
+function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {
+  const { assignments, workers, listeners } = pool;
+  /** If the writer changes meanwhile, the merge fails with volume_busy, and is repeated. */
+  async function findWriter(path: string) {
+    const pid = workers.length > 1 ? await disks.findWriter(volumeDisk(path)) : undefined;
+    if (pid === undefined) return undefined;
+    const found = await Promise.all(workers.map(async ({ remote }) => remote?.driver.hasVm(pid)));
+    return workers[found.indexOf(true)];
+  }
+  return {
+    onChange: (onDiskChange) => void Object.assign(listeners, { onDiskChange }),
+    async compact(key, options) {
+      const compact = ({ driver }: Remote<ServedDriver>) => driver.layers.compact(key, options);
+      if (!isAbsolute(key)) return assignments.use(key, compact);
+      return (await findWriter(key))?.use(compact) ?? pool.useAny(compact);
+    },
+    async *listLeases() {
+      yield* await pool.useAny(({ driver }) => driver.layers.listLeases());
+    },
+    findWarning: (id) => assignments.find(id)?.status?.warning,
+    exportSnapshot: ({ dir, templateId }) =>
+      pool.useAny(({ driver }) => driver.layers.exportSnapshot({ dir, templateId })),
+  };
+}
+
+function routeStoppedFiles(
+  assignments: Assignments,
+  id: string,
+  mountPaths: readonly string[],
+): GuestFiles {
+  const use = <T>(work: (files: GuestFiles) => Promise<T>): Promise<T> =>
+    assignments.use(id, async ({ driver }) => work(await driver.stoppedFiles(id, { mountPaths })));
+  return {
+    stat: (path) => use((files) => files.stat(path)),
+    read: (path) => use((files) => files.read(path)),
+    pack: (path) => use((files) => files.pack(path)),
+    folders: { list: (path, options) => use((files) => files.folders.list(path, options)) },
+  };
+}
+
+export function createWorkerDriver(
+  pool: WorkerPool,
+  host: HypervisorHost,
+  disks: LayeredDisks,
+): Required<RuntimeDriver> {
+  const { assignments, followers, listeners } = pool;
+  return {
+    name: host.format.driver,
+    capabilities: host.capabilities,
+    redirectsToProxy: true,
+    probe: () => host.probe(),
+    versions: () => host.versions(),
+    isolation: () => host.isolation(),
+    verifySnapshot: ({ dir }, mayBlock) =>
+      findProblem(readIntactSnapshot(host.format, dir, mayBlock)),
+
+    makeSnapshot: (...args) => pool.useAny(({ driver }) => driver.makeSnapshot(...args)),
+    copySnapshot: (...args) => pool.useAny(({ driver }) => driver.copySnapshot(...args)),
+    removeSnapshot: (...args) => pool.useAny(({ driver }) => driver.removeSnapshot(...args)),
+    flattenSnapshot: (...args) => pool.useAny(({ driver }) => driver.flattenSnapshot(...args)),
+    flattenChanges: (...args) => pool.useAny(({ driver }) => driver.flattenChanges(...args)),
+    exportSnapshot: (...args) => pool.useAny(({ driver }) => driver.exportSnapshot(...args)),
+    importSnapshot: (...args) => pool.useAny(({ driver }) => driver.importSnapshot(...args)),
+    tryLoad: (...args) => pool.useAny(({ driver }) => driver.tryLoad(...args)),
+    prepareBase: (...args) => pool.useAny(({ driver }) => driver.prepareBase(...args)),
+    warm: pool.warm.warm,
+
+    ...routeStarts(pool),
+    sleep: routeSleep(pool),
+    moves: routeMoves(pool),
+    disks: routeDisks(pool),
+    layers: routeLayers(pool, disks),
+    volumes: {
+      areSavedIn: ({ dir }) => pool.useAny(({ driver }) => driver.volumes.areSavedIn({ dir })),
+      capture: (id, input) =>
+        assignments.use(id, ({ driver }) => driver.volumes.capture(id, input)),
+      grow: (id) => assignments.use(id, ({ driver }) => driver.volumes.grow(id)),
+    },
+    snapshotSandbox: (input, options) =>
+      assignments.use(input.sandboxId, ({ driver }) => driver.snapshotSandbox(input, options)),
+    snapshotDisk: (input, options) =>
+      assignments.use(input.sandboxId, ({ driver }) => driver.snapshotDisk(input, options)),
+    rollback: (input, options) =>
+      assignments.use(input.sandboxId, ({ driver }) => driver.rollback(input, options)),
+    pause: (input, options) =>
+      assignments.use(input.sandboxId, ({ driver }) => driver.pause(input, options)),
+    resume: (input, options) =>
+      assignments.use(input.sandboxId, async ({ driver }, assignment) => {
+        const resumed = await driver.resume(input, options);
+        assignment.isAsleep = false;
+        return resumed;
+      }),
+    setNetwork: (id, guest) => assignments.use(id, (remote) => remote.setNetwork(id, guest)),
+    resize: (id, guest) => assignments.use(id, ({ driver }) => driver.resize(id, guest)),
+    bindPorts: (id, ports) => assignments.use(id, ({ driver }) => driver.bindPorts(id, ports)),
+    remove: (id, options) => remove(assignments, id, ({ driver }) => driver.remove(id, options)),
+
+    guest: (id) =>
+      assignments.use(id, async (remote, assignment) => {
+        const sent = await remote.guest(id);
+        return (assignment.guest = RemoteGuest.receive(sent, assignment.guest));
+      }),
+    commandLog: (id, { onPart, signal, page } = {}) =>
+      onPart === undefined || page !== undefined || signal?.aborted === true
+        ? assignments.use(id, ({ driver }) => driver.commandLog(id, page && { page }))
+        : followers.follow(id, onPart, signal),
+    stoppedFiles: (id, { mountPaths = [] } = {}) => routeStoppedFiles(assignments, id, mountPaths),
+    clockOffset: (id) => assignments.find(id)?.status?.clockOffsetMs,
+    listUnfiltered() {
+      for (const id of pool.unfiltered)
+        if (!assignments.find(id)?.status) pool.unfiltered.delete(id);
+      return [...pool.unfiltered];
+    },
+    watchExits: (onExit) => void Object.assign(listeners, { onExit }),
+    exitStatus: (id) => assignments.use(id, ({ driver }) => driver.exitStatus(id)),
+    measure: (id) => assignments.use(id, ({ driver }) => driver.measure(id)),
+    measureSave: (id) => assignments.use(id, ({ driver }) => driver.measureSave(id)),
+    takeTraffic: (id) => assignments.use(id, ({ driver }) => driver.takeTraffic(id)),
+    takeChangedTraffic: async () =>
+      (await pool.useAll(({ driver }) => driver.takeChangedTraffic())).flat(),
+
+    list: () => pool.list(({ list }) => list()),
+    paused: () => pool.list(({ driver }) => driver.paused()),
+    ended: () => pool.list(({ driver }) => driver.ended()),
+    async takeSurveyChanges(options) {
+      await assignments.discover();
+      return joinChanges(await pool.useAll(({ driver }) => driver.takeSurveyChanges(options)));
+    },
+    async usage() {
+      await assignments.discover();
+      const all = await pool.useAll(({ driver }) => driver.usage());
+      const sum = (field: keyof (typeof all)[number]) =>
+        all.reduce((total, one) => total + one[field], 0);
+      return {
+        sandboxes: sum("sandboxes"),
+        processes: sum("processes"),
+        memoryBytes: sum("memoryBytes"),
+      };
+    },
+    reap: (known) => pool.reap((id) => known?.has(id) === true),
+    close: (options) => pool.close(options),
+  };
+}

@@ -1,0 +1,103 @@
+/** Follows the logs of sandboxes, without a gap or a repetition when their worker changes. */
+import { splitLog, type Clock, type LogPart, type LogTail } from "../../../../domain/index.ts";
+import { expose } from "../../../host/threads/remote.ts";
+import type { Assignments } from "./assignments.ts";
+
+interface Follower {
+  readonly sandboxId: string;
+  readonly onPart: (part: LogPart) => void;
+  /** The position behind the last byte that the follower has got. */
+  position: number;
+  /** Ends the present subscription. */
+  unsubscribe: () => void;
+}
+
+const findEnd = ({ position, bytes }: LogPart): number => position + bytes.length;
+
+export class LogFollowers {
+  readonly #assignments: Assignments;
+  readonly #clock: Clock;
+  readonly #followers = new Set<Follower>();
+  #lastId = 0;
+
+  constructor(assignments: Assignments, clock: Clock) {
+    this.#assignments = assignments;
+    this.#clock = clock;
+  }
+
+  async follow(sandboxId: string, onPart: Follower["onPart"], signal?: AbortSignal) {
+    const { release } = this.#assignments.hold(sandboxId);
+    const follower: Follower = { sandboxId, onPart, position: 0, unsubscribe: () => undefined };
+    const end = (): void => {
+      if (!this.#followers.delete(follower)) return;
+      follower.unsubscribe();
+      release();
+    };
+    this.#followers.add(follower);
+    signal?.addEventListener("abort", end, { once: true });
+    try {
+      const tail = await this.#subscribe(follower, (part) => this.#deliver(follower, part));
+      follower.position = Math.max(follower.position, findEnd(tail));
+      return tail;
+    } catch (error) {
+      end();
+      throw error;
+    }
+  }
+
+  /** Continues in the worker that these sandboxes have now. */
+  async resume(isAffected: (sandboxId: string) => boolean): Promise<void> {
+    const affected = [...this.#followers].filter(({ sandboxId }) => isAffected(sandboxId));
+    await Promise.all(affected.map((follower) => this.#resume(follower)));
+  }
+
+  async #resume(follower: Follower): Promise<void> {
+    const { sandboxId } = follower;
+    // The log may be read again from where the last worker has last written it.
+    let until = follower.position;
+    const deliverNew = (part: LogPart): void => {
+      if (part.position >= until) return this.#deliver(follower, part);
+      for (const { position, bytes, source, atMs } of splitLog(part, this.#clock.now())) {
+        const rest = bytes.subarray(Math.max(0, until - position));
+        const marks = [{ offset: 0, source, atMs }];
+        if (rest.length > 0)
+          this.#deliver(follower, { position: Math.max(position, until), bytes: rest, marks });
+      }
+    };
+    let waiting: LogPart[] | undefined = [];
+    follower.unsubscribe();
+    const tail = await this.#subscribe(follower, (part) => {
+      if (waiting !== undefined) return void waiting.push(part);
+      deliverNew(part);
+      // Positions may begin anew, as after a rollback.
+      if (findEnd(part) >= until) until = 0;
+    });
+    try {
+      while (until < findEnd(tail)) {
+        const page = await this.#assignments.use(sandboxId, ({ driver }) =>
+          driver.commandLog(sandboxId, { page: { from: until } }),
+        );
+        if (findEnd(page) <= until) break;
+        deliverNew(page);
+        until = findEnd(page);
+      }
+    } finally {
+      waiting.forEach(deliverNew);
+      waiting = undefined;
+    }
+  }
+
+  #subscribe(follower: Follower, onPart: Follower["onPart"]): Promise<LogTail> {
+    const [id, { sandboxId }] = [++this.#lastId, follower];
+    return this.#assignments.use(sandboxId, (remote) => {
+      follower.unsubscribe = () => remote.unfollowLog.notify(id);
+      return remote.followLog(id, sandboxId, expose({ onPart }));
+    });
+  }
+
+  #deliver(follower: Follower, part: LogPart): void {
+    if (!this.#followers.has(follower)) return;
+    follower.position = findEnd(part);
+    follower.onPart(part);
+  }
+}

@@ -1,0 +1,156 @@
+/** Runs the driver for a worker's sandboxes, and serves it to the main thread. */
+import type {
+  Clock,
+  GuestLog,
+  Log,
+  LogPart,
+  PoolKind,
+  Random,
+  RuntimeDriver,
+} from "../../../../domain/index.ts";
+import type { ContentChange } from "../../../../storage/index.ts";
+import type { Remote } from "../../../host/threads/remote.ts";
+import type { AgentClient } from "../../agent/agent-client.ts";
+import type { DiskIo } from "../../disk/layer-file.ts";
+import { LayeredDisks } from "../../disk/layered-disks.ts";
+import { MemoryDigests } from "../../memory/memory-digests.ts";
+import { createVmDriver, type VmDriver } from "../driver.ts";
+import type { Hypervisor } from "../hypervisor.ts";
+import type { NodeServices } from "./node-services.ts";
+import { ServedGuest } from "./served-guest.ts";
+import { RemoteContent, createRemoteLocks, createRemoteLog } from "./service-clients.ts";
+import { StatusReports } from "./status-reports.ts";
+
+/** The plain data with which a worker starts. */
+export interface WorkerSetup {
+  readonly sandboxesDir: string;
+  readonly templatesDir: string;
+  readonly buildsDir?: string;
+  readonly poolConcurrency: number;
+}
+
+/** What each thread has for itself. */
+export interface WorkerEffects extends DiskIo {
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+type CreateHypervisor = (deps: {
+  readonly log: Log;
+  readonly layeredDisks: LayeredDisks;
+  readonly memoryDigests: MemoryDigests;
+}) => Hypervisor;
+
+/** The options of a start. The main thread keeps the turn, so that it ends with the worker too. */
+export interface StartOptions {
+  readonly signal: AbortSignal | undefined;
+  readonly turn: { readonly take: () => Promise<void>; readonly end: () => void } | undefined;
+  readonly onPoolKind?: (kind: PoolKind | undefined) => void;
+  readonly refusals?: Remote<{ onRefusal: GuestLog }> | undefined;
+}
+
+function toDriverOptions({ signal, turn, onPoolKind, refusals }: StartOptions) {
+  let hasEnded = false;
+  const endTurn = (): void => {
+    if (!hasEnded) turn?.end();
+    hasEnded = true;
+  };
+  return {
+    ...(signal && { signal }),
+    ...(turn && { awaitTurn: () => turn.take().then(() => endTurn) }),
+    ...(onPoolKind && { onPoolKind }),
+    ...(refusals && { onRefusal: (line: string) => refusals.onRefusal.notify(line) }),
+  };
+}
+
+/** The main thread calls `driver` itself where arguments and results can be sent as they are. */
+export class ServedDriver {
+  readonly driver: VmDriver;
+  readonly #clock: Clock;
+  readonly #content: RemoteContent;
+  readonly #reports: StatusReports;
+  readonly #owned = new Set<string>();
+  readonly #guests = new WeakMap<AgentClient, ServedGuest>();
+  readonly #followers = new Map<number, AbortController>();
+
+  constructor(
+    { poolConcurrency, ...dirs }: WorkerSetup,
+    services: Remote<NodeServices>,
+    { clock, random, ...io }: WorkerEffects,
+    createHypervisor: CreateHypervisor,
+  ) {
+    const { events } = services;
+    const [log, locks] = [createRemoteLog(services), createRemoteLocks(services)];
+    const content = (this.#content = new RemoteContent(services));
+    const layeredDisks = new LayeredDisks({ ...io, content, locks, random });
+    const memoryDigests = new MemoryDigests(io.readManifest, services.digests);
+    const worker = {
+      poolConcurrency,
+      owns: (sandboxId: string) => this.#owned.has(sandboxId),
+      dropWarmVms: (dir: string) => events.dropWarmVms(dir),
+      prepareScratchDisk: () => events.prepareScratchDisk(),
+    };
+    const driver = createVmDriver(
+      { ...dirs, clock, random, log, readManifest: io.readManifest, worker },
+      createHypervisor({ log, layeredDisks, memoryDigests }),
+    );
+    driver.watchExits((sandboxId, pid) => events.onExit.notify(sandboxId, pid));
+    driver.layers.onChange((key) => events.onDiskChange.notify(key));
+    driver.sleep.onDemand((sandboxId) => events.wake(sandboxId));
+    this.driver = driver;
+    this.#clock = clock;
+    this.#reports = new StatusReports({ driver, clock, events, owned: this.#owned });
+  }
+
+  assign(sandboxIds: readonly string[]): void {
+    for (const id of sandboxIds) this.#owned.add(id);
+  }
+
+  unassign(sandboxId: string): void {
+    this.#owned.delete(sandboxId);
+    this.#reports.forget(sandboxId);
+  }
+
+  applyContent(changes: readonly ContentChange[]): void {
+    this.#content.apply(changes);
+    if (changes.some((change) => "digest" in change)) this.#reports.send();
+  }
+
+  restore(input: Parameters<RuntimeDriver["restore"]>[0], options: StartOptions) {
+    return this.driver.restore(input, toDriverOptions(options));
+  }
+
+  restart(input: Parameters<VmDriver["restart"]>[0], options: StartOptions) {
+    return this.driver.restart(input, toDriverOptions(options));
+  }
+
+  list: VmDriver["list"] = () => this.driver.list().finally(() => this.#reports.send());
+
+  setNetwork: VmDriver["setNetwork"] = (id, guest) =>
+    this.driver.setNetwork(id, guest).finally(() => this.#reports.send([id]));
+
+  async guest(sandboxId: string) {
+    const client = await this.driver.guest(sandboxId);
+    const served = this.#guests.get(client) ?? new ServedGuest(client, this.#clock);
+    this.#guests.set(client, served);
+    return served.describe();
+  }
+
+  /** @param id by which the main thread ends this with `unfollowLog` */
+  followLog(id: number, sandboxId: string, listener: Remote<{ onPart(part: LogPart): void }>) {
+    const follower = new AbortController();
+    this.#followers.set(id, follower);
+    const onPart = (part: LogPart) => listener.onPart.notify(part);
+    return this.driver.commandLog(sandboxId, { onPart, signal: follower.signal });
+  }
+
+  unfollowLog(id: number): void {
+    this.#followers.get(id)?.abort();
+    this.#followers.delete(id);
+  }
+
+  close: VmDriver["close"] = (options) => {
+    this.#reports.close();
+    return this.driver.close(options);
+  };
+}

@@ -1,0 +1,121 @@
+/** Workers die in the middle of operations, and share what exists once on a node. */
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import { waitFor } from "../support/daemon.ts";
+import {
+  cli,
+  crashWorkers,
+  daemon,
+  get,
+  post,
+  run,
+  sh,
+  toStart,
+  useWorkerNode,
+} from "./setup/worker-node.ts";
+
+useWorkerNode();
+
+const IDS = ["one", "two", "three"];
+const listFolders = () => readdir(join(daemon.dataDir, "sandboxes"));
+const listWorkFolders = async () =>
+  (await listFolders()).filter((name) => /^\.(?!bases$|waiting$|content$)/.test(name));
+
+/** Starts a sandbox in each worker, with a word in its memory and on its disk. */
+const runThree = () =>
+  Promise.all(
+    IDS.map(async (id) => {
+      await run(id);
+      await sh(id, `echo ${id} | tee /dev/shm/word >/word`);
+    }),
+  );
+
+/** Waits until the sandbox runs a command, and resumes it if an interrupted pause has succeeded. */
+async function expectWhole(id: string): Promise<void> {
+  await waitFor(`${id} to respond`, async () => {
+    if ((await get(id))["status"] === "PAUSED") await post(`/${id}/resume`);
+    return (await daemon.cli(["sandbox", "exec", id, "--", "sh", "-c", ":"])).code === 0;
+  });
+  expect(await sh(id, "cat /dev/shm/word /word")).toBe(`${id}\n${id}\n`);
+}
+
+/** Sends the requests, and ends the workers when a request has made a folder. */
+async function crashDuring(paths: readonly string[], hasBegun: () => Promise<boolean>, body = {}) {
+  const responses = Promise.all(
+    paths.map((path) => daemon.request("POST", `/v1/sandboxes${path}`, body)),
+  );
+  const state = { hasEnded: false };
+  void responses.finally(() => (state.hasEnded = true));
+  while (!state.hasEnded && !(await hasBegun()));
+  await crashWorkers();
+  for (const { status, body: problem } of await responses) {
+    if (status >= 300) expect([status, problem["retryable"]]).toEqual([503, true]);
+  }
+}
+
+const hasWorkFolder = async () => (await listWorkFolders()).length > 0;
+
+test("a death during pauses, resumes or forks leaves each sandbox whole, and no leftovers", async () => {
+  await runThree();
+  const isSaving = async () =>
+    (await readdir(join(daemon.dataDir, "sandboxes/one"))).some((name) => name.includes("paus"));
+  await crashDuring(
+    IDS.map((id) => `/${id}/pause`),
+    isSaving,
+  );
+  await Promise.all(IDS.map(expectWhole));
+
+  await Promise.all(IDS.map((id) => post(`/${id}/pause`)));
+  await crashDuring(
+    IDS.map((id) => `/${id}/resume`),
+    hasWorkFolder,
+  );
+  await Promise.all(IDS.map(expectWhole));
+
+  await crashDuring(
+    IDS.map((id) => `/${id}/fork`),
+    hasWorkFolder,
+  );
+  await Promise.all(IDS.map(expectWhole));
+  await waitFor("the leftovers' removal", async () => !(await hasWorkFolder()));
+});
+
+test("a start that a death interrupts is undone, and frees its id and its turn", async () => {
+  await runThree();
+  for (let round = 0; round < 3; round++) {
+    const id = `late-${round}`;
+    await crashDuring([""], async () => (await listFolders()).includes(id), toStart(id));
+    await Promise.all(IDS.map(expectWhole));
+    await daemon.request("DELETE", `/v1/sandboxes/${id}`);
+    expect(await listFolders()).not.toContain(id);
+    await run(id);
+  }
+});
+
+test("a volume has one writer among all workers, and its layers are merged in the writer's", async () => {
+  await cli("volume", "create", "data", "--size", "64MiB");
+  await runThree();
+  const volumes = [{ name: "data", path: "/data" }];
+  const countLayers = async () =>
+    (await readdir(join(daemon.dataDir, "volumes"), { recursive: true })).filter((name) =>
+      name.endsWith(".layer"),
+    ).length;
+  for (let round = 0; round < 3; round++) {
+    await run(`writer-${round}`, { volumes });
+    await sh(`writer-${round}`, `echo ${round} >>/data/rounds`);
+    for (const copy of ["a", "b", "c"]) {
+      await sh(`writer-${round}`, `date >>/data/${copy}`);
+      await cli("volume", "snapshot", "create", "data", copy);
+      await cli("volume", "snapshot", "delete", "data", copy);
+    }
+    await waitFor("the merges", async () => (await countLayers()) < 5);
+    if (round === 1) await crashWorkers();
+    await sh(`writer-${round}`, "sync");
+    await cli("sandbox", "delete", `writer-${round}`);
+    await run(`filler-${round}`);
+  }
+  await run("reader", { volumes });
+  expect(await sh("reader", "cat /data/rounds")).toBe("0\n1\n2\n");
+  expect(daemon.output).not.toContain("a sandbox is starting with it");
+});
