@@ -55,6 +55,8 @@ interface Run {
   countedUntil: number;
 }
 
+type Rates = Record<"sandbox_seconds" | "cpu_seconds" | "memory_mib_seconds", number>;
+
 function addLevels(a: DiskLevels, b: DiskLevels): DiskLevels {
   const sum = new Map(Object.entries(a));
   for (const [project, bytes] of Object.entries(b))
@@ -165,26 +167,41 @@ export class UsageMeter {
     const run = this.#runs.get(subject);
     const info = data as SandboxInfo;
     if (info.status !== "RUNNING") {
-      if (run !== undefined) this.#countRun(run);
+      if (run !== undefined) this.#countRuns([run]);
       this.#runs.delete(subject);
       this.#network.delete(subject);
     } else if (run !== undefined) {
       // The time before a resize, a sleep or a wake counts with the earlier rates.
       const rates = ["cpu_count", "memory_mib", "asleep_since"] as const;
-      if (rates.some((field) => run.info[field] !== info[field])) this.#countRun(run);
+      if (rates.some((field) => run.info[field] !== info[field])) this.#countRuns([run]);
       run.info = info;
     } else this.#runs.set(subject, { info, countedUntil: this.#deps.clock.monotonic() });
     this.#writeSoon();
   }
 
-  #countRun(run: Run): void {
-    const { project = "", cpu_count = 1, memory_mib = 0, asleep_since } = run.info;
+  /** Books the runs of a project together that were last counted at the same time, as most are. */
+  #countRuns(runs: Iterable<Run>): void {
     const now = this.#deps.clock.monotonic();
-    // A sleeping sandbox takes disk instead of processors and memory.
-    const awake = { cpu_seconds: cpu_count, memory_mib_seconds: memory_mib };
-    const perSecond = { sandbox_seconds: 1, ...(asleep_since === undefined ? awake : {}) };
-    this.#deps.ledger.addOverTime(project, perSecond, now - run.countedUntil);
-    run.countedUntil = now;
+    const sums = new Map<number, Map<string, Rates>>();
+    for (const run of runs) {
+      const { project = "", cpu_count = 1, memory_mib = 0, asleep_since } = run.info;
+      const byProject = sums.get(run.countedUntil) ?? new Map<string, Rates>();
+      const rates = byProject.get(project) ?? {
+        sandbox_seconds: 0,
+        cpu_seconds: 0,
+        memory_mib_seconds: 0,
+      };
+      sums.set(run.countedUntil, byProject.set(project, rates));
+      run.countedUntil = now;
+      rates.sandbox_seconds++;
+      // A sleeping sandbox takes disk instead of processors and memory.
+      if (asleep_since !== undefined) continue;
+      rates.cpu_seconds += cpu_count;
+      rates.memory_mib_seconds += memory_mib;
+    }
+    for (const [since, byProject] of sums)
+      for (const [project, rates] of byProject)
+        this.#deps.ledger.addOverTime(project, rates, now - since);
   }
 
   #writeSoon(): void {
@@ -207,7 +224,7 @@ export class UsageMeter {
     if (this.#unsubscribe === undefined) return;
     const { own, shared } = await measureDisk();
     const now = clock.monotonic();
-    for (const run of this.#runs.values()) this.#countRun(run);
+    this.#countRuns(this.#runs.values());
     for (const [project, bytes] of Object.entries(this.#disk.levels)) {
       ledger.addOverTime(project, { disk_mib_seconds: bytes / MIB }, now - this.#disk.countedUntil);
     }
