@@ -44,7 +44,7 @@ async function startContainers({ socket }) {
   await Promise.all(Array.from({ length: AT_ONCE }, startSome)).finally(() => dispatcher.destroy());
 }
 
-export async function startFullNode(sides) {
+async function startFullNode(sides) {
   await sides.stop();
   process.env.STALL_PROBE_DIR = sides.dir;
   const flags = [...LOOPBACK, "--driver", "qemu", "--log-level", "warn"];

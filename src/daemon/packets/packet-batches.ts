@@ -22,10 +22,10 @@ export class PacketBatches {
     this.#send = send;
   }
 
+  /** The packet must stay unchanged until the end of this turn. */
   add(nodeId: string, networkId: string, packet: Uint8Array): void {
     if ((this.#underWay.get(networkId) ?? 0) > MAX_UNDER_WAY_BYTES) return;
-    // The clone of a view would have the view's whole buffer.
-    const batched = { nodeId, networkId, packet: new Uint8Array(packet) };
+    const batched = { nodeId, networkId, packet };
     this.#count(batched, 1);
     if (this.#batch.push(batched) === 1) queueMicrotask(() => void this.#flush());
   }

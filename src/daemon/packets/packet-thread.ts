@@ -1,7 +1,7 @@
 /** The entry of the thread through which the packets of private networks pass. */
 import { workerData, type MessagePort } from "node:worker_threads";
 import { realClock } from "../../system/clock.ts";
-import { type CallThread, connectThread } from "../host/thread-calls.ts";
+import { ThreadLink } from "../host/threads/thread-link.ts";
 import { Forwarding } from "./forwarding.ts";
 import { type BatchedPacket, PacketBatches } from "./packet-batches.ts";
 
@@ -11,9 +11,12 @@ export type MainMethods = {
 };
 
 const { port, path } = workerData as { port: MessagePort; path: string };
-const outbound = new PacketBatches((batch) => call("onOutbound", batch));
+// Each call of the main thread waits for its response, and so gets its error.
+const link = new ThreadLink(port, () => undefined);
+const main = link.connect<MainMethods>();
+const outbound = new PacketBatches((batch) => main.onOutbound(batch));
 const forwarding = new Forwarding(realClock, {
-  onWaiting: (sandboxId) => void call("onWaiting", sandboxId).catch(() => undefined),
+  onWaiting: (sandboxId) => main.onWaiting.notify(sandboxId),
   onOutbound: (...input) => outbound.add(...input),
 });
 // A thread that cannot listen ends with this error.
@@ -31,4 +34,4 @@ const methods = {
 };
 export type ThreadMethods = typeof methods;
 
-const call: CallThread<MainMethods> = connectThread(port, methods);
+link.serve(methods);

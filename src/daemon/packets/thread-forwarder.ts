@@ -13,7 +13,8 @@ import {
   type SwitchAddress,
   type SwitchPort,
 } from "../../domain/index.ts";
-import { type CallThread, connectThread } from "../host/thread-calls.ts";
+import type { Remote } from "../host/threads/remote.ts";
+import { ThreadLink } from "../host/threads/thread-link.ts";
 import type { PortSettings } from "./forwarding.ts";
 import { PacketBatches } from "./packet-batches.ts";
 import type { MainMethods, ThreadMethods } from "./packet-thread.ts";
@@ -31,7 +32,7 @@ interface ForwarderDeps {
 
 interface Thread {
   readonly worker: Worker;
-  readonly call: CallThread<ThreadMethods>;
+  readonly remote: Remote<ThreadMethods>;
   readonly path: string;
   readonly listening: Promise<void>;
 }
@@ -42,7 +43,7 @@ export class ThreadForwarder implements PacketForwarder {
   readonly #deps: ForwarderDeps;
   readonly #ports = new Map<string, PortSettings>();
   readonly #routes = new Map<string, ReadonlyMap<number, string>>();
-  readonly #inbound = new PacketBatches(async (batch) => this.#start().call("receive", batch));
+  readonly #inbound = new PacketBatches(async (batch) => this.#start().remote.receive(batch));
   #held: readonly string[] = [];
   #client: ForwarderClient | undefined;
   #thread: Thread | undefined;
@@ -62,7 +63,7 @@ export class ThreadForwarder implements PacketForwarder {
     const token = this.#ports.get(sandboxId)?.token ?? this.#deps.random.uuid();
     if (port === undefined) this.#ports.delete(sandboxId);
     else this.#ports.set(sandboxId, { ...port, token });
-    this.#change("setPort", sandboxId, this.#ports.get(sandboxId));
+    this.#change((thread) => thread.setPort(sandboxId, this.#ports.get(sandboxId)));
     this.#idle?.cancel();
     if (this.#ports.size === 0 && this.#thread !== undefined)
       this.#idle = this.#deps.clock.after(IDLE_MS, () => void this.#stop());
@@ -71,15 +72,16 @@ export class ThreadForwarder implements PacketForwarder {
   setRoutes(networkId: string, nodeIds: ReadonlyMap<number, string>): void {
     if (nodeIds.size > 0) this.#routes.set(networkId, nodeIds);
     else if (!this.#routes.delete(networkId)) return;
-    this.#change("setRoutes", networkId, nodeIds);
+    this.#change((thread) => thread.setRoutes(networkId, nodeIds));
   }
 
   setHeld(networkIds: readonly string[]): void {
     this.#held = networkIds;
-    this.#change("setHeld", networkIds);
+    this.#change((thread) => thread.setHeld(networkIds));
   }
 
-  dropWaiting = (sandboxId: string): void => this.#change("dropWaiting", sandboxId);
+  dropWaiting = (sandboxId: string): void =>
+    this.#change((thread) => thread.dropWaiting(sandboxId));
   settled = (): Promise<void> => this.#lastChange;
 
   async findAddress(sandboxId: string): Promise<SwitchAddress> {
@@ -107,9 +109,8 @@ export class ThreadForwarder implements PacketForwarder {
     await worker?.terminate();
   }
 
-  #change<Name extends keyof ThreadMethods>(name: Name, ...input: Parameters<ThreadMethods[Name]>) {
-    if (this.#thread !== undefined)
-      this.#lastChange = this.#thread.call(name, ...input).then(ignore, ignore);
+  #change(call: (remote: Remote<ThreadMethods>) => Promise<void>): void {
+    if (this.#thread !== undefined) this.#lastChange = call(this.#thread.remote).catch(ignore);
   }
 
   #start(): Thread {
@@ -125,10 +126,13 @@ export class ThreadForwarder implements PacketForwarder {
       workerData: { port, path },
       transferList: [port],
     });
-    worker.on("error", (err) => log.error("the thread of private networks has failed", { err }));
+    const onError = (err: unknown) =>
+      log.error("the thread of private networks has failed", { err });
+    const link = new ThreadLink(port1, onError);
+    worker.on("error", onError);
     worker.once("exit", () => {
       if (this.#thread?.worker === worker) this.#thread = undefined;
-      port1.close();
+      link.close(new AppError("driver_unavailable", "the thread of private networks has ended"));
     });
     const own: MainMethods = {
       onWaiting: (sandboxId) => this.#client?.onWaiting(sandboxId),
@@ -136,12 +140,14 @@ export class ThreadForwarder implements PacketForwarder {
         for (const one of batch) this.#client?.onOutbound(one.nodeId, one.networkId, one.packet);
       },
     };
-    const call = connectThread<ThreadMethods>(port1, own);
-    this.#thread = { worker, call, path, listening: call("awaitListening") };
-    this.#thread.listening.catch(ignore);
-    this.#change("setHeld", this.#held);
-    for (const [networkId, nodeIds] of this.#routes) this.#change("setRoutes", networkId, nodeIds);
-    for (const [sandboxId, settings] of this.#ports) this.#change("setPort", sandboxId, settings);
+    link.serve(own);
+    const remote = link.connect<ThreadMethods>();
+    this.#thread = { worker, remote, path, listening: remote.awaitListening() };
+    this.#change((thread) => thread.setHeld(this.#held));
+    for (const [networkId, nodeIds] of this.#routes)
+      this.#change((thread) => thread.setRoutes(networkId, nodeIds));
+    for (const [sandboxId, settings] of this.#ports)
+      this.#change((thread) => thread.setPort(sandboxId, settings));
     return this.#thread;
   }
 }

@@ -3,7 +3,7 @@ import { createSecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
 import type { ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
-import { type CallThread, connectThread } from "../host/thread-calls.ts";
+import { ThreadLink } from "../host/threads/thread-link.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";
@@ -23,7 +23,9 @@ const { port, trust, budget, index } = workerData as {
   index: number;
 };
 const clock = realClock;
-const warn = (message: string): void => void call("warn", message).catch(ignoreError);
+const link = new ThreadLink(port, ignoreError);
+const main = link.connect<MainMethods>();
+const warn = (message: string): void => main.warn.notify(message);
 const started = new TrustStore(trust, { warn })
   .contextFor("")
   .then(async (secureContext = createSecureContext()) => {
@@ -31,8 +33,8 @@ const started = new TrustStore(trust, { warn })
       clock,
       secureContext,
       budget: new ConnectionBudget(budget, index),
-      loadPolicy: (...input) => call("loadPolicy", ...input),
-      onRequest: (...input) => void call("onRequest", ...input).catch(ignoreError),
+      loadPolicy: (...input) => main.loadPolicy(...input),
+      onRequest: (...input) => main.onRequest.notify(...input),
     });
     const listening = await server.listen();
     // One guest's connection must not end those of all others. A message could quote a header.
@@ -56,4 +58,4 @@ const methods = {
 };
 export type ThreadMethods = typeof methods;
 
-const call: CallThread<MainMethods> = connectThread(port, methods);
+link.serve(methods);

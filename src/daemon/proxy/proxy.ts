@@ -9,7 +9,8 @@ import {
   type NodeNetworkSource,
   type ProxyClients,
 } from "../../domain/index.ts";
-import { type CallThread, connectThread } from "../host/thread-calls.ts";
+import type { Remote } from "../host/threads/remote.ts";
+import { ThreadLink } from "../host/threads/thread-link.ts";
 import type { TrustPaths } from "../images/source/trust.ts";
 import type { ProxyAddress } from "../runtime/network/node-rules.ts";
 import {
@@ -45,7 +46,7 @@ interface Filter {
 interface Slot {
   readonly index: number;
   readonly tokens: Set<string>;
-  thread?: { worker: Worker; call: CallThread<ThreadMethods>; isListening: boolean } | undefined;
+  thread?: { worker: Worker; remote: Remote<ThreadMethods>; isListening: boolean } | undefined;
 }
 
 export class ThreadProxy implements EgressProxy, ProxyAddress {
@@ -70,16 +71,16 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
   }
 
   createAuthority = async (project: string | undefined) =>
-    this.#start(this.#first)("createAuthority", project);
+    this.#start(this.#first).createAuthority(project);
 
   async refresh(guestId?: string): Promise<void> {
     // A sandbox has two guests during a rollback.
     const calls = [...this.#filters].flatMap(([token, filter]) =>
       guestId !== undefined && filter.guestId === guestId
-        ? this.#start(filter.slot)("refresh", token)
+        ? this.#start(filter.slot).refresh(token)
         : [],
     );
-    await Promise.all(calls.length > 0 ? calls : [this.#start(this.#first)("refresh", "")]);
+    await Promise.all(calls.length > 0 ? calls : [this.#start(this.#first).refresh("")]);
   }
 
   assign(token: string, guestId: string): void {
@@ -87,7 +88,7 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     if (filter === undefined) return;
     filter.guestId = guestId;
     // The thread may still have the policy of a guest without an id.
-    filter.slot.thread?.call("refresh", token).catch(() => undefined);
+    filter.slot.thread?.remote.refresh.notify(token);
   }
 
   watchPort(token: string, onPort: (port: number) => void): () => void {
@@ -100,7 +101,7 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
       slot.tokens.delete(token);
       this.#filters.delete(token);
       setGuestCount(this.#budget, this.#filters.size);
-      slot.thread?.call("remove", token).catch(() => undefined);
+      slot.thread?.remote.remove.notify(token);
     };
   }
 
@@ -125,10 +126,12 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
   /** A thread that fails is replaced, and then gets all tokens of its slot. */
   #add(slot: Slot, token: string): void {
     if (!this.#isClosed)
-      this.#start(slot)("add", token).then(
-        (port) => this.#filters.get(token)?.onPort(port),
-        () => undefined,
-      );
+      this.#start(slot)
+        .add(token)
+        .then(
+          (port) => this.#filters.get(token)?.onPort(port),
+          () => undefined,
+        );
   }
 
   #loadPolicy: MainMethods["loadPolicy"] = async (token, hasPolicy) => {
@@ -142,9 +145,9 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     return { guestId: "", secrets: [], network: { allowOut: [], denyOut: [ALL_TRAFFIC] }, node };
   };
 
-  #start(slot: Slot): CallThread<ThreadMethods> {
+  #start(slot: Slot): Remote<ThreadMethods> {
     if (this.#isClosed) throw new AppError("daemon_draining");
-    if (slot.thread !== undefined) return slot.thread.call;
+    if (slot.thread !== undefined) return slot.thread.remote;
     const { clock, log, trust, entry = new URL("./proxy-thread.js", import.meta.url) } = this.#deps;
     const { port1, port2: port } = new MessageChannel();
     const worker = new Worker(entry, {
@@ -153,10 +156,11 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
       workerData: { port, trust, budget: this.#budget, index: slot.index },
       transferList: [port],
     });
+    const link = new ThreadLink(port1, (err) => log.error("the proxy could not report", { err }));
     worker.on("error", (err) => log.error("the proxy's thread has failed", { err }));
     worker.once("exit", () => {
       slot.thread = undefined;
-      port1.close();
+      link.close(new AppError("driver_unavailable", "the proxy's thread has ended"));
       new ConnectionBudget(this.#budget, slot.index).clear();
       for (const token of slot.tokens) this.#filters.get(token)?.onPort(0);
       if (!this.#isClosed)
@@ -167,12 +171,13 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
       onRequest: (...input) => this.#clients?.onRequest(...input),
       warn: (detail) => log.warn("the proxy has met an error", { detail }),
     };
-    const thread = { worker, call: connectThread<ThreadMethods>(port1, own), isListening: false };
+    link.serve(own);
+    const thread = { worker, remote: link.connect<ThreadMethods>(), isListening: false };
     slot.thread = thread;
-    thread.call("refresh", "").then(
+    thread.remote.refresh("").then(
       () => (thread.isListening = true),
       () => undefined,
     );
-    return thread.call;
+    return thread.remote;
   }
 }
