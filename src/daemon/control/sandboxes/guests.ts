@@ -5,6 +5,7 @@ import {
   type GuestAccess,
   type GuestFiles,
   type GuestProcess,
+  type GuestSpec,
   type HealthLog,
   type LogRequest,
   type LogTail,
@@ -14,6 +15,7 @@ import {
   type RuntimeDriver,
   type SandboxConfig,
   type SandboxInfo,
+  type SandboxRequest,
   type SandboxTokens,
   type StartProcessRequest,
   type StartSandboxRequest,
@@ -45,6 +47,15 @@ export interface CommandDefaults {
 }
 
 const MAX_ERROR_LENGTH = 256;
+
+/** Every command needs its sandbox's spec, which is replaced and never changed. */
+const GUEST_SPECS = new WeakMap<SandboxRequest, GuestSpec>();
+
+function getGuestSpec(request: SandboxRequest): GuestSpec {
+  const spec = GUEST_SPECS.get(request) ?? toGuestSpec(request);
+  GUEST_SPECS.set(request, spec);
+  return spec;
+}
 
 interface OpenRequest {
   readonly closed: boolean;
@@ -158,7 +169,7 @@ export function createGuests({
   };
   const defaults = (sandboxId: string): CommandDefaults => {
     const { spec } = sandboxes.running(sandboxId);
-    const { env, user = "", workingDir } = toGuestSpec(spec);
+    const { env, user = "", workingDir } = getGuestSpec(spec);
     return {
       env: [`HOSTNAME=${spec.guest?.hostname ?? sandboxId}`, ...env],
       user: spec.main_command?.user ?? user,
@@ -303,7 +314,7 @@ export function createGuests({
       const { info, spec } = sandboxes.read(idOrName);
       const { main_command, guest, client_data } = spec;
       return {
-        env: [...toGuestSpec(spec).env],
+        env: [...getGuestSpec(spec).env],
         main: main_command && fromMainCommand(main_command),
         guest,
         client_data,

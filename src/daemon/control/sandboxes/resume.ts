@@ -150,8 +150,9 @@ export async function bootStopped(
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
   await admission.assertMayRestart(info);
-  const { assigned, disks: volumes } = assignDisks(info, context.volumes, registry.infos());
-  assertNoDurableSharing(info, registry.infos());
+  const others = (info.volumes ?? info.mounts) === undefined ? [] : registry.infos();
+  const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
+  assertNoDurableSharing(info, others);
   const main =
     info.main && withoutUndefined({ ...info.main, pending: true, earlier_end: findMainEnd(info) });
   await sandbox.record(

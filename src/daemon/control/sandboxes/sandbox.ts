@@ -311,6 +311,11 @@ export class Sandbox implements SandboxModel {
 
   /** @throws AppError sandbox_not_found, sandbox_unavailable, catalog_degraded */
   issueTokens(recipient: TokenRecipient): Promise<SandboxTokens> {
+    const stored = this.#tokens;
+    const isKnown = stored !== undefined && withRecipient(this.info, stored, recipient) === stored;
+    // While the lock is held, the tokens may not be written yet.
+    if (isKnown && isListed(this.state) && !this.#lock.isBusy("tokens"))
+      return Promise.resolve(tokensOf(this.info, stored, recipient));
     return this.#lock.run("tokens", async () => {
       if (!isListed(this.state)) throw notFoundError(this.id);
       const before = this.#tokens;

@@ -45,8 +45,9 @@ export class CallAudit {
 
   /** Takes the file or program from the request's message. */
   noteMessage(message: unknown): void {
+    if (this.#isDone || this.#object !== undefined) return;
     const { path, source, destination, process } = objectSchema.safeParse(message).data ?? {};
-    this.#object ??= path ?? source ?? destination ?? process?.cmd;
+    this.#object = path ?? source ?? destination ?? process?.cmd;
   }
 
   /** Only the first result counts, so that a stream has its row while it is still open. */

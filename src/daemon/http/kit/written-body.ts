@@ -51,8 +51,11 @@ export function startBody(c: AppContext): boolean {
   const writer = WRITERS.get(c.res);
   const outgoing = c.env?.outgoing;
   if (writer === undefined || outgoing === undefined) return false;
-  const own = { "content-type": writer.type, "x-request-id": c.get("requestId") };
-  outgoing.writeHead(200, { ...API_HEADERS, ...own });
+  outgoing.writeHead(200, {
+    "x-request-id": c.get("requestId"),
+    ...API_HEADERS,
+    "content-type": writer.type,
+  });
   writer.write(outgoing);
   return true;
 }

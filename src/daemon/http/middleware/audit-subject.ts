@@ -17,6 +17,7 @@ interface NamedInPath {
 
 /** Id or name in the path. A rejected request has no parameters, because no handler has seen it. */
 export function namedInPath(c: AppContext): NamedInPath | undefined {
+  if (!routePattern(c).includes("{")) return undefined;
   const pattern = routePattern(c).split("/");
   const at = pattern.findIndex((part) => part === "{id}" || part === "{name}");
   if (at < 0) return undefined;
