@@ -1,8 +1,9 @@
 /** Writes the log of a sandbox's command to its folder. A full log drops its oldest part. */
-import { type FileHandle, appendFile, open, readFile, rm, truncate } from "node:fs/promises";
+import { type FileHandle, appendFile, open, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import type { LogOrigin, LogPart, LogTail } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
+import { readSmallFile } from "../../host/effects/small-reads.ts";
 import {
   type StoredPart,
   findMarkAfter,
@@ -27,7 +28,7 @@ const OFFSET_FILE = "command-offset";
 const LIMIT_FILE = "command-limit";
 
 const readNumber = async (path: string): Promise<number | undefined> =>
-  Number(await readFile(path, "utf8").catch(() => 0)) || undefined;
+  Number(await readSmallFile(path).catch(() => 0)) || undefined;
 
 /** Replaces the file, which may be a link to that of the sandbox's earlier folder. */
 const writeNumber = (path: string, value: number): Promise<void> =>

@@ -1,5 +1,5 @@
 /** Connects to the sockets in the folders of VMs. */
-import { open } from "node:fs/promises";
+import { closeSync, constants, openSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { basename, dirname } from "node:path";
 import type { Duplex } from "node:stream";
@@ -26,17 +26,18 @@ export function connectWithLargeReads(path: string): Socket {
  * @param options.largeReads one read takes all that the socket holds
  */
 export async function connectUnix(path: string, { largeReads = false } = {}): Promise<Duplex> {
-  const folder = await open(dirname(path));
+  // The folder of a process that runs is in the kernel's memory.
+  const folder = openSync(dirname(path), constants.O_DIRECTORY);
   try {
     return await new Promise((resolve, reject) => {
-      const shortPath = `/proc/self/fd/${folder.fd}/${basename(path)}`;
+      const shortPath = `/proc/self/fd/${folder}/${basename(path)}`;
       const socket = largeReads ? connectWithLargeReads(shortPath) : connect({ path: shortPath });
       socket.once("connect", () => resolve(socket));
       // The listener stays, because an error without one ends the daemon.
       socket.on("error", reject);
     });
   } finally {
-    await folder.close();
+    closeSync(folder);
   }
 }
 

@@ -3,7 +3,7 @@
  * the disk's lock, and removes no file while a reader may still open it. Hashing and copying happen
  * outside of that lock, so that they delay no start.
  */
-import { readFile, rm, stat } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
@@ -17,6 +17,7 @@ import {
   type StoredFile,
 } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
+import { readStatus } from "../../host/effects/small-reads.ts";
 import { bootMark, isAlive, type ProcessId } from "../../host/process-id.ts";
 import {
   OVERLAYS,
@@ -150,7 +151,7 @@ export class LayeredDisks {
         isWhole ? reader.assertWhole() : undefined,
       );
     }
-    const { ino, size, mtimeNs } = await readingFile(path, () => stat(path, { bigint: true }));
+    const { ino, size, mtimeNs } = await readingFile(path, readStatus);
     const version = [name, ino, size, mtimeNs].join();
     if (this.#checked.has(version)) return;
     const found = await FileReader.withOne(this.deps, file, sizeBytes, () =>

@@ -1,6 +1,6 @@
 /** A root file system is a file, or a manifest in the chunk store. */
-import { closeSync, openSync, readSync, statSync } from "node:fs";
-import { open, stat } from "node:fs/promises";
+import { closeSync, openSync, readSync } from "node:fs";
+import { open } from "node:fs/promises";
 import {
   heldManifestPath,
   isNoFile,
@@ -13,6 +13,7 @@ import {
 } from "../../../domain/index.ts";
 import { writeExactly } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
+import { readStatus } from "../../host/effects/small-reads.ts";
 
 export interface Rootfs {
   readonly sizeBytes: number;
@@ -24,13 +25,13 @@ export interface Rootfs {
  * @param mayBlock see `RuntimeDriver.verifySnapshot`
  * @throws the error of the file when there is no manifest either
  */
-export async function findRootfs(path: string, mayBlock = false): Promise<Rootfs> {
+export async function findRootfs(path: string, mayBlock?: boolean): Promise<Rootfs> {
   const artifact = parseWholeFilePath(path);
   // Comes first, because the file of an image that was just packed is about to be removed.
   const packed = artifact && readSize(heldManifestPath(artifact.dir, artifact.digest));
   if (packed !== undefined) return { sizeBytes: packed, onDemand: artifact?.digest };
   try {
-    return { sizeBytes: (mayBlock ? statSync(path) : await stat(path)).size };
+    return { sizeBytes: Number((await readStatus(path, mayBlock)).size) };
   } catch (error) {
     if (artifact === undefined || !isNoFile(error)) throw error;
     const sizeBytes = readSize(manifestPath(artifact.dir, artifact.digest));

@@ -6,7 +6,7 @@
  */
 import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { readFile, writeFile } from "node:fs/promises";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import {
@@ -16,6 +16,7 @@ import {
   type SandboxFile,
   type StoredFile,
 } from "../../../domain/index.ts";
+import { readSmallFile } from "../../host/effects/small-reads.ts";
 
 export const PAGE_BYTES = 4_096;
 /** As many as QEMU's launcher passes on. */
@@ -132,7 +133,7 @@ export async function readSavedMemory(
 ): Promise<SavedMemory> {
   const path = (name: string) => join(dir, rename(name));
   const index = path(MEMORY_FILES.index);
-  const text = await readFile(index, "utf8").catch((error: unknown) => {
+  const text = await readSmallFile(index).catch((error: unknown) => {
     const needsIndex =
       !existsSync(path(MEMORY_FILES.full)) && existsSync(path(MEMORY_FILES.linkedFull));
     if (isNoFile(error) && !needsIndex) return undefined;

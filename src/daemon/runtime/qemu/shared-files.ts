@@ -4,8 +4,8 @@
  * file for writing, and the loader merely warns about a library that it cannot load.
  */
 import { constants, lstatSync, readdirSync, statSync } from "node:fs";
-import { stat } from "node:fs/promises";
 import { basename, resolve } from "node:path";
+import { readStatus } from "../../host/effects/small-reads.ts";
 import type { Access } from "./launcher.ts";
 import { readMaps } from "./process-maps.ts";
 
@@ -19,7 +19,7 @@ export async function assertReadOnly(pid: number, cwd: string, access: Access): 
   const { read = [], layer = [], privateMemory = [] } = access;
   const paths = [read, layer, privateMemory].flat().map((path) => resolve(cwd, path));
   const shared = await Promise.all(
-    paths.map(async (path) => ({ path, file: await stat(path, { bigint: true }) })),
+    paths.map(async (path) => ({ path, file: await readStatus(path) })),
   );
   const writable = listWritableFiles(pid);
   const mappings = readMaps(pid);

@@ -2,8 +2,6 @@
  * Records in the data folder name files by absolute path, and the data folder may have moved since.
  * So paths are resolved again from the record's own location.
  */
-import { readFileSync, statSync } from "node:fs";
-import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { z } from "zod";
 import {
@@ -13,6 +11,7 @@ import {
   readingFile,
   type DriverVolume,
 } from "../../../../domain/index.ts";
+import { readSmallFile, readStatus } from "../../../host/effects/small-reads.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 
 const ROOTFS = /\/(artifacts\/sha256\/[0-9a-f]{64}\/rootfs\.ext4)$/;
@@ -49,10 +48,8 @@ export const volumesFrom = (
  * @param mayBlock see `RuntimeDriver.verifySnapshot`
  * @throws DamagedFile
  */
-export const readRecord = <T>(path: string, schema: z.ZodType<T>, mayBlock = false): Promise<T> =>
-  readingFile(path, async () =>
-    schema.parse(JSON.parse(mayBlock ? readFileSync(path, "utf8") : await readFile(path, "utf8"))),
-  );
+export const readRecord = <T>(path: string, schema: z.ZodType<T>, mayBlock?: boolean): Promise<T> =>
+  readingFile(path, async () => schema.parse(JSON.parse(await readSmallFile(path, mayBlock))));
 
 export interface ExpectedFile {
   readonly path: string;
@@ -62,11 +59,14 @@ export interface ExpectedFile {
 }
 
 /** @throws DamagedFile when a file is missing or has the wrong size */
-export async function assertSizes(files: readonly ExpectedFile[], mayBlock = false): Promise<void> {
+export async function assertSizes(
+  files: readonly ExpectedFile[],
+  mayBlock?: boolean,
+): Promise<void> {
   const check = async ({ path, bytes, isRootfs = false }: ExpectedFile) => {
     const size = isRootfs
       ? (await findRootfs(path, mayBlock)).sizeBytes
-      : (mayBlock ? statSync(path) : await stat(path)).size;
+      : Number((await readStatus(path, mayBlock)).size);
     if (size !== bytes)
       throw new DamagedFile(path, `has ${size} bytes, expected ${bytes ?? "none"}`);
   };

@@ -170,7 +170,7 @@ export async function readCompleteSnapshot(
   });
 }
 
-const parse = async (dir: string, mayBlock = false) => {
+const parse = async (dir: string, mayBlock?: boolean) => {
   const record = await readRecord(join(dir, SNAPSHOT_RECORD), recordSchema, mayBlock);
   return { ...record, rootfs_path: rootfsFrom(dir, record.rootfs_path) };
 };
@@ -217,7 +217,7 @@ export async function flattenSnapshotFolder(
 export async function readIntactSnapshot(
   format: VmFormat,
   dir: string,
-  mayBlock = false,
+  mayBlock?: boolean,
 ): Promise<SnapshotRecord> {
   const record = await parse(dir, mayBlock);
   const rootfs = { path: record.rootfs_path, bytes: record.rootfs_bytes, isRootfs: true };

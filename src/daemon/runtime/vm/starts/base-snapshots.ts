@@ -23,6 +23,7 @@ import {
   untilAborted,
 } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
+import { readStatus } from "../../../host/effects/small-reads.ts";
 import {
   DISK_INDEX,
   type Disk,
@@ -191,7 +192,7 @@ export class BaseSnapshots {
   ): Promise<DriverSnapshot | undefined> {
     const prefix = toPrefix({ max: maxSize(machine), bootMib: onlineSize(machine).memoryMib });
     const identify = async (dir: string) => {
-      const { dev, ino } = await stat(join(dir, MEMORY_FILES.full), { bigint: true });
+      const { dev, ino } = await readStatus(join(dir, MEMORY_FILES.full));
       return `${dev} ${ino}`;
     };
     const wanted = await identify(snapshot.dir);
