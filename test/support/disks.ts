@@ -17,7 +17,7 @@ import {
 import type { DiskFile } from "../../src/daemon/runtime/disk/file-reader.ts";
 import { readLayerManifest, type DiskIo } from "../../src/daemon/runtime/disk/layer-file.ts";
 import { LayeredDisks } from "../../src/daemon/runtime/disk/layered-disks.ts";
-import { LocalLocks } from "../../src/daemon/runtime/disk/shared-locks.ts";
+import { NodeLocks } from "../../src/daemon/runtime/disk/shared-locks.ts";
 import { createVolumeImages } from "../../src/daemon/runtime/disk/volume-images.ts";
 import { toReadOnlyNode } from "../../src/daemon/runtime/qemu/block-nodes.ts";
 import { listExtents } from "../../src/daemon/runtime/qemu/launcher.ts";
@@ -34,13 +34,14 @@ export const diskIo: DiskIo = {
 /** @param dataDir its content store gets only the files below it */
 export function createDisks(dataDir = "/nonexistent") {
   const content = new FileContentStore(dataDir, recordedLog());
+  const locks = new NodeLocks();
   const disks = new LayeredDisks({
     ...diskIo,
     content,
-    locks: new LocalLocks(),
+    locks,
     random: realRandom,
   });
-  return { content, disks, images: createVolumeImages(disks, volumeFileSystem) };
+  return { content, locks, disks, images: createVolumeImages(disks, volumeFileSystem) };
 }
 
 export const createTransferDeps = (dataDir: string) => ({

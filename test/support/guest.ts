@@ -144,12 +144,13 @@ export async function openDriver(
   const templatesDir = join(dataDir, "templates");
   for (const dir of [sandboxesDir, templatesDir]) mkdirSync(dir, { recursive: true });
   if (options.ownTrial !== true) await giveTrial(dataDir);
-  const { content, disks: layeredDisks, images } = createDisks(dataDir);
+  const { content, locks, disks: layeredDisks, images } = createDisks(dataDir);
   await content.load();
   const selected = await createDriver({
     makeFileSystem: volumeFileSystem.make,
     layeredDisks,
     content,
+    locks,
     workers: options.workers ?? { count: 2 },
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,

@@ -38,7 +38,7 @@ export { listExtents } from "./qemu/launcher.ts";
 
 export interface DriverOptions extends Pick<
   QemuDriverDeps,
-  "makeFileSystem" | "content" | "workers"
+  "makeFileSystem" | "content" | "locks" | "workers"
 > {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */

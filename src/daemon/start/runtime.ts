@@ -153,6 +153,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
     readManifest: bulk.readManifest,
     layeredDisks: state.layeredDisks,
     content: state.content,
+    locks: state.locks,
     workers: { count: config.vm_workers },
     makeFileSystem: volumeFileSystem.make,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),

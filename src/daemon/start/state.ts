@@ -66,7 +66,7 @@ import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
 import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
-import { LocalLocks } from "../runtime/disk/shared-locks.ts";
+import { NodeLocks } from "../runtime/disk/shared-locks.ts";
 import { createVolumeImages } from "../runtime/disk/volume-images.ts";
 import { endScratchVms, listExtents } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
@@ -179,6 +179,7 @@ export interface State extends DaemonDeps, AllNodeDeps, DiskState, ClusterState 
 export interface HostState extends State {
   readonly layeredDisks: LayeredDisks;
   readonly content: FileContentStore;
+  readonly locks: NodeLocks;
 }
 
 async function makeDirectories(dataDir: string): Promise<Directories> {
@@ -291,7 +292,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   });
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
   const content = await new FileContentStore(dataDir, log).load();
-  const locks = new LocalLocks();
+  const locks = new NodeLocks();
   const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, locks, random });
   const images = createVolumeImages(layeredDisks, volumeFileSystem);
   const volumes = new Volumes({ folders, images, dirs, clock, log });
@@ -315,7 +316,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
     { ...own, compress: zlibCompressor, dataChannels },
     opened,
   );
-  return { ...state, content, layeredDisks, takeReadRefs: readAhead.take };
+  return { ...state, content, locks, layeredDisks, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */

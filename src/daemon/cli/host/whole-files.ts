@@ -13,7 +13,7 @@ import { hashChunks, readManifest } from "../../host/bulk/file-manifest.ts";
 import { keepOwner } from "../../host/effects/file-copy.ts";
 import { realRandom } from "../../host/effects/random.ts";
 import { LayeredDisks } from "../../runtime/disk/layered-disks.ts";
-import { LocalLocks } from "../../runtime/disk/shared-locks.ts";
+import { NodeLocks } from "../../runtime/disk/shared-locks.ts";
 import { DigestCache } from "../../runtime/memory/digest-cache.ts";
 import { listExtents } from "../../runtime/drivers.ts";
 import { MemoryDigests } from "../../runtime/memory/memory-digests.ts";
@@ -82,7 +82,7 @@ export async function flattenAll(dataDir: string, io: CliIo): Promise<void> {
         await rm(dir, { recursive: true, force: true });
       const content = new FileContentStore(dataDir, SILENT_LOG);
       const disks = new LayeredDisks({
-        locks: new LocalLocks(),
+        locks: new NodeLocks(),
         readManifest,
         hashChunks,
         listExtents,

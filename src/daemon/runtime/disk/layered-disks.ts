@@ -106,9 +106,9 @@ export class LayeredDisks {
   }
 
   /** The caller must not change the disk before it has released the result. @throws DamagedFile */
-  async open(location: DiskLocation): Promise<OpenedDisk> {
+  open(location: DiskLocation): OpenedDisk {
     // Comes first, so that a change in another thread either waits for this reader or precedes it.
-    const release = await this.deps.locks.use(KEY.read(location.dir));
+    const release = this.deps.locks.use(KEY.read(location.dir));
     try {
       return { ...readDisk(location), release };
     } catch (error) {
@@ -119,7 +119,7 @@ export class LayeredDisks {
 
   /** Runs work on the disk's files. The scrub learns of a layer that turns out to be damaged. */
   async read<T>(location: DiskLocation, work: (disk: Disk) => T | Promise<T>): Promise<T> {
-    const { release, ...disk } = await this.open(location);
+    const { release, ...disk } = this.open(location);
     try {
       return await work(disk);
     } catch (error) {
@@ -218,8 +218,8 @@ export class LayeredDisks {
     return this.#withLock(location.dir, async () => {
       await this.#assertNoWriter(location);
       await this.#commit(location, await this.withOverlay(readDisk(location)));
-      const disk = await this.open(location);
-      const endWrite = await this.deps.locks.use(KEY.write(location.dir));
+      const disk = this.open(location);
+      const endWrite = this.deps.locks.use(KEY.write(location.dir));
       const release = (): void => {
         endWrite();
         disk.release();

@@ -47,7 +47,7 @@ export async function withVolumeDrives<T>(
       await disks.check(location);
       opened.push(
         readOnly
-          ? await disks.open(location)
+          ? disks.open(location)
           : { ...(await disks.openToWrite(location)), dir: location.dir },
       );
     }

@@ -181,7 +181,7 @@ export class BaseSnapshots {
   async #use<T>(work: () => Promise<T>): Promise<T> {
     const { dir, hypervisor } = this.#deps;
     const { locks } = hypervisor.layeredDisks.deps;
-    const release = await locks.run(dir, () => locks.use(dir));
+    const release = await locks.run(dir, async () => locks.use(dir));
     return work().finally(release);
   }
 

@@ -9,7 +9,6 @@ import type {
   DriverSandbox,
   DriverSleep,
   GuestFiles,
-  PoolKind,
   RuntimeDriver,
 } from "../../../../domain/index.ts";
 import { expose, type Remote } from "../../../host/threads/remote.ts";
@@ -52,20 +51,18 @@ function routeStarts(
   const { assignments, warm, followers } = pool;
   return {
     restore(input, { signal, awaitTurn, onPoolKind, onRefusal } = {}) {
-      const restore: SandboxWork<DriverSandbox> = (remote, { worker }) => {
-        let kind: PoolKind | undefined;
+      const restore: SandboxWork<DriverSandbox> = async (remote, { worker }) => {
+        const refusals = onRefusal && expose({ onRefusal });
         const onEnded = warm.noteStart(input, worker);
-        const options = {
-          signal,
-          refusals: onRefusal && expose({ onRefusal }),
-          onPoolKind: (found: PoolKind | undefined) => {
-            kind = found;
-            onPoolKind?.(found);
-          },
-        };
-        return withTurn(awaitTurn, (turn) => remote.restore(input, { ...options, turn })).finally(
-          () => onEnded(kind),
-        );
+        const { sandbox, kind } = await withTurn(awaitTurn, (turn) =>
+          remote.restore(input, { signal, refusals, turn }),
+        ).catch((error: unknown) => {
+          onEnded(undefined);
+          throw error;
+        });
+        onEnded(kind);
+        onPoolKind?.(kind);
+        return sandbox;
       };
       return assignments.use(input.sandboxId, restore, () => warm.choose(input));
     },

@@ -1,7 +1,7 @@
 /** What the main thread does for one worker: the state that exists once on a node. */
 import type { Log, LogFields } from "../../../../domain/index.ts";
 import type { FileContentStore } from "../../../../storage/index.ts";
-import type { SharedLocks } from "../../disk/shared-locks.ts";
+import type { NodeLocks } from "../../disk/shared-locks.ts";
 import type { DigestCache } from "../../memory/digest-cache.ts";
 
 /** What the driver's synchronous methods report about a sandbox. */
@@ -23,7 +23,7 @@ export interface WorkerEvents {
 
 export interface ServiceDeps {
   readonly log: Log;
-  readonly locks: SharedLocks;
+  readonly locks: NodeLocks;
   readonly content: FileContentStore;
   readonly digests: DigestCache;
   readonly events: WorkerEvents;
@@ -31,29 +31,11 @@ export interface ServiceDeps {
 
 export type NodeServices = ReturnType<typeof createNodeServices>;
 
-/** @param ended aborts when the worker has ended, which frees what the worker has held */
-export function createNodeServices(deps: ServiceDeps, ended: AbortSignal) {
-  const { log, locks, content, digests, events } = deps;
-  /** By the ids that the worker has chosen. */
-  const uses = new Map<number, Promise<() => void>>();
-  const endUse = async (id: number): Promise<void> => {
-    const use = uses.get(id);
-    uses.delete(id);
-    (await use)?.();
-  };
-  ended.addEventListener("abort", () => [...uses.keys()].forEach((id) => void endUse(id)));
-  return {
-    locks,
-    content,
-    digests,
-    events,
-    log: (level: Exclude<keyof Log, "child">, message: string, fields: LogFields) =>
-      log[level](message, fields),
-    async beginUse(id: number, key: string): Promise<void> {
-      const use = locks.use(key);
-      uses.set(id, use);
-      await use;
-    },
-    endUse,
-  };
-}
+export const createNodeServices = ({ log, locks, content, digests, events }: ServiceDeps) => ({
+  locks,
+  content,
+  digests,
+  events,
+  log: (level: Exclude<keyof Log, "child">, message: string, fields: LogFields) =>
+    log[level](message, fields),
+});

@@ -18,7 +18,7 @@ import { createVmDriver, type VmDriver } from "../driver.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import type { NodeServices } from "./node-services.ts";
 import { ServedGuest } from "./served-guest.ts";
-import { RemoteContent, createRemoteLocks, createRemoteLog } from "./service-clients.ts";
+import { RemoteContent, RemoteLocks, createRemoteLog } from "./service-clients.ts";
 import { StatusReports } from "./status-reports.ts";
 
 /** The plain data with which a worker starts. */
@@ -45,11 +45,10 @@ type CreateHypervisor = (deps: {
 export interface StartOptions {
   readonly signal: AbortSignal | undefined;
   readonly turn: { readonly take: () => Promise<void>; readonly end: () => void } | undefined;
-  readonly onPoolKind?: (kind: PoolKind | undefined) => void;
   readonly refusals?: Remote<{ onRefusal: GuestLog }> | undefined;
 }
 
-function toDriverOptions({ signal, turn, onPoolKind, refusals }: StartOptions) {
+function toDriverOptions({ signal, turn, refusals }: StartOptions) {
   let hasEnded = false;
   const endTurn = (): void => {
     if (!hasEnded) turn?.end();
@@ -58,7 +57,6 @@ function toDriverOptions({ signal, turn, onPoolKind, refusals }: StartOptions) {
   return {
     ...(signal && { signal }),
     ...(turn && { awaitTurn: () => turn.take().then(() => endTurn) }),
-    ...(onPoolKind && { onPoolKind }),
     ...(refusals && { onRefusal: (line: string) => refusals.onRefusal.notify(line) }),
   };
 }
@@ -66,6 +64,7 @@ function toDriverOptions({ signal, turn, onPoolKind, refusals }: StartOptions) {
 /** The main thread calls `driver` itself where arguments and results can be sent as they are. */
 export class ServedDriver {
   readonly driver: VmDriver;
+  readonly locks: RemoteLocks;
   readonly #clock: Clock;
   readonly #content: RemoteContent;
   readonly #reports: StatusReports;
@@ -80,15 +79,17 @@ export class ServedDriver {
     createHypervisor: CreateHypervisor,
   ) {
     const { events } = services;
-    const [log, locks] = [createRemoteLog(services), createRemoteLocks(services)];
+    const log = createRemoteLog(services);
+    const locks = (this.locks = new RemoteLocks(services));
     const content = (this.#content = new RemoteContent(services));
     const layeredDisks = new LayeredDisks({ ...io, content, locks, random });
     const memoryDigests = new MemoryDigests(io.readManifest, services.digests);
+    let scratchDisk: string | undefined;
     const worker = {
       poolConcurrency,
       owns: (sandboxId: string) => this.#owned.has(sandboxId),
       dropWarmVms: (dir: string) => events.dropWarmVms(dir),
-      prepareScratchDisk: () => events.prepareScratchDisk(),
+      prepareScratchDisk: async () => (scratchDisk ??= await events.prepareScratchDisk()),
     };
     const driver = createVmDriver(
       { ...dirs, clock, random, log, readManifest: io.readManifest, worker },
@@ -116,8 +117,12 @@ export class ServedDriver {
     if (changes.some((change) => "digest" in change)) this.#reports.send();
   }
 
-  restore(input: Parameters<RuntimeDriver["restore"]>[0], options: StartOptions) {
-    return this.driver.restore(input, toDriverOptions(options));
+  /** @returns also the pool that can serve such starts */
+  async restore(input: Parameters<RuntimeDriver["restore"]>[0], options: StartOptions) {
+    let kind: PoolKind | undefined;
+    const onPoolKind = (found: PoolKind | undefined) => (kind = found);
+    const sandbox = await this.driver.restore(input, { ...toDriverOptions(options), onPoolKind });
+    return { sandbox, kind };
   }
 
   restart(input: Parameters<VmDriver["restart"]>[0], options: StartOptions) {

@@ -8,8 +8,9 @@ import {
 import type { ContentChange } from "../../../../storage/index.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
 import type { DiskContent } from "../../disk/layered-disks.ts";
-import type { SharedLocks } from "../../disk/shared-locks.ts";
+import { ThreadUsers, type SharedLocks } from "../../disk/shared-locks.ts";
 import type { NodeServices } from "./node-services.ts";
+import { UserCounts } from "./user-counts.ts";
 
 type Services = Remote<NodeServices>;
 
@@ -32,24 +33,36 @@ export function createRemoteLog(services: Services, bindings: LogFields = {}): L
   };
 }
 
-export function createRemoteLocks(services: Services): SharedLocks {
-  let lastUse = 0;
-  return {
-    async run<T>(key: string, work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-      // The result stays in this thread, and an error keeps its class.
-      let result: Promise<T> | undefined;
-      const hold = async () => void (await Promise.allSettled([(result = (async () => work())())]));
-      await services.locks.run(key, hold, signal);
-      return result as Promise<T>;
-    },
-    async use(key) {
-      const id = ++lastUse;
-      await services.beginUse(id, key);
-      return () => services.endUse.notify(id);
-    },
-    isUsed: (key) => services.locks.isUsed(key),
-    awaitUsers: (key) => services.locks.awaitUsers(key),
-  };
+export class RemoteLocks implements SharedLocks {
+  /** For the main thread's questions. */
+  readonly ownUsers = new ThreadUsers();
+  readonly #locks: Services["locks"];
+  #counts = new UserCounts();
+
+  constructor({ locks }: Services) {
+    this.#locks = locks;
+  }
+
+  /** Must precede the first use. */
+  shareCounts(memory: SharedArrayBuffer): void {
+    this.#counts = new UserCounts(memory);
+  }
+
+  async run<T>(key: string, work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    // The result stays in this thread, and an error keeps its class.
+    let result: Promise<T> | undefined;
+    const hold = async () => void (await Promise.allSettled([(result = (async () => work())())]));
+    await this.#locks.run(key, hold, signal);
+    return result as Promise<T>;
+  }
+
+  use(key: string): () => void {
+    this.#counts.add(key, 1);
+    return this.ownUsers.use(key, () => this.#counts.add(key, -1));
+  }
+
+  isUsed = (key: string): Promise<boolean> => this.#locks.isUsed(key);
+  awaitUsers = (key: string): Promise<void> => this.#locks.awaitUsers(key);
 }
 
 /** A change of the store arrives before the response to the call that has caused it. */

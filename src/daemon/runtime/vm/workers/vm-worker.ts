@@ -3,8 +3,10 @@ import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { AppError, type Log } from "../../../../domain/index.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
 import { ThreadLink } from "../../../host/threads/thread-link.ts";
+import type { KeyUsers } from "../../disk/shared-locks.ts";
 import { createNodeServices, type ServiceDeps } from "./node-services.ts";
 import type { ServedDriver } from "./served-driver.ts";
+import { UserCounts } from "./user-counts.ts";
 
 export interface WorkerThread {
   /** Resolves when the thread does nothing any more, with the error that has ended it. */
@@ -38,6 +40,18 @@ interface Started {
 }
 
 const LOST = "a thread that runs VMs has ended: try again";
+
+/** A thread that ends uses nothing any more. */
+function connectUsers({ locks }: Remote<ServedDriver>): KeyUsers {
+  const counts = new UserCounts();
+  locks.shareCounts.notify(counts.memory);
+  return {
+    isUsed: async (key) => counts.mayBeUsed(key) && locks.ownUsers.isUsed(key).catch(() => false),
+    async awaitUsers(key) {
+      if (counts.mayBeUsed(key)) await locks.ownUsers.awaitUsers(key).catch(() => undefined);
+    },
+  };
+}
 
 export class VmWorker {
   readonly index: number;
@@ -108,15 +122,16 @@ export class VmWorker {
   }
 
   #start(): Started {
-    const { log, content, start, onDeath } = this.#deps;
+    const { log, content, locks, start, onDeath } = this.#deps;
     const [{ port1, port2 }, ended] = [new MessageChannel(), new AbortController()];
     const link = new ThreadLink(port1, (err) => log.error("a worker's report failed", { err }));
     const { thread, services } = start(port2, link, ended.signal);
-    link.serve({ ...services, node: createNodeServices(this.#deps, ended.signal) });
+    link.serve({ ...services, node: createNodeServices(this.#deps) });
     const { vms: remote } = link.connect<{ vms: ServedDriver }>();
     remote.assign.notify([...this.sandboxes]);
     const unwatch = content.watch((changes) => remote.applyContent.notify(changes));
     ended.signal.addEventListener("abort", unwatch);
+    ended.signal.addEventListener("abort", locks.addThread(connectUsers(remote)));
     const started = { thread, link, remote, ended };
     // Locks are freed only now, because a thread that is ending may still be changing files.
     void thread.exited.then((err) => {

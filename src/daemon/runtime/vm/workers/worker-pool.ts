@@ -12,6 +12,7 @@ import {
 import type { FileContentStore } from "../../../../storage/index.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
 import type { LayeredDisks } from "../../disk/layered-disks.ts";
+import type { NodeLocks } from "../../disk/shared-locks.ts";
 import { DigestCache } from "../../memory/digest-cache.ts";
 import { endLeftovers } from "../folders/leftovers.ts";
 import { BASES_FOLDER, foldersIn } from "../folders/sandbox-folders.ts";
@@ -40,6 +41,8 @@ export interface WorkerPoolDeps {
   readonly random: Random;
   readonly log: Log;
   readonly layeredDisks: LayeredDisks;
+  /** Those that `layeredDisks` has. */
+  readonly locks: NodeLocks;
   readonly content: FileContentStore;
   /** Writes an empty ext4 file system with that much free space. */
   readonly makeFileSystem: (path: string, freeBytes: number, random: Random) => Promise<void>;
@@ -66,12 +69,12 @@ export class WorkerPool {
   #scratch: Promise<string> | undefined;
 
   constructor(deps: WorkerPoolDeps, host: HypervisorHost, count: number, start: StartWorker) {
-    const { log, clock, content, layeredDisks, sandboxesDir } = deps;
+    const { log, clock, content, locks, sandboxesDir } = deps;
     const shared = {
       log,
       content,
       start,
-      locks: layeredDisks.deps.locks,
+      locks,
       digests: new DigestCache(clock),
       events: this.#createEvents(),
       onDeath: (worker: VmWorker) => void this.#replace(worker),
