@@ -15,7 +15,7 @@ const COUNT = Number(process.env.CONTAINERS ?? 2_000);
 /** They make the daemon record E2B's metrics. */
 const E2B_SANDBOXES = 20;
 const AT_ONCE = 4;
-const PAGE_ITEMS = 1_000;
+const PAGE_ITEMS = { sandboxes: 1_000, configurations: 200 };
 /** Until the daemon has measured the new sandboxes. */
 const SETTLE_S = 35;
 /** Includes all periodic work. */
@@ -99,13 +99,14 @@ async function measureList(side) {
     const { length } = stdout.split("\n");
     if (length !== COUNT) throw new Error(`docker ps lists ${length} containers`);
   });
-  const pages = Math.ceil(COUNT / PAGE_ITEMS);
+  const pages = Object.values(PAGE_ITEMS).reduce((sum, items) => sum + Math.ceil(COUNT / items), 0);
   return printRow({
     name: `docker ps with a filter among ${STAND_INS}: requests`,
     ours: String(requests),
-    ratio: `${(requests / pages).toFixed(1)} for each page`,
-    target: "the list, and one for each page",
-    met: requests <= 2 * pages,
+    reference: `${pages} pages of sandboxes and of their configurations`,
+    ratio: (requests / pages).toFixed(2),
+    target: "one for each page",
+    met: requests <= pages,
   });
 }
 
