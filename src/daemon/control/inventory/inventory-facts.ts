@@ -6,7 +6,6 @@
 import {
   INVENTORY_PREFIX,
   isSandboxSummary,
-  sortKeys,
   toInventoryFact,
   volumeKey,
   type InventoryItem,
@@ -24,8 +23,21 @@ export const itemKey = (item: InventoryItem): string =>
 export const isDeleted = (item: InventoryItem): boolean =>
   isSandboxSummary(item) && item.status === "DELETED";
 
-export const isSameItem = (a: unknown, b: unknown): boolean =>
-  JSON.stringify(sortKeys(a)) === JSON.stringify(sortKeys(b));
+type Fields = Readonly<Record<string, unknown>>;
+
+/** Compares as JSON, in any order of keys. Copies nothing, because each pass compares all items. */
+export function isSameItem(a: unknown, b: unknown): boolean {
+  if (a === b) return true;
+  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return false;
+  if (Array.isArray(a) !== Array.isArray(b)) return false;
+  const [first, second] = [a as Fields, b as Fields];
+  const read = (fields: Fields, key: string) =>
+    Object.hasOwn(fields, key) ? fields[key] : undefined;
+  for (const key in first) if (!isSameItem(first[key], read(second, key))) return false;
+  for (const key in second)
+    if (second[key] !== undefined && !Object.hasOwn(first, key)) return false;
+  return true;
+}
 
 export type InventoryFactDeps = NodeDeps<"clock" | "queues" | "facts">;
 

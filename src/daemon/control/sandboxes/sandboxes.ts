@@ -113,6 +113,7 @@ export class Sandboxes {
   readonly #context: SandboxContext;
   readonly #registry: SandboxRegistry;
   readonly #sleep: SandboxSleep;
+  readonly #copiesWithOffset = new WeakMap<SandboxInfo, SandboxInfo>();
   readonly #diskSizes = new ChangeMirror<number>();
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
@@ -340,12 +341,21 @@ export class Sandboxes {
     const { driver, durability } = this.#context;
     const { id, info } = sandbox;
     const offset = hasProcess(info) ? driver.clockOffset?.(id) : undefined;
-    let shown = offset === undefined ? info : { ...info, clock_offset_ms: offset };
+    let shown = offset === undefined ? info : this.#withClockOffset(info, offset);
     const damage = driver.layers?.findWarning(id);
     if (damage !== undefined)
       shown = { ...shown, warning: [info.warning ?? [], damage].flat().join("; ") };
     return withStopNote(durability.describe(withIdleEnd(this.#context, sandbox, shown)));
   };
+
+  /** Several periodic passes list all sandboxes, and the copies would be most of their cost. */
+  #withClockOffset(info: SandboxInfo, clock_offset_ms: number): SandboxInfo {
+    const known = this.#copiesWithOffset.get(info);
+    if (known?.clock_offset_ms === clock_offset_ms) return known;
+    const copy = { ...info, clock_offset_ms };
+    this.#copiesWithOffset.set(info, copy);
+    return copy;
+  }
 
   /** Counts the processors of all sandboxes that have a process. */
   countVcpus = (): number => this.#registry.vcpus;
