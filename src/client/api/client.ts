@@ -225,12 +225,14 @@ export const withCallOptions = (client: Client, options: CallOptions): Client =>
 });
 
 /** Uses events, because the stream's iterator takes longer to load than a response to read. */
-const readBody = (response: IncomingMessage): Promise<string> =>
+export const readBytes = (message: IncomingMessage): Promise<Buffer> =>
   new Promise((resolve, reject) => {
     const parts: Buffer[] = [];
-    response.on("data", (part: Buffer) => parts.push(part)).on("error", reject);
-    response.on("end", () => resolve(Buffer.concat(parts).toString()));
+    message.on("data", (part: Buffer) => parts.push(part)).on("error", reject);
+    message.on("end", () => resolve(Buffer.concat(parts)));
   });
+
+const readBody = async (response: IncomingMessage) => (await readBytes(response)).toString();
 
 function parse(target: Target, body: string): unknown {
   try {
@@ -242,23 +244,24 @@ function parse(target: Target, body: string): unknown {
   }
 }
 
+function toHost({ origin }: Target) {
+  const { hostname, port } = new URL(origin);
+  // A request takes an IPv6 address without the brackets that it has in a URL.
+  return { host: hostname.replace(/^\[(.*)\]$/, "$1"), port };
+}
+
 function requestOptions(target: Target, path: string, call: Call, agent: Agent): RequestOptions {
-  const query = Object.entries(call.query ?? {}).filter(([, value]) => value !== undefined);
-  const search = new URLSearchParams(
-    query.flatMap(([name, value]) =>
-      [value].flat().map((one): [string, string] => [name, String(one)]),
-    ),
-  );
+  const search = new URLSearchParams();
+  for (const [name, value] of Object.entries(call.query ?? {})) {
+    if (typeof value === "object") for (const one of value) search.append(name, one);
+    else if (value !== undefined) search.append(name, String(value));
+  }
   const headers: Record<string, string> = { accept: "application/json", ...call.headers };
   if (target.token !== undefined) headers["authorization"] = `Bearer ${target.token}`;
   if (call.body !== undefined) headers["content-type"] = "application/json";
   if (call.stream !== undefined) headers["content-type"] ??= "application/octet-stream";
-  const { hostname, port } = new URL(target.origin);
   return {
-    // `hostname` takes an IPv6 address without the brackets that it has in a URL.
-    ...(target.socketPath === undefined
-      ? { host: hostname.replace(/^\[(.*)\]$/, "$1"), port }
-      : { socketPath: target.socketPath }),
+    ...(target.socketPath === undefined ? toHost(target) : { socketPath: target.socketPath }),
     // Only TLS needs the name, and deriving it compiles a pattern for IPv6 addresses: 3 ms.
     ...(target.origin.startsWith("https:") ? {} : { servername: "" }),
     path: search.size === 0 ? path : `${path}?${search.toString()}`,

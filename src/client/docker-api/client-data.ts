@@ -70,11 +70,24 @@ function separatePortRanges(data: ClientData): ClientData {
   return hasRange ? { ...data, config: { ...data.config, HostConfig }, portBindings } : data;
 }
 
-export const formatClientData = (data: ClientData): string =>
-  JSON.stringify(separateExposedRuns(separatePortRanges(clientDataSchema.parse(data))));
+const FIELDS = clientDataSchema.keyof().options;
+
+/** Leaves out the other fields of a container. */
+export function formatClientData(data: ClientData): string {
+  const own = Object.fromEntries(FIELDS.map((field) => [field, data[field]])) as ClientData;
+  return JSON.stringify(separateExposedRuns(separatePortRanges(own)));
+}
+
+/** The requests for one container follow each other, and each reads the same text. */
+let lastParsed: { readonly text: string; readonly data: ClientData } | undefined;
 
 /** @throws Error unless a docker-api has stored the text */
 export function parseClientData(text: string): ClientData {
+  if (lastParsed?.text !== text) lastParsed = { text, data: parseStored(text) };
+  return lastParsed.data;
+}
+
+function parseStored(text: string): ClientData {
   const { exposedRuns, ...data } = storedSchema.parse(JSON.parse(text));
   if (exposedRuns === undefined) return data;
   const ExposedPorts = { ...data.config.ExposedPorts, ...expandPortRuns(exposedRuns) };

@@ -95,7 +95,8 @@ async function startSandbox(
   checkClientDataSize(planned, signatures.origin);
   const networks = await listStartNetworks(engine, config);
   const mounts = await resolveMounts(engine, given);
-  checkClientDataSize({ ...planned, binds: mounts.binds }, signatures.origin);
+  if (mounts.binds.length > 0)
+    checkClientDataSize({ ...planned, binds: mounts.binds }, signatures.origin);
   const request = toSandboxRequest(given, image, mounts);
   const name = call.text("name").replace(/^\//, "");
   if (name !== "" && mounts.volumes.length > 0) await refuseTakenName(engine, name);

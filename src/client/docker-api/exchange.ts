@@ -3,8 +3,8 @@ import { once } from "node:events";
 import { STATUS_CODES, ServerResponse, type IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { Duplex } from "node:stream";
-import { buffer } from "node:stream/consumers";
 import type { z } from "zod";
+import { readBytes } from "../api/client.ts";
 import { DockerError } from "./errors.ts";
 import { parseFields } from "./field-names.ts";
 
@@ -16,6 +16,9 @@ const HEADERS = {
   "Docker-Experimental": "false",
   "Builder-Version": "1",
 };
+
+/** Shared, because each new error would record a stack. */
+const CLOSED = new Error("the connection to docker's client has closed");
 
 /** Without a terminal, each part has a head with its stream and length. */
 export function frameOutput(
@@ -37,10 +40,11 @@ export type Query = Pick<Exchange, "text" | "flag" | "signal">;
 export class Exchange {
   readonly request: IncomingMessage;
   readonly url: URL;
-  /** Aborts when the response has ended, or the client has disconnected. */
-  readonly signal: AbortSignal;
   readonly #output: ServerResponse | Socket;
+  #closing: AbortController | undefined;
+  #isClosed = false;
   #body: string | undefined;
+  #parsed: { readonly schema: z.ZodType; readonly value: unknown } | undefined;
   hasResponded = false;
 
   /** @param output the socket, for a request with an Upgrade header */
@@ -48,9 +52,19 @@ export class Exchange {
     this.request = request;
     this.url = new URL(`http://docker/${(request.url ?? "").replace(/^\/(v[\d.]+\/)?/, "")}`);
     this.#output = output;
-    const closed = new AbortController();
-    output.on("error", () => undefined).once("close", () => closed.abort());
-    this.signal = closed.signal;
+    output
+      .on("error", () => undefined)
+      .once("close", () => {
+        this.#isClosed = true;
+        this.#closing?.abort(CLOSED);
+      });
+  }
+
+  /** Aborts when the response has ended, or the client has disconnected. */
+  get signal(): AbortSignal {
+    this.#closing ??= new AbortController();
+    if (this.#isClosed) this.#closing.abort(CLOSED);
+    return this.#closing.signal;
   }
 
   /** What the client sends after an upgrade. */
@@ -69,11 +83,16 @@ export class Exchange {
   }
 
   async json<Body>(schema: z.ZodType<Body>): Promise<Body> {
-    return parseFields(schema, (this.#body ??= await this.#readBody()));
+    if (this.#parsed?.schema !== schema)
+      this.#parsed = {
+        schema,
+        value: parseFields(schema, (this.#body ??= await this.#readBody())),
+      };
+    return this.#parsed.value as Body;
   }
 
   async #readBody(): Promise<string> {
-    let bytes = await buffer(this.request);
+    let bytes = await readBytes(this.request);
     const length = Number(this.request.headers["content-length"] ?? 0);
     // Older versions of Node.js leave the body of an upgrade in the socket.
     while (this.input !== undefined && bytes.length < length) {
@@ -87,16 +106,17 @@ export class Exchange {
   #writeHead(status: number, own: Record<string, string>): void {
     const headers = { ...HEADERS, ...own };
     this.hasResponded = true;
-    if (this.#output instanceof ServerResponse)
-      return this.#output.writeHead(status, headers).flushHeaders();
+    if (this.#output instanceof ServerResponse) return void this.#output.writeHead(status, headers);
     const lines = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
     this.#output.write(`HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join("")}\r\n`);
   }
 
   /** Sends the head at once, because clients wait for it before their next request. */
   begin(type = "application/json", headers: Record<string, string> = {}): void {
-    if (this.input === undefined) this.#writeHead(200, { "Content-Type": type, ...headers });
-    else this.#writeHead(101, { "Content-Type": type, Connection: "Upgrade", Upgrade: "tcp" });
+    if (!(this.#output instanceof ServerResponse))
+      return this.#writeHead(101, { "Content-Type": type, Connection: "Upgrade", Upgrade: "tcp" });
+    this.#writeHead(200, { "Content-Type": type, ...headers });
+    this.#output.flushHeaders();
   }
 
   /** Hands the connection over to another protocol. @throws DockerError */
@@ -110,19 +130,19 @@ export class Exchange {
   }
 
   send(status: number, value?: object): void {
-    const body = Buffer.from(value === undefined ? "" : `${JSON.stringify(value)}\n`);
+    const body = value === undefined ? "" : `${JSON.stringify(value)}\n`;
     this.#writeHead(
       status,
       value === undefined
         ? {}
-        : { "Content-Type": "application/json", "Content-Length": String(body.length) },
+        : { "Content-Type": "application/json", "Content-Length": String(Buffer.byteLength(body)) },
     );
-    this.#output.write(body);
+    this.#output.end(body);
   }
 
   /** Resolves when the client can take more, or is gone. */
   async write(bytes: Uint8Array | string): Promise<void> {
-    if (this.signal.aborted || this.#output.writableEnded || this.#output.write(bytes)) return;
+    if (this.#isClosed || this.#output.writableEnded || this.#output.write(bytes)) return;
     await once(this.#output, "drain", { signal: this.signal }).catch(() => undefined);
   }
 
@@ -132,7 +152,7 @@ export class Exchange {
     this.write(frameOutput(...part));
 
   end(): void {
-    this.#output.end();
+    if (!this.#output.writableEnded) this.#output.end();
     // Closing a socket with unread input would reset the connection, and lose output.
     this.input?.unpipe().resume();
   }

@@ -18,8 +18,22 @@ function collect(entries: readonly (readonly [string, unknown])[]): object {
   return Object.fromEntries(fields);
 }
 
+const fieldsBySchema = new WeakMap<z.ZodObject, Map<string, [string, Schema]>>();
+
+/** Returns the name and schema of each field, by its name in lower case. */
+function listFields(schema: z.ZodObject) {
+  let fields = fieldsBySchema.get(schema);
+  if (fields === undefined) {
+    const entries = Object.entries<Schema>(schema.shape);
+    fields = new Map(entries.map((field) => [field[0].toLowerCase(), field]));
+    fieldsBySchema.set(schema, fields);
+  }
+  return fields;
+}
+
 /** Spells the fields as the schema does. Unknown fields and the keys of maps stay as they are. */
 function withSchemaNames(schema: Schema, value: unknown): unknown {
+  if (typeof value !== "object") return value;
   if (schema instanceof z.ZodPipe) return withSchemaNames(schema.in, value);
   if ("innerType" in schema._zod.def)
     return withSchemaNames(schema._zod.def.innerType as Schema, value);
@@ -32,9 +46,7 @@ function withSchemaNames(schema: Schema, value: unknown): unknown {
   if (schema instanceof z.ZodRecord)
     return collect(given.map(([key, item]) => [key, withSchemaNames(schema.valueType, item)]));
   if (!(schema instanceof z.ZodObject)) return value;
-  const known = new Map(
-    Object.entries<Schema>(schema.shape).map((field) => [field[0].toLowerCase(), field]),
-  );
+  const known = listFields(schema);
   return collect(
     given.map(([name, item]) => {
       const field = known.get(name.toLowerCase());
@@ -43,8 +55,18 @@ function withSchemaNames(schema: Schema, value: unknown): unknown {
   );
 }
 
+/** A reviver of `JSON.parse` would take several times as long as the parsing. */
+function removeNulls(value: object): void {
+  for (const key in value) {
+    const item = (value as Record<string, unknown>)[key];
+    if (item === null) Reflect.deleteProperty(value, key);
+    else if (typeof item === "object") removeNulls(item);
+  }
+}
+
 /** Leaves out what is null, which Go's clients send for every field that is not set. */
 export function parseFields<Result>(schema: z.ZodType<Result>, json: string): Result {
-  const value: unknown = JSON.parse(json || "{}", (_key, item: unknown) => item ?? undefined);
-  return schema.parse(withSchemaNames(schema, value ?? {}));
+  const value: unknown = JSON.parse(json || "{}") ?? {};
+  if (typeof value === "object" && value !== null) removeNulls(value);
+  return schema.parse(withSchemaNames(schema, value));
 }

@@ -1,15 +1,11 @@
 /** Docker's ids have 64 digits. They contain the ids of the cluster, so no table is needed. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { DockerError } from "./errors.ts";
 
 /** The random digits come first, because clients shorten ids. A sandbox's begin with its node's. */
 export function toDockerId(id: string): string {
   const digits = /[0-9a-f]{24}$/.exec(id)?.[0] ?? "";
-  return (
-    digits.slice(6) +
-    digits.slice(0, 6) +
-    createHash("sha256").update(id).digest("hex")
-  ).slice(0, 64);
+  return (digits.slice(6) + digits.slice(0, 6) + hash("sha256", id)).slice(0, 64);
 }
 
 export const toImageId = (templateId: string): string => `sha256:${toDockerId(templateId)}`;

@@ -50,13 +50,16 @@ function createRouter(engine: Engine): (call: Exchange) => Promise<void> {
     "GET /system/df": reportDiskUsage,
   };
   const routes = Object.entries(withReapers(table)).map(([key, handle]) => ({
+    start: key.split("*")[0] ?? "",
     pattern: new RegExp(`^${key.replace("*", "(.+)")}$`),
     handle,
   }));
   return async (call) => {
     const line = `${call.request.method} ${call.url.pathname}`;
     try {
-      const found = routes.find(({ pattern }) => pattern.test(line));
+      const found = routes.find(
+        ({ start, pattern }) => line.startsWith(start) && pattern.test(line),
+      );
       if (found === undefined) throw new DockerError(501, unsupported(line).message);
       const result = (await found.handle(
         engine,
