@@ -1,5 +1,6 @@
 // Measures the processor time of our own code, beside release 19376bf9. The main thread's share
 // bounds a large host, whatever its guests cost.
+import { DOCKERD_GROUPS } from "./beside-dockerd.mjs";
 import { BYTE_GROUPS } from "./throughput/bytes.mjs";
 import { FULL_NODE_GROUPS } from "./throughput/full-node.mjs";
 import { MEMORY_GROUPS } from "./throughput/memory.mjs";
@@ -7,7 +8,13 @@ import { OPERATION_GROUPS } from "./throughput/operations.mjs";
 import { Sides } from "./throughput/sides.mjs";
 
 /** Each group gets the `Sides`, and yields its rows. */
-const GROUPS = { ...OPERATION_GROUPS, ...BYTE_GROUPS, ...MEMORY_GROUPS, ...FULL_NODE_GROUPS };
+const GROUPS = {
+  ...OPERATION_GROUPS,
+  ...BYTE_GROUPS,
+  ...MEMORY_GROUPS,
+  ...FULL_NODE_GROUPS,
+  ...DOCKERD_GROUPS,
+};
 
 /** @param wanted groups of rows, separated by commas */
 export async function benchThroughput(wanted = Object.keys(GROUPS).join()) {

@@ -1,0 +1,114 @@
+// Times docker's client against docker-api and against dockerd: runs, and copies of small files.
+import { randomBytes } from "node:crypto";
+import { mkdirSync, mkdtempSync, readdirSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { startCountingRegistry } from "../lib/counting-registry.mjs";
+import { startDaemon } from "./daemon-process.mjs";
+import { readAllCpuMs, seconds, untilQuiet } from "./family/costs.mjs";
+import { startDockerApi, startDockerd } from "./family/engines.mjs";
+import { measureIsolated } from "./family/isolate.mjs";
+import { busyboxLayer } from "./family/layers.mjs";
+import { LOOPBACK, time } from "./sandbox-measures.mjs";
+import { median, printRow } from "./table.mjs";
+
+const RUNS = 20;
+const COPIES = { rounds: 5, folders: 10, files: 1_000, bytes: 1_024 };
+
+function compare(name, [ours, theirs], most) {
+  return printRow({
+    name,
+    ours: seconds(ours),
+    reference: `${seconds(theirs)} of dockerd`,
+    ratio: (ours / theirs).toFixed(2),
+    target: `at most ${most}`,
+    met: ours <= theirs * most,
+  });
+}
+
+async function* compareRuns(engines, image) {
+  const run = (docker) => docker("run", "--rm", image, "true");
+  const inSequence = async (docker) => {
+    for (let done = 0; done < RUNS; done++) await run(docker);
+  };
+  const atOnce = (docker) => Promise.all(Array.from({ length: RUNS }, () => run(docker)));
+  for (const [name, work, most] of [
+    [`${RUNS} times docker run --rm, back to back`, inSequence, 1],
+    [`${RUNS} times docker run --rm, at once`, atOnce, 1.5],
+  ]) {
+    const [times, cpuTimes] = [[], []];
+    for (const docker of engines) {
+      await untilQuiet();
+      const before = readAllCpuMs();
+      times.push(await time(() => work(docker)));
+      cpuTimes.push(readAllCpuMs() - before);
+    }
+    yield compare(name, times, most);
+    console.log(`  processor time: ${cpuTimes.map(seconds).join(" against ")}`);
+  }
+}
+
+function writeFiles() {
+  const dir = mkdtempSync(join(tmpdir(), "files-"));
+  for (let n = 0; n < COPIES.files; n++) {
+    const folder = join(dir, `folder-${n % COPIES.folders}`);
+    mkdirSync(folder, { recursive: true });
+    writeFileSync(join(folder, `file-${n}`), randomBytes(COPIES.bytes));
+  }
+  return dir;
+}
+
+async function* compareCopies(engines, image) {
+  const source = writeFiles();
+  for (const docker of engines)
+    await docker("run", "-d", "--name", "box", image, "busybox", "sleep", "3600");
+  await untilQuiet();
+  const times = engines.map(() => ({ in: [], out: [] }));
+  for (let round = 0; round < COPIES.rounds; round++) {
+    for (const [at, docker] of engines.entries()) {
+      const target = join(mkdtempSync(join(tmpdir(), "copy-")), "files");
+      times[at].in.push(await time(() => docker("cp", source, `box:/files-${round}`)));
+      times[at].out.push(await time(() => docker("cp", `box:/files-${round}`, target)));
+      const count = readdirSync(target, { recursive: true }).length - COPIES.folders;
+      if (count !== COPIES.files) throw new Error(`${count} files came back`);
+    }
+  }
+  for (const direction of ["in", "out"]) {
+    const name = `docker cp of ${COPIES.files} files of 1 KiB, ${direction}: median of ${COPIES.rounds}`;
+    const medians = times.map((one) => median(one[direction]));
+    yield compare(name, medians, 1.5);
+    console.log(`  each here: ${times[0][direction].map(seconds).join(", ")}`);
+  }
+  for (const docker of engines) await docker("rm", "-f", "box");
+}
+
+const COMPARISONS = { "dockerd-runs": compareRuns, "dockerd-copies": compareCopies };
+
+/** Runs in namespaces of its own. */
+export async function measure({ name }) {
+  const registry = await startCountingRegistry();
+  const [daemon, dockerd] = await Promise.all([startDaemon(LOOPBACK), startDockerd()]);
+  try {
+    const engines = [await startDockerApi(daemon), dockerd.docker];
+    const image = registry.add("busybox", [await busyboxLayer()]);
+    // The first run also pulls the image, and boots the base snapshot.
+    for (const docker of engines)
+      for (let done = 0; done < 3; done++) await docker("run", "--rm", image, "true");
+    const rows = [];
+    for await (const row of COMPARISONS[name](engines, image)) rows.push(row);
+    return rows;
+  } finally {
+    dockerd.stop();
+    await daemon.stop();
+  }
+}
+
+const toGroup = (name) =>
+  async function* (sides) {
+    await sides.stop();
+    yield* await measureIsolated(import.meta.url, { name });
+  };
+
+export const DOCKERD_GROUPS = Object.fromEntries(
+  Object.keys(COMPARISONS).map((name) => [name, toGroup(name)]),
+);
