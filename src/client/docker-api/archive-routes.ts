@@ -3,7 +3,9 @@ import { posix } from "node:path";
 import { Readable } from "node:stream";
 import { type ArchiveChange, isAppError } from "../../domain/index.ts";
 import { changeArchive } from "../../formats/archives.ts";
+import { joinChunks } from "../../formats/join-chunks.ts";
 import { unsupported } from "./container-config.ts";
+import type { Container } from "./containers.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -11,9 +13,20 @@ import { Exchange } from "./exchange.ts";
 /** Bits of Go's FileMode. */
 const MODE = { folder: 2 ** 31, link: 2 ** 27 };
 
-async function findFile({ client, containers, signatures }: Engine, call: Exchange, name: string) {
+/** docker's client sends each header and each small file as a chunk of its own. */
+const CHUNK_BYTES = 65_536;
+
+function findContainer({ containers }: Engine, call: Exchange, name: string): Promise<Container> {
   if (call.text("path") === "") throw new DockerError(400, "bad parameter: path cannot be empty");
-  const container = await containers.get(name);
+  return containers.get(name);
+}
+
+async function findFile(
+  { client, signatures }: Engine,
+  call: Exchange,
+  container: Container,
+  name: string,
+) {
   const path = posix.resolve("/", call.text("path"));
   const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(posix.join(outer, "/"));
   const needsBind = container.binds.some(
@@ -43,7 +56,6 @@ async function findFile({ client, containers, signatures }: Engine, call: Exchan
     linkTarget,
   };
   return {
-    container,
     path,
     headers: {
       "X-Docker-Container-Path-Stat": Buffer.from(JSON.stringify(described)).toString("base64"),
@@ -65,10 +77,15 @@ const withoutFolder: ArchiveChange = (entry) => {
 const withoutTarget: ArchiveChange = (entry) =>
   entry.kind === "directory" && posix.resolve("/", entry.name) === "/" ? undefined : entry;
 
-async function unpack(engine: Engine, call: Exchange, name: string): Promise<void> {
-  const { container, path } = await findFile(engine, call, name);
+async function unpack(
+  engine: Engine,
+  call: Exchange,
+  container: Container,
+  name: string,
+): Promise<void> {
+  const { path } = await findFile(engine, call, container, name);
   // This decompresses the archive, and leaves only the numbers of its owners.
-  const stream = Readable.from(changeArchive(call.request, withoutTarget));
+  const stream = Readable.from(changeArchive(joinChunks(call.request, CHUNK_BYTES), withoutTarget));
   await engine.client
     .call("PUT /v1/sandboxes/{id}/files", {
       params: container.params,
@@ -84,10 +101,12 @@ async function unpack(engine: Engine, call: Exchange, name: string): Promise<voi
 
 export const archiveRoutes: EngineRoutes = {
   async "HEAD /containers/*/archive"(engine, call, name) {
-    call.begin("application/x-tar", (await findFile(engine, call, name)).headers);
+    const container = await findContainer(engine, call, name);
+    call.begin("application/x-tar", (await findFile(engine, call, container, name)).headers);
   },
   async "GET /containers/*/archive"(engine, call, name) {
-    const { container, path, headers } = await findFile(engine, call, name);
+    const container = await findContainer(engine, call, name);
+    const { path, headers } = await findFile(engine, call, container, name);
     const archive = await engine.client.stream("GET /v1/sandboxes/{id}/files", {
       params: container.params,
       query: { path, archive: true },
@@ -101,10 +120,10 @@ export const archiveRoutes: EngineRoutes = {
       await call.write(bytes as Uint8Array);
   },
   async "PUT /containers/*/archive"(engine, call, name) {
-    const container = await engine.containers.get(name);
+    const container = await findContainer(engine, call, name);
     if (call.flag("copyUIDGID") && container.config.User)
       throw unsupported("copyUIDGID for a container with a user");
-    await engine.containers.withGuest(container, () => unpack(engine, call, name));
+    await engine.containers.withGuest(container, () => unpack(engine, call, container, name));
     call.send(200);
   },
 };

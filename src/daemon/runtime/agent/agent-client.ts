@@ -19,6 +19,7 @@ import {
   type TerminalSize,
   isAppError,
 } from "../../../domain/index.ts";
+import { joinChunks } from "../../../formats/join-chunks.ts";
 import { installTrust } from "./guest-trust.ts";
 import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
 import { assertProtocol } from "./guest-options.ts";
@@ -42,6 +43,8 @@ const { ENOTDIR, EPERM } = constants.errno;
 const FILE_MODE = 0o644;
 /** Kept for the message when an archive cannot be unpacked. */
 const ERROR_BYTES = 2_000;
+/** tar writes each header and each small file separately. */
+const ARCHIVE_CHUNK_BYTES = 65_536;
 /** A running command of this age may be a server that does not listen yet. */
 const MAX_SERVER_START_MS = 10_000;
 /** Common HTTP clients give up after 5 s, and those that poll must get a response. */
@@ -261,13 +264,13 @@ export class AgentClient implements GuestAccess {
       name,
     ];
     const stream = await this.#tool(argv);
-    return outputOf(stream, path);
+    return archiveOf(stream, path);
   }
 
   async packAll(paths: readonly string[]): Promise<AsyncGenerator<Uint8Array, void>> {
     const names = paths.map((path) => path.slice(1));
     const stream = await this.#tool(["tar", "-c", "-f", "-", "-C", "/", "--", ...names]);
-    return outputOf(stream, paths.length === 1 ? paths.join() : `${paths.length} paths`);
+    return archiveOf(stream, paths.length === 1 ? paths.join() : `${paths.length} paths`);
   }
 
   async stat(path: string): Promise<GuestFile> {
@@ -371,8 +374,12 @@ async function readResult(stream: GuestStream): Promise<{ end: StreamEnd; said: 
   }
 }
 
-function outputOf(stream: GuestStream, path: string): AsyncGenerator<Uint8Array, void> {
-  const bytes = readOutput(stream, path);
+const outputOf = (stream: GuestStream, path: string) => withDrop(stream, readOutput(stream, path));
+
+const archiveOf = (stream: GuestStream, path: string) =>
+  withDrop(stream, joinChunks(readOutput(stream, path), ARCHIVE_CHUNK_BYTES));
+
+function withDrop(stream: GuestStream, bytes: AsyncGenerator<Uint8Array, void>) {
   const end = bytes.return.bind(bytes);
   // A generator that has not begun, or that waits, would leave the stream open.
   bytes.return = (value) => {
