@@ -42,7 +42,7 @@ afterEach(() => {
   events?.resume();
   isOlder = false;
 });
-afterAll(() => void proxy.close().closeAllConnections());
+afterAll(() => proxy.close().closeAllConnections());
 
 /** docker's command line would look the container up first. */
 async function post(path: string) {
@@ -123,6 +123,16 @@ test("a run needs neither the state after the start nor a wait with two lines", 
     stdout: "out",
   });
   expect(await listActions("older")).toEqual(["create", "start", "die", "destroy"]);
+});
+
+test("a short id of `docker ps` is found without another list, until its container is gone", async () => {
+  const id = await docker(`create ${BOX}`);
+  const short = await docker("ps -lq");
+  requests.length = 0;
+  expect(await docker("container inspect -f {{.Id}}", short)).toBe(id);
+  expect(requests).not.toContain("GET /v1/sandboxes");
+  await user.own("rm -f", fromDockerId("sb", id));
+  await user.expectFailure(`container inspect ${short}`, 1, "No such container");
 });
 
 test("an ordinary run leaves no warning in the daemon's log", async () => {

@@ -31,6 +31,9 @@ const UNREADABLE = [
   "driver_unsupported",
 ] as const;
 
+/** Docker's clients shorten ids to this length, at which two random ids are never equal. */
+const SHORT_ID_DIGITS = 12;
+
 export interface Container extends ClientData {
   /** Docker's id. */
   readonly id: string;
@@ -85,6 +88,8 @@ export class Containers {
   readonly #client: Client;
   readonly #project: string | undefined;
   readonly #signatures: Signatures;
+  /** Docker's ids in the last list, by their short form. */
+  #listedIds = new Map<string, string>();
 
   constructor(client: Client, project: string | undefined, signatures: Signatures) {
     this.#signatures = signatures;
@@ -97,7 +102,10 @@ export class Containers {
 
   async #listSandboxes(): Promise<SandboxInfo[]> {
     const query = { cluster: true, owner: OWNER.client };
-    return (await listAll(this.#client, "GET /v1/sandboxes", { query })).filter(this.#isOwn);
+    const own = (await listAll(this.#client, "GET /v1/sandboxes", { query })).filter(this.#isOwn);
+    const ids = own.map(({ sandbox_id }) => toDockerId(sandbox_id));
+    this.#listedIds = new Map(ids.map((id) => [id.slice(0, SHORT_ID_DIGITS), id]));
+    return own;
   }
 
   /** Also those that are no containers, or that the caller cannot read now. */
@@ -174,6 +182,10 @@ export class Containers {
       (await this.#client
         .call("GET /v1/sandboxes/{id}", { params })
         .catch(ignoreErrors("sandbox_not_found")));
+    // Otherwise `docker rm $(docker ps -q)` would list all containers for each of them.
+    const listedId = named === undefined ? this.#listedIds.get(text) : undefined;
+    const listed = listedId === undefined ? undefined : await this.find(listedId);
+    if (listed !== undefined) return listed;
     const sandbox =
       named ??
       (await findByShortId(

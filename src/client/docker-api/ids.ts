@@ -12,6 +12,7 @@ export const toImageId = (templateId: string): string => `sha256:${toDockerId(te
 
 /** Returns other texts as they are. */
 export function fromDockerId(kind: "sb" | "tpl", text: string): string {
+  if (text.length !== 64) return text;
   const id = `${kind}-${text.slice(18, 24)}${text.slice(0, 18)}`;
   return toDockerId(id) === text ? id : text;
 }

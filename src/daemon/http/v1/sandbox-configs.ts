@@ -9,7 +9,6 @@ import {
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { json } from "../kit/response.ts";
 import { type Route, param, route } from "../kit/route.ts";
-import { unlessMissing } from "../scope/project-scope.ts";
 import { requireGuests } from "./guest-routes.ts";
 import { Sandbox, listSchema, named } from "./schemas.ts";
 
@@ -74,9 +73,7 @@ const many = route(
   (deps, c, { query }) => {
     const guests = requireGuests(deps, c);
     const read = (sandbox_id: string) => {
-      const sandbox = unlessMissing("sandbox_not_found", () =>
-        deps.services.sandboxes.get(sandbox_id),
-      );
+      const [sandbox] = deps.services.sandboxes.listLocal(sandbox_id);
       // The service also finds names.
       if (sandbox?.sandbox_id !== sandbox_id) return [];
       try {

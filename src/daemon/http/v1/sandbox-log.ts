@@ -4,7 +4,6 @@ import type { LogEvent, LogPart, LogSegment } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
-import { unlessMissing } from "../scope/project-scope.ts";
 import { ALIVE_MS, LINES, requireGuests } from "./guest-routes.ts";
 import { LogReader } from "./log-reader.ts";
 
@@ -33,7 +32,7 @@ function toEventLine({ source, atMs, position, bytes }: LogSegment): string {
 }
 
 function abortUnlessRunning({ services }: RouteDeps, id: string, stop: AbortController): void {
-  const sandbox = unlessMissing("sandbox_not_found", () => services.sandboxes.get(id));
+  const [sandbox] = services.sandboxes.listLocal(id);
   if (sandbox?.status !== "RUNNING") return stop.abort();
   const unsubscribe = services.events.subscribe(({ type, subject, data }) => {
     if (type === "sandbox" && subject === id && data["status"] !== "RUNNING") stop.abort();

@@ -41,6 +41,7 @@ import { SharedOutput } from "./shared-output.ts";
 
 const { ENOTDIR, EPERM } = constants.errno;
 const FILE_MODE = 0o644;
+const ROOT = { name: "root", uid: 0, gid: 0, groups: [], home: "/" };
 /** Kept for the message when an archive cannot be unpacked. */
 const ERROR_BYTES = 2_000;
 /** tar writes each header and each small file separately. */
@@ -355,7 +356,7 @@ export class AgentClient implements GuestAccess {
 
   /** Runs a part of busybox, which needs nothing of the image. */
   async #tool(argv: readonly string[], hasInput = false): Promise<GuestStream> {
-    const command = { argv, env: [], user: "", workingDir: "/", hasInput };
+    const command = { argv, env: [], user: "", account: ROOT, workingDir: "/", hasInput };
     return (await startCommand(this.#connection, command, { tool: true })).stream;
   }
 }
