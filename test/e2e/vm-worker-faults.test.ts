@@ -1,10 +1,12 @@
 /** Workers die in the middle of operations, and share what exists once on a node. */
-import { readdir } from "node:fs/promises";
+import { mkdir, readdir, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { waitFor } from "../support/daemon.ts";
+import { getStatus } from "./setup/sleep-node.ts";
 import {
   cli,
+  crashAfterRename,
   crashWorkers,
   daemon,
   get,
@@ -79,6 +81,41 @@ test("a death during pauses, resumes or forks leaves each sandbox whole, and no 
   );
   await Promise.all(IDS.map(expectWhole));
   await waitFor("the leftovers' removal", async () => !(await hasWorkFolder()));
+});
+
+test("a pause, resume or sleep that is complete on the disk succeeds although its worker dies", async () => {
+  await run("one", { delete_when: "stopped" });
+  await sh("one", "echo one | tee /dev/shm/word >/word");
+  const paused = await crashAfterRename(/one\/paused$/, () => post("/one/pause"));
+  expect(paused["status"]).toBe("PAUSED");
+  // Between the two renames of the swap, the sandbox has no folder.
+  for (const step of [/\.gone-one$/, /sandboxes\/one$/]) {
+    expect(await crashAfterRename(step, () => post("/one/resume"))).toMatchObject({
+      status: "RUNNING",
+    });
+    expect(await sh("one", "cat /dev/shm/word /word")).toBe("one\none\n");
+    await post("/one/pause");
+  }
+  const sleeper = await crashAfterRename(/two\/paused$/, () => run("two", { sleep_after_s: 1 }));
+  await waitFor("the sleep", async () => "asleep_since" in (await get("two")));
+  expect(await getStatus(sleeper)).toBe(200);
+});
+
+test("a start from the disk that a death interrupts leaves the sandbox stopped and whole", async () => {
+  await run("one");
+  await sh("one", "echo one >/word; sync");
+  await cli("sandbox", "stop", "--timeout", "0", "one");
+  const incoming = join(daemon.dataDir, "sandboxes/.incoming-move");
+  await mkdir(incoming);
+  const { status } = await crashAfterRename(/sandboxes\/one$/, () =>
+    daemon.request("POST", "/v1/sandboxes/one/start", {}),
+  );
+  expect([status, (await get("one"))["status"]]).toEqual([503, "STOPPED"]);
+  // The folder of a transfer is not the dead worker's.
+  await waitFor("the leftovers' removal", async () => (await listWorkFolders()).length <= 1);
+  await rmdir(incoming);
+  await post("/one/start");
+  expect(await sh("one", "cat /word")).toBe("one\n");
 });
 
 test("a start that a death interrupts is undone, and frees its id and its turn", async () => {

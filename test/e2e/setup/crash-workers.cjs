@@ -1,13 +1,27 @@
-// Loaded into each thread of a daemon. SIGALRM then causes an uncaught error in each VM worker.
+// Loaded into each thread of a daemon. It ends VM workers by an uncaught error: all at SIGALRM, or
+// the next worker that renames something to a path which matches the pattern in CRASH_FILE.
+const fs = require("node:fs");
 const { BroadcastChannel, isMainThread, workerData } = require("node:worker_threads");
 
-if (isMainThread || workerData?.setup?.vms !== undefined) {
+const isVmWorker = workerData?.setup?.vms !== undefined;
+const crash = () => {
+  throw new Error("the test ends this worker");
+};
+
+if (isMainThread || isVmWorker) {
   const channel = new BroadcastChannel("crash-workers");
   channel.unref();
   if (isMainThread) process.on("SIGALRM", () => channel.postMessage(undefined));
-  else {
-    channel.onmessage = () => {
-      throw new Error("the test ends this worker");
-    };
-  }
+  else channel.onmessage = crash;
+}
+
+if (isVmWorker) {
+  const { rename } = fs.promises;
+  const file = process.env.CRASH_FILE;
+  fs.promises.rename = async (from, to) => {
+    await rename(from, to);
+    if (!fs.existsSync(file) || !new RegExp(fs.readFileSync(file, "utf8")).test(to)) return;
+    fs.rmSync(file);
+    await new Promise(() => setImmediate(crash));
+  };
 }

@@ -1,10 +1,15 @@
 /** A daemon with three VM workers, which a test can end. Its sandboxes go after each test. */
+import { randomUUID } from "node:crypto";
+import { writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, expect } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../../support/daemon.ts";
 import { startWebDaemon } from "../../support/guest-daemon.ts";
 
 const PRELOAD = fileURLToPath(new URL("./crash-workers.cjs", import.meta.url));
+const CRASH_FILE = join(tmpdir(), `tc-crash-${randomUUID()}`);
 const DEATH = "a thread that runs VMs has ended; another one takes its sandboxes";
 
 export let daemon: TestDaemon;
@@ -14,6 +19,7 @@ let template_id: string;
 export function useWorkerNode(): void {
   beforeAll(async () => {
     const env = {
+      CRASH_FILE,
       TEMPLATECENTER_VM_WORKERS: "3",
       NODE_OPTIONS: `--require ${JSON.stringify(PRELOAD)}`,
     };
@@ -58,4 +64,13 @@ export async function crashWorkers(): Promise<void> {
   const before = countDeaths();
   daemon.signal("SIGALRM");
   await waitFor("the workers' ends", () => countDeaths() >= before + 3);
+}
+
+/** Runs work during which a worker dies, right after it has renamed something to such a path. */
+export async function crashAfterRename<T>(to: RegExp, work: () => Promise<T>): Promise<T> {
+  const before = countDeaths();
+  await writeFile(CRASH_FILE, to.source);
+  const result = await work();
+  await waitFor("the worker's end", () => countDeaths() > before);
+  return result;
 }

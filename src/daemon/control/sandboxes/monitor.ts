@@ -101,12 +101,21 @@ export async function refreshSandboxes(context: SandboxContext): Promise<void> {
   const { registry, refs } = context;
   const idle = registry.listed().filter(({ operation }) => operation === undefined);
   const infos = idle.map(({ info }) => info);
-  const sightings = await surveyHost(context, {
+  const scope = {
     // Paused sandboxes are also listed for a sandbox with a note, whose files may have been
     // repaired.
     paused: infos.some((info) => isSaved(info) || info.note !== undefined),
     ended: infos.some(({ status, note }) => status === "STOPPED" && note !== undefined),
-  }).catch(async (error: unknown) => {
+  };
+  const survey = async () => {
+    const found = await surveyHost(context, scope);
+    // The driver may have completed a pause that it has not reported. An exit would drop that memory.
+    const isMissed = (info: SandboxInfo) => hasProcess(info) && !found.has(info.sandbox_id);
+    return scope.paused || !infos.some(isMissed)
+      ? found
+      : surveyHost(context, { ...scope, paused: true });
+  };
+  const sightings = await survey().catch(async (error: unknown) => {
     // Without the driver's list it is unknown which sandboxes run, so no ref is released.
     await refs.fail(`the driver could not be queried: ${errorText(error)}`, "driver");
     throw error;

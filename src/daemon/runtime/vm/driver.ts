@@ -14,7 +14,13 @@ import {
 } from "../../../domain/index.ts";
 import type { AgentClient } from "../agent/agent-client.ts";
 import { volumesFrom } from "./folders/data-paths.ts";
-import { hasSavedMemory, isPaused, readVmRecord, requireVmRecord } from "./folders/vm-folder.ts";
+import {
+  endVm,
+  hasSavedMemory,
+  isPaused,
+  readVmRecord,
+  requireVmRecord,
+} from "./folders/vm-folder.ts";
 import type { Hypervisor } from "./hypervisor.ts";
 import { snapshotSandboxDisk } from "./operations/disk-snapshot.ts";
 import { forkGuest } from "./operations/fork.ts";
@@ -54,7 +60,11 @@ export interface VmDriver extends Required<
   guest(sandboxId: string): Promise<AgentClient>;
   isUnfiltered(sandboxId: string): boolean;
   /** Whether a folder, or the process in it, belongs to work in progress. */
-  isInUse(dir: string, pid?: number): boolean;
+  isInUse(dir: string, pid?: number): Promise<boolean>;
+  /** Ends a sandbox's VM, and keeps its disk. */
+  endVm(sandboxId: string): Promise<unknown>;
+  /** Takes over sleeping sandboxes from an ended worker, before any later operation on them. */
+  adoptSleepers(sandboxIds: readonly string[]): Promise<void>;
   /** Whether the process is the VM of one of this worker's sandboxes. */
   hasVm(pid: number): boolean;
   dropWarmVms(snapshotDir: string): Promise<void>;
@@ -172,10 +182,17 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       return { sandboxes: sandboxes.length, processes: pids, memoryBytes: bytes };
     },
 
-    isInUse: (dir, pid) =>
-      vms.work.isUsed(dir) ||
-      [starts.pool, readers].some((owner) => owner.owns(dir)) ||
-      (pid !== undefined && hypervisor.ownPids().includes(pid)),
+    async isInUse(dir, pid) {
+      // Until then, a temporary folder may have the only copy of a sandbox.
+      await running.folders.recover();
+      return (
+        vms.work.isUsed(dir) ||
+        [starts.pool, readers].some((owner) => owner.owns(dir)) ||
+        (pid !== undefined && hypervisor.ownPids().includes(pid))
+      );
+    },
+    endVm: (id) => endVm(hypervisor, running.folder(id), deps.clock),
+    adoptSleepers: (ids) => sleep.adoptAll(ids),
     hasVm: (pid) => running.known().some((id) => running.get(id)?.pid === pid),
     dropWarmVms: (dir) => starts.pool.drop(dir),
     collectBases: () => starts.bases.collect(),

@@ -36,7 +36,7 @@ export async function endLeftovers(deps: LeftoverDeps): Promise<readonly number[
   };
   for (const { id, dir } of await hypervisor.find([sandboxesDir, ...made, scratchDir])) {
     const [top = ""] = relative(sandboxesDir, dir).split(sep);
-    if (isSandbox(top) || (await isInUse(dir, id.pid))) continue;
+    if ((top !== ".." && isSandbox(top)) || (await isInUse(dir, id.pid))) continue;
     await endProcess(id, clock, TERMINATE_GRACE_MS);
     reaped.push(id.pid);
   }

@@ -114,5 +114,10 @@ export async function isLeftover(dir: string, own: RuntimeDriver["name"]): Promi
   }
 }
 
+/** Recognizes the driver's own temporary folders. Transfers keep theirs in the same place. */
+export const isDriverWork = (name: string): boolean =>
+  name === POOL_FOLDER ||
+  /^\.(boot|disk|export|fork|gone|import|merge|next|read|sized|trial)-/.test(name);
+
 /** The folders of work in progress begin with a dot, which no sandbox's id does. */
 const isHidden = (dir: string): boolean => basename(dir).startsWith(".");

@@ -5,7 +5,7 @@
 import { AppError, type DriverSleep, type GuestActivity } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { dropGuestCaches } from "../../agent/guest-caches.ts";
-import { readVmRecord } from "../folders/vm-folder.ts";
+import { isPaused, readVmRecord } from "../folders/vm-folder.ts";
 import type { PortMap } from "../hypervisor.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 import { isRunnable, readCpuMs } from "../process-state.ts";
@@ -23,6 +23,7 @@ interface Sleeper {
 export class SleepingSandboxes implements DriverSleep {
   readonly #vms: Supervisor;
   readonly #sleepers = new Map<string, Sleeper>();
+  readonly #adopting = new Set<string>();
   #wake: (sandboxId: string) => Promise<void> = () => Promise.resolve();
 
   constructor(vms: Supervisor) {
@@ -136,6 +137,21 @@ export class SleepingSandboxes implements DriverSleep {
   adopt: DriverSleep["adopt"] = ({ sandboxId, ports }) =>
     this.#listen(sandboxId, this.#sleepers.get(sandboxId) ?? this.#add(sandboxId, ports));
 
+  /** Like `adopt` with the recorded ports, for those of the sandboxes that are still asleep. */
+  async adoptAll(sandboxIds: readonly string[]): Promise<void> {
+    const { running, closing } = this.#vms;
+    const adopt = async (sandboxId: string): Promise<void> => {
+      const dir = running.folder(sandboxId);
+      const record = (await isPaused(dir)) ? await readVmRecord(dir) : undefined;
+      if (this.#adopting.delete(sandboxId) && record !== undefined)
+        await this.adopt(record.sandbox);
+    };
+    for (const id of sandboxIds) this.#adopting.add(id);
+    await Promise.all(
+      sandboxIds.map((id) => running.withFolderLock(id, closing.signal, () => adopt(id))),
+    );
+  }
+
   async #listen(sandboxId: string, { listeners, ports }: Sleeper): Promise<void> {
     await listeners.open(ports).catch((err: unknown) => {
       const what = "a host port of a sleeping sandbox is taken; the sandbox gets another one";
@@ -175,6 +191,7 @@ export class SleepingSandboxes implements DriverSleep {
   forget(sandboxId: string): void {
     this.#sleepers.get(sandboxId)?.listeners.close();
     this.#sleepers.delete(sandboxId);
+    this.#adopting.delete(sandboxId);
   }
 
   close(): void {

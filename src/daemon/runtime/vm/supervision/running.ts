@@ -118,6 +118,8 @@ export class RunningSandboxes {
     const known = this.#adopting.get(sandboxId);
     if (known !== undefined) return known;
     const open = async (): Promise<Vm> => {
+      // The recovery may end this VM, whose exit must not count as the sandbox's.
+      await this.folders.recover();
       const folder = this.folder(sandboxId);
       const record = await requireVmRecord(sandboxId, folder);
       if (!this.#owns(sandboxId)) throw unavailable(sandboxId, "it is being started");

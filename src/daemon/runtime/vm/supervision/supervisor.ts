@@ -246,6 +246,8 @@ export class Supervisor {
     const dir = findSandboxFolder(sandboxesDir, sandboxId);
     if (dir === undefined) return;
     await this.running.interrupt(sandboxId, beingDeleted(sandboxId));
+    // The recovery may bring the folder back. Its failure must not prevent a deletion.
+    await this.running.folders.recover().catch(ignore);
     await this.readers.close(sandboxId);
     const running = this.running.get(sandboxId);
     await detachVolumes(dir, () => this.connect(sandboxId), this.deps);

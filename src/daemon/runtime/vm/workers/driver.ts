@@ -18,9 +18,16 @@ import { findProblem } from "../folders/data-paths.ts";
 import { readIntactSnapshot } from "../folders/snapshot-record.ts";
 import type { HypervisorHost } from "../hypervisor.ts";
 import type { Assignments, SandboxWork } from "./assignments.ts";
+import {
+  routePause,
+  routeResume,
+  routeSleepBegin,
+  useToRemove,
+  useToRestart,
+} from "./interrupted-calls.ts";
 import { RemoteGuest } from "./remote-guest.ts";
 import type { ServedDriver, StartOptions } from "./served-driver.ts";
-import type { VmWorker } from "./vm-worker.ts";
+import { isLostCall, type VmWorker } from "./vm-worker.ts";
 import type { WorkerPool } from "./worker-pool.ts";
 
 /** Ends the turn also when the worker dies during the start. */
@@ -37,13 +44,14 @@ async function withTurn<T>(
   return start({ take: async () => void (await (turn = awaitTurn())), end }).finally(end);
 }
 
-/** Runs work after whose success the sandbox has no folder under its id. */
-const remove = (assignments: Assignments, sandboxId: string, work: SandboxWork<void>) =>
-  assignments.use(sandboxId, async (remote, assignment) => {
-    await work(remote, assignment);
-    const gone = { exists: false, isAsleep: false, guest: undefined, status: undefined };
-    Object.assign(assignment, gone);
-  });
+/** The recovery after a worker's death removes the files of its exports. */
+const withSafeRelease = <T extends { readonly release?: () => Promise<void> }>(exported: T): T => ({
+  ...exported,
+  release: async () =>
+    exported.release?.().catch((error: unknown) => {
+      if (!isLostCall(error)) throw error;
+    }),
+});
 
 function routeStarts(
   pool: WorkerPool,
@@ -67,7 +75,7 @@ function routeStarts(
       return assignments.use(input.sandboxId, restore, () => warm.choose(input));
     },
     restart: (input, { signal, awaitTurn } = {}) =>
-      assignments.use(input.sandboxId, (remote) =>
+      useToRestart(assignments, input.sandboxId, (remote) =>
         withTurn(awaitTurn, (turn) => remote.restart(input, { signal, turn })),
       ),
     // The copies start in the original's worker, which has their snapshot's folder.
@@ -93,10 +101,7 @@ const routeSleep = ({ assignments, workers, listeners }: WorkerPool): DriverSlee
     return new Map((await Promise.all(workers.map(read))).flat());
   },
   dropCaches: (id) => assignments.use(id, ({ driver }) => driver.sleep.dropCaches(id)),
-  begin: (id, options) =>
-    assignments.use(id, async ({ driver }, assignment) => {
-      return (assignment.isAsleep = await driver.sleep.begin(id, options));
-    }),
+  begin: routeSleepBegin(assignments),
   adopt: (sandbox) =>
     assignments.use(sandbox.sandboxId, ({ driver }, assignment) => {
       assignment.isAsleep = true;
@@ -114,15 +119,18 @@ function routeMoves(pool: WorkerPool): Required<DriverMoves> {
   const { assignments } = pool;
   return {
     preview: (id, options) =>
-      assignments.use(id, ({ driver }) => driver.moves.preview(id, options)),
+      assignments.use(id, ({ driver }) => driver.moves.preview(id, options)).then(withSafeRelease),
     checkpoint: (id, options) =>
-      assignments.use(id, ({ driver }) => driver.moves.checkpoint(id, options)),
-    export: (id, options) => assignments.use(id, ({ driver }) => driver.moves.export(id, options)),
+      assignments
+        .use(id, ({ driver }) => driver.moves.checkpoint(id, options))
+        .then(withSafeRelease),
+    export: (id, options) =>
+      assignments.use(id, ({ driver }) => driver.moves.export(id, options)).then(withSafeRelease),
     import: (id, files) => assignments.use(id, ({ driver }) => driver.moves.import(id, files)),
     tryLoad: (id) => assignments.use(id, ({ driver }) => driver.moves.tryLoad(id)),
     flush: (id) => assignments.use(id, ({ driver }) => driver.moves.flush(id)),
     rename: (id, to, volumes) =>
-      remove(assignments, id, ({ driver }) => driver.moves.rename(id, to, volumes)),
+      useToRemove(assignments, id, ({ driver }) => driver.moves.rename(id, to, volumes)),
     findFullMemory: ({ dir }) => pool.useAny(({ driver }) => driver.moves.findFullMemory({ dir })),
     prepareFullMemory: (path) => pool.useAny(({ driver }) => driver.moves.prepareFullMemory(path)),
   };
@@ -199,12 +207,13 @@ export function createWorkerDriver(
     verifySnapshot: ({ dir }, mayBlock) =>
       findProblem(readIntactSnapshot(host.format, dir, mayBlock)),
 
-    makeSnapshot: (...args) => pool.useAny(({ driver }) => driver.makeSnapshot(...args)),
+    makeSnapshot: (...args) => pool.useAny((remote) => remote.makeSnapshot(...args)),
     copySnapshot: (...args) => pool.useAny(({ driver }) => driver.copySnapshot(...args)),
     removeSnapshot: (...args) => pool.useAny(({ driver }) => driver.removeSnapshot(...args)),
     flattenSnapshot: (...args) => pool.useAny(({ driver }) => driver.flattenSnapshot(...args)),
     flattenChanges: (...args) => pool.useAny(({ driver }) => driver.flattenChanges(...args)),
-    exportSnapshot: (...args) => pool.useAny(({ driver }) => driver.exportSnapshot(...args)),
+    exportSnapshot: (...args) =>
+      pool.useAny(({ driver }) => driver.exportSnapshot(...args)).then(withSafeRelease),
     importSnapshot: (...args) => pool.useAny(({ driver }) => driver.importSnapshot(...args)),
     tryLoad: (...args) => pool.useAny(({ driver }) => driver.tryLoad(...args)),
     prepareBase: (...args) => pool.useAny(({ driver }) => driver.prepareBase(...args)),
@@ -227,18 +236,13 @@ export function createWorkerDriver(
       assignments.use(input.sandboxId, ({ driver }) => driver.snapshotDisk(input, options)),
     rollback: (input, options) =>
       assignments.use(input.sandboxId, ({ driver }) => driver.rollback(input, options)),
-    pause: (input, options) =>
-      assignments.use(input.sandboxId, ({ driver }) => driver.pause(input, options)),
-    resume: (input, options) =>
-      assignments.use(input.sandboxId, async ({ driver }, assignment) => {
-        const resumed = await driver.resume(input, options);
-        assignment.isAsleep = false;
-        return resumed;
-      }),
+    pause: routePause(assignments),
+    resume: routeResume(assignments),
     setNetwork: (id, guest) => assignments.use(id, (remote) => remote.setNetwork(id, guest)),
     resize: (id, guest) => assignments.use(id, ({ driver }) => driver.resize(id, guest)),
     bindPorts: (id, ports) => assignments.use(id, ({ driver }) => driver.bindPorts(id, ports)),
-    remove: (id, options) => remove(assignments, id, ({ driver }) => driver.remove(id, options)),
+    remove: (id, options) =>
+      useToRemove(assignments, id, ({ driver }) => driver.remove(id, options)),
 
     guest: (id) =>
       assignments.use(id, async (remote, assignment) => {

@@ -21,6 +21,8 @@ import { ServedGuest } from "./served-guest.ts";
 import { RemoteContent, RemoteLocks, createRemoteLog } from "./service-clients.ts";
 import { StatusReports } from "./status-reports.ts";
 
+const MAX_UNREAD_LINES = 10_000;
+
 /** The plain data with which a worker starts. */
 export interface WorkerSetup {
   readonly sandboxesDir: string;
@@ -116,6 +118,19 @@ export class ServedDriver {
     this.#content.apply(changes);
     if (changes.some((change) => "digest" in change)) this.#reports.send();
   }
+
+  /** Leaves lines out while the main thread is far behind a guest that writes without end. */
+  makeSnapshot: VmDriver["makeSnapshot"] = (input, options = {}) => {
+    const send: ((line: string) => unknown) | undefined = options.onLog;
+    let unread = 0;
+    const onRead = () => void unread--;
+    const onLog = (line: string): void => {
+      if (unread >= MAX_UNREAD_LINES) return;
+      unread++;
+      Promise.resolve(send?.(line)).then(onRead, onRead);
+    };
+    return this.driver.makeSnapshot(input, { ...options, onLog });
+  };
 
   /** @returns also the pool that can serve such starts */
   async restore(input: Parameters<RuntimeDriver["restore"]>[0], options: StartOptions) {

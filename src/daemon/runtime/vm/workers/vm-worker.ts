@@ -1,6 +1,6 @@
 /** The main thread's side of one worker. Starts the thread when it is needed, also after its death. */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
-import { AppError, type Log } from "../../../../domain/index.ts";
+import { AppError, isAppError, type Log } from "../../../../domain/index.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
 import { ThreadLink } from "../../../host/threads/thread-link.ts";
 import type { KeyUsers } from "../../disk/shared-locks.ts";
@@ -28,6 +28,8 @@ export type StartWorker = (
 export interface VmWorkerDeps extends ServiceDeps {
   readonly log: Log;
   readonly start: StartWorker;
+  /** Called for each new thread, before any other call. */
+  readonly onStart: (worker: VmWorker, remote: Remote<ServedDriver>) => void;
   /** Called when a thread has ended by itself. */
   readonly onDeath: (worker: VmWorker) => void;
 }
@@ -40,6 +42,9 @@ interface Started {
 }
 
 const LOST = "a thread that runs VMs has ended: try again";
+
+/** Whether a call has failed because its worker died. The call may have taken effect. */
+export const isLostCall = (error: unknown): boolean => isAppError(error) && error.message === LOST;
 
 /** A thread that ends uses nothing any more. */
 function connectUsers({ locks }: Remote<ServedDriver>): KeyUsers {
@@ -122,7 +127,7 @@ export class VmWorker {
   }
 
   #start(): Started {
-    const { log, content, locks, start, onDeath } = this.#deps;
+    const { log, content, locks, start, onStart, onDeath } = this.#deps;
     const [{ port1, port2 }, ended] = [new MessageChannel(), new AbortController()];
     const link = new ThreadLink(port1, (err) => log.error("a worker's report failed", { err }));
     const { thread, services } = start(port2, link, ended.signal);
@@ -132,6 +137,7 @@ export class VmWorker {
     const unwatch = content.watch((changes) => remote.applyContent.notify(changes));
     ended.signal.addEventListener("abort", unwatch);
     ended.signal.addEventListener("abort", locks.addThread(connectUsers(remote)));
+    onStart(this, remote);
     const started = { thread, link, remote, ended };
     // Locks are freed only now, because a thread that is ending may still be changing files.
     void thread.exited.then((err) => {

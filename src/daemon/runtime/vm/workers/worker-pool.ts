@@ -15,7 +15,7 @@ import type { LayeredDisks } from "../../disk/layered-disks.ts";
 import type { NodeLocks } from "../../disk/shared-locks.ts";
 import { DigestCache } from "../../memory/digest-cache.ts";
 import { endLeftovers } from "../folders/leftovers.ts";
-import { BASES_FOLDER, foldersIn } from "../folders/sandbox-folders.ts";
+import { BASES_FOLDER, foldersIn, isDriverWork } from "../folders/sandbox-folders.ts";
 import type { HypervisorHost } from "../hypervisor.ts";
 import { Assignments, findLeast } from "./assignments.ts";
 import { LogFollowers } from "./log-followers.ts";
@@ -77,6 +77,10 @@ export class WorkerPool {
       locks,
       digests: new DigestCache(clock),
       events: this.#createEvents(),
+      onStart: (worker: VmWorker, remote: Remote<ServedDriver>) => {
+        const asleep = [...worker.sandboxes].filter((id) => this.assignments.find(id)?.isAsleep);
+        remote.driver.adoptSleepers.notify(asleep);
+      },
       onDeath: (worker: VmWorker) => void this.#replace(worker),
     };
     this.#deps = deps;
@@ -108,7 +112,7 @@ export class WorkerPool {
     return lists.length < 2 ? all : all.sort((a, b) => (a.sandboxId < b.sandboxId ? -1 : 1));
   }
 
-  /** Implements `RuntimeDriver.reap`. */
+  /** Implements `RuntimeDriver.reap`. @param isKnown for a name in the sandboxes' folder, which stays */
   async reap(isKnown: (sandboxId: string) => boolean): Promise<readonly number[]> {
     const { sandboxesDir, stateDir } = this.#deps;
     const bases = await foldersIn(join(sandboxesDir, BASES_FOLDER)).catch(() => []);
@@ -198,12 +202,8 @@ export class WorkerPool {
   async #recover(worker: VmWorker): Promise<void> {
     // The list repairs interrupted operations, and connects to the VMs.
     await worker.use(({ list }) => list());
-    for (const { sandboxId, ports } of await worker.use(({ driver }) => driver.paused())) {
-      if (this.assignments.find(sandboxId)?.isAsleep !== true) continue;
-      await worker.use(({ driver }) => driver.sleep.adopt({ sandboxId, ports }));
-    }
     await this.followers.resume((id) => worker.sandboxes.has(id));
-    await this.reap((id) => this.assignments.find(id) !== undefined);
+    await this.reap((name) => !isDriverWork(name));
     this.warm.refill(worker);
     for (const id of worker.sandboxes) this.listeners.onDiskChange(id);
   }

@@ -118,6 +118,15 @@ describe("the catalog", () => {
   });
 });
 
+describe("a sandbox whose pause the driver has completed without reporting it", () => {
+  it("is found paused and not stopped, which would drop its memory", async () => {
+    await run({ sandbox_id: "one", delete_when: "stopped" });
+    await setup.fake.asDriver().pause({ sandboxId: "one" });
+    await setup.node.sandboxes.refresh();
+    expect(setup.node.sandboxes.list(["one"])).toMatchObject([{ status: "PAUSED" }]);
+  });
+});
+
 describe("a sandbox's name", () => {
   it("follows a change, is free afterwards, and finds the latest deleted sandbox", async () => {
     const { sandboxes } = setup.node;

@@ -35,6 +35,7 @@ async function createNode() {
     digests,
     events,
     start,
+    onStart: () => undefined,
     onDeath: () => undefined,
   };
   for (const index of [0, 1])

@@ -1,0 +1,106 @@
+/**
+ * Routes the operations that change whether a sandbox runs. Their callers take a failure to mean
+ * that nothing has changed, so after a worker's death the next thread finds out what has happened.
+ */
+import type { DriverSandbox, DriverSleep, RuntimeDriver } from "../../../../domain/index.ts";
+import type { Assignments, SandboxWork } from "./assignments.ts";
+import { isLostCall } from "./vm-worker.ts";
+
+/** After that many further deaths, the regular survey of the sandboxes finds the result. */
+const MAX_ATTEMPTS = 3;
+
+/** @param conclude returns the result that the operation has reached, or undefined for none */
+async function useOrConclude<T>(
+  assignments: Assignments,
+  sandboxId: string,
+  work: SandboxWork<T>,
+  conclude: SandboxWork<T | undefined>,
+): Promise<T> {
+  // A sandbox has no folder in the middle of a swap, and must still keep its worker.
+  const { release } = assignments.hold(sandboxId);
+  try {
+    return await assignments.use(sandboxId, work);
+  } catch (error) {
+    for (let attempts = 0; isLostCall(error) && attempts < MAX_ATTEMPTS; attempts++) {
+      const [outcome] = await Promise.allSettled([assignments.use(sandboxId, conclude)]);
+      if (outcome.status === "rejected") continue;
+      if (outcome.value !== undefined) return outcome.value;
+      break;
+    }
+    throw error;
+  } finally {
+    release();
+  }
+}
+
+const findIn = async (list: Promise<readonly DriverSandbox[]>, id: string) =>
+  (await list).find(({ sandboxId }) => sandboxId === id);
+
+export const routePause =
+  (assignments: Assignments): RuntimeDriver["pause"] =>
+  (input, options) =>
+    useOrConclude(
+      assignments,
+      input.sandboxId,
+      ({ driver }) => driver.pause(input, options),
+      ({ driver }) => findIn(driver.paused(), input.sandboxId),
+    );
+
+export const routeSleepBegin =
+  (assignments: Assignments): DriverSleep["begin"] =>
+  (id, options) =>
+    useOrConclude(
+      assignments,
+      id,
+      async ({ driver }, assignment) =>
+        (assignment.isAsleep = await driver.sleep.begin(id, options)),
+      async ({ driver }, assignment) => {
+        if ((await findIn(driver.paused(), id)) === undefined) return undefined;
+        assignment.isAsleep = true;
+        await driver.adoptSleepers([id]);
+        return true;
+      },
+    );
+
+export const routeResume =
+  (assignments: Assignments): RuntimeDriver["resume"] =>
+  async (input, options) => {
+    const resumed = await useOrConclude(
+      assignments,
+      input.sandboxId,
+      ({ driver }) => driver.resume(input, options),
+      ({ list }) => findIn(list(), input.sandboxId),
+    );
+    Object.assign(assignments.find(input.sandboxId) ?? {}, { isAsleep: false });
+    return resumed;
+  };
+
+/** Ends the VM of an interrupted start from the disk, because its guest may lack its volumes. */
+export const useToRestart = (
+  assignments: Assignments,
+  id: string,
+  work: SandboxWork<DriverSandbox>,
+) =>
+  useOrConclude(assignments, id, work, async ({ list, driver }) => {
+    if ((await findIn(list(), id)) !== undefined) await driver.endVm(id);
+    return undefined;
+  });
+
+/** Runs work that may be repeated, and after whose success the sandbox has no folder under its id. */
+export async function useToRemove(
+  assignments: Assignments,
+  id: string,
+  work: SandboxWork<void>,
+): Promise<void> {
+  const remove: SandboxWork<true> = async (remote, assignment) => {
+    await work(remote, assignment);
+    Object.assign(assignment, {
+      exists: false,
+      isAsleep: false,
+      guest: undefined,
+      status: undefined,
+    });
+    return true;
+  };
+  await useOrConclude(assignments, id, remove, remove);
+}
