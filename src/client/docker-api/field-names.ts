@@ -38,7 +38,10 @@ function withSchemaNames(schema: Schema, value: unknown): unknown {
   if ("innerType" in schema._zod.def)
     return withSchemaNames(schema._zod.def.innerType as Schema, value);
   if (schema instanceof z.ZodUnion)
-    return schema.options.reduce((result, option) => withSchemaNames(option, result), value);
+    return schema.options.reduce<unknown>(
+      (result, option) => withSchemaNames(option, result),
+      value,
+    );
   if (schema instanceof z.ZodArray && Array.isArray(value))
     return value.map((item) => withSchemaNames(schema.element, item));
   if (!isObject(value)) return value;
