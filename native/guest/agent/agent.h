@@ -60,6 +60,7 @@ struct stream {
   int reaper;                   /* pid of its parent, or 0 if that is this process */
   int exited, status;
   int input_ends;               /* after what waits */
+  long paused_until;            /* by now_ms, or 0: a tool's pipes are left alone until then */
   uint64_t credit;              /* bytes that the host will still take */
   uint8_t *waiting;             /* input that was not taken yet */
   size_t waiting_bytes, waiting_from;

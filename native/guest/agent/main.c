@@ -163,8 +163,16 @@ static int awaits_report(const struct stream *one) {
   return one->report >= 0 && (one->connecting || one->kind == WRITE_STREAM);
 }
 
+/* Shortens the timeout to the end of the pause. */
+static int is_paused(struct stream *one, int *timeout_ms) {
+  long left = one->paused_until && !one->exited ? one->paused_until - now_ms() : 0;
+  if (left <= 0) return one->paused_until = 0;
+  if (*timeout_ms < 0 || *timeout_ms > left) *timeout_ms = left;
+  return 1;
+}
+
 /* A descriptor without a wanted event is left out, because poll reports its end all the same. */
-static int poll_streams(int count) {
+static int poll_streams(int count, int *timeout_ms) {
   int has_room = link_has_room();
   for (struct stream *one = streams; one && count < 4 + 3 * MAX_STREAMS - 3; one = one->next) {
     int wants = one->flags & IS_UNHEARD || (has_room && one->credit > 0);
@@ -172,6 +180,7 @@ static int poll_streams(int count) {
     if (one->flags & IS_COMMAND && !log_wants_more()) wants = 0;
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
     if (one->connecting && one->report >= 0) has_input = 0;
+    if (is_paused(one, timeout_ms)) wants = has_input = 0;
     int third = awaits_report(one) ? one->report : wants ? one->errors : -1;
     polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};
     polled[count++] = (struct pollfd){wants && !one->connecting ? one->output : -1, POLLIN, 0};
@@ -302,7 +311,7 @@ int main(int count, char **words) {
     polled[1] = (struct pollfd){host_is_there || !is_in_guest ? link_fd : -1, link_events, 0};
     polled[2] = (struct pollfd){log_wants_more() ? log_fd : -1, POLLIN, 0};
     polled[3] = (struct pollfd){kernel_fd, POLLIN, 0};
-    int used = poll_streams(4), timeout_ms = -1;
+    int timeout_ms = -1, used = poll_streams(4, &timeout_ms);
     int first_folder = used + poll_networks(polled + used);
     int all = first_folder + poll_folders(polled + first_folder, &timeout_ms);
     if (poll(polled, all, is_ending ? 20 : timeout_ms) < 0) continue;

@@ -99,12 +99,16 @@ static int open_terminal(struct ends *ends, const struct wanted *wanted) {
   return fchown(its, wanted->uid, TERMINAL_GROUP);
 }
 
+/* Lets a tool continue while its stream is paused. A small file takes two of a pipe's pages. */
+enum { TOOL_PIPE_BYTES = 1048576 };
+
 /* Programs open their output again as /dev/stdout, which only its owner may do. */
 static int open_pipe(int *own, int *its, int own_is, const struct wanted *wanted) {
   int both[2];
   if (pipe2(both, O_CLOEXEC)) return -1;
   *own = both[own_is];
   *its = both[!own_is];
+  if (wanted->flags & IS_TOOL) fcntl(*own, F_SETPIPE_SZ, TOOL_PIPE_BYTES);
   return fchown(*its, wanted->uid, wanted->gid);
 }
 

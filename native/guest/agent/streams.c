@@ -17,7 +17,15 @@ enum { PART_BYTES = 32768 };
  * limited: by their number, because a busy host may suspend the whole guest for any time. */
 enum { MAX_LINE_BYTES = 1024, MAX_WAITS = 50 };
 
+enum { SMALL_BYTES = 16384, PAUSE_MS = 10 };
+
 struct stream *streams;
+
+/* tar reads and writes each header and file separately. Following each of these steps, with a frame
+ * for the host, would cost more than the tool's own work. */
+static void pause_after(struct stream *one, size_t count) {
+  if (one->flags & IS_TOOL && count < SMALL_BYTES) one->paused_until = now_ms() + PAUSE_MS;
+}
 
 void unblock(int fd) { fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK); }
 
@@ -99,7 +107,10 @@ void write_input(struct stream *one) {
   ssize_t taken = left ? pass_input(one, one->waiting + one->waiting_from, left) : 0;
   if (taken < 0) return;
   one->waiting_from += taken;
-  if (one->waiting_from < one->waiting_bytes) return;
+  if (one->waiting_from < one->waiting_bytes) {
+    pause_after(one, taken);
+    return;
+  }
   one->waiting_from = one->waiting_bytes = 0;
   if (one->input_ends == 1) end_input(one);
 }
@@ -167,7 +178,10 @@ void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
     end_frame(type, one->id, count);
     left -= count;
   } while (count == FRAME_BYTES);
-  if (count > 0) return;
+  if (count > 0) {
+    pause_after(one, count);
+    return;
+  }
   int error = count < 0 ? errno : 0;
   /* A helper reports the result before it closes its output. */
   if (one->kind == READ_STREAM && one->report >= 0 && read(one->report, &error, 4) != 4) error = EIO;
