@@ -26,6 +26,8 @@ const AFTER_START_MS = 40;
 const SINGLE_START = { quietMs: 2_000, afterMs: 600 } as const;
 /** A start waits this long for a VM that is not ready. Its guest may never get ready. */
 const MAX_WAIT_MS = 2_000;
+/** For this long after a start has waited, the pool also uses the processor that it leaves to guests. */
+const BEHIND_MS = 2_000;
 
 /** A suspended VM in its own folder. */
 export interface WarmVm {
@@ -41,6 +43,7 @@ export interface WarmVm {
 type StartVm = (dir: string, signal: AbortSignal) => Promise<WarmVm>;
 
 interface Entry {
+  readonly dir: string;
   /** Settles when the process is ready. */
   readonly vm: Promise<WarmVm | undefined>;
   readonly ending: AbortController;
@@ -75,7 +78,10 @@ export class WarmPool {
   /** Callers of `fill` that wait for a change. */
   readonly #waiting: (() => void)[] = [];
   #sandboxStarts = 0;
+  /** Those of the starts that wait for a VM, and so use no processor. */
+  #waitingStarts = 0;
   #lastStartAt = -Infinity;
+  #lastWaitAt = -Infinity;
   #started = 0;
   #closed = false;
 
@@ -99,11 +105,12 @@ export class WarmPool {
 
   /** Takes a process that is ready for the snapshot. Undefined when none is alive. */
   async take(snapshot: DriverSnapshot, guest: GuestSpec): Promise<WarmVm | undefined> {
-    const entries = this.#groups.get(toPoolKey(snapshot, guest))?.entries ?? [];
+    const group = this.#groups.get(toPoolKey(snapshot, guest));
+    const entries = group?.entries ?? [];
     for (let next = entries.shift(); next !== undefined; next = entries.shift()) {
       const { ending } = next;
       const timer = this.#deps.clock.after(MAX_WAIT_MS, () => ending.abort());
-      const found = await next.vm;
+      const found = await (this.#startingDirs.has(next.dir) ? this.#wait(next, group) : next.vm);
       timer.cancel();
       if (found !== undefined && isUsable(found)) return found;
       const isLate = ending.signal.aborted;
@@ -111,6 +118,13 @@ export class WarmPool {
       if (isLate) break;
     }
     return undefined;
+  }
+
+  async #wait({ vm }: Entry, group: Group | undefined): Promise<WarmVm | undefined> {
+    this.#lastWaitAt = this.#deps.clock.monotonic();
+    this.#waitingStarts++;
+    this.#replenish(group);
+    return vm.finally(() => this.#waitingStarts--);
   }
 
   /** Counts the start of a sandbox. Call the result at its end, to replace what it has taken. */
@@ -169,7 +183,9 @@ export class WarmPool {
 
   #replenish(group: Group | undefined): void {
     if (group !== undefined) group.missing = group.size - group.entries.length;
-    while (this.#startingDirs.size + this.#sandboxStarts < this.#deps.concurrency) {
+    const { clock, concurrency } = this.#deps;
+    const limit = concurrency + Number(clock.monotonic() - this.#lastWaitAt < BEHIND_MS);
+    while (this.#startingDirs.size + this.#sandboxStarts - this.#waitingStarts < limit) {
       const [emptiest] = [...this.#groups.values()]
         .filter(({ missing }) => missing > 0)
         .sort((a, b) => a.entries.length - b.entries.length);
@@ -199,7 +215,7 @@ export class WarmPool {
         this.#startingDirs.delete(dir);
         this.#replenish(undefined);
       });
-    group.entries.push({ vm, ending });
+    group.entries.push({ dir, vm, ending });
   }
 
   #notify(): void {

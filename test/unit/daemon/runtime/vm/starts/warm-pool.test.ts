@@ -56,6 +56,18 @@ test("replaces a VM only a moment after the start that has taken it", async () =
   expect(names()).toEqual(["a"]);
 });
 
+test("uses one more processor when a start has to wait for a VM", async () => {
+  const { pool, fill, endFirst, names } = createPool(1);
+  void fill("a", 3);
+  expect(names()).toEqual(["a"]);
+  pool.noteStart();
+  const taking = pool.take(snapshot("a"), guest);
+  expect(names()).toEqual(["a", "a"]);
+  await endFirst();
+  expect(await taking).toBeDefined();
+  await pool.close();
+});
+
 test("lets a start wait only briefly for a VM that does not get ready", async () => {
   const { pool, clock, log, fill } = createPool(2);
   void fill("a", 2);
