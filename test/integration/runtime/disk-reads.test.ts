@@ -1,4 +1,5 @@
 /** How the disk server reads real packs: runs of records, damage, and reading ahead of a guest. */
+import { hash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,6 +12,7 @@ import { StoredChunks } from "../../../src/daemon/runtime/nbd/stored-chunks.ts";
 import { CHUNK_SIZE_BYTES as CHUNK, chunkHash, packPath } from "../../../src/domain/index.ts";
 import { compactManifest } from "../../../src/formats/packs/compact-manifest.ts";
 import { encodeEntry } from "../../../src/formats/packs/entries.ts";
+import { MAX_RECORD_BYTES, encodeRecord } from "../../../src/formats/packs/pack-file.ts";
 import { PackWriter } from "../../../src/formats/packs/pack-writer.ts";
 import { PackStore } from "../../../src/storage/index.ts";
 import { range } from "../../support/chunks.ts";
@@ -80,6 +82,28 @@ describe("records", () => {
     await forget([51, 40]);
     expect(await findFaults([10, 11, 51, 13, 14, 15])).toEqual({ 51: "missing" });
     expect(await findFaults(range(40, 48))).toEqual({ 40: "missing" });
+  });
+
+  test("that another image imitates in its data, where a guess would look, are not served", async () => {
+    const imitation = Buffer.alloc(MAX_RECORD_BYTES);
+    encodeRecord(imitation, hashOf(2), Buffer.alloc(CHUNK, "x"));
+    const headerBytes = MAX_RECORD_BYTES - CHUNK;
+    // Behind a short record, the imitation begins in the middle of a chunk. A second short record
+    // puts the last chunk where a whole run would have it.
+    const shorts = [1_024, CHUNK - headerBytes - 1_024].map((length) => Buffer.alloc(length, "s"));
+    const [first, second, third] = ["a", "b", "c"].map((fill) => Buffer.alloc(CHUNK, fill));
+    const data = [chunkOf(0), shorts[0]!, first!, second!, third!, shorts[1]!, chunkOf(5)];
+    const session = store.begin();
+    const writer = new PackWriter(session.ticket);
+    for (const chunk of data) writer.put(hash("sha256", chunk, "buffer"), chunk);
+    await session.add(writer.takeEntries());
+    session.close();
+    const { pack, offset } = store.find(hashOf(0))!;
+    expect(store.find(hashOf(5))).toMatchObject({ pack, offset: offset + 5 * MAX_RECORD_BYTES });
+    const bytes = readFileSync(packPath(dir, pack));
+    imitation.copy(bytes, offset + 2 * MAX_RECORD_BYTES);
+    writeFileSync(packPath(dir, pack), bytes);
+    expect(await findFaults(range(0, 6))).toEqual({});
   });
 
   test("are checked at every read, in each byte of the header and in the data", async () => {

@@ -38,6 +38,7 @@ interface WantedRecord {
   location: ChunkLocation | undefined;
   /** Whether an earlier read has left the location. */
   readonly isKnown: boolean;
+  isGuessed?: true;
 }
 
 type FoundRecord = WantedRecord & { readonly location: ChunkLocation };
@@ -141,10 +142,14 @@ export class StoredChunks {
     const bytes = await this.#packs
       .use(pack, ({ fd }) => readAt(fd, target, start))
       .catch(() => Buffer.alloc(0));
-    for (const { n, hash, location, isKnown } of run) {
+    let followsRecord = false;
+    for (const { n, hash, location, isKnown, isGuessed } of run) {
       const at = location.offset - start;
       const record = bytes.subarray(at, at + location.length);
-      const chunk = checkRecord(record, hash);
+      // Elsewhere a guess may point into a chunk, whose data can imitate any record.
+      const chunk: Buffer | undefined =
+        isGuessed && !followsRecord ? undefined : checkRecord(record, hash);
+      followsRecord = chunk !== undefined;
       chunks[n] = chunk ?? "damaged";
       if (chunk === undefined) {
         this.#packs.drop(pack);
@@ -157,7 +162,8 @@ export class StoredChunks {
 
   /**
    * The chunks of a large file mostly follow each other in a pack. If the first and the last record
-   * are exactly that far apart, the others need no lookup: their headers show a wrong guess.
+   * are exactly that far apart, the others need no lookup. A guess counts only directly behind an
+   * intact record.
    */
   async #locateRun(records: readonly WantedRecord[]): Promise<void> {
     const ends = records.filter((_, at) => at === 0 || at === records.length - 1);
@@ -171,6 +177,7 @@ export class StoredChunks {
     if (!isRun) return this.#locateEach(between);
     for (const record of between) {
       record.location = { pack, offset: guessOffset(record.n), length: MAX_RECORD_BYTES };
+      record.isGuessed = true;
     }
   }
 
