@@ -151,6 +151,18 @@ test("a connection with a wrong token or a wrong length is closed", async () => 
   await expect(forwarder.findAddress("b")).rejects.toThrow("sandbox b is in no network");
 });
 
+test("connections without a token displace each other, and no link", async () => {
+  addPort("a", 1);
+  addPort("b", 2);
+  const early = await openLink("a");
+  const { path } = await forwarder.findAddress("a");
+  const silent = Array.from({ length: 300 }, () => connect({ path }).resume());
+  await vi.waitFor(() => expect(silent.filter(({ closed }) => closed)).toHaveLength(44));
+  (await openLink("b")).send(packet(2, 1, "late"));
+  await early.expectReceived("late");
+  for (const socket of silent) socket.destroy();
+});
+
 test("the thread ends without ports, and the next one has all settings", async () => {
   forwarder.setRoutes("lan", new Map([[7, "far"]]));
   addPort("a", 1);

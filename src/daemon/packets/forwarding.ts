@@ -42,6 +42,9 @@ const readAddress = (message: Uint8Array, at: number): number | undefined =>
 
 const ignore = (): void => undefined;
 
+/** Every local user can connect, and a link sends its token at once. */
+const MAX_WITHOUT_TOKEN = 256;
+
 export class Forwarding {
   readonly #clock: Clock;
   readonly #client: ForwarderClient;
@@ -50,6 +53,8 @@ export class Forwarding {
   /** By the network's id and the address. */
   readonly #byAddress = new Map<string, Port>();
   readonly #routes = new Map<string, ReadonlyMap<number, string>>();
+  /** The oldest first. */
+  readonly #withoutToken = new Set<Socket>();
   #held: readonly string[] = [];
 
   constructor(clock: Clock, client: ForwarderClient) {
@@ -105,10 +110,14 @@ export class Forwarding {
   #accept(socket: Socket): void {
     const reader = new MessageReader(SWITCH_MESSAGE_BYTES);
     const timer = this.#clock.after(TOKEN_MS, () => socket.destroy());
+    const [oldest] = this.#withoutToken.add(socket);
+    if (oldest !== undefined && this.#withoutToken.size > MAX_WITHOUT_TOKEN)
+      this.#withoutToken.delete(oldest.destroy());
     let port: Port | undefined;
     const onMessage = (message: Uint8Array): void => {
       if (port !== undefined) return this.#take(port, message);
       timer.cancel();
+      this.#withoutToken.delete(socket);
       port = this.#byToken.get(Buffer.from(message).toString("latin1", SWITCH_LENGTH_BYTES));
       if (port === undefined) return void socket.destroy();
       port.link?.destroy();
@@ -124,6 +133,7 @@ export class Forwarding {
     });
     socket.once("close", () => {
       timer.cancel();
+      this.#withoutToken.delete(socket);
       if (port?.link === socket) port.link = undefined;
     });
   }
