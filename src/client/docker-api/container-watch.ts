@@ -241,7 +241,10 @@ export class ContainerWatch {
           ? this.#takeDeletion(id, sandbox.end)
           : this.#takeEvent(id, sandbox),
       );
-      if (!isDone) await this.refresh(id);
+      if (isDone) return;
+      await this.refresh(id);
+      // The end of a wait may have added the id meanwhile, and no further event would remove it.
+      if (data["deleted"] === true) this.#deleted.delete(id);
     };
     // Only a new sandbox has this status in an event, and another event follows.
     if (sandbox.status === "STARTING") return;

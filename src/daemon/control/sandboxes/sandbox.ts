@@ -292,8 +292,6 @@ export class Sandbox implements SandboxModel {
     const next = events.reduce((version, event) => this.#transition(version, event), before);
     this.#isUnsaved ||= !isEqual(toStored(before), toStored(next));
     this.#enter(before, next);
-    // Its deletion follows at once, and removes the row. If that fails, the next refresh saves it.
-    if (before.info.status !== "STOPPED" && awaitsDeletion(next.info)) return next.info;
     await this.save().catch((err: unknown) => {
       this.#deps.log.warn("the sandbox's row could not be updated", { sandbox_id: this.id, err });
     });
@@ -394,9 +392,6 @@ const READING_FIELDS = ["status", "pid", "asleep_since"] as const;
 
 const isEqual = (a: SandboxInfo | undefined, b: SandboxInfo | undefined): boolean =>
   a?.status === b?.status && isDeepStrictEqual(a, b);
-
-const awaitsDeletion = ({ status, delete_when, stop_keeps }: SandboxInfo): boolean =>
-  status === "STOPPED" && delete_when !== undefined && stop_keeps !== true;
 
 const toStored = (model: SandboxModel): SandboxInfo | undefined =>
   isListed(model.state) ? toStoredInfo(model) : undefined;

@@ -265,8 +265,12 @@ export function createWorkerDriver(
     measure: (id) => assignments.use(id, ({ driver }) => driver.measure(id)),
     measureSave: (id) => assignments.use(id, ({ driver }) => driver.measureSave(id)),
     takeTraffic: (id) => assignments.use(id, ({ driver }) => driver.takeTraffic(id)),
-    takeChangedTraffic: async () =>
-      (await pool.useAll(({ driver }) => driver.takeChangedTraffic())).flat(),
+    // Reading resets the counters, so one worker's death must not discard the others' results.
+    async takeChangedTraffic() {
+      const take = async ({ remote }: VmWorker) =>
+        (await remote?.driver.takeChangedTraffic().catch(() => undefined)) ?? [];
+      return (await Promise.all(pool.workers.map(take))).flat();
+    },
 
     list: () => pool.list(({ list }) => list()),
     paused: () => pool.list(({ driver }) => driver.paused()),

@@ -110,7 +110,7 @@ describe("the catalog", () => {
     expect(batches).toBeLessThanOrEqual(3);
   });
 
-  it("gets the end of a sandbox whose deletion has not followed it", async () => {
+  it("has the end of a sandbox before its deletion begins, because no file has the exit code", async () => {
     await run({ sandbox_id: "one", delete_when: "stopped" });
     setup.fake.sandboxes.delete("one");
     await setup.node.sandboxes.refresh();
