@@ -58,7 +58,7 @@ export class Cluster {
       const dataDir = join(cluster.dir, node);
       // Warm pools on all nodes would take much of the processors.
       const pool = node === NODES[0] ? ["--sandbox-pool-size", "auto"] : [];
-      // The other nodes have the host's default, which is one worker on up to seven cores.
+      // The other nodes have the host's default, which is one worker on up to 15 cores.
       const workers = node === NODES[0] && { TEMPLATECENTER_VM_WORKERS: "3" };
       cluster.daemons.set(
         node,

@@ -328,7 +328,7 @@ export const configSchema = z.strictObject({
     .describe("guests booted concurrently; the default grows with a host above eight cores"),
   vm_workers: count(1, 64)
     .default(1)
-    .describe("threads that run VMs; the default is one for every four cores, and at most 32"),
+    .describe("threads that run VMs; the default is one for every eight cores, and at most 32"),
   on_demand_builds: z
     .enum(["off", "on"])
     .default("off")

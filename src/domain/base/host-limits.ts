@@ -37,7 +37,7 @@ export function findConcurrency(cores: number) {
     sleeps: scale(2, 1 / 8, 16),
     merges: scale(2, 1 / 8, 16),
     /** Threads that run VMs. A start keeps one busy for a fraction of what it costs in QEMU. */
-    vmWorkers: scale(1, 1 / 4, 32),
+    vmWorkers: scale(1, 1 / 8, 32),
     /** The threads of libuv, which serve files, the catalog's flushes and name lookups. */
     poolThreads: scale(4, 1 / 2, 64),
     /** They start one by one, as guests come. */

@@ -8,7 +8,7 @@ import { afterAll, afterEach, beforeAll, expect } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../../support/daemon.ts";
 import { startWebDaemon } from "../../support/guest-daemon.ts";
 
-const PRELOAD = fileURLToPath(new URL("./crash-workers.cjs", import.meta.url));
+const PRELOAD = fileURLToPath(new URL("./crash-workers.mjs", import.meta.url));
 const CRASH_FILE = join(tmpdir(), `tc-crash-${randomUUID()}`);
 const DEATH = "a thread that runs VMs has ended; another one takes its sandboxes";
 

@@ -96,26 +96,27 @@ export function noteExit(context: SandboxContext, sandbox: Sandbox, pid: number)
   });
 }
 
+/** Leaves out the lists of sandboxes without a process, unless one of these sandboxes needs them. */
+async function surveyFor(context: SandboxContext, infos: readonly SandboxInfo[]) {
+  // Paused sandboxes are also listed for a sandbox with a note, whose files may have been repaired.
+  const paused = infos.some((info) => isSaved(info) || info.note !== undefined);
+  const ended = infos.some(({ status, note }) => status === "STOPPED" && note !== undefined);
+  const sightings = await surveyHost(context, { paused, ended });
+  const isMissing = (info: SandboxInfo) => hasProcess(info) && !sightings.has(info.sandbox_id);
+  if (paused || !infos.some(isMissing)) return sightings;
+  // The driver may have completed a pause without reporting it. An exit would drop that memory.
+  const saved = (await context.driver.paused()).map(
+    (found) => [found.sandboxId, { kind: "paused", found }] as const,
+  );
+  return new Map<string, Sighting>([...saved, ...sightings]);
+}
+
 /** Updates the sandboxes on which no operation runs. */
 export async function refreshSandboxes(context: SandboxContext): Promise<void> {
   const { registry, refs } = context;
   const idle = registry.listed().filter(({ operation }) => operation === undefined);
   const infos = idle.map(({ info }) => info);
-  const scope = {
-    // Paused sandboxes are also listed for a sandbox with a note, whose files may have been
-    // repaired.
-    paused: infos.some((info) => isSaved(info) || info.note !== undefined),
-    ended: infos.some(({ status, note }) => status === "STOPPED" && note !== undefined),
-  };
-  const survey = async () => {
-    const found = await surveyHost(context, scope);
-    // The driver may have completed a pause that it has not reported. An exit would drop that memory.
-    const isMissed = (info: SandboxInfo) => hasProcess(info) && !found.has(info.sandbox_id);
-    return scope.paused || !infos.some(isMissed)
-      ? found
-      : surveyHost(context, { ...scope, paused: true });
-  };
-  const sightings = await survey().catch(async (error: unknown) => {
+  const sightings = await surveyFor(context, infos).catch(async (error: unknown) => {
     // Without the driver's list it is unknown which sandboxes run, so no ref is released.
     await refs.fail(`the driver could not be queried: ${errorText(error)}`, "driver");
     throw error;

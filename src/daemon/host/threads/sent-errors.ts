@@ -23,7 +23,8 @@ function listFields(error: Error): Record<string, unknown> {
   // A DOMException has these two as getters.
   const { name, code } = error as NodeJS.ErrnoException;
   const fields: Record<string, unknown> = {};
-  for (const [key, value] of Object.entries({ ...error, name, code, cause: error.cause })) {
+  const others = Object.entries({ name, code, cause: error.cause });
+  for (const [key, value] of [...Object.entries(error), ...others]) {
     if (value === undefined || value instanceof Error) continue;
     try {
       fields[key] = typeof value === "string" ? value : structuredClone(value);
@@ -64,7 +65,7 @@ export class SentErrors {
     const { name, cause: plainCause, ...own } = fields;
     const inner = cause === undefined ? plainCause : this.decode(cause);
     const options = inner === undefined ? undefined : { cause: inner };
-    const error = Reflect.construct(Error, [message, options], CLASSES[kind]) as Error;
+    const error: Error = Reflect.construct(Error, [message, options], CLASSES[kind]);
     Object.assign(error, own, { stack }, name === error.name ? {} : { name });
     this.#received.set(error, id);
     return error;

@@ -39,7 +39,7 @@ export class ThreadUsers implements KeyUsers {
   }
 
   async awaitUsers(key: string): Promise<void> {
-    await Promise.all(this.#users.get(key) ?? []);
+    await Promise.all([...(this.#users.get(key) ?? [])]);
   }
 }
 

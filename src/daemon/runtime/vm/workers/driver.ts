@@ -41,7 +41,11 @@ async function withTurn<T>(
     turn?.then((endTurn) => endTurn()).catch(() => undefined);
     turn = undefined;
   };
-  return start({ take: async () => void (await (turn = awaitTurn())), end }).finally(end);
+  const take = async (): Promise<void> => {
+    turn = awaitTurn();
+    await turn;
+  };
+  return start({ take, end }).finally(end);
 }
 
 /** The recovery after a worker's death removes the files of its exports. */
@@ -148,7 +152,9 @@ const routeDisks = (pool: WorkerPool): DriverDisks => ({
     pool.useAll(({ driver }) => driver.disks.takeSizeChanges(options)).then(joinChanges),
   takeGuestChanges: (options) =>
     pool.useAll(({ driver }) => driver.disks.takeGuestChanges(options)).then(joinChanges),
-  stop: async (...args) => void (await pool.useAll(({ driver }) => driver.disks.stop(...args))),
+  async stop(...args) {
+    await pool.useAll(({ driver }) => driver.disks.stop(...args));
+  },
 });
 
 function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {

@@ -123,7 +123,7 @@ export class ServedDriver {
   makeSnapshot: VmDriver["makeSnapshot"] = (input, options = {}) => {
     const send: ((line: string) => unknown) | undefined = options.onLog;
     let unread = 0;
-    const onRead = () => void unread--;
+    const onRead = () => unread--;
     const onLog = (line: string): void => {
       if (unread >= MAX_UNREAD_LINES) return;
       unread++;

@@ -51,7 +51,10 @@ export class RemoteLocks implements SharedLocks {
   async run<T>(key: string, work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
     // The result stays in this thread, and an error keeps its class.
     let result: Promise<T> | undefined;
-    const hold = async () => void (await Promise.allSettled([(result = (async () => work())())]));
+    const hold = async (): Promise<void> => {
+      result = (async () => work())();
+      await result.catch(() => undefined);
+    };
     await this.#locks.run(key, hold, signal);
     return result as Promise<T>;
   }

@@ -53,7 +53,7 @@ export class WarmShares<W extends Worker> {
       if (snapshot.dir === snapshotDir) this.#groups.delete(key);
     }
     // The warm VMs of a worker that dies meanwhile end as well.
-    const drop = ({ remote }: W) => remote?.driver.dropWarmVms(snapshotDir).catch(ignore);
+    const drop = async ({ remote }: W) => remote?.driver.dropWarmVms(snapshotDir).catch(ignore);
     await Promise.all(this.#workers.map(drop));
   }
 

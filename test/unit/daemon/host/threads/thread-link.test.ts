@@ -50,7 +50,7 @@ test("an error keeps its class, code, details and causes", async () => {
   const { remote } = connect({
     async fail() {
       const missing = await readFile("/nonexistent/sandboxes/a/state").catch(
-        (error: Error) => error,
+        (error: unknown) => error,
       );
       const cause = new DamagedFile("/data/sandboxes/a/state", "is missing", missing);
       throw new AppError("restore_failed", "a failed", { meta: { hint: "retry" }, cause });
@@ -160,7 +160,10 @@ test("an object that is sent again during its release stays", () => {
 });
 
 test("an object of a class is refused, because it would lose its methods", async () => {
-  const { remote } = connect({ take: (_value: unknown) => 1, give: () => new URL("file:///") });
+  const { remote } = connect({
+    take: (value: unknown) => typeof value,
+    give: () => new URL("file:///"),
+  });
   await expect(remote.take(new URL("file:///"))).rejects.toThrow("this URL cannot be sent");
   await expect(remote.give()).rejects.toThrow("this URL cannot be sent");
 });

@@ -1,7 +1,7 @@
 // Loaded into each thread of a daemon. It ends VM workers by an uncaught error: all at SIGALRM, or
 // the next worker that renames something to a path which matches the pattern in CRASH_FILE.
-const fs = require("node:fs");
-const { BroadcastChannel, isMainThread, workerData } = require("node:worker_threads");
+import fs from "node:fs";
+import { BroadcastChannel, isMainThread, workerData } from "node:worker_threads";
 
 const isVmWorker = workerData?.setup?.vms !== undefined;
 const crash = () => {
