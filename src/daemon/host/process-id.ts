@@ -5,7 +5,6 @@
 import { readFileSync } from "node:fs";
 import { readFile, readdir, readlink, realpath } from "node:fs/promises";
 import type { Clock } from "../../domain/index.ts";
-import { readSmallFile } from "./effects/small-reads.ts";
 
 export interface ProcessId {
   readonly pid: number;
@@ -22,7 +21,7 @@ const GONE = ["ENOENT", "ESRCH"];
  *   process may then well be alive
  */
 export async function startTicks(pid: number): Promise<string | undefined> {
-  return readSmallFile(`/proc/${pid}/stat`).then(parseStartTicks, rethrowUnlessGone);
+  return readFile(`/proc/${pid}/stat`, "utf8").then(parseStartTicks, rethrowUnlessGone);
 }
 
 function rethrowUnlessGone(error: unknown): undefined {
