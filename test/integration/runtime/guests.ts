@@ -2,7 +2,7 @@
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, expect } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, onTestFinished } from "vitest";
 import { linkOrCopy } from "../../../src/daemon/host/effects/file-copy.ts";
 import type { DiskServer } from "../../../src/daemon/runtime/nbd/disk-server.ts";
 import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
@@ -193,5 +193,6 @@ export async function shell(driver: RuntimeDriver, sandboxId: string, line: stri
 export async function warmBase(driver: RuntimeDriver, guest: GuestSpec): Promise<void> {
   const options = { signal: new AbortController().signal, beforeBoot: () => Promise.resolve() };
   const kind = await driver.prepareBase!(guest, options);
+  onTestFinished(() => driver.warm(kind.snapshot, kind.guest, 0));
   await driver.warm(kind.snapshot, kind.guest, 1);
 }
