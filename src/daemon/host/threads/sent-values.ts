@@ -36,7 +36,7 @@ function isPlain(value: object): boolean {
 
 /** Their content must be plain data. */
 const isCloned = (value: object): boolean =>
-  value instanceof Map || value instanceof Set || value instanceof SharedArrayBuffer;
+  [Map, Set, Date, SharedArrayBuffer].some((type) => value instanceof type);
 
 function toSentBytes(source: Uint8Array, options: SplitOptions<unknown>): SentBytes {
   const isLarge = source.length >= MIN_TRANSFER_BYTES;

@@ -6,7 +6,7 @@
  * - as results: functions, asynchronous iterables and promises
  * - as either: objects that are marked with `expose`
  *
- * A function always returns a promise in the other thread.
+ * A function always returns a promise in the other thread. Other objects of classes cannot be used there.
  */
 import type { MessagePort } from "node:worker_threads";
 import { HeldObjects, OfferedObjects } from "./references.ts";
@@ -14,11 +14,13 @@ import { RemoteIterator, ServedIterable } from "./remote-iterator.ts";
 import { Exposed, type Remote } from "./remote.ts";
 import { SentErrors, type SentError } from "./sent-errors.ts";
 import { joinValue, splitValue, type SentValue } from "./sent-values.ts";
+import { createUnusable } from "./unusable.ts";
 
 type Part =
   | { readonly kind: "error"; readonly error: SentError }
   | { readonly kind: "object" | "promise"; readonly id: number }
   | { readonly kind: "function" | "iterable"; readonly id: number; readonly isLasting: boolean }
+  | { readonly kind: "unusable"; readonly name: string }
   | { readonly kind: "signal"; readonly abort?: { readonly reason: Value } };
 
 /** The names that lead from an object to one of its methods. */
@@ -214,7 +216,7 @@ export class ThreadLink {
       this.#respond(id, value);
       return { kind: "promise", id };
     }
-    throw new TypeError(`this ${value.constructor.name} cannot be sent to another thread`);
+    return { kind: "unusable", name: value.constructor.name };
   }
 
   #offer(target: object, scope: Scope | undefined) {
@@ -244,6 +246,8 @@ export class ThreadLink {
     switch (part.kind) {
       case "error":
         return this.#errors.decode(part.error);
+      case "unusable":
+        return createUnusable(part.name);
       case "object":
         return this.#held.receive(part.id, () => this.#createProxy(part.id));
       case "function": {

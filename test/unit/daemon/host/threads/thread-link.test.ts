@@ -159,13 +159,16 @@ test("an object that is sent again during its release stays", () => {
   expect(offered.find(id)).toBeUndefined();
 });
 
-test("an object of a class is refused, because it would lose its methods", async () => {
+test("an object of a class may be present in a value, and only its use is an error", async () => {
+  const file = { name: "state", url: new URL("file:///state") };
   const { remote } = connect({
-    take: (value: unknown) => typeof value,
-    give: () => new URL("file:///"),
+    copy: (given: typeof file) => ({ ...given }),
+    use: (given: typeof file) => given.url.href,
+    print: (given: typeof file) => JSON.stringify(given),
   });
-  await expect(remote.take(new URL("file:///"))).rejects.toThrow("this URL cannot be sent");
-  await expect(remote.give()).rejects.toThrow("this URL cannot be sent");
+  expect((await remote.copy(file)).name).toBe("state");
+  expect(await remote.print(file)).toBe('{"name":"state","url":"[URL]"}');
+  await expect(remote.use(file)).rejects.toThrow("this URL cannot be used in another thread");
 });
 
 test("closing fails this side's calls, and aborts those that it serves", async () => {
