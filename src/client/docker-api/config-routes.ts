@@ -1,6 +1,7 @@
 /** Routes that create a container, and change its configuration. */
 import { ANY_NODE, type ImageInfo } from "../../domain/index.ts";
 import { toHostFolder } from "../sandboxes/mounts.ts";
+import { applyPolicy } from "../sandboxes/policy.ts";
 import { isBindVolume, toBind } from "./bind-volumes.ts";
 import {
   type ContainerConfig,
@@ -106,7 +107,7 @@ async function startSandbox(
     binds: mounts.binds,
   });
   const limits = toLimits(given.HostConfig);
-  const body = {
+  const body = await applyPolicy(client, engine.policy, {
     ...request,
     platform: findPlatform(call),
     name: name || undefined,
@@ -121,7 +122,7 @@ async function startSandbox(
     labels: Labels,
     owner: OWNER,
     client_data: formatClientData(data),
-  };
+  });
   const sandbox = await client
     .call("POST /v1/sandboxes", { body, signal: call.signal, silenceMs: 0 })
     .catch(nameConflict(name));

@@ -1,6 +1,7 @@
 /** What the routes of docker-api share. */
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
+import type { SandboxPolicy } from "../sandboxes/policy.ts";
 import type { Attachment } from "./attachments.ts";
 import { ContainerWatch } from "./container-watch.ts";
 import { Containers } from "./containers.ts";
@@ -16,6 +17,7 @@ export interface Engine {
   readonly project: string | undefined;
   /** For containers and builds that choose none. */
   readonly size: { readonly cpus?: string; readonly memory?: string };
+  readonly policy: SandboxPolicy;
   readonly containers: Containers;
   readonly signatures: Signatures;
   readonly folders: ServedFolders;

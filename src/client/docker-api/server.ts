@@ -99,7 +99,7 @@ async function listen(server: Server, path: string): Promise<void> {
 
 /** Resolves when a signal ends the service. Containers keep running. */
 export async function serveEngine(
-  deps: Pick<Engine, "io" | "client" | "version" | "size">,
+  deps: Pick<Engine, "io" | "client" | "version" | "size" | "policy">,
   path: string,
   onReady: () => void,
 ): Promise<void> {

@@ -6,6 +6,7 @@ import { errorText, isAppError, parseSecretUse } from "../../domain/index.ts";
 import { toContainerRequest } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import { listAll } from "../api/pages.ts";
+import { type SandboxPolicy, applyPolicy } from "../sandboxes/policy.ts";
 import { forwardSocket } from "../sandboxes/port-tunnel.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
@@ -20,6 +21,7 @@ export interface McpFlags {
   readonly image: string;
   readonly keep?: boolean;
   readonly name?: string;
+  readonly policy: SandboxPolicy;
 }
 
 interface WantedSandbox {
@@ -89,12 +91,12 @@ export class McpSession {
       : undefined;
     // The agent starts its own commands, and the image's command does not run.
     const { main: _main, ...fields } = toContainerRequest(target, size);
-    const request = {
+    const request = await applyPolicy(this.client, this.#flags.policy, {
       ...fields,
       env: wanted.env,
       egress,
       owner: chooseOwner(this.#identity, keep === true),
-    };
+    });
     const start = (timeout_s?: number) =>
       this.client.call("POST /v1/sandboxes", {
         body: { ...request, timeout_s },

@@ -7,6 +7,7 @@ import { startInBackground, withoutDetach } from "../kit/background.ts";
 import type { CliContext } from "../kit/context.ts";
 import { type CliIo, ExitCode } from "../../../client/api/io.ts";
 import { mebibytes } from "../kit/quantities.ts";
+import { type PolicyFlags, addPolicyFlags, readPolicy } from "../sandboxes/policy-flags.ts";
 import { type SizeFlags, processors, toSizeFields } from "../sandboxes/sandbox-size.ts";
 import { withCallOptions } from "../../../client/api/client.ts";
 
@@ -26,15 +27,16 @@ async function detach(io: CliIo, logPath: string): Promise<void> {
 /** docker's clients have their own time limits, and a burst of starts can take minutes. */
 const SILENCE_MS = 600_000;
 
+type Flags = SizeFlags & PolicyFlags & { socket: string; detach?: boolean };
+
 export function registerDockerApi(program: Command, context: CliContext): void {
-  program
-    .command("docker-api")
+  addPolicyFlags(program.command("docker-api"))
     .description("serve docker's Engine API on this machine; each container is a sandbox")
     .requiredOption("--socket <path>", "the Unix socket, which only this user may open")
     .option("--detach", "continue in the background")
     .option("--cpus <number>", "processors of containers and builds that choose none", processors)
     .option("--memory <size>", "memory of containers and builds that choose none", mebibytes)
-    .action(async (flags: SizeFlags & { socket: string; detach?: boolean }, command: Command) => {
+    .action(async (flags: Flags, command: Command) => {
       const { io } = context;
       const path = resolve(flags.socket);
       if (Buffer.byteLength(path) > MAX_SOCKET_BYTES)
@@ -43,13 +45,14 @@ export function registerDockerApi(program: Command, context: CliContext): void {
       const { serveEngine } = await import("../../../client/docker-api/server.ts");
       const onReady = () =>
         io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
-      await context.withClient(command, (client) =>
+      await context.withClient(command, async (client) =>
         serveEngine(
           {
             io,
             client: withCallOptions(client, { silenceMs: SILENCE_MS }),
             version: program.version() ?? "",
             size: toSizeFields(flags),
+            policy: await readPolicy(client, flags),
           },
           path,
           onReady,

@@ -1,7 +1,7 @@
 /**
  * `sandbox egress` and `sandbox requests`, and the options for HTTP rules and an upstream proxy.
  */
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { formatEgress, parseSecretUse } from "../../../domain/core.ts";
 import type { EgressRequest, HttpRule, LoggedRequest, SandboxInfo } from "../../../domain/index.ts";
@@ -36,13 +36,15 @@ function ruleFlag(text: string, earlier: HttpRule[] = []): HttpRule[] {
   ];
 }
 
+export const httpRuleOption = (): Option =>
+  new Option(
+    "--http <rule>",
+    "'allow|deny [METHODS] HOST[/PATH] [HEADER: VALUE]'; the first match decides (repeat)",
+  ).argParser(ruleFlag);
+
 export const addEgressFlags = (command: Command): Command =>
   command
-    .option(
-      "--http <rule>",
-      "'allow|deny [METHODS] HOST[/PATH] [HEADER: VALUE]'; the first match decides (repeat)",
-      ruleFlag,
-    )
+    .addOption(httpRuleOption())
     .option("--proxy <url>", "HTTP or SOCKS5 proxy for its TCP connections");
 
 /** Undefined without any of the options. */

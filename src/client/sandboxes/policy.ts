@@ -1,0 +1,153 @@
+/**
+ * What the owner of `docker-api` or `mcp` allows its sandboxes. The server has the owner's token,
+ * so the daemon cannot tell the owner from the server's clients, and the server must refuse.
+ */
+import { AppError, isAppError } from "../../domain/core.ts";
+import {
+  type HttpRule,
+  type NetworkConfig,
+  type SandboxInfo,
+  type SecretUse,
+  listSecretReferences,
+  toSecretVariable,
+} from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
+import type { StartRequest } from "./creation.ts";
+
+type Egress = NonNullable<StartRequest["egress"]>;
+type Rule = NonNullable<Egress["rules"]>[number];
+type Network = NonNullable<StartRequest["network"]>;
+
+/** An absent field restricts nothing. */
+export interface SandboxPolicy {
+  /** Each sandbox gets these, and may have no others. */
+  readonly secrets?: readonly SecretUse[] | undefined;
+  readonly rules?: readonly HttpRule[] | undefined;
+  /** Everything else is denied. */
+  readonly allowOut?: readonly string[] | undefined;
+}
+
+export const isRestrictive = ({ secrets, rules, allowOut }: SandboxPolicy): boolean =>
+  (secrets ?? rules ?? allowOut) !== undefined;
+
+export const allowsSecret = ({ secrets }: SandboxPolicy, name: string): boolean =>
+  secrets?.some((one) => one.name.toLowerCase() === name.toLowerCase()) ?? true;
+
+export const toPolicyNetwork = ({ allowOut }: SandboxPolicy): NetworkConfig | undefined =>
+  allowOut && { allow_internet_access: false, allow_out: [...allowOut] };
+
+/** The API hides the values of a rule's headers, so its name tells which secrets they have. */
+export const toPolicyRules = ({ rules }: SandboxPolicy): HttpRule[] | undefined =>
+  rules?.map((rule, index) => {
+    const secrets = listSecretReferences(rule).join();
+    return secrets === "" ? rule : { ...rule, name: `#${index + 1} ${secrets}`.slice(0, 128) };
+  });
+
+const toRuleKey = ({ action, methods, scheme, host, path, headers, name }: Rule): string =>
+  JSON.stringify([action, methods, scheme, host, path, headers && [name, Object.keys(headers)]]);
+
+/** Further denials only narrow the policy's rules, and so does any rule after them. */
+function hasPolicyRules(policy: SandboxPolicy, rules: readonly Rule[] = []): boolean {
+  const missing = (toPolicyRules(policy) ?? []).map(toRuleKey);
+  for (const rule of rules) {
+    if (toRuleKey(rule) === missing[0]) missing.shift();
+    else if (rule.action === "allow" && missing.length > 0) return false;
+    // The header may have any secret.
+    else if (rule.headers !== undefined && policy.secrets !== undefined) return false;
+  }
+  return missing.length === 0;
+}
+
+const hasPolicyNetwork = ({ allowOut }: SandboxPolicy, network: Network = {}): boolean =>
+  allowOut === undefined ||
+  (network.allow_internet_access === false &&
+    (network.allow_out ?? []).every((rule) => allowOut.includes(rule)));
+
+function findSecretExcess(policy: SandboxPolicy, { secrets = [] }: Egress = {}) {
+  const other = secrets.find(({ name }) => !allowsSecret(policy, name));
+  return other && `has the secret ${other.name}, which this server's --secret does not name`;
+}
+
+function findRuleExcess(policy: SandboxPolicy, { rules }: Egress = {}) {
+  if (hasPolicyRules(policy, rules)) return undefined;
+  return policy.rules === undefined
+    ? "has an HTTP rule that may add a secret which this server's --secret does not name"
+    : "has other HTTP rules than this server's --http";
+}
+
+type Access = Pick<SandboxInfo, "egress" | "network" | "inherited_network" | "suspended_network">;
+
+/** Says what a sandbox may do beyond the policy, as the rest of a sentence about it. */
+export function findPolicyExcess(policy: SandboxPolicy, sandbox: Access): string | undefined {
+  // Suspended rules return when the sandbox joins a network with a way out.
+  const networks = [
+    sandbox.suspended_network ?? sandbox.network,
+    ...(sandbox.inherited_network ?? []),
+  ];
+  return (
+    findSecretExcess(policy, sandbox.egress) ??
+    findRuleExcess(policy, sandbox.egress) ??
+    (networks.some((network) => hasPolicyNetwork(policy, network))
+      ? undefined
+      : "may reach more than this server's --allow-out")
+  );
+}
+
+/**
+ * For a sandbox that exists: an earlier server, or another one, may have allowed it more.
+ * @param subject such as "sandbox web"
+ * @throws AppError forbidden
+ */
+export function assertWithinPolicy(policy: SandboxPolicy, sandbox: Access, subject: string): void {
+  const excess = findPolicyExcess(policy, sandbox);
+  if (excess !== undefined) throw new AppError("forbidden", `${subject} ${excess}`);
+}
+
+/** A snapshot gives its secrets and rules to each sandbox. A template has none. */
+async function readSnapshotEgress(client: Client, id: string): Promise<Egress | undefined> {
+  try {
+    const { create_request } = await client.call("GET /v1/snapshots/{id}", {
+      params: { id },
+      query: { include_request: true },
+    });
+    return create_request?.egress;
+  } catch (error) {
+    if (isAppError(error, "snapshot_not_found")) return undefined;
+    throw error;
+  }
+}
+
+/**
+ * Gives a new sandbox the policy's secrets and rules. The request may close the network further,
+ * and name the policy's secrets for further variables.
+ * @param request names its template or snapshot by id
+ * @throws AppError forbidden if the request or its snapshot has more than the policy allows
+ */
+export async function applyPolicy<Request extends StartRequest>(
+  client: Client,
+  policy: SandboxPolicy,
+  request: Request,
+): Promise<Request> {
+  const { egress, network, template_id: id } = request;
+  const limited = hasPolicyNetwork(policy, network)
+    ? request
+    : { ...request, network: toPolicyNetwork(policy) };
+  if ((policy.secrets ?? policy.rules) === undefined) return limited;
+
+  const asked =
+    findSecretExcess(policy, egress) ?? (egress?.rules && findRuleExcess(policy, egress));
+  if (asked !== undefined) throw new AppError("forbidden", `the new sandbox ${asked}`);
+  const saved = await readSnapshotEgress(client, id);
+  // Equal rules are not sent again, because the role use may not replace a snapshot's denials.
+  const keepsRules = saved !== undefined && hasPolicyRules(policy, saved.rules);
+  const rules = egress?.rules ?? (keepsRules && !egress?.proxy ? undefined : toPolicyRules(policy));
+  const kept =
+    findSecretExcess(policy, saved) ?? (rules ? undefined : findRuleExcess(policy, saved));
+  if (kept !== undefined) throw new AppError("forbidden", `snapshot ${id} ${kept}`);
+
+  const uses = [...(policy.secrets ?? []), ...(egress?.secrets ?? [])];
+  const secrets = [...new Map(uses.map((use) => [toSecretVariable(use), use])).values()];
+  // Without either, the sandbox needs no proxy.
+  if (secrets.length === 0 && rules === undefined) return limited;
+  return { ...limited, egress: { ...egress, secrets, rules } };
+}
