@@ -4446,6 +4446,8 @@ export type LoggedRequest = {
   secrets: Array<string>;
   /** why the proxy has refused the request, or could not pass it on */
   error?: string;
+  /** how the proxy has changed the response: `decompressed`, `masked` */
+  response_changes?: Array<string>;
 };
 
 export type Move = {

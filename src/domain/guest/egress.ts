@@ -189,5 +189,9 @@ export const loggedRequestSchema = z.object({
     .string()
     .optional()
     .describe("why the proxy has refused the request, or could not pass it on"),
+  response_changes: z
+    .array(z.string())
+    .optional()
+    .describe("how the proxy has changed the response: `decompressed`, `masked`"),
 });
 export type LoggedRequest = z.infer<typeof loggedRequestSchema>;

@@ -54,7 +54,12 @@ const requestRow = (request: LoggedRequest, now: number): Html =>
       ${request.status || "No response"}
       <div class="sub">${request.error ?? ""}</div>
     </td>
-    <td>${formatSize(request.sent_bytes)} out, ${formatSize(request.received_bytes)} in</td>
+    <td>
+      ${formatSize(request.sent_bytes)} out, ${formatSize(request.received_bytes)} in
+      <div class="sub">
+        ${request.response_changes ? `Response ${request.response_changes.join(" and ")}` : ""}
+      </div>
+    </td>
     <td>${request.rule ?? ""}</td>
     <td>${request.secrets.join(", ")}</td>
     <td class="num">${timeAgo(request.time, now)}</td>

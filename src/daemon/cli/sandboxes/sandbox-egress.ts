@@ -68,7 +68,10 @@ export function egressRows({ egress }: SandboxInfo): [string, string][] {
 
 const requestTable = (items: readonly LoggedRequest[]): string =>
   table(
-    ["TIME", "METHOD", "HOST", "PATH", "STATUS", "SENT", "RECEIVED", "RULE", "SECRETS", "ERROR"],
+    [
+      ...["TIME", "METHOD", "HOST", "PATH", "STATUS", "SENT", "RECEIVED", "RULE", "SECRETS"],
+      ...["ERROR", "CHANGED"],
+    ],
     items.map((one) =>
       [
         one.time,
@@ -81,6 +84,7 @@ const requestTable = (items: readonly LoggedRequest[]): string =>
         one.rule ?? "",
         one.secrets.join(),
         one.error ?? "",
+        one.response_changes?.join() ?? "",
       ].map(String),
     ),
   );
