@@ -34,6 +34,8 @@ export * from "./image/packages.ts";
 export * from "./image/registry-wait.ts";
 export * from "./guest/capabilities.ts";
 export * from "./guest/guest-groups-text.ts";
+export * from "./guest/http-rule-checks.ts";
+export * from "./guest/http-rule-text.ts";
 export * from "./guest/network-text.ts";
 export * from "./guest/limits-text.ts";
 export * from "./guest/probe-defaults.ts";

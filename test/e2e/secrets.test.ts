@@ -34,3 +34,21 @@ test("a sandbox uses a secret that no memory, disk, log or backup has", async ()
   expect(daemon.output).not.toContain(VALUE);
   await cli(daemon, "sandbox resume one");
 });
+
+test("a secret's rules hold in a sandbox whose own rules allow everything", async () => {
+  const { host } = web;
+  const request = (path: string) => sh(requestFromGuest(web.port, "Authorization: $API_KEY", path));
+  await attempt("secret update api-key --http", [`deny ${host}/*/billing`]);
+  expect(await attempt("sandbox egress one --http", ["allow *"])).toContain(
+    `removed the rule 'deny ${host}/admin/*'`,
+  );
+  expect(await request("/v1/Billing/")).toContain("the rule #1 of the secret api-key denies");
+  expect(await request("/v1/models")).toContain("got ****");
+  expect(web.seen.slice(-2).map(({ url }) => url)).toEqual(["/", "/v1/models"]);
+  expect(await attempt(`sandbox egress one --check GET https://${host}/v1/billing`)).toContain(
+    `request: denied\nrule: api-key#1 deny ${host}/*/billing\n`,
+  );
+  expect(await attempt("secret info api-key")).toMatch(
+    /billing\n[^]*sb-\w+ +one +a +RUNNING +\$API_KEY/,
+  );
+});

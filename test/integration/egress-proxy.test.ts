@@ -22,7 +22,7 @@ import { ConnectionBudget, createBudget } from "../../src/daemon/proxy/connectio
 import { Masking } from "../../src/daemon/proxy/masking.ts";
 import type { RoutedPolicy } from "../../src/daemon/proxy/proxy-client.ts";
 import { ProxyServer } from "../../src/daemon/proxy/server.ts";
-import type { GuestNetwork, LoggedRequest } from "../../src/domain/index.ts";
+import type { GuestNetwork, HttpRule, LoggedRequest } from "../../src/domain/index.ts";
 import {
   VALUE,
   createUpstreamProxy,
@@ -229,6 +229,63 @@ test("the first rule decides, however a path is written, and a connection must n
   await expect.poll(() => logged.at(-1)?.error).toContain("must name its host");
   await send({ path: "/v1/a%2Fb", headers: { "x-key": "own" } });
   expect(web.seen).toMatchObject([{ headers: { "x-key": `k ${VALUE}` } }]);
+});
+
+test("a secret's rules decide about the requests that would get it, and a check agrees", async () => {
+  const { host } = web;
+  const rules = [
+    { action: "allow", methods: ["GET"], path: "/open/*" },
+    { action: "deny" },
+  ] satisfies HttpRule[];
+  await change({
+    redirectedPorts: [web.port],
+    secrets: policy.secrets.map((one) => ({ ...one, rules })),
+    rules: [
+      { action: "allow", host, path: "/header", headers: { "X-Key": "${secrets.KEY}" } },
+      { action: "deny", host, path: "/open/own" },
+    ],
+  });
+  for (const [method, path, status, rule, rule_text] of [
+    ["GET", "/open/a", 200, "KEY#1", "allow GET */open/*"],
+    ["PUT", "/open/a", 403, "KEY#2", "deny *"],
+    ["GET", "/open/../a", 403, "KEY#2", "deny *"],
+    ["GET", "/header", 403, "KEY#2", "deny *"],
+    ["GET", "/open/own", 403, "#2", `deny ${host}/open/own`],
+  ] as const) {
+    logged = [];
+    const allowed = status === 200;
+    await send({ method, path });
+    await expect
+      .poll(() => logged)
+      .toMatchObject([{ path, status, rule, rule_text, secrets: allowed ? ["KEY"] : [] }]);
+    const url = `https://${host}${path}?a=b`;
+    expect(await proxy.check(policy, { method, url })).toMatchObject({ allowed, rule, rule_text });
+  }
+  expect((await send({ headers: {}, auth: `me:${PLACEHOLDER}` })).status).toBe(403);
+  expect((await send({ path: "/public", headers: {} })).status).toBe(200);
+  expect(web.seen.map(({ url }) => url)).toEqual(["/open/a", "/public"]);
+});
+
+test("a check knows the network rules, and the connections that the proxy does not read", async () => {
+  const check = (url: string, fields: Partial<RoutedPolicy> = {}) =>
+    proxy.check({ ...policy, redirectedPorts: [web.port], ...fields }, { method: "get", url });
+  const rules = [{ action: "deny" } as const];
+  expect(await check(`https://${web.host}`)).toEqual({
+    allowed: true,
+    secrets: [{ name: "KEY", allowed: true }],
+  });
+  expect(await check(`https://localhost:${oldPort}/`, { rules })).toEqual({
+    allowed: true,
+    secrets: [],
+  });
+  expect(await check(`https://127.0.0.1:${web.port}/`, { rules })).toMatchObject({
+    allowed: false,
+    reason: expect.stringContaining("must name its host"),
+  });
+  expect(
+    await check(`https://${web.host}/`, { network: { allowOut: [], denyOut: ["0.0.0.0/0"] } }),
+  ).toMatchObject({ allowed: false, reason: expect.stringContaining("network rules") });
+  expect(web.seen).toEqual([]);
 });
 
 test("a new rule ends a connection that the proxy does not read", async () => {

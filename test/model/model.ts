@@ -62,8 +62,8 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   restarts: boolean;
   maxMemoryMib: number;
   deniedNetwork?: string;
-  /** It has an HTTP rule that names the secret of its project. */
-  usesSecret?: boolean;
+  /** It has an HTTP rule that names the secret of its project, and perhaps a denial before that. */
+  usesSecret?: "allowed" | "denied";
   /** In the private network of its project. */
   address?: string;
 }
@@ -133,8 +133,8 @@ export interface Model extends Tables {
   projects: Record<string, Project>;
   /** The owners that have a private network. All use one name, and so the same addresses. */
   networks: string[];
-  /** The value of each owner's secret. All use one name. */
-  secrets: Record<string, string>;
+  /** Each owner's secret. All use one name. */
+  secrets: Record<string, { value: string; hasDenial?: boolean }>;
   /** What the latest backup has. */
   backup?: Pick<Model, "sources" | "tags" | "webhooks" | "networks" | "secrets">;
 }

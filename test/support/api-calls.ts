@@ -149,11 +149,20 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/secrets", 201, { body: { name: "key", value: "first", hosts: ["api.example.com"] } }),
   get("/v1/secrets", 200),
   get("/v1/secrets/{name}", 200, { path: { name: "key" } }),
+  get("/v1/secrets/{name}/sandboxes", 200, { path: { name: "key" } }),
   put("/v1/secrets/{name}", 200, { path: { name: "key" }, body: { value: "second" } }),
   remove("/v1/secrets/{name}", 204, { path: { name: "key" } }),
   put("/v1/sandboxes/{id}/egress", 200, {
     path: box,
     body: { rules: [{ action: "deny", host: "api.example.com" }] },
+  }),
+  post("/v1/sandboxes/{id}/egress/changes", 200, {
+    path: box,
+    body: { add_rules: [{ action: "deny", path: "/*/admin" }] },
+  }),
+  get("/v1/sandboxes/{id}/egress/check", 200, {
+    path: box,
+    query: { method: "GET", url: "https://api.example.com/v1?a=b" },
   }),
   get("/v1/sandboxes/{id}/requests", 200, { path: box }),
   put("/v1/sandboxes/{id}/files", 204, { path: box, query: { path: "/srv/ü 100%" }, body: "text" }),

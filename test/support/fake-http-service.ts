@@ -674,7 +674,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("resizeSandbox", { id, request }, context);
         return services.sandboxes.get(id);
       },
-      setEgress: async (id, egress) => ({ ...services.sandboxes.get(id), egress }),
+      setEgress: async (id, egress) => ({ ...services.sandboxes.get(id), egress, removed: {} }),
+      changeEgress: async (id) => ({ ...services.sandboxes.get(id), removed: {} }),
+      checkRequest: async () => ({ allowed: true, secrets: [] }),
       listRequests: async () => [],
       async setNetwork(id, network, context) {
         enter("setSandboxNetwork", { id, network }, context);

@@ -160,10 +160,15 @@ const SANDBOXES = {
   "GET /v1/sandboxes/{id}/log": hidden(),
 
   "PUT /v1/sandboxes/{id}/egress": hidden(json()),
+  "POST /v1/sandboxes/{id}/egress/changes": hidden(json()),
+  "GET /v1/sandboxes/{id}/egress/check": hidden({
+    query: { method: "GET", url: "https://localhost/" },
+  }),
   "GET /v1/sandboxes/{id}/requests": hidden(),
   "POST /v1/secrets": filtered(json({ name: "own-secret", value: "v", hosts: [] })),
   "GET /v1/secrets": filtered(),
   "GET /v1/secrets/{name}": hidden(),
+  "GET /v1/secrets/{name}/sandboxes": hidden(),
   "PUT /v1/secrets/{name}": hidden(json({ value: "v" })),
   "DELETE /v1/secrets/{name}": hidden(),
 

@@ -27,6 +27,18 @@ export function fakeSecrets(): SecretService {
   return {
     list: () => [only],
     get,
+    listUsers: (name) =>
+      get(name).then(() => ({
+        items: [
+          {
+            sandbox_id: "sb-4c1f",
+            node_id: "node-a",
+            status: "RUNNING",
+            variables: ["KEY"],
+            in_header: true,
+          },
+        ],
+      })),
     create: async ({ name }) => ({ ...only, name }),
     update: get,
     delete: (name) => get(name).then(() => undefined),

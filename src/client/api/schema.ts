@@ -885,7 +885,30 @@ export interface Routes {
       };
       body: EgressRules;
     };
-    response: Sandbox;
+    response: ChangedEgress;
+  };
+  /** Add or remove single HTTP rules or the upstream proxy of a running sandbox */
+  "POST /v1/sandboxes/{id}/egress/changes": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: EgressChange;
+    };
+    response: ChangedEgress;
+  };
+  /** Whether a request of the sandbox would pass, and which rule decides. Nothing is sent */
+  "GET /v1/sandboxes/{id}/egress/check": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        method: string;
+        url: string;
+      };
+    };
+    response: RequestCheck;
   };
   /** The sandbox's latest requests to hosts with a secret or an HTTP rule */
   "GET /v1/sandboxes/{id}/requests": {
@@ -1407,7 +1430,7 @@ export interface Routes {
     };
     response: Secret;
   };
-  /** Set a new value, which running sandboxes use within seconds */
+  /** Set a new value, hosts or rules, which running sandboxes use within seconds */
   "PUT /v1/secrets/{name}": {
     request: {
       params: {
@@ -1425,6 +1448,15 @@ export interface Routes {
       };
     };
     response: undefined;
+  };
+  /** The sandboxes of all nodes that use a secret */
+  "GET /v1/secrets/{name}/sandboxes": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: SecretUsers;
   };
   /** Serve one of the sandbox's `guest.folders`: the request's body has the FUSE responses */
   "POST /v1/sandboxes/{id}/folder": {
@@ -2952,6 +2984,330 @@ export type ChangeWebhookRequest = {
   attempts?: number | undefined;
 };
 
+export type ChangedEgress = {
+  sandbox_id: string;
+  name?: string;
+  /** the project that owns it */
+  project?: string;
+  template_id: string;
+  generation?: number;
+  snapshot_id?: string;
+  /** the sandbox that it is a copy of */
+  forked_from?: string;
+  node_id: string;
+  /** the node that had it before its last move */
+  moved_from?: string;
+  /** how often it has moved; absent if never */
+  move_count?: number;
+  /** labels that its start has asked of its node; they also limit its moves */
+  node_labels?: Record<string, string>;
+  status: "STARTING" | "RUNNING" | "PAUSED" | "STOPPED" | "DELETED";
+  /** the problem, if the sandbox exists but cannot be used */
+  note?: string;
+  /** in lists: its node does not respond, and the status is the last known one */
+  unreachable?: boolean;
+  /** what it may reach; absent without rules */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  };
+  /** its secrets, HTTP rules and upstream proxy, without values */
+  egress?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: Array<{
+      /** for the request log; default: its position */
+      name?: string;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string;
+      scheme?: "http" | "https";
+      /** default: all methods */
+      methods?: Array<string>;
+      /** * stands for any characters, also for /; default: all paths */
+      path?: string;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string>;
+      /** removed from responses, as secrets are */
+      hidden_values?: Array<string>;
+    }>;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string;
+        server_name?: string;
+      };
+    };
+    secrets?: Array<{
+      name: string;
+      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      variable?: string;
+    }>;
+  };
+  /** present while its networks give it no way out: the rules that apply once they do */
+  suspended_network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  };
+  /** rules of its template that hold as well, because the role use cannot lift them */
+  inherited_network?: Array<{
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  }>;
+  /** the disks of its last start */
+  volumes?: Array<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    /** many sandboxes can read a volume at once, if none has it to write */
+    read_only?: boolean;
+  }>;
+  /** volumes that it may share with others */
+  mounts?: Array<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    read_only?: boolean;
+    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    fill?: boolean;
+    /** the volume is deleted with the sandbox, by delete_when or on request */
+    anonymous?: boolean;
+  }>;
+  /** volumes whose files are still on the disk of a container of 0.3.0 */
+  deferred_mounts?: Array<{
+    /** name of a volume */
+    name: string;
+    /** folder in which the sandbox sees it; created if necessary */
+    path: string;
+    read_only?: boolean;
+    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    fill?: boolean;
+    /** the volume is deleted with the sandbox, by delete_when or on request */
+    anonymous?: boolean;
+  }>;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string;
+  };
+  /** present for a temporary guest of the daemon: volume or image */
+  purpose?: string;
+  /** its guest runs only for a lease, and stops with the last lease */
+  lease?: {
+    /** its restart policy applies again afterwards */
+    restarts: boolean;
+  };
+  /** a problem of a sandbox that can be used */
+  warning?: string;
+  /** why it ended */
+  end?: {
+    reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
+    exit_code?: number;
+    /** the signal that killed its command */
+    signal?: number;
+    detail?: string;
+    /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+    exceeded?: string;
+    at: string;
+    [field: string]: unknown;
+  };
+  /** present if a client has given it a main command */
+  main?: {
+    /** it has not been started since the sandbox's last boot */
+    pending?: boolean;
+    /** its last start */
+    started_at?: string;
+    /** how it ended before the sandbox's last boot */
+    earlier_end?: {
+      reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
+      exit_code?: number;
+      /** the signal that killed its command */
+      signal?: number;
+      detail?: string;
+      /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+      exceeded?: string;
+      at: string;
+      [field: string]: unknown;
+    };
+    /** why it could not be started */
+    error?: {
+      code: string;
+      detail: string;
+    };
+    /** present if it has a health check */
+    health?: "starting" | "healthy" | "unhealthy";
+    [field: string]: unknown;
+  };
+  /** absent: amd64 */
+  architecture?: string;
+  /** the template of which template_id is a variant */
+  variant_of?: string;
+  /** it was started with main, guest or client_data */
+  has_config?: boolean;
+  pid?: number;
+  ports: Record<string, {
+    host: string;
+    port: number;
+  }>;
+  labels: Record<string, string>;
+  timings: Record<string, number>;
+  created_at: string;
+  /** caller that started it, as in the audit trail */
+  started_by?: string;
+  /** access token that started it */
+  token_id?: string;
+  /** its OpenTelemetry trace, if it has one */
+  trace_id?: string;
+  timeout_s?: number;
+  /** when its timeout expires; absent while it is paused */
+  end_at?: string;
+  idle_timeout_s?: number;
+  /** when its idle timeout expires unless it is used; present while it is RUNNING */
+  idle_end_at?: string;
+  /** absent or stop: it is deleted */
+  on_timeout?: "stop" | "pause";
+  auto_resume?: boolean;
+  auto_resume_timeout_s?: number;
+  delete_when?: "stopped" | "detached";
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  timeout_pause_mode?: "full" | "filesystem";
+  /** its restart policy */
+  restart?: string;
+  /** restarts by its policy since its last start on request */
+  restart_count?: number;
+  /** time of the last of these restarts */
+  restarted_at?: string;
+  /** why its node could not restart or resume it */
+  restart_error?: string;
+  /** a stop holds back its restart policy */
+  stop_requested?: boolean;
+  /** its last stop holds back delete_when */
+  stop_keeps?: boolean;
+  /** it was paused for its host's shutdown, and resumes by itself */
+  shutdown_pause?: {
+    /** when its timeout expires after the resume */
+    end_at?: string;
+    /** failed attempts to resume it */
+    failures?: number;
+  };
+  paused_at?: string;
+  /** idle seconds after which it sleeps */
+  sleep_after_s?: number;
+  /** present while it sleeps: it is RUNNING without a process, and any use wakes it */
+  asleep_since?: string;
+  /** it outlives its node */
+  durable?: boolean;
+  checkpoint_every_s?: number;
+  /** the latest copy of a durable sandbox outside its node */
+  checkpoint?: {
+    taken_at: string;
+    /** it has not run since, so no work would be lost */
+    is_current: boolean;
+    holders: Array<string>;
+    /** what it counts in a quota */
+    size_bytes?: number;
+  };
+  /** its node was lost, and it continues from a checkpoint; until its next pause */
+  recovered?: {
+    at: string;
+    /** when the checkpoint was taken */
+    checkpoint_at: string;
+    /** it may have run on after the checkpoint */
+    may_lack_work: boolean;
+  };
+  /** it is what a returned node had of that sandbox, which another node has taken over */
+  stale_copy_of?: string;
+  /** present if its project's max_lifetime_s has set end_at: the end by its timeout, or null */
+  requested_end_at?: string | null;
+  /** when its project's max_paused_s deletes it */
+  paused_until?: string;
+  /** in a project: its last start or resume */
+  running_since?: string;
+  /** in a project: how long it has run before that */
+  ran_s?: number;
+  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  pause_mode?: "full" | "filesystem";
+  /** time of its last rollback */
+  rolled_back_at?: string;
+  /** everybody who reaches a node may use its ports, without a token */
+  public_ports?: boolean;
+  /** Host header of requests to its ports; ${PORT} stands for the port */
+  request_host?: string;
+  /** ports that speak HTTPS; their certificates are not checked */
+  https_ports?: Array<number>;
+  /** opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it */
+  traffic_token?: string;
+  /** X-Access-Token of envd's protocol at port 49983; for callers who may work in it */
+  envd_token?: string;
+  cpu_count?: number;
+  /** its hard limits */
+  limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  memory_mib?: number;
+  /** most processors that a resize can give it */
+  max_cpu_count?: number;
+  /** most memory that a resize can give it */
+  max_memory_mib?: number;
+  /** by how much its clock was ahead of its host's before the last correction */
+  clock_offset_ms?: number;
+  /** the rules and the proxy that it no longer has; absent on a node of 0.3.0 */
+  removed?: {
+    /** the first rule that matches decides; a request without a match is allowed */
+    rules?: Array<{
+      /** for the request log; default: its position */
+      name?: string;
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string;
+      scheme?: "http" | "https";
+      /** default: all methods */
+      methods?: Array<string>;
+      /** * stands for any characters, also for /; default: all paths */
+      path?: string;
+      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      headers?: Record<string, string>;
+      /** removed from responses, as secrets are */
+      hidden_values?: Array<string>;
+    }>;
+    /** takes all TCP connections that the network rules allow */
+    proxy?: {
+      url: string;
+      /** connects to the proxy by TLS, as https:// does */
+      tls?: {
+        ca?: string;
+        server_name?: string;
+      };
+    };
+  };
+  [field: string]: unknown;
+};
+
 export type Cluster = {
   clustered: boolean;
   cluster_id: string;
@@ -3210,7 +3566,9 @@ export type CommitTemplateRequest = {
         /** default: all hosts */
         host?: string | undefined;
         scheme?: "http" | "https" | undefined;
+        /** default: all methods */
         methods?: ReadonlyArray<string> | undefined;
+        /** * stands for any characters, also for /; default: all paths */
         path?: string | undefined;
         /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string> | undefined;
@@ -3592,6 +3950,17 @@ export type CreateSecretRequest = {
   value: string;
   /** the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret */
   hosts: ReadonlyArray<string>;
+  /** decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed */
+  rules?: ReadonlyArray<{
+    action: "allow" | "deny";
+    /** default: all hosts */
+    host?: string | undefined;
+    scheme?: "http" | "https" | undefined;
+    /** default: all methods */
+    methods?: ReadonlyArray<string> | undefined;
+    /** * stands for any characters, also for /; default: all paths */
+    path?: string | undefined;
+  }> | undefined;
   labels?: Record<string, string> | undefined;
 };
 
@@ -3751,7 +4120,9 @@ export type CreateTemplateRequest = {
       /** default: all hosts */
       host?: string | undefined;
       scheme?: "http" | "https" | undefined;
+      /** default: all methods */
       methods?: ReadonlyArray<string> | undefined;
+      /** * stands for any characters, also for /; default: all paths */
       path?: string | undefined;
       /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string> | undefined;
@@ -3958,6 +4329,37 @@ export type DeliverSnapshotRequest = {
   boot?: boolean | undefined;
 };
 
+export type EgressChange = {
+  /** a denial comes first; an allowance comes before the first rule that covers it, or else last */
+  add_rules?: ReadonlyArray<{
+    /** for the request log; default: its position */
+    name?: string | undefined;
+    action: "allow" | "deny";
+    /** default: all hosts */
+    host?: string | undefined;
+    scheme?: "http" | "https" | undefined;
+    /** default: all methods */
+    methods?: ReadonlyArray<string> | undefined;
+    /** * stands for any characters, also for /; default: all paths */
+    path?: string | undefined;
+    /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+    headers?: Record<string, string> | undefined;
+    /** removed from responses, as secrets are */
+    hidden_values?: ReadonlyArray<string> | undefined;
+  }> | undefined;
+  /** each by its name, or by its text such as `deny POST api.example.com/v1/*` */
+  remove_rules?: ReadonlyArray<string> | undefined;
+  /** null removes the proxy */
+  proxy?: {
+    url: string;
+    /** connects to the proxy by TLS, as https:// does */
+    tls?: {
+      ca?: string | undefined;
+      server_name?: string | undefined;
+    } | undefined;
+  } | null | undefined;
+};
+
 export type EgressRules = {
   /** the first rule that matches decides; a request without a match is allowed */
   rules?: ReadonlyArray<{
@@ -3967,7 +4369,9 @@ export type EgressRules = {
     /** default: all hosts */
     host?: string | undefined;
     scheme?: "http" | "https" | undefined;
+    /** default: all methods */
     methods?: ReadonlyArray<string> | undefined;
+    /** * stands for any characters, also for /; default: all paths */
     path?: string | undefined;
     /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
     headers?: Record<string, string> | undefined;
@@ -4441,7 +4845,10 @@ export type LoggedRequest = {
   status: number;
   sent_bytes: number;
   received_bytes: number;
+  /** the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret */
   rule?: string;
+  /** what that rule said at the time */
+  rule_text?: string;
   /** names of the secrets that were added */
   secrets: Array<string>;
   /** why the proxy has refused the request, or could not pass it on */
@@ -5192,7 +5599,9 @@ export type RenderedRequest = {
         /** default: all hosts */
         host?: string;
         scheme?: "http" | "https";
+        /** default: all methods */
         methods?: Array<string>;
+        /** * stands for any characters, also for /; default: all paths */
         path?: string;
         /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
@@ -5449,7 +5858,9 @@ export type RenderedRequest = {
         /** default: all hosts */
         host?: string;
         scheme?: "http" | "https";
+        /** default: all methods */
         methods?: Array<string>;
+        /** * stands for any characters, also for /; default: all paths */
         path?: string;
         /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
@@ -5624,6 +6035,27 @@ export type Replica = {
   };
   timings?: Record<string, number>;
   [field: string]: unknown;
+};
+
+export type RequestCheck = {
+  /** the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret */
+  rule?: string;
+  /** what that rule said at the time */
+  rule_text?: string;
+  allowed: boolean;
+  /** why the request would fail */
+  reason?: string;
+  /** the decision for the request with each secret that it can get. If all are denied, so is the request */
+  secrets: Array<{
+    /** the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret */
+    rule?: string;
+    /** what that rule said at the time */
+    rule_text?: string;
+    allowed: boolean;
+    /** why the request would fail */
+    reason?: string;
+    name: string;
+  }>;
 };
 
 export type RescanCompatRequest = {
@@ -5830,7 +6262,9 @@ export type ResolveResult = {
         /** default: all hosts */
         host?: string;
         scheme?: "http" | "https";
+        /** default: all methods */
         methods?: Array<string>;
+        /** * stands for any characters, also for /; default: all paths */
         path?: string;
         /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
@@ -6035,7 +6469,9 @@ export type RunBatchRequest = {
       /** default: all hosts */
       host?: string | undefined;
       scheme?: "http" | "https" | undefined;
+      /** default: all methods */
       methods?: ReadonlyArray<string> | undefined;
+      /** * stands for any characters, also for /; default: all paths */
       path?: string | undefined;
       /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string> | undefined;
@@ -6303,7 +6739,9 @@ export type RunSandboxRequest = {
       /** default: all hosts */
       host?: string | undefined;
       scheme?: "http" | "https" | undefined;
+      /** default: all methods */
       methods?: ReadonlyArray<string> | undefined;
+      /** * stands for any characters, also for /; default: all paths */
       path?: string | undefined;
       /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string> | undefined;
@@ -6603,7 +7041,9 @@ export type Sandbox = {
       /** default: all hosts */
       host?: string;
       scheme?: "http" | "https";
+      /** default: all methods */
       methods?: Array<string>;
+      /** * stands for any characters, also for /; default: all paths */
       path?: string;
       /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string>;
@@ -7146,7 +7586,9 @@ export type SandboxRequest = {
       /** default: all hosts */
       host?: string;
       scheme?: "http" | "https";
+      /** default: all methods */
       methods?: Array<string>;
+      /** * stands for any characters, also for /; default: all paths */
       path?: string;
       /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string>;
@@ -7307,10 +7749,39 @@ export type Secret = {
   /** the project that owns it */
   project?: string;
   hosts: Array<string>;
+  /** decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed */
+  rules?: Array<{
+    action: "allow" | "deny";
+    /** default: all hosts */
+    host?: string;
+    scheme?: "http" | "https";
+    /** default: all methods */
+    methods?: Array<string>;
+    /** * stands for any characters, also for /; default: all paths */
+    path?: string;
+  }>;
   labels: Record<string, string>;
   version: number;
   created_at: string;
   updated_at: string;
+};
+
+export type SecretUsers = {
+  items: Array<{
+    sandbox_id: string;
+    name?: string;
+    node_id: string;
+    status: string;
+    /** those that hold its placeholder */
+    variables: Array<string>;
+    /** one of its HTTP rules names the secret */
+    in_header: boolean;
+  }>;
+  /** nodes whose sandboxes may be missing */
+  unanswered?: Array<{
+    node_id: string;
+    reason: string;
+  }>;
 };
 
 export type SignalSandboxRequest = {
@@ -7486,7 +7957,9 @@ export type Snapshot = {
         /** default: all hosts */
         host?: string;
         scheme?: "http" | "https";
+        /** default: all methods */
         methods?: Array<string>;
+        /** * stands for any characters, also for /; default: all paths */
         path?: string;
         /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
@@ -7917,9 +8390,20 @@ export type TemplateWhy = {
 };
 
 export type UpdateSecretRequest = {
-  value: string;
+  value?: string | undefined;
   /** the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret */
   hosts?: ReadonlyArray<string> | undefined;
+  /** decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed */
+  rules?: ReadonlyArray<{
+    action: "allow" | "deny";
+    /** default: all hosts */
+    host?: string | undefined;
+    scheme?: "http" | "https" | undefined;
+    /** default: all methods */
+    methods?: ReadonlyArray<string> | undefined;
+    /** * stands for any characters, also for /; default: all paths */
+    path?: string | undefined;
+  }> | undefined;
   labels?: Record<string, string> | undefined;
 };
 

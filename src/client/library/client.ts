@@ -14,7 +14,15 @@ import { SILENT_IO, preferAbortReason, readResponse } from "./connection.ts";
 import { toNetwork } from "./network.ts";
 import { runSandbox } from "./run.ts";
 import { toSandbox } from "./sandbox.ts";
-import type { ClientOptions, Network, RunOptions, Sandbox } from "./types.ts";
+import { toSecret, toSecretRules } from "./secret.ts";
+import type {
+  ClientOptions,
+  Network,
+  RunOptions,
+  Sandbox,
+  Secret,
+  SecretOptions,
+} from "./types.ts";
 
 /** Keeps no connection between calls, so it needs no closing. Calls reject with an `AppError`. */
 export class Client {
@@ -60,6 +68,21 @@ export class Client {
 
   async listNetworks(): Promise<Api.Network[]> {
     return (await this.call("GET /v1/networks")).items;
+  }
+
+  async createSecret(name: string, options: SecretOptions): Promise<Secret> {
+    const body = { ...options, name, rules: toSecretRules(options) };
+    const secret = await this.call("POST /v1/secrets", { body });
+    return toSecret(await this.#connect(), secret);
+  }
+
+  async getSecret(name: string): Promise<Secret> {
+    const secret = await this.call("GET /v1/secrets/{name}", { params: { name } });
+    return toSecret(await this.#connect(), secret);
+  }
+
+  async listSecrets(): Promise<Api.Secret[]> {
+    return (await this.call("GET /v1/secrets")).items;
   }
 
   /** Calls any route that responds with JSON, or with nothing. */

@@ -1,12 +1,13 @@
 /** The calls on a sandbox. */
 import { text } from "node:stream/consumers";
-import { AppError, isErrorCode } from "../../domain/core.ts";
+import { AppError, isErrorCode, parseHttpRule } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
 import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { changeSandbox } from "../sandboxes/lifecycle.ts";
 import { preferAbortReason, readResponse } from "./connection.ts";
 import { execCommand } from "./exec.ts";
 import { toFiles } from "./files.ts";
+import { toRules } from "./rules.ts";
 import type { Sandbox } from "./types.ts";
 import { awaitExitCode } from "../sandboxes/exit-code.ts";
 
@@ -38,6 +39,13 @@ export function toSandbox(client: Client, id: string): Sandbox {
       const { code = "", detail } = items.find(({ error }) => error)?.error ?? {};
       throw new AppError(isErrorCode(code) ? code : "internal", detail);
     },
+    changeEgress: async ({ add_rules, ...change }) =>
+      client.call("POST /v1/sandboxes/{id}/egress/changes", {
+        params,
+        body: { ...change, add_rules: add_rules && toRules(add_rules, parseHttpRule) },
+      }),
+    checkRequest: (method, url) =>
+      client.call("GET /v1/sandboxes/{id}/egress/check", { params, query: { method, url } }),
     delete: () => deleteSandbox(client, id, true),
   };
 }

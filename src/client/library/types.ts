@@ -76,6 +76,15 @@ export interface Files {
   delete(path: string): Promise<void>;
 }
 
+/** Each rule is an object of the API, or a text such as `deny POST api.example.com/v1/*`. */
+export type Rules<List extends readonly unknown[] | undefined> = readonly (
+  NonNullable<List>[number] | string
+)[];
+
+export interface EgressChange extends Omit<Api.EgressChange, "add_rules"> {
+  readonly add_rules?: Rules<Api.EgressChange["add_rules"]> | undefined;
+}
+
 export interface Sandbox {
   readonly id: string;
   readonly files: Files;
@@ -92,6 +101,10 @@ export interface Sandbox {
   start(options?: Api.StartSandboxRequest): Promise<Api.Sandbox>;
   /** Starts copies with the sandbox's memory and disk. If a copy fails, the others are deleted. */
   fork(options?: Api.ForkSandboxRequest): Promise<[Sandbox, ...Sandbox[]]>;
+  /** Adds or removes single HTTP rules or the proxy, and keeps the rest. */
+  changeEgress(change: EgressChange): Promise<Api.ChangedEgress>;
+  /** Says whether the request would pass, and which rule decides. Nothing is sent. */
+  checkRequest(method: string, url: string): Promise<Api.RequestCheck>;
   /** A sandbox that is gone already is no error. */
   delete(): Promise<void>;
 }
@@ -108,5 +121,21 @@ export interface Network {
   /** Copies the network, and the networks connected to it, with their running sandboxes. */
   fork(options?: Api.ForkNetworkRequest): Promise<Network[]>;
   /** Fails while the network has sandboxes. */
+  delete(): Promise<void>;
+}
+
+export interface SecretOptions extends Omit<Api.CreateSecretRequest, "name" | "rules"> {
+  /** Decide about each request that would get the value, in every sandbox and build. */
+  readonly rules?: Rules<Api.CreateSecretRequest["rules"]> | undefined;
+}
+
+/** A key that sandboxes use without seeing it. */
+export interface Secret {
+  readonly name: string;
+  info(): Promise<Api.Secret>;
+  /** Keeps what is left out. New hosts need the value. */
+  update(options: Partial<SecretOptions>): Promise<Api.Secret>;
+  /** Lists the sandboxes of all nodes that use it. */
+  listSandboxes(): Promise<Api.SecretUsers>;
   delete(): Promise<void>;
 }

@@ -9,13 +9,12 @@ import {
   type HttpOrigin,
   type ProxyClients,
   type ProxyPolicy,
-  listHttpPorts,
 } from "../../domain/index.ts";
 import { HostCertificates } from "./certificates.ts";
 import type { AllowedServer, DialerDeps } from "./dialer.ts";
 import { type Interception, ProxyExchange } from "./exchange.ts";
 import { type Greeting, readGreeting } from "./greeting.ts";
-import { isIntercepted, selectRules } from "./http-rules.ts";
+import { hasDenials, isHttpPort, isIntercepted, selectRules } from "./http-rules.ts";
 import { serveHttp1 } from "./http1.ts";
 import { serveHttp2 } from "./http2.ts";
 import { ProxyClient, type RoutedPolicy } from "./proxy-client.ts";
@@ -31,14 +30,6 @@ export interface ConnectionDeps extends DialerDeps {
   readonly certificates: HostCertificates;
   readonly onRequest: ProxyClients["onRequest"];
 }
-
-const hasDenials = ({ rules = [] }: ProxyPolicy): boolean =>
-  rules.some(({ action }) => action === "deny");
-const isHttpPort = ({ rules = [], secrets }: ProxyPolicy, port: number): boolean =>
-  listHttpPorts(
-    rules,
-    secrets.flatMap(({ hosts }) => hosts),
-  ).includes(port);
 
 export class ProxyConnection {
   readonly #deps: ConnectionDeps;

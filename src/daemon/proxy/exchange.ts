@@ -17,7 +17,7 @@ import {
   timestampNow,
   withoutFields,
 } from "../../domain/index.ts";
-import { findRule, isBoundTo, selectRules } from "./http-rules.ts";
+import { applyRules, applySecretRules, isBoundTo, selectRules } from "./http-rules.ts";
 import { Masking } from "./masking.ts";
 
 export type HeaderFields = Record<string, string | string[] | number | undefined>;
@@ -76,7 +76,7 @@ export class ProxyExchange {
   /** @returns the headers for the server @throws AppError forbidden */
   async admit(headers: HeaderFields): Promise<HeaderFields> {
     const { origin, readPolicy } = this.#connection;
-    const { method, path } = this.#entry;
+    const { method } = this.#entry;
     const policy = await readPolicy();
     const named = [headers[":authority"] ?? [], headers["host"] ?? []]
       .flat()
@@ -93,10 +93,7 @@ export class ProxyExchange {
       );
     if (this.#target.includes("#")) throw new AppError("forbidden", "the path must not contain #");
     const rules = selectRules(policy, origin);
-    const rule = findRule(rules, method, path);
-    this.#entry.rule = rule?.name;
-    if (rule?.action === "deny")
-      throw new AppError("forbidden", `the rule ${rule.name} denies this request`);
+    const rule = applyRules(this.#entry, rules);
     // Also in requests without a secret, because a server may show what an earlier request sent.
     const referenced = rules.flatMap(listSecretReferences);
     const secrets = policy.secrets.filter(
@@ -115,6 +112,7 @@ export class ProxyExchange {
       ...this.#replacePlaceholders(headers, secrets),
       ...this.#renderHeaders(rule, secrets),
     };
+    applySecretRules(this.#entry, secrets, origin);
     if (this.#entry.secrets.length === 0 && rule?.hidden_values === undefined) return changed;
     // A value cannot be found in compressed bytes.
     return {

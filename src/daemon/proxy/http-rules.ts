@@ -1,22 +1,26 @@
-/** Finds the HTTP rule of a request. */
-import { posix } from "node:path";
-import { unescape } from "node:querystring";
+/** Finds the HTTP rules that decide about a request: the sandbox's, and those of its secrets. */
 import {
   AppError,
-  type EgressRules,
   type HttpOrigin,
   type HttpRule,
+  type LoggedRequest,
   type OpenedSecret,
   type ProxyPolicy,
+  formatHttpRule,
+  listHttpPorts,
   matchesOrigin,
 } from "../../domain/index.ts";
+import { RequestPath } from "./path-matching.ts";
 
 /** Lists the rules for that server, each with its name. */
-export const selectRules = ({ rules = [] }: EgressRules, origin: HttpOrigin): HttpRule[] =>
+export const selectRules = (
+  { rules = [] }: Pick<OpenedSecret, "rules">,
+  origin: HttpOrigin,
+): HttpRule[] =>
   rules.flatMap((rule, index) =>
     (rule.scheme ?? origin.scheme) === origin.scheme &&
     (rule.host === undefined || matchesOrigin(rule.host, origin))
-      ? { name: `#${index + 1}`, ...rule }
+      ? { ...rule, name: rule.name ?? `#${index + 1}` }
       : [],
   );
 
@@ -27,39 +31,63 @@ export const isIntercepted = (policy: ProxyPolicy, origin: HttpOrigin): boolean 
 export const isBoundTo = ({ hosts }: OpenedSecret, origin: HttpOrigin): boolean =>
   origin.scheme === "https" && hosts.some((host) => matchesOrigin(host, origin));
 
-/** Servers differ in what they take a path for. */
-const READINGS: readonly ((path: string) => string)[] = [
-  (path) => path,
-  (path) => posix.normalize(path),
-  (path) => posix.normalize(unescape(path)),
-  (path) =>
-    posix.normalize(
-      unescape(path)
-        .replaceAll("\\", "/")
-        .replaceAll(/;[^/]*/g, ""),
-    ),
-];
+export const hasDenials = ({ rules = [] }: ProxyPolicy): boolean =>
+  rules.some(({ action }) => action === "deny");
 
-/**
- * @throws AppError forbidden for a path such as /open/../closed, whose readings have different
- * rules
- */
+export const isHttpPort = ({ rules = [], secrets }: ProxyPolicy, port: number): boolean =>
+  listHttpPorts(
+    rules,
+    secrets.flatMap(({ hosts }) => hosts),
+  ).includes(port);
+
+/** @param path a string of bytes, without the query */
 export function findRule(
   rules: readonly HttpRule[],
   method: string,
   path: string,
 ): HttpRule | undefined {
-  const candidates = rules.filter(({ methods }) => methods?.includes(method.toUpperCase()) ?? true);
-  const [first, ...others] = READINGS.map((read) => {
-    const wanted = read(path);
-    return candidates.find(
-      ({ path: pattern }) =>
-        pattern === undefined ||
-        (pattern.endsWith("*")
-          ? wanted.startsWith(read(pattern.slice(0, -1)))
-          : wanted === read(pattern)),
-    );
+  let read: RequestPath | undefined;
+  return rules.find(({ action, methods, path: pattern }) => {
+    if (methods?.includes(method.toUpperCase()) === false) return false;
+    if (pattern === undefined) return true;
+    read ??= new RequestPath(path);
+    return action === "deny" ? read.mayMatch(pattern) : read.mustMatch(pattern);
   });
-  if (others.every((rule) => rule === first)) return first;
-  throw new AppError("forbidden", "the path has another rule when it is decoded and normalized");
+}
+
+/** A position means another rule after a change, so the log also gets the rule's text. */
+function noteRule(entry: LoggedRequest, rule: HttpRule, secretName = ""): void {
+  entry.rule = `${secretName}${rule.name}`;
+  entry.rule_text = formatHttpRule(rule);
+}
+
+/**
+ * Applies the sandbox's rules to the entry's request, and notes the deciding rule there.
+ * @throws AppError forbidden
+ */
+export function applyRules(entry: LoggedRequest, rules: readonly HttpRule[]): HttpRule | undefined {
+  const rule = findRule(rules, entry.method, entry.path);
+  if (rule !== undefined) noteRule(entry, rule);
+  if (rule?.action !== "deny") return rule;
+  throw new AppError("forbidden", `the rule ${rule.name} denies this request`);
+}
+
+/**
+ * Like `applyRules`, with the rules of each secret that the request is about to get.
+ * @throws AppError forbidden
+ */
+export function applySecretRules(
+  entry: LoggedRequest,
+  secrets: readonly OpenedSecret[],
+  origin: HttpOrigin,
+): void {
+  for (const secret of secrets.filter(({ name }) => entry.secrets.includes(name))) {
+    const rule = findRule(selectRules(secret, origin), entry.method, entry.path);
+    if (rule === undefined) continue;
+    if (rule.action === "deny" || entry.rule === undefined) noteRule(entry, rule, secret.name);
+    if (rule.action === "allow") continue;
+    entry.secrets = [];
+    const text = `the rule ${rule.name} of the secret ${secret.name} denies this request`;
+    throw new AppError("forbidden", text);
+  }
 }

@@ -1,12 +1,13 @@
 /** The entry of each of the proxy's threads. */
 import { createSecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
-import type { ProxyClients } from "../../domain/index.ts";
+import type { CheckedRequest, ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
 import { ThreadLink } from "../host/threads/thread-link.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";
+import type { RoutedPolicy } from "./proxy-client.ts";
 import { ProxyServer, type ProxyServerDeps } from "./server.ts";
 import { ignoreError } from "./sockets.ts";
 
@@ -54,6 +55,8 @@ const methods = {
   },
   remove: async (token: string) => (await started).server.remove(token),
   refresh: async (token: string) => (await started).server.refresh(token),
+  check: async (policy: RoutedPolicy, request: CheckedRequest) =>
+    (await started).server.check(policy, request),
   createAuthority: (project: string | undefined) => createAuthority(project, clock.now()),
 };
 export type ThreadMethods = typeof methods;

@@ -3,11 +3,13 @@ import { MessageChannel, Worker } from "node:worker_threads";
 import {
   ALL_TRAFFIC,
   AppError,
+  type CheckedRequest,
   type Clock,
   type EgressProxy,
   type Log,
   type NodeNetworkSource,
   type ProxyClients,
+  type RequestCheck,
 } from "../../domain/index.ts";
 import type { Remote } from "../host/threads/remote.ts";
 import { ThreadLink } from "../host/threads/thread-link.ts";
@@ -81,6 +83,13 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
         : [],
     );
     await Promise.all(calls.length > 0 ? calls : [this.#start(this.#first).refresh("")]);
+  }
+
+  async check(guestId: string, request: CheckedRequest): Promise<RequestCheck> {
+    const policy = await this.#clients?.findPolicy(guestId);
+    if (policy === undefined) throw new AppError("sandbox_not_found");
+    const node = this.#deps.nodeNetwork.current();
+    return this.#start(this.#first).check({ ...policy, node }, request);
   }
 
   assign(token: string, guestId: string): void {

@@ -3,11 +3,14 @@
  */
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";
+import type { CheckedRequest, RequestCheck } from "../../domain/index.ts";
 import { HostCertificates } from "./certificates.ts";
 import type { ConnectionBudget } from "./connection-budget.ts";
 import { type ConnectionDeps, ProxyConnection } from "./connection.ts";
+import { Dialer } from "./dialer.ts";
 import { NameCache } from "./name-cache.ts";
 import { ProxyClient, type RoutedPolicy } from "./proxy-client.ts";
+import { checkRequest } from "./request-check.ts";
 import { ignoreError, peek } from "./sockets.ts";
 
 const PREAMBLE = { addressAt: 32, portAt: 36, hasPolicyAt: 38, bytes: 39 };
@@ -21,6 +24,8 @@ export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates" | "
 
 export class ProxyServer {
   readonly #deps: ProxyServerDeps & ConnectionDeps;
+  /** All checks share it, so that they look up one name at a time. */
+  readonly #checkDialer: Dialer;
   readonly #clients = new Map<string, { client: ProxyClient; hasPolicy: boolean }>();
   readonly #listener = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => {
     const release = this.#deps.budget.take();
@@ -35,6 +40,7 @@ export class ProxyServer {
       certificates: new HostCertificates(),
       names: new NameCache(deps.clock),
     };
+    this.#checkDialer = new Dialer(this.#deps);
   }
 
   /** @returns the port on the host's loopback */
@@ -60,6 +66,10 @@ export class ProxyServer {
 
   async refresh(token: string): Promise<void> {
     await this.#clients.get(token)?.client.refresh();
+  }
+
+  check(policy: RoutedPolicy, request: CheckedRequest): Promise<RequestCheck> {
+    return checkRequest({ clock: this.#deps.clock, dialer: this.#checkDialer }, policy, request);
   }
 
   close(): void {

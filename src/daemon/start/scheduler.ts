@@ -26,6 +26,7 @@ import { Scheduler } from "../control/scheduler/start.ts";
 import { idOfTemplateOrSnapshot } from "../control/snapshots/snapshot-names.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import { isEarlierAgent } from "../runtime/guest/guest-agent.ts";
+import { assertNodesKnowPaths } from "../control/secrets/earlier-nodes.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
 import { createDurability } from "./durability.ts";
@@ -129,6 +130,7 @@ export function createScheduling(
   const sandboxes: SandboxService = {
     ...local,
     async run(given, context, options = {}) {
+      assertNodesKnowPaths(nodes, given.egress?.rules);
       const { request, preferredNode } = given.networks
         ? await planNetworks(state, given, context)
         : { request: given };

@@ -36,6 +36,7 @@ import { createGuests } from "../control/sandboxes/guests.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSecretService } from "../control/secrets/secret-service.ts";
+import { SecretUserFinder } from "../control/secrets/secret-users.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
@@ -271,7 +272,17 @@ export function createControl(
         sandboxService: scheduling.sandboxes,
       }),
     }),
-    secrets: createSecretService({ ...state, secretKeys: runtime.secretKeys }),
+    secrets: createSecretService({
+      ...state,
+      secretKeys: runtime.secretKeys,
+      secretUsers: new SecretUserFinder({
+        ...state,
+        egress: runtime.egress,
+        listLocal: () => sandboxes.list(),
+        findEgress: (id) => sandboxes.findRow(id)?.spec?.egress,
+        listCluster: (filter) => sandboxRpc.list(filter),
+      }),
+    }),
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },

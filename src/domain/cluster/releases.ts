@@ -18,6 +18,7 @@ export const FEATURES = [
   "published_ports",
   "mounts",
   "shared_parts",
+  "secret_rules",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */

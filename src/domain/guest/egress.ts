@@ -4,62 +4,10 @@
 import { z } from "zod";
 import { ownerSchema } from "../access/project.ts";
 import { withoutUndefined } from "../base/fields.ts";
-import { HTTP_PORTS, hostPatternSchema, splitHostPort } from "./host-pattern.ts";
+import { HTTP_PORTS, splitHostPort } from "./host-pattern.ts";
+import { SECRET_REFERENCE } from "./http-headers.ts";
+import { type HttpRule, MAX_HTTP_RULES, httpRuleSchema } from "./http-rule.ts";
 import { encryptedSchema, secretNameSchema } from "./secret.ts";
-
-/** These describe one connection, so a proxy neither passes them on nor sets them. */
-export const HOP_HEADERS = [
-  "connection",
-  "keep-alive",
-  "proxy-connection",
-  "transfer-encoding",
-  "upgrade",
-  "http2-settings",
-];
-const FIXED_HEADERS = [...HOP_HEADERS, "host", "content-length", "te", "trailer", "expect"];
-export const SECRET_REFERENCE = /\$\{secrets\.([\w.-]+)\}/g;
-
-const headerName = z
-  .string()
-  .regex(/^[\w!#$%&'*+.^`|~-]{1,128}$/, "must be the name of a header")
-  .refine((name) => !FIXED_HEADERS.includes(name.toLowerCase()), "cannot be set by a rule");
-const headerValue = z
-  .string()
-  .regex(/^[ -~]{0,8192}$/, "must be one line of at most 8,192 ASCII characters");
-
-const httpRuleSchema = z.strictObject({
-  name: z
-    .string()
-    .min(1)
-    .max(128)
-    .optional()
-    .describe("for the request log; default: its position"),
-  action: z.enum(["allow", "deny"]),
-  host: hostPatternSchema.optional().describe("default: all hosts"),
-  scheme: z.enum(["http", "https"]).optional(),
-  methods: z
-    .array(z.string().regex(/^[A-Z-]{1,32}$/, "must be a method such as GET"))
-    .min(1)
-    .max(16)
-    .optional(),
-  path: z
-    .string()
-    .max(1_024)
-    .regex(/^\/[^*?#\s]*\*?$/, "must begin with /, and have * only at its end")
-    .optional(),
-  headers: z
-    .record(headerName, headerValue)
-    .optional()
-    .describe(
-      "set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values",
-    ),
-  hidden_values: z
-    .array(headerValue)
-    .max(32)
-    .optional()
-    .describe("removed from responses, as secrets are"),
-});
-export type HttpRule = z.infer<typeof httpRuleSchema>;
 
 function isProxyUrl(text: string): boolean {
   try {
@@ -91,7 +39,7 @@ export type UpstreamProxy = z.infer<typeof upstreamProxySchema>;
 export const egressRulesSchema = z.strictObject({
   rules: z
     .array(httpRuleSchema)
-    .max(256)
+    .max(MAX_HTTP_RULES)
     .optional()
     .describe("the first rule that matches decides; a request without a match is allowed"),
   proxy: upstreamProxySchema
@@ -183,7 +131,11 @@ export const loggedRequestSchema = z.object({
   status: z.number().describe("0 without a response"),
   sent_bytes: z.number(),
   received_bytes: z.number(),
-  rule: z.string().optional(),
+  rule: z
+    .string()
+    .optional()
+    .describe("the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret"),
+  rule_text: z.string().optional().describe("what that rule said at the time"),
   secrets: z.array(z.string()).describe("names of the secrets that were added"),
   error: z
     .string()

@@ -6,6 +6,7 @@
 import { z } from "zod";
 import { AppError, type FieldProblem } from "../base/errors.ts";
 import { isV4Network, parseNetwork, V4_BITS } from "../base/networks.ts";
+import { isDomain } from "./host-pattern.ts";
 import type { GuestNetwork, GuestSpec, RuntimeDriver } from "./runtime-driver.ts";
 
 const rulesSchema = z.array(z.string().max(256)).max(1_000);
@@ -28,20 +29,6 @@ export const MAX_INHERITED_NETWORKS = 3;
 export const ALL_TRAFFIC = "0.0.0.0/0";
 const WITHOUT_EFFECT =
   "a domain has no effect without allow_internet_access=false or 0.0.0.0/0 in deny_out";
-
-/**
- * Reports whether a network rule names a domain: not an address or CIDR, labels of 1 to 63
- * characters without leading or trailing dash, shorter than 255, optionally after `*.`.
- */
-export function isDomain(text: string): boolean {
-  const name = text.startsWith("*.") ? text.slice(2) : text;
-  if (name === "" || text.length >= 255 || /[/:]/.test(name)) return false;
-  // Top-level domains begin with a letter, so this is an address that is mistyped.
-  if (/(^|\.)\d[^.]*$/.test(name)) return false;
-  return name
-    .split(".")
-    .every((label) => /^[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$/.test(label));
-}
 
 const isAll = (rule: string): boolean => {
   const network = parseNetwork(rule);

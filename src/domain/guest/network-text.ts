@@ -1,5 +1,6 @@
 /** Network rules in words, for the command line and the page. */
 import type { EgressRequest, SecretUse } from "./egress.ts";
+import { formatHttpRule } from "./http-rule-text.ts";
 import type { NetworkConfig } from "./network-rules.ts";
 
 /** Blank for rules that deny nothing. */
@@ -20,13 +21,7 @@ export const formatNoWayOut = (suspended: NetworkConfig | undefined): string | u
 /** Rows about a sandbox's secrets, HTTP rules and proxy; blank for what it lacks. */
 export const formatEgress = ({ secrets = [], rules = [], proxy }: EgressRequest = {}) => ({
   secrets: secrets.map(({ name, variable }) => `${name} as ${variable}`).join(", "),
-  rules: rules
-    .map(({ action, methods, host = "*", path = "", headers }) =>
-      [action, methods?.join(), host + path, headers && `with ${Object.keys(headers).join(", ")}`]
-        .filter(Boolean)
-        .join(" "),
-    )
-    .join("; "),
+  rules: rules.map(formatHttpRule).join("; "),
   proxy: proxy?.url ?? "",
 });
 

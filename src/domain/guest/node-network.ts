@@ -2,7 +2,7 @@
  * What a node lets all of its guests reach. The rules of templates and sandboxes only narrow it.
  */
 import { parseNetwork, type Network } from "../base/networks.ts";
-import { isDomain } from "./network-rules.ts";
+import { isDomain } from "./host-pattern.ts";
 
 export const GUEST_NETWORK_MODES = ["open", "isolated", "internet"] as const;
 export type GuestNetworkMode = (typeof GUEST_NETWORK_MODES)[number];

@@ -6,9 +6,9 @@
 import type { Caller } from "../access/roles.ts";
 import { AppError } from "../base/errors.ts";
 import { isWithin, isWithinAny, parseNetwork, parseNetworks } from "../base/networks.ts";
+import { isDomain } from "../guest/host-pattern.ts";
 import {
   ALL_TRAFFIC,
-  isDomain,
   MAX_INHERITED_NETWORKS,
   toGuestNetwork,
   type NetworkConfig,

@@ -1,5 +1,7 @@
 /** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
+import type { EgressChange } from "../guest/egress-change.ts";
 import type { EgressRules, LoggedRequest } from "../guest/egress.ts";
+import type { CheckedRequest, RequestCheck } from "../guest/request-check.ts";
 import type { RecoveredSandbox, RecoverRequest } from "../sandbox/durable.ts";
 import type { CallContext } from "../access/call-context.ts";
 import type { DriverCapability } from "../guest/capabilities.ts";
@@ -34,6 +36,9 @@ export interface StartOptions {
   /** The sandbox's node calls its listeners of `onMonitoredStart`. */
   readonly isMonitored?: boolean;
 }
+
+/** A sandbox after a change of its HTTP rules or its proxy. */
+export type ChangedEgress = SandboxInfo & { readonly removed: EgressRules };
 
 export interface SandboxService {
   /**
@@ -134,9 +139,13 @@ export interface SandboxService {
   setNetwork(id: string, network: NetworkConfig, context: CallContext): Promise<SandboxInfo>;
   /**
    * Replaces the HTTP rules and the upstream proxy of a running sandbox.
-   * @throws AppError secret_not_found, forbidden, driver_unsupported
+   * @throws AppError secret_not_found, forbidden, driver_unsupported, upgrade_incomplete
    */
-  setEgress(id: string, rules: EgressRules, context: CallContext): Promise<SandboxInfo>;
+  setEgress(id: string, rules: EgressRules, context: CallContext): Promise<ChangedEgress>;
+  /** Like `setEgress`, but keeps what the change does not name. */
+  changeEgress(id: string, change: EgressChange, context: CallContext): Promise<ChangedEgress>;
+  /** Says whether a request of the sandbox would pass. @throws AppError driver_unsupported */
+  checkRequest(id: string, request: CheckedRequest): Promise<RequestCheck>;
   /** Lists the latest requests that the proxy has read, oldest first. */
   listRequests(id: string): Promise<readonly LoggedRequest[]>;
 }

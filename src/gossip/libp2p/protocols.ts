@@ -18,6 +18,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "folder-volumes",
   "network",
   "secret-keys",
+  "secret-users",
   "environment",
   "contents",
   "compat",

@@ -66,6 +66,7 @@ export type Protocol =
   | "network"
   /** The keys that encrypt secrets. */
   | "secret-keys"
+  | "secret-users"
   /** Pauses and forks of the members of a private network. */
   | "environment"
   /** What a project has, and is about to get, on a node. */

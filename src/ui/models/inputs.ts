@@ -6,7 +6,9 @@ import type { ZodType } from "zod";
 import {
   AppError,
   durationProblem,
+  errorText,
   parseDurationMs,
+  parseSecretRule,
   parseSecretUse,
   parseSizeBytes,
   shellWord,
@@ -53,6 +55,18 @@ const readEach = <T>(text: string, read: (line: string) => T | undefined): T[] |
   return all.every((one) => one !== undefined) ? all : undefined;
 };
 
+/** Blank if each line is a rule. */
+function findRulesProblem(text: string): string {
+  for (const [index, line] of splitLines(text).entries()) {
+    try {
+      parseSecretRule(line);
+    } catch (error) {
+      return `rule ${index + 1} ${errorText(error)}`;
+    }
+  }
+  return "";
+}
+
 const readBytes = (text: string): number | undefined => (text === "0" ? 0 : parseSizeBytes(text));
 const MIB = 1024 ** 2;
 const SIZE = "must be a size such as 512Mi or 10Gi";
@@ -94,6 +108,10 @@ export const FORMATS = {
     expected: "must be NAME:/folder or NAME:/folder:ro on each line",
   },
   secrets: { read: (text) => readEach(text, parseSecretUse), expected: "" },
+  secretRules: {
+    read: (text) => (findRulesProblem(text) === "" ? readEach(text, parseSecretRule) : undefined),
+    expected: findRulesProblem,
+  },
   /** For a checkbox that turns something off. */
   off: { read: () => false, expected: "" },
 } as const satisfies Record<string, Format>;

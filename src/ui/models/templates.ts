@@ -458,6 +458,7 @@ const NOTICES = {
   "volume-snapshot-deleted": "The snapshot was deleted.",
   "secret-create": "The secret was created.",
   "secret-update": "The secret has a new value.",
+  "secret-rules": "The secret has new rules.",
   "secret-delete": "The secret was deleted.",
   "network-create": "The network was created.",
   "network-pause": "The network was paused.",

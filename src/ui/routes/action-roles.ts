@@ -61,6 +61,7 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/networks/:name/delete": "use",
   "/new-secret": "write",
   "/secrets/:name/update": "write",
+  "/secrets/:name/rules": "write",
   "/secrets/:name/delete": "write",
   "/new-volume": "write",
   "/volumes/:name/move": "write",

@@ -1,9 +1,14 @@
 /** Pages and forms about secrets. */
 import type { Hono } from "hono";
-import { createSecretSchema, qualifiedName, updateSecretSchema } from "../../domain/index.ts";
+import {
+  createSecretSchema,
+  formatHttpRule,
+  qualifiedName,
+  updateSecretSchema,
+} from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import type { Input } from "../models/inputs.ts";
-import { secretPath, secretsPage } from "../pages/secrets.ts";
+import { FORMATS, type Input } from "../models/inputs.ts";
+import { secretPage, secretPath, secretsPage } from "../pages/secrets.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
 import { redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -29,6 +34,16 @@ const INPUTS: readonly Input[] = [
     flag: "--host",
   },
 ];
+
+const RULES: Input = {
+  name: "rules",
+  label: "HTTP rules",
+  hint: "Such as deny POST api.example.com/v1/*, one per line. The first match decides",
+  kind: "lines",
+  format: FORMATS.secretRules,
+  blank: [],
+  flag: "--http",
+};
 
 export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
@@ -61,6 +76,7 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
       inputs: [
         { name: "name", label: "Name", hint: "Such as GITHUB_TOKEN", required: true, flag: "" },
         ...INPUTS,
+        RULES,
       ],
     }),
     async submit(request, context, c) {
@@ -89,6 +105,44 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
       await services.secrets.update(c.req.param("name") ?? "", request);
       return withNotice(LIST, "secret-update");
     },
+  });
+  registerForm(app, ui, {
+    path: "/secrets/:name/rules",
+    section: "secrets",
+    schema: updateSecretSchema,
+    async describe(c) {
+      const { project, name, rules = [] } = await read(c);
+      return {
+        title: `Rules of ${name}`,
+        lead: "They decide about each request that would get the value, in every sandbox and build.",
+        back,
+        verb: "Set rules",
+        command: `secret update ${qualifiedName(project, name)}`,
+        inputs: [RULES],
+        initial: { rules: rules.map(formatHttpRule).join("\n") },
+      };
+    },
+    async submit(request, _context, c) {
+      const secret = await services.secrets.update(c.req.param("name") ?? "", request);
+      return withNotice(secretPath(secret), "secret-rules");
+    },
+  });
+  app.get("/secrets/:name", async (c) => {
+    const secret = await read(c);
+    const name = qualifiedName(secret.project, secret.name);
+    const jsonUrl = `/v1/secrets/${encodeURIComponent(name)}`;
+    return (
+      redirectToJson(c, jsonUrl) ??
+      ui.show(c, {
+        title: `Secret ${name}`,
+        tone: "idle",
+        section: "secrets",
+        path: secretPath(secret),
+        jsonUrl,
+        command: commandLines.of("secret", "info", name),
+        body: secretPage(secret, await services.secrets.listUsers(name), clock.now()),
+      })
+    );
   });
   app.get("/secrets/:name/delete", async (c) => {
     const secret = await read(c);

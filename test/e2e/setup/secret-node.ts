@@ -18,6 +18,8 @@ export let web: SecretServer;
 /** Requests the server from a guest, with `$API_KEY` as its authorization. */
 export let keyRequest: string;
 export let daemon: TestDaemon;
+/** Lets the guests of another node reach the server too. */
+export let memberEnv: Record<string, string>;
 
 export const attempt = async (line: string, last: string[] = [], input = "") =>
   execa(
@@ -34,6 +36,10 @@ export function useSecretNode(): void {
     web = await openSecretServer();
     keyRequest = requestFromGuest(web.port, "Authorization: $API_KEY");
     writeFileSync(join(dir, "ca.pem"), web.authority.certificate);
+    memberEnv = {
+      TEMPLATECENTER_GUEST_NETWORK_ALLOW: `127.0.0.1:${web.port}`,
+      TEMPLATECENTER_REGISTRY_CA_FILE: join(dir, "ca.pem"),
+    };
     ({ daemon } = await startWebDaemon(
       ["--guest-network-allow", `127.0.0.1:${web.port}`, "--log-level", "debug"],
       { env: { TEMPLATECENTER_REGISTRY_CA_FILE: join(dir, "ca.pem") } },

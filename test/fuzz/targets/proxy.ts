@@ -1,8 +1,15 @@
-/** The first bytes of a guest's connection to the proxy, and the paths of its requests. */
+/** The first bytes of a guest's connection to the proxy, the paths of its requests, and HTTP rules. */
 import assert from "node:assert/strict";
 import { readGreeting } from "../../../src/daemon/proxy/greeting.ts";
-import { isAppError } from "../../../src/domain/index.ts";
+import {
+  formatHttpRule,
+  httpRuleSchema,
+  isAppError,
+  parseHttpRule,
+  splitHttpRule,
+} from "../../../src/domain/index.ts";
 import { findRule } from "../../../src/daemon/proxy/http-rules.ts";
+import { RequestPath, toByteString } from "../../../src/daemon/proxy/path-matching.ts";
 import { type Target, shortText } from "../target.ts";
 
 const sized = (width: number, ...parts: (Buffer | number[] | string)[]): Buffer => {
@@ -38,13 +45,37 @@ export const proxy: Target = () => ({
   },
   path: shortText(
     (text) => {
+      const path = toByteString(`/${text}`);
+      const read = new RequestPath(path);
+      for (const pattern of ["/v1/*", "/v1/*/c", "/*.git/*", "/v1/a%2Fb"])
+        assert.ok(!read.mustMatch(pattern) || read.mayMatch(pattern), pattern);
+      // No ending takes a request out of a denial, if a server that normalizes nothing sees it there.
+      assert.ok(findRule([{ action: "deny", path: "/admin/*" }], "GET", `/admin${path}`));
+      return findRule([{ action: "allow", path: "/v1/*" }], "GET", path);
+    },
+    ["v1/a%2Fb/../c;d", "v1//%252e%252e/a.git\\b%00"],
+  ),
+  rule: shortText(
+    (text) => {
+      let rule;
       try {
-        return findRule([{ action: "allow", path: "/v1/*" }], "GET", text);
+        rule = parseHttpRule(text);
       } catch (error) {
-        assert.ok(isAppError(error, "forbidden"));
+        assert.ok(isAppError(error, "invalid_request"));
         return undefined;
       }
+      const { headers: _headers, ...scope } = rule;
+      assert.deepEqual(splitHttpRule(formatHttpRule(scope)), scope);
+      // The daemon refuses only what is too long.
+      for (const { code } of httpRuleSchema.safeParse(rule).error?.issues ?? [])
+        assert.equal(code, "too_big");
+      const { path = "/" } = rule;
+      assert.ok(new RequestPath(toByteString(path.replaceAll("*", "x"))).mayMatch(path));
+      return rule;
     },
-    ["/v1/a%2Fb/../c;d"],
+    [
+      "deny POST,put https://*.example.com:8443/*/git-receive-pack",
+      "allow a.test/v1/* X-Key: k ${secrets.KEY}",
+    ],
   ),
 });

@@ -1,8 +1,9 @@
 /** Operations on secrets and HTTP rules. */
 import { randomUUID } from "node:crypto";
+import { formatHttpRule } from "../../../src/domain/index.ts";
 import { OWNERS, isRunning } from "../model.ts";
 import { isSdkRoute, onSandbox, type Operation } from "../operation.ts";
-import { SECRET } from "../secrets.ts";
+import { DENIAL, SECRET } from "../secrets.ts";
 
 const params = [SECRET];
 
@@ -21,7 +22,7 @@ const createSecret: Operation = {
           body: { name: SECRET, value, hosts: isSdkRoute(route) ? undefined : [secretServer.host] },
         }),
       refusals: ({ secrets }) => [caller in secrets && "secret_already_exists"],
-      apply: ({ secrets }) => (secrets[caller] = value),
+      apply: ({ secrets }) => (secrets[caller] = { value }),
     };
   },
 };
@@ -40,7 +41,7 @@ const changeSecret = (name: string, weight: number, routes: string[]): Operation
       async run({ cluster, model: { secrets } }) {
         await cluster.api(node, owner).send(route, { params, body: value && { value } });
         if (value === undefined) Reflect.deleteProperty(secrets, owner);
-        else secrets[owner] = value;
+        else secrets[owner] = { ...secrets[owner], value };
       },
     };
   },
@@ -50,6 +51,26 @@ export const deleteSecret = changeSecret("delete the secret of", 2, [
   "DELETE /v1/secrets/{name}",
   "DELETE /e2b/secrets/{name}",
 ]);
+
+const toggleSecretDenial: Operation = {
+  name: "set or clear the rules of the secret of",
+  weight: 4,
+  routes: ["PUT /v1/secrets/{name}"],
+  plan({ model, dice, route, node, subject }) {
+    const owner = subject ?? dice.pick(Object.keys(model.secrets));
+    if (owner === undefined || !(owner in model.secrets)) return undefined;
+    return {
+      subject: owner,
+      async run({ cluster, model: { secrets } }) {
+        const { value, hasDenial } = secrets[owner]!;
+        await cluster
+          .api(node, owner)
+          .send(route, { params, body: { rules: hasDenial ? [] : [DENIAL] } });
+        secrets[owner] = { value, hasDenial: !hasDenial };
+      },
+    };
+  },
+};
 
 const addRule = onSandbox({
   name: "name the secret in a rule of",
@@ -66,7 +87,22 @@ const addRule = onSandbox({
           rules: [{ action: "allow", host, headers: { authorization: `\${secrets.${SECRET}}` } }],
         },
       }),
-    apply: (sandbox) => (sandbox.usesSecret = true),
+    apply: (sandbox) => (sandbox.usesSecret = "allowed"),
+  }),
+});
+
+const toggleDenial = onSandbox({
+  name: "add or remove a denial of",
+  weight: 10,
+  routes: ["POST /v1/sandboxes/{id}/egress/changes"],
+  isExclusive: true,
+  accepts: (sandbox) => isRunning(sandbox) && sandbox.usesSecret !== undefined,
+  plan: ({ usesSecret }) => ({
+    body:
+      usesSecret === "denied"
+        ? { remove_rules: [formatHttpRule(DENIAL)] }
+        : { add_rules: [DENIAL] },
+    apply: (sandbox) => (sandbox.usesSecret = usesSecret === "denied" ? "allowed" : "denied"),
   }),
 });
 
@@ -74,5 +110,7 @@ export const SECRET_OPERATIONS: readonly Operation[] = [
   createSecret,
   changeSecret("update the secret of", 4, ["PUT /v1/secrets/{name}", "POST /e2b/secrets/{name}"]),
   deleteSecret,
+  toggleSecretDenial,
   addRule,
+  toggleDenial,
 ];

@@ -44,9 +44,14 @@ const PATHS = [
   `/ui/snapshots/${SNAP}/export`,
   "/ui/import",
   ...["networks", "new-network", "networks/shop/fork"].map((path) => `/ui/${path}`),
-  ...["secrets", "new-secret", "secrets/key/update", "secrets/key/delete"].map(
-    (path) => `/ui/${path}`,
-  ),
+  ...[
+    "secrets",
+    "new-secret",
+    "secrets/key",
+    "secrets/key/update",
+    "secrets/key/rules",
+    "secrets/key/delete",
+  ].map((path) => `/ui/${path}`),
   "/ui/storage/retention",
   "/ui/storage/retention?keep_last=0&unused_days=x",
   "/ui/storage/retention/apply?keep_last=2",

@@ -71,6 +71,11 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "sandbox timeout": ["@ web 2h", "@ web none"],
   "sandbox resize": ["@ web --cpus 4", "@ web --memory 4g"],
   "sandbox network": ["@ web", "@ web --no-allow-internet-access --allow-out pypi.org"],
+  "sandbox egress": [
+    "@ web --http 'allow GET api.example.com/v1/*' --http 'deny *'",
+    "@ web --add-http 'deny api.example.com/v1/billing*'",
+    "@ web --check GET https://api.example.com/v1/models",
+  ],
   "sandbox stats": ["@", "@ web db"],
   "tpl create-from-image": [
     "@ --image nginx:1.27 --name web --expose-port 80",

@@ -23,6 +23,12 @@ const FLAGS: Readonly<Record<string, readonly string[]>> = {
   disk_bytes_per_s: ["disk-rate"],
   network_bytes_per_s: ["network-rate"],
   expires_in_s: ["expires"],
+  rules: ["http"],
+  add_rules: ["add-http"],
+  remove_rules: ["remove-http"],
+  proxy: ["set-proxy"],
+  method: ["check"],
+  url: ["check"],
 };
 
 export interface TypedCommand {

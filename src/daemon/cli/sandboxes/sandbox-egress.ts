@@ -3,9 +3,26 @@
  */
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { formatEgress, parseSecretUse } from "../../../domain/core.ts";
-import type { EgressRequest, HttpRule, LoggedRequest, SandboxInfo } from "../../../domain/index.ts";
-import { type CliContext, withJson } from "../kit/context.ts";
+import type { Client } from "../../../client/api/client.ts";
+import { type CliIo, ExitCode } from "../../../client/api/io.ts";
+import { plain } from "../../../client/api/plain-text.ts";
+import {
+  AppError,
+  formatEgress,
+  formatHttpRule,
+  isAppError,
+  parseHttpRule,
+  parseSecretUse,
+} from "../../../domain/core.ts";
+import type {
+  EgressRequest,
+  EgressRules,
+  HttpRule,
+  LoggedRequest,
+  RequestDecision,
+  SandboxInfo,
+} from "../../../domain/index.ts";
+import { type CliContext, collect, withJson } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
 
 export interface EgressFlags {
@@ -14,27 +31,27 @@ export interface EgressFlags {
   proxy?: string;
 }
 
-const RULE =
-  /^(allow|deny) +(?:([A-Z,-]+) +)?(?:(https?):\/\/)?([^\s/]+)(\/\S*)?(?: +([^\s:]+): *(.*))?$/;
-
-function ruleFlag(text: string, earlier: HttpRule[] = []): HttpRule[] {
-  const [, action, methods, scheme, host, path, header, value] = RULE.exec(text.trim()) ?? [];
-  if (action === undefined)
-    throw new InvalidArgumentError(
-      "It must be like 'allow GET,HEAD api.example.com/v1/*' or 'deny *'.",
-    );
-  return [
-    ...earlier,
-    {
-      action,
-      methods: methods?.split(","),
-      scheme,
-      host: host === "*" ? undefined : host,
-      path,
-      headers: header && { [header]: value },
-    } as HttpRule,
-  ];
+/** The daemon checks rules too, but one of 0.3.0 does not, and a mistake should show before a pull. */
+export function readRuleFlag(parse: () => HttpRule): HttpRule {
+  try {
+    return parse();
+  } catch (error) {
+    throw isAppError(error)
+      ? new InvalidArgumentError(`It ${error.message.replace(/(?<!\?)$/, ".")}`)
+      : error;
+  }
 }
+
+const ruleFlag = (text: string, earlier: HttpRule[] = []): HttpRule[] => [
+  ...earlier,
+  readRuleFlag(() => parseHttpRule(text, earlier)),
+];
+
+/** The daemon chooses the place of an added rule, so the order of these flags is no mistake. */
+const addedRuleFlag = (text: string, earlier: HttpRule[] = []): HttpRule[] => [
+  ...earlier,
+  readRuleFlag(() => parseHttpRule(text)),
+];
 
 export const httpRuleOption = (): Option =>
   new Option(
@@ -70,7 +87,7 @@ const requestTable = (items: readonly LoggedRequest[]): string =>
   table(
     [
       ...["TIME", "METHOD", "HOST", "PATH", "STATUS", "SENT", "RECEIVED", "RULE", "SECRETS"],
-      ...["ERROR", "CHANGED"],
+      ...["ERROR", "CHANGED", "RULE_TEXT"],
     ],
     items.map((one) =>
       [
@@ -85,26 +102,139 @@ const requestTable = (items: readonly LoggedRequest[]): string =>
         one.secrets.join(),
         one.error ?? "",
         one.response_changes?.join() ?? "",
+        one.rule_text ?? "",
       ].map(String),
     ),
   );
 
-export function registerEgress(group: Command, context: CliContext): void {
-  addEgressFlags(withJson(group.command("egress")))
-    .description("show a sandbox's secrets, or replace its HTTP rules and its proxy")
-    .argument("<sandbox>", "sandbox id or name")
-    .option("--clear", "remove the rules and the proxy")
-    .action((id: string, flags: EgressFlags & { clear?: true; json?: true }, command: Command) =>
-      context.withClient(command, async (client) => {
-        const body = toEgress(flags) ?? (flags.clear && {});
-        const one = await (body === undefined
-          ? client.call("GET /v1/sandboxes/{id}", { params: { id } })
-          : client.call("PUT /v1/sandboxes/{id}/egress", { params: { id }, body }));
-        context.io.out(
-          flags.json ? json(one) : lines([["sandbox_id", one.sandbox_id], ...egressRows(one)]),
-        );
-      }),
+interface ChangeFlags extends EgressFlags {
+  clear?: true;
+  addHttp?: HttpRule[];
+  removeHttp?: string[];
+  setProxy?: string;
+  removeProxy?: true;
+  check?: string;
+  json?: true;
+}
+
+export function reportRemoved(io: CliIo, { rules = [], proxy }: EgressRules): void {
+  for (const rule of rules) io.err(`removed the rule '${plain(formatHttpRule(rule))}'\n`);
+  if (proxy !== undefined) io.err(`removed the proxy ${plain(proxy.url)}\n`);
+}
+
+/** Undefined if the flags change nothing. */
+function sendChange(client: Client, id: string, flags: ChangeFlags) {
+  const params = { id };
+  const whole = toEgress(flags) ?? (flags.clear && {});
+  if (whole !== undefined)
+    return client.call("PUT /v1/sandboxes/{id}/egress", { params, body: whole });
+  const { addHttp, removeHttp, setProxy, removeProxy } = flags;
+  if ((addHttp ?? removeHttp ?? setProxy ?? removeProxy) === undefined) return undefined;
+  const proxy = setProxy === undefined ? removeProxy && null : { url: setProxy };
+  const body = { add_rules: addHttp, remove_rules: removeHttp, proxy };
+  return client.call("POST /v1/sandboxes/{id}/egress/changes", { params, body });
+}
+
+async function showEgress(
+  io: CliIo,
+  client: Client,
+  id: string,
+  flags: ChangeFlags,
+): Promise<void> {
+  const changed = await sendChange(client, id, flags);
+  if (changed?.removed !== undefined) reportRemoved(io, changed.removed);
+  else if (changed !== undefined)
+    io.err("removed all earlier rules and any proxy; a node of 0.3.0 does not name them\n");
+  const one = changed ?? (await client.call("GET /v1/sandboxes/{id}", { params: { id } }));
+  io.out(flags.json ? json(one) : lines([["sandbox_id", one.sandbox_id], ...egressRows(one)]));
+}
+
+const formatRule = ({ rule, rule_text }: RequestDecision): string =>
+  rule === undefined ? "none" : `${rule} ${rule_text}`;
+const formatResult = ({ allowed }: RequestDecision): string => (allowed ? "allowed" : "denied");
+
+/** @throws ExitCode 1 for a request that would fail */
+async function showCheck(
+  io: CliIo,
+  client: Client,
+  words: readonly (string | undefined)[],
+  { check: method = "", json: isJson }: ChangeFlags,
+): Promise<void> {
+  // The option may stand before the sandbox, and its URL is then the first argument.
+  const [id, url] = words[0]?.includes("://") === true ? words.toReversed() : words;
+  if (id === undefined || url === undefined)
+    throw new AppError(
+      "invalid_request",
+      "--check needs a method and a URL: `sandbox egress SANDBOX --check GET https://HOST/PATH`",
     );
+  const check = await client.call("GET /v1/sandboxes/{id}/egress/check", {
+    params: { id },
+    query: { method, url },
+  });
+  const secrets = check.secrets.map((one): [string, string] => [
+    "secret",
+    one.allowed ? `${one.name} allowed` : `${one.name} denied by ${formatRule(one)}`,
+  ]);
+  io.out(
+    isJson
+      ? json(check)
+      : lines([
+          ["request", formatResult(check)],
+          ["rule", formatRule(check)],
+          ["reason", check.reason],
+          ...secrets,
+        ]),
+  );
+  if (!check.allowed) throw new ExitCode(1);
+}
+
+const REPLACING = ["http", "proxy", "clear"];
+const changeOption = (flags: string, description: string): Option =>
+  new Option(flags, description).conflicts([...REPLACING, "check"]);
+
+export function registerEgress(group: Command, context: CliContext): void {
+  const { io } = context;
+  addEgressFlags(withJson(group.command("egress")))
+    .summary("show, check or change a sandbox's HTTP rules and its proxy")
+    .description(
+      "show, check or change a sandbox's HTTP rules and its proxy; --http and --proxy each replace all rules and the proxy",
+    )
+    .argument("<sandbox>", "sandbox id or name")
+    .argument("[url]", "for --check")
+    .option("--clear", "remove the rules and the proxy")
+    .addOption(
+      changeOption("--add-http <rule>", "add a rule, and keep the rest (repeat)").argParser(
+        addedRuleFlag,
+      ),
+    )
+    .addOption(
+      changeOption(
+        "--remove-http <rule>",
+        "remove the rule with this text or name, and keep the rest (repeat)",
+      ).argParser(collect),
+    )
+    .addOption(changeOption("--set-proxy <url>", "set the proxy, and keep the rules"))
+    .addOption(
+      changeOption("--remove-proxy", "remove the proxy, and keep the rules").conflicts("setProxy"),
+    )
+    .addOption(
+      new Option(
+        "--check <method>",
+        "as --check METHOD URL: name the rule that decides about the request; exit code 1 if it would fail",
+      ).conflicts(REPLACING),
+    )
+    .action((id: string, url: string | undefined, flags: ChangeFlags, command: Command) => {
+      if (flags.check === undefined && url !== undefined)
+        throw new AppError(
+          "invalid_request",
+          `unexpected argument ${url}: put a rule in quotes, and a URL after --check METHOD`,
+        );
+      return context.withClient(command, (client) =>
+        flags.check === undefined
+          ? showEgress(io, client, id, flags)
+          : showCheck(io, client, [id, url], flags),
+      );
+    });
   withJson(group.command("requests"))
     .description("list a sandbox's latest requests to hosts with a secret or an HTTP rule")
     .argument("<sandbox>", "sandbox id or name")

@@ -1,21 +1,33 @@
 /** `secret`: keys that sandboxes use without seeing them. */
-import type { Command } from "commander";
-import { qualifiedName } from "../../../domain/core.ts";
-import type { SecretInfo } from "../../../domain/index.ts";
+import { type Command, Option } from "commander";
+import type { Client } from "../../../client/api/client.ts";
+import { plain } from "../../../client/api/plain-text.ts";
+import {
+  AppError,
+  formatHttpRule,
+  isAppError,
+  parseSecretRule,
+  qualifiedName,
+} from "../../../domain/core.ts";
+import type { HttpRule, SecretInfo, SecretUsers } from "../../../domain/index.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { json, table } from "../kit/table.ts";
+import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
+import { readRuleFlag, reportRemoved } from "./sandbox-egress.ts";
 
 const EXAMPLES = `
 Examples:
   templatecenter secret create GITHUB_TOKEN --host github.com --host api.github.com < token.txt
+  templatecenter secret update GITHUB_TOKEN --http 'deny POST github.com/*/git-receive-pack'
   templatecenter run -it --secret GITHUB_TOKEN python:3.13 bash
 `;
 
 interface ValueFlags {
   host?: string[];
+  http?: HttpRule[];
+  clearHttp?: true;
   file?: string;
   json?: true;
 }
@@ -26,6 +38,71 @@ async function readValue(io: CliIo, { file = "-" }: ValueFlags): Promise<string>
   if (io.terminal !== undefined) io.err("Type the value, then Enter and Ctrl-D:\n");
   return (await io.readStdin()).trim();
 }
+
+const ruleFlag = (text: string, earlier: HttpRule[] = []): HttpRule[] => [
+  ...earlier,
+  readRuleFlag(() => parseSecretRule(text, earlier)),
+];
+
+/** Words errors about the fields that may have come without a flag. */
+function rethrowWithSubjects(error: unknown, { file, http }: ValueFlags): never {
+  if (!isAppError(error, "invalid_request") || error.meta.errors === undefined) throw error;
+  const subjects: Readonly<Record<string, string>> = {
+    name: "the secret's name",
+    value:
+      file === undefined || file === "-" ? "the value on standard input" : "the value in --file",
+    hosts: "--host",
+    rules: http === undefined ? "the secret's rule" : "--http",
+  };
+  const texts = error.meta.errors.map(
+    ({ pointer, detail }) => `${subjects[pointer.split("/")[1] ?? ""] ?? "the request"} ${detail}`,
+  );
+  throw new AppError(error.code, [...new Set(texts)].join("; "));
+}
+
+async function createSecret(io: CliIo, client: Client, name: string, flags: ValueFlags) {
+  const body = {
+    name,
+    value: await readValue(io, flags),
+    hosts: flags.host ?? [],
+    rules: flags.http,
+  };
+  return client.call("POST /v1/secrets", { body });
+}
+
+async function updateSecret(io: CliIo, client: Client, name: string, flags: ValueFlags) {
+  const params = { name };
+  const rules = flags.http ?? (flags.clearHttp && []);
+  const mayKeepValue = rules !== undefined && (flags.host ?? flags.file) === undefined;
+  const given = mayKeepValue && io.terminal !== undefined ? "" : await readValue(io, flags);
+  const value = mayKeepValue && given === "" ? undefined : given;
+  const before = rules && (await client.call("GET /v1/secrets/{name}", { params }));
+  const body = { value, hosts: flags.host, rules };
+  const secret = await client.call("PUT /v1/secrets/{name}", { params, body });
+  const kept = new Set(secret.rules?.map(formatHttpRule));
+  reportRemoved(io, { rules: before?.rules?.filter((rule) => !kept.has(formatHttpRule(rule))) });
+  return secret;
+}
+
+const secretText = (secret: SecretInfo, { items }: SecretUsers): string =>
+  lines([
+    ["name", qualifiedName(secret.project, secret.name)],
+    ["hosts", secret.hosts.join(", ")],
+    ["http_rules", secret.rules?.map(formatHttpRule).join("; ")],
+    ["version", secret.version],
+    ["created_at", secret.created_at],
+    ["updated_at", secret.updated_at],
+    ["sandboxes", items.length],
+  ]) +
+  (items.length === 0
+    ? ""
+    : `\n${table(
+        ["SANDBOX_ID", "NAME", "NODE", "STATUS", "USED_IN"],
+        items.map(({ sandbox_id, name = "", node_id, status, variables, in_header }) => [
+          ...[sandbox_id, name, node_id, status],
+          [...variables.map((variable) => `$${variable}`), ...(in_header ? ["header"] : [])].join(),
+        ]),
+      )}`);
 
 const secretTable = (items: readonly SecretInfo[]): string =>
   table(
@@ -48,12 +125,17 @@ export function registerSecrets(program: Command, context: CliContext): void {
     withJson(group.command(verb))
       .argument("<name>")
       .option("--file <path>", "file with the value (default: standard input)")
+      .option(
+        "--http <rule>",
+        "'allow|deny [METHODS] HOST[/PATH]' for the requests that get the value; the first match decides (repeat)",
+        ruleFlag,
+      )
       .action((name: string, flags: ValueFlags, command: Command) =>
         context.withClient(command, async (client) => {
-          const body = { value: await readValue(io, flags), hosts: flags.host };
-          const secret = await (verb === "create"
-            ? client.call("POST /v1/secrets", { body: { name, ...body, hosts: flags.host ?? [] } })
-            : client.call("PUT /v1/secrets/{name}", { params: { name }, body }));
+          const send = verb === "create" ? createSecret : updateSecret;
+          const secret = await send(io, client, name, flags).catch((error: unknown) =>
+            rethrowWithSubjects(error, flags),
+          );
           io.out(flags.json ? json(secret) : `${name}\n`);
         }),
       );
@@ -65,8 +147,25 @@ export function registerSecrets(program: Command, context: CliContext): void {
       collect,
     );
   addSetter("update")
-    .description("set a new value, also for running sandboxes")
-    .option("--host <host>", "replaces its hosts (repeat)", collect);
+    .summary("set a new value, hosts or rules, also for running sandboxes")
+    .description(
+      "set a new value, hosts or rules, also for running sandboxes; --http replaces all rules, and needs no value",
+    )
+    .option("--host <host>", "replaces its hosts (repeat)", collect)
+    .addOption(new Option("--clear-http", "remove its rules").conflicts("http"));
+  withJson(group.command("info"))
+    .description("show a secret's hosts and rules, and the sandboxes that use it")
+    .argument("<name>")
+    .action((name: string, flags: { json?: true }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const secret = await client.call("GET /v1/secrets/{name}", { params: { name } });
+        const users = await client.call("GET /v1/secrets/{name}/sandboxes", { params: { name } });
+        const { items: sandboxes, unanswered } = users;
+        for (const { node_id, reason } of unanswered ?? [])
+          io.err(`the sandboxes of node ${plain(node_id)} may be missing: ${plain(reason)}\n`);
+        io.out(flags.json ? json({ ...secret, sandboxes, unanswered }) : secretText(secret, users));
+      }),
+    );
   addListFlags(withJson(group.command("list").alias("ls")), "name")
     .description("list the secrets, without their values")
     .action((flags: ListFlags, command: Command) =>

@@ -1,6 +1,7 @@
 /** The rules for what a sandbox may reach: part of the request that started it. */
 import {
   type Caller,
+  type ChangedEgress,
   type GuestSpec,
   type NetworkConfig,
   type SandboxInfo,
@@ -13,6 +14,7 @@ import {
   toGuestSpec,
   untilAborted,
   withOwnRules,
+  findRemovedEgress,
   findSuspendedRules,
   hasProcess,
   isAppError,
@@ -112,14 +114,15 @@ export async function changeEgress(
   context: SandboxContext,
   sandbox: Sandbox,
   plan: (before: StoredEgress | undefined, project: string | undefined) => Promise<StoredEgress>,
-): Promise<SandboxInfo> {
+): Promise<ChangedEgress> {
   const { info, spec: before } = sandbox.requireRunning();
   const spec = { ...before, egress: await plan(before.egress, info.project) };
   const guest = toGuestSpec(spec, context.isolateGuests);
   await installGuestTrust(context, sandbox.id, guest);
-  return sandbox.reconfigure(spec, networkFacts(spec, context), () =>
+  const changed = await sandbox.reconfigure(spec, networkFacts(spec, context), () =>
     context.driver.setNetwork(sandbox.id, guest),
   );
+  return { ...changed, removed: findRemovedEgress(before.egress, spec.egress) };
 }
 
 /** Gives a new filter to each sandbox that the driver lists as unfiltered. */

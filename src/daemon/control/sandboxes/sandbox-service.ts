@@ -44,7 +44,10 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly guests: Pick<SandboxGuests, "access" | "restartMain" | "startPendingMain">;
   readonly starts: StartHooks;
   readonly nodeId: string;
-  readonly egress: Pick<EgressPolicies, "withStartEgress" | "plan" | "refresh">;
+  readonly egress: Pick<
+    EgressPolicies,
+    "withStartEgress" | "plan" | "planChange" | "refresh" | "check"
+  >;
   readonly requestLog: Pick<RequestLog, "list">;
   readonly joinNetwork: NetworkService["join"];
   /** The id, name and tags of a template. */
@@ -79,6 +82,11 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       (all ? sandboxes.findEnded(id) : undefined);
     if (found !== undefined) return found;
     throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
+  };
+  const applyEgress: Sandboxes["setEgress"] = async (id, plan) => {
+    const changed = await sandboxes.setEgress(id, plan);
+    await deps.egress.refresh(changed.sandbox_id);
+    return changed;
   };
   return {
     ...sandboxes.lifecycle,
@@ -231,13 +239,15 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       refuseWhenDraining();
       return sandboxes.fork(id, request);
     },
-    async setEgress(id, { rules = [], proxy }, { caller }) {
-      const changed = await sandboxes.setEgress(id, (before, project) =>
+    setEgress: (id, { rules = [], proxy }, { caller }) =>
+      applyEgress(id, (before, project) =>
         deps.egress.plan(before, { rules, proxy }, { project, role: caller?.role }),
-      );
-      await deps.egress.refresh(changed.sandbox_id);
-      return changed;
-    },
+      ),
+    changeEgress: (id, change, { caller }) =>
+      applyEgress(id, (before, project) =>
+        deps.egress.planChange(before, change, { project, role: caller?.role }),
+      ),
+    checkRequest: async (id, request) => deps.egress.check(get(id).sandbox_id, request),
     listRequests: async (id) => deps.requestLog.list(get(id, { all: true })),
     async setNetwork(id, network, { caller }) {
       assertNetwork(network);

@@ -5,14 +5,20 @@ import {
   AppError,
   type AuthorityRecord,
   type Caller,
+  type CheckedRequest,
+  type EgressChange,
   type EgressProxy,
   type EgressRequest,
   type EgressRules,
+  type HttpRule,
   type ProxyPolicy,
+  type RequestCheck,
   type SandboxRequest,
   type SecretRecord,
   type SecretUse,
   type StoredEgress,
+  applyEgressChange,
+  hasInnerWildcard,
   hideEgressValues,
   listHttpPorts,
   listSecretReferences,
@@ -23,7 +29,8 @@ import {
   withoutFields,
   withoutUndefined,
 } from "../../../domain/index.ts";
-import { type SecretDeps, readSecret, toSecretPurpose } from "./secret-service.ts";
+import { assertNodesKnowPaths } from "./earlier-nodes.ts";
+import { type SecretDeps, decryptSecret, readSecret } from "./secret-service.ts";
 
 const MAX_RULES_BYTES = 65_536;
 
@@ -46,6 +53,18 @@ function assertMayReplace(
   if (role === "use" && isBinding && is_changeable !== true)
     throw needsWrite("replacing these HTTP rules or this proxy");
 }
+
+/** 0.3.0 would take a `*` inside a path for an ordinary character, so it cannot decrypt such rules. */
+const toRulesPurpose = (project: string | undefined, { rules = [] }: EgressRules) => [
+  "rules",
+  project,
+  ...(rules.some(hasInnerWildcard) ? ["wildcards"] : []),
+];
+
+const isOnlyDenying = ({ add_rules = [], remove_rules = [], proxy }: EgressChange): boolean =>
+  remove_rules.length === 0 &&
+  proxy === undefined &&
+  add_rules.every(({ action }) => action === "deny");
 
 export class EgressPolicies {
   readonly #deps: EgressDeps;
@@ -86,7 +105,7 @@ export class EgressPolicies {
     { secrets: wanted = [], ...rules }: EgressRequest,
     owner: Owner,
   ): Promise<StoredEgress> {
-    const { project } = owner;
+    const { project, role } = owner;
     await this.refresh();
     const isReplaced = (rules.rules ?? rules.proxy) !== undefined;
     if (isReplaced && before !== undefined) assertMayReplace(before, owner);
@@ -96,10 +115,102 @@ export class EgressPolicies {
         [...(before?.secrets ?? []), ...added].map((one) => [toSecretVariable(one), one]),
       ).values(),
     ];
+    if (!isReplaced) return this.#complete(before ?? {}, secrets, project, before);
+    const isNarrowed = role === "use";
+    await this.#assertNewRules(rules.rules ?? [], project, isNarrowed);
+    const stored = await this.#encryptRules({ ...rules, isNarrowed }, project);
+    return this.#complete({ ...stored, is_changeable: isNarrowed }, secrets, project, before);
+  }
+
+  /**
+   * Changes single rules or the proxy. To what another role has set, the role use only adds denials.
+   * @throws AppError as `plan`
+   */
+  async planChange(
+    before: StoredEgress | undefined,
+    change: EgressChange,
+    owner: Owner,
+  ): Promise<StoredEgress> {
+    const { project, role } = owner;
+    const { isNarrowed = false, ...rules } = before
+      ? await this.#decryptRules(before, project)
+      : {};
+    const changed = applyEgressChange(rules, change);
+    if (before === undefined || ((rules.rules ?? []).length === 0 && rules.proxy === undefined))
+      return this.plan(before, changed, owner);
+    const isChangeable = role === "use" && before.is_changeable === true;
+    if (role === "use" && !isChangeable && !isOnlyDenying(change))
+      throw needsWrite("changing these HTTP rules or this proxy, except by adding a denial,");
+    await this.refresh();
+    // What the role use has chosen stays limited, whoever adds to it.
+    await this.#assertNewRules(change.add_rules ?? [], project, isNarrowed);
+    const stored = await this.#encryptRules({ ...changed, isNarrowed }, project);
+    return this.#complete(
+      { ...stored, is_changeable: isChangeable },
+      before.secrets,
+      project,
+      before,
+    );
+  }
+
+  /** Resolves when the proxy listens, and applies the guest's present policy. */
+  refresh = async (guestId?: string): Promise<void> => this.#requireProxy().refresh(guestId);
+
+  check = async (guestId: string, request: CheckedRequest): Promise<RequestCheck> =>
+    this.#requireProxy().check(guestId, request);
+
+  /** @throws AppError secret_key_missing, invalid_request */
+  async open(
+    egress: StoredEgress,
+    project: string | undefined,
+  ): Promise<Omit<ProxyPolicy, "guestId">> {
+    const { records, secretKeys } = this.#deps;
+    const rules = await this.#decryptRules(egress, project);
+    const names = new Set([
+      ...egress.secrets.map(({ name }) => name.toLowerCase()),
+      ...(rules.rules ?? []).flatMap(listSecretReferences),
+    ]);
+    const secrets = [...names]
+      .flatMap((name) => records.get("secret", toSecretKey(project, name)) ?? [])
+      .filter(({ hosts }) => hosts.length > 0 || rules.isNarrowed !== true)
+      .map(async (secret) => ({
+        name: secret.name,
+        hosts: secret.hosts,
+        rules: secret.restricted?.rules,
+        placeholders: egress.secrets
+          .filter(({ name }) => name.toLowerCase() === secret.name.toLowerCase())
+          .map(({ placeholder }) => placeholder),
+        value: await decryptSecret(this.#deps, secret),
+      }));
+    const record = records.get("authority", toAuthorityId(project));
+    return {
+      ...rules,
+      redirectedPorts: egress.ports,
+      // A secret whose key is lost counts as deleted, so that the others keep working.
+      secrets: (await Promise.allSettled(secrets)).flatMap((one) =>
+        one.status === "fulfilled" ? one.value : [],
+      ),
+      authority: record && {
+        certificate: record.certificate,
+        privateKey: await secretKeys.decrypt(record.encrypted, ["authority", project]),
+      },
+    };
+  }
+
+  /** Lists the secrets that the headers of the rules name, in lower case. */
+  async listHeaderSecrets(egress: StoredEgress): Promise<string[]> {
+    const { rules = [] } = await this.#decryptRules(egress, egress.project);
+    return rules.flatMap(listSecretReferences);
+  }
+
+  async #complete(
+    stored: Partial<StoredEgress>,
+    secrets: StoredEgress["secrets"],
+    project: string | undefined,
+    before: StoredEgress | undefined,
+  ): Promise<StoredEgress> {
     // Also for a proxy alone, so that a record names the key, and new members fetch it.
     const { certificate } = await this.#ensureAuthority(project);
-    const stored: Partial<StoredEgress> =
-      (isReplaced ? await this.#planRules(rules, owner) : before) ?? {};
     // The port 443 is for hosts that a secret gets later.
     const hosts = secrets.flatMap(({ name }) => [
       "",
@@ -119,50 +230,6 @@ export class EgressPolicies {
     throw new AppError("invalid_request", "a sandbox may have 64 secrets, and hosts on 63 ports");
   }
 
-  /** Resolves when the proxy listens, and applies the guest's present policy. */
-  refresh = async (guestId?: string): Promise<void> => this.#requireProxy().refresh(guestId);
-
-  /** @throws AppError secret_key_missing, invalid_request */
-  async open(
-    egress: StoredEgress,
-    project: string | undefined,
-  ): Promise<Omit<ProxyPolicy, "guestId">> {
-    const { records, secretKeys } = this.#deps;
-    const rules =
-      egress.encrypted === undefined
-        ? {}
-        : (JSON.parse(
-            await secretKeys.decrypt(egress.encrypted, ["rules", project]),
-          ) as EncryptedRules);
-    const names = new Set([
-      ...egress.secrets.map(({ name }) => name.toLowerCase()),
-      ...(rules.rules ?? []).flatMap(listSecretReferences),
-    ]);
-    const secrets = [...names]
-      .flatMap((name) => records.get("secret", toSecretKey(project, name)) ?? [])
-      .filter(({ hosts }) => hosts.length > 0 || rules.isNarrowed !== true)
-      .map(async (secret) => ({
-        name: secret.name,
-        hosts: secret.hosts,
-        placeholders: egress.secrets
-          .filter(({ name }) => name.toLowerCase() === secret.name.toLowerCase())
-          .map(({ placeholder }) => placeholder),
-        value: await secretKeys.decrypt(secret.encrypted, toSecretPurpose(secret)),
-      }));
-    const record = records.get("authority", toAuthorityId(project));
-    return {
-      ...rules,
-      // A secret whose key is lost counts as deleted, so that the others keep working.
-      secrets: (await Promise.allSettled(secrets)).flatMap((one) =>
-        one.status === "fulfilled" ? one.value : [],
-      ),
-      authority: record && {
-        certificate: record.certificate,
-        privateKey: await secretKeys.decrypt(record.encrypted, ["authority", project]),
-      },
-    };
-  }
-
   #requireProxy(): EgressProxy {
     if (this.#deps.proxy !== undefined) return this.#deps.proxy;
     throw new AppError(
@@ -176,7 +243,7 @@ export class EgressPolicies {
     const secret = await readSecret(this.#deps, project, name);
     if (secret.project !== project)
       throw new AppError("secret_not_found", `secret ${name} belongs to a project`);
-    await this.#deps.secretKeys.decrypt(secret.encrypted, toSecretPurpose(secret));
+    await decryptSecret(this.#deps, secret);
     return secret;
   }
 
@@ -194,30 +261,45 @@ export class EgressPolicies {
     return { ...use, name, placeholder };
   }
 
-  async #planRules(rules: EgressRules, { project, role }: Owner) {
-    const isNarrowed = role === "use";
-    const text = JSON.stringify({ ...rules, isNarrowed } satisfies EncryptedRules);
+  async #assertNewRules(
+    rules: readonly HttpRule[],
+    project: string | undefined,
+    isNarrowed: boolean,
+  ): Promise<void> {
+    assertNodesKnowPaths(this.#deps.nodes, rules);
+    // Also here, because a member of 0.3.0 passes a start on without checking its rules.
+    if (
+      rules.some(
+        ({ headers, host, scheme }) => headers && (host === undefined || scheme === "http"),
+      )
+    )
+      throw new AppError("invalid_request", "a rule that sets headers needs a host, and HTTPS");
+    for (const name of new Set(rules.flatMap(listSecretReferences))) {
+      const { hosts } = await this.#readUsable(project, name);
+      if (hosts.length === 0 && isNarrowed)
+        throw needsWrite(`secret ${name} has no hosts, so setting all rules of its sandbox`);
+    }
+  }
+
+  async #encryptRules(rules: EncryptedRules, project: string | undefined) {
+    const text = JSON.stringify(rules);
     if (Buffer.byteLength(text) > MAX_RULES_BYTES)
       throw new AppError(
         "invalid_request",
         `the HTTP rules must have at most ${MAX_RULES_BYTES} bytes`,
       );
-    if (
-      rules.rules?.some(
-        ({ headers, host, scheme }) => headers && (host === undefined || scheme === "http"),
-      )
-    )
-      throw new AppError("invalid_request", "a rule that sets headers needs a host, and HTTPS");
-    for (const name of new Set(rules.rules?.flatMap(listSecretReferences))) {
-      const { hosts } = await this.#readUsable(project, name);
-      if (hosts.length === 0 && isNarrowed)
-        throw needsWrite(`secret ${name} has no hosts, and choosing them`);
-    }
     return {
       ...hideEgressValues(rules),
-      is_changeable: isNarrowed,
-      encrypted: await this.#deps.secretKeys.encrypt(text, ["rules", project]),
+      encrypted: await this.#deps.secretKeys.encrypt(text, toRulesPurpose(project, rules)),
     };
+  }
+
+  async #decryptRules(egress: StoredEgress, project: string | undefined): Promise<EncryptedRules> {
+    if (egress.encrypted === undefined) return {};
+    const purpose = toRulesPurpose(project, egress);
+    return JSON.parse(
+      await this.#deps.secretKeys.decrypt(egress.encrypted, purpose),
+    ) as EncryptedRules;
   }
 
   /** An authority whose key is lost, as after a restore without the key, is replaced. */

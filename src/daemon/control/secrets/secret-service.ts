@@ -4,31 +4,31 @@ import {
   type SecretInfo,
   type SecretRecord,
   type SecretService,
+  type UpdateSecretRequest,
+  assertNoProblems,
+  countBytes,
   projectNameSchema,
   secretNameSchema,
-  secretSchema,
+  secretRuleProblems,
   splitName,
   timestampNow,
   toSecretKey,
+  withoutFields,
   withoutUndefined,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { assertNodesKnowSecretRules } from "./earlier-nodes.ts";
 import { SecretKeys } from "./secret-keys.ts";
+import { describeSecret, toSecretPurpose, toSecretRecord } from "./secret-record.ts";
+import type { SecretUserFinder } from "./secret-users.ts";
 
 /** Of one project. Every node holds all records. */
 const MAX_SECRETS = 1_000;
+const MAX_RULES_BYTES = 16_384;
 
-export interface SecretDeps extends NodeDeps<"clock" | "random" | "records"> {
+export interface SecretDeps extends NodeDeps<"clock" | "random" | "records" | "nodes"> {
   readonly secretKeys: Pick<SecretKeys, "encrypt" | "decrypt" | "isLost">;
 }
-
-/** With the hosts, so that an edited backup does not send the value elsewhere. */
-export const toSecretPurpose = ({ project, secret_id, hosts }: SecretInfo) => [
-  "secret",
-  project,
-  secret_id,
-  hosts,
-];
 
 const notFound = (name: string) =>
   new AppError("secret_not_found", `secret ${name} not found`, {
@@ -57,17 +57,61 @@ export async function readSecret(
   return secret;
 }
 
-export function createSecretService(deps: SecretDeps): SecretService {
+/** @throws AppError secret_key_missing, invalid_request */
+export const decryptSecret = ({ secretKeys }: SecretDeps, record: SecretRecord): Promise<string> =>
+  secretKeys.decrypt(record.encrypted, toSecretPurpose(describeSecret(record)));
+
+function assertRules({ nodes }: SecretDeps, { rules = [], hosts }: SecretInfo): void {
+  assertNoProblems(secretRuleProblems(rules, hosts));
+  if (countBytes([JSON.stringify(rules)]) > MAX_RULES_BYTES)
+    assertNoProblems([{ pointer: "/rules", detail: `must have at most ${MAX_RULES_BYTES} bytes` }]);
+  assertNodesKnowSecretRules(nodes, rules);
+}
+
+/** The value is encrypted for the hosts and the rules, so a concurrent change means a new attempt. */
+async function updateSecret(
+  deps: SecretDeps,
+  before: SecretRecord,
+  request: UpdateSecretRequest,
+): Promise<SecretInfo> {
+  const { records, clock, secretKeys } = deps;
+  const { value = await decryptSecret(deps, before), ...fields } = request;
+  const known = describeSecret(before);
+  const info = {
+    ...known,
+    ...withoutUndefined(fields),
+    version: known.version + 1,
+    updated_at: timestampNow(clock),
+  };
+  if ((fields.rules ?? fields.hosts) !== undefined) assertRules(deps, info);
+  const encrypted = await secretKeys.encrypt(value, toSecretPurpose(info));
+  const stored = await records.update(
+    "secret",
+    toSecretKey(before.project, before.name),
+    (current) =>
+      current?.encrypted.data === before.encrypted.data
+        ? { ...withoutFields(current, "restricted"), ...toSecretRecord(info, encrypted) }
+        : undefined,
+  );
+  if (stored?.secret_id !== before.secret_id) throw notFound(before.name);
+  return stored.encrypted.data === encrypted.data
+    ? describeSecret(stored)
+    : updateSecret(deps, stored, request);
+}
+
+export function createSecretService(
+  deps: SecretDeps & { readonly secretUsers: Pick<SecretUserFinder, "list"> },
+): SecretService {
   const { records, clock, random, secretKeys } = deps;
-  const describe = (record: SecretRecord): SecretInfo => secretSchema.parse(record);
   const read = (reference: string) => {
     const { project, name } = splitName(reference);
     return readSecret(deps, project, name);
   };
   return {
-    list: () => [...records.list("secret")].map(describe),
-    get: (reference) => read(reference).then(describe),
-    async create({ name, value, hosts, labels = {} }, { caller }) {
+    list: () => [...records.list("secret")].map(describeSecret),
+    get: (reference) => read(reference).then(describeSecret),
+    listUsers: async (reference) => deps.secretUsers.list(await read(reference)),
+    async create({ name, value, hosts, rules, labels = {} }, { caller }) {
       const project = caller?.project;
       if (
         [...records.list("secret")].filter((one) => one.project === project).length >= MAX_SECRETS
@@ -79,41 +123,30 @@ export function createSecretService(deps: SecretDeps): SecretService {
         name,
         project,
         hosts,
+        rules,
         labels,
         version: 1,
         created_at: now,
         updated_at: now,
       });
+      assertRules(deps, info);
       const encrypted = await secretKeys.encrypt(value, toSecretPurpose(info));
       const stored = await records.update("secret", toSecretKey(project, name), (current) =>
-        current === undefined ? { ...info, encrypted } : undefined,
+        current === undefined ? toSecretRecord(info, encrypted) : undefined,
       );
-      if (stored?.secret_id === info.secret_id) return info;
+      if (stored?.secret_id === info.secret_id) return describeSecret(stored);
       throw new AppError("secret_already_exists", `secret ${name} already exists`, {
         meta: { hint: "`templatecenter secret update` sets a new value" },
       });
     },
-    async update(reference, { value, ...request }) {
+    async update(reference, request) {
       const before = await read(reference);
-      const { hosts = before.hosts, labels = before.labels } = request;
-      const encrypted = await secretKeys.encrypt(value, toSecretPurpose({ ...before, hosts }));
-      const stored = await records.update(
-        "secret",
-        toSecretKey(before.project, before.name),
-        (current) =>
-          current?.secret_id !== before.secret_id || current.encrypted.data === encrypted.data
-            ? undefined
-            : {
-                ...current,
-                hosts,
-                labels,
-                encrypted,
-                version: current.version + 1,
-                updated_at: timestampNow(clock),
-              },
-      );
-      if (stored?.secret_id !== before.secret_id) throw notFound(before.name);
-      return describe(stored);
+      const { value, hosts, rules, labels } = request;
+      if (value === undefined && (hosts !== undefined || (rules ?? labels) === undefined)) {
+        const detail = "is required, unless only the rules or the labels change";
+        assertNoProblems([{ pointer: "/value", detail }]);
+      }
+      return updateSecret(deps, before, request);
     },
     async delete(reference) {
       const { project, name } = await read(reference);

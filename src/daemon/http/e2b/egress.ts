@@ -4,8 +4,10 @@ import {
   type EgressRules,
   type HttpRule,
   type UpstreamProxy,
+  assertNoProblems,
   egressRulesSchema,
   isOfDomain,
+  singleRuleProblems,
   splitHostPort,
 } from "../../../domain/index.ts";
 import { invalidFields } from "../kit/response.ts";
@@ -105,12 +107,14 @@ function fromCubeRules(rules: readonly z.infer<typeof cubeRuleSchema>[]): HttpRu
           path,
           methods: method?.length ? method.map((one) => one.toUpperCase()) : undefined,
           ...(inject.length > 0 && {
-            headers: Object.fromEntries(
-              inject.map(({ header, secret, format = "${SECRET}" }) => [
-                header,
-                format.replaceAll("${SECRET}", () => secret),
-              ]),
-            ),
+            headers: allow
+              ? Object.fromEntries(
+                  inject.map(({ header, secret, format = "${SECRET}" }) => [
+                    header,
+                    format.replaceAll("${SECRET}", () => secret),
+                  ]),
+                )
+              : undefined,
             hidden_values: inject.map(({ secret }) => secret),
           }),
         }),
@@ -159,8 +163,10 @@ export function toEgressRules({
     rules,
     proxy: egressProxy ? toProxy(egressProxy) : undefined,
   });
-  if (parsed.success) return parsed.data;
-  throw invalidFields(parsed.error, "the network");
+  if (!parsed.success) throw invalidFields(parsed.error, "the network");
+  // Not their order, because the translation adds denials that may never be reached.
+  assertNoProblems(singleRuleProblems(rules, "/network/rules"));
+  return parsed.data;
 }
 
 export function egressView({ rules = [], proxy }: EgressRules = {}) {

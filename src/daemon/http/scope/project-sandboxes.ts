@@ -42,6 +42,8 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     changeSettings: async (id, ...rest) => sandboxes.changeSettings(own(id), ...rest),
     setTimeout: async (id, ...rest) => sandboxes.setTimeout(own(id), ...rest),
     setEgress: async (id, ...rest) => sandboxes.setEgress(own(id), ...rest),
+    changeEgress: async (id, ...rest) => sandboxes.changeEgress(own(id), ...rest),
+    checkRequest: async (id, ...rest) => sandboxes.checkRequest(own(id), ...rest),
     listRequests: async (id) => sandboxes.listRequests(scope.sandbox(id, { all: true }).sandbox_id),
     setNetwork: async (id, ...rest) => sandboxes.setNetwork(own(id), ...rest),
   };
@@ -89,6 +91,7 @@ export function projectSecrets(scope: ProjectScope): SecretService {
   return {
     list: () => secrets.list().filter((secret) => maySee(scope, secret)),
     get: (name) => secrets.get(own(name)),
+    listUsers: (name) => secrets.listUsers(own(name)),
     create: (request, context) => secrets.create(request, context),
     update: (name, request) => secrets.update(own(name), request),
     delete: (name) => secrets.delete(own(name)),

@@ -1,5 +1,7 @@
 /** The route that starts many sandboxes with one request. */
 import {
+  assertNoProblems,
+  httpRuleProblems,
   batchEventSchema,
   runBatchSchema,
   type BatchEvent,
@@ -74,6 +76,7 @@ const batch = route(
   },
   async (deps, c, { body }) => {
     const { services, clock, log } = deps;
+    assertNoProblems(httpRuleProblems(body.egress?.rules, "/egress/rules"));
     // A tag may move during the batch.
     const { template_id } = services.templates.get(body.template_id);
     c.set("subject", template_id);

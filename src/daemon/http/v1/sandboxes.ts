@@ -3,9 +3,9 @@ import {
   SANDBOX_STATUSES,
   type SandboxFilter,
   type SandboxInfo,
-  egressRulesSchema,
+  assertNoProblems,
+  httpRuleProblems,
   isAppError,
-  loggedRequestSchema,
   mayWorkIn,
   networkConfigSchema,
   resizeSandboxSchema,
@@ -17,6 +17,7 @@ import { json } from "../kit/response.ts";
 import { mayChange } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
+import { egressRoutes } from "./egress.ts";
 import {
   ForkSandbox,
   Forked,
@@ -55,6 +56,7 @@ const run = route(
     responses: { 201: isRunning("the sandbox is running") },
   },
   async ({ services }, c, { body }) => {
+    assertNoProblems(httpRuleProblems(body.egress?.rules, "/egress/rules"));
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const sandbox = await services.sandboxes.run(body, context);
     return json(sandbox, 201, { location: `/v1/sandboxes/${sandbox.sandbox_id}` });
@@ -343,47 +345,9 @@ const network = route(
     json(await services.sandboxes.setNetwork(param(c), body, callContext(c))),
 );
 
-const egress = route(
-  {
-    method: "put",
-    path: "/v1/sandboxes/{id}/egress",
-    replayable: false,
-    role: "use",
-    target: "sandbox",
-    ownership: "sandbox",
-    summary: "Replace the HTTP rules and the upstream proxy of a running sandbox",
-    tag,
-    body: named("EgressRules", egressRulesSchema),
-    responses: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
-  },
-  async ({ services }, c, { body }) =>
-    json(await services.sandboxes.setEgress(param(c), body, callContext(c))),
-);
-
-const requests = route(
-  {
-    method: "get",
-    path: "/v1/sandboxes/{id}/requests",
-    inside: "log",
-    role: "use",
-    target: "sandbox",
-    ownership: "sandbox",
-    summary: "The sandbox's latest requests to hosts with a secret or an HTTP rule",
-    tag,
-    responses: {
-      200: {
-        description: "the requests, in the order of their ends",
-        schema: listSchema(named("LoggedRequest", loggedRequestSchema)),
-      },
-    },
-  },
-  async ({ services }, c) => json({ items: await services.sandboxes.listRequests(param(c)) }),
-);
-
 export const sandboxRoutes: readonly Route[] = [
   ...[run, list, info, stats, setTimeout, pause, resume, start, resize, fork, remove, network],
   stop,
   settings,
-  egress,
-  requests,
+  ...egressRoutes,
 ];

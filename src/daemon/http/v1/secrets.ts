@@ -1,5 +1,10 @@
 /** Routes for secrets. No response has a value. */
-import { createSecretSchema, secretSchema, updateSecretSchema } from "../../../domain/index.ts";
+import {
+  createSecretSchema,
+  secretSchema,
+  secretUsersSchema,
+  updateSecretSchema,
+} from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
@@ -46,13 +51,30 @@ const info = route(
   async ({ services }, c) => json(await services.secrets.get(param(c, "name"))),
 );
 
+const users = route(
+  {
+    method: "get",
+    path: "/v1/secrets/{name}/sandboxes",
+    role: "read",
+    ...local,
+    summary: "The sandboxes of all nodes that use a secret",
+    responses: {
+      200: {
+        description: "the sandboxes, newest first",
+        schema: named("SecretUsers", secretUsersSchema),
+      },
+    },
+  },
+  async ({ services }, c) => json(await services.secrets.listUsers(param(c, "name"))),
+);
+
 const update = route(
   {
     method: "put",
     replayable: false,
     role: "write",
     ...one,
-    summary: "Set a new value, which running sandboxes use within seconds",
+    summary: "Set a new value, hosts or rules, which running sandboxes use within seconds",
     body: named("UpdateSecretRequest", updateSecretSchema),
     responses: { 200: found },
   },
@@ -73,4 +95,4 @@ const remove = route(
   },
 );
 
-export const secretRoutes: readonly Route[] = [create, list, info, update, remove];
+export const secretRoutes: readonly Route[] = [create, list, info, users, update, remove];

@@ -1,0 +1,24 @@
+/** The calls on a secret. */
+import { parseSecretRule, qualifiedName } from "../../domain/core.ts";
+import type { Client } from "../api/client.ts";
+import type * as Api from "../api/schema.ts";
+import { toRules } from "./rules.ts";
+import type { Secret, SecretOptions } from "./types.ts";
+
+export const toSecretRules = ({ rules }: Pick<SecretOptions, "rules">) =>
+  rules && toRules(rules, parseSecretRule);
+
+export function toSecret(client: Client, { project, name }: Api.Secret): Secret {
+  const params = { name: qualifiedName(project, name) };
+  return {
+    name,
+    info: () => client.call("GET /v1/secrets/{name}", { params }),
+    update: async (options) =>
+      client.call("PUT /v1/secrets/{name}", {
+        params,
+        body: { ...options, rules: toSecretRules(options) },
+      }),
+    listSandboxes: () => client.call("GET /v1/secrets/{name}/sandboxes", { params }),
+    delete: () => client.call("DELETE /v1/secrets/{name}", { params }),
+  };
+}
