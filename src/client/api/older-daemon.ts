@@ -1,7 +1,8 @@
 /** Recognizes the errors with which a daemon of 0.3.0 refuses this release's requests. */
 import { AppError } from "../../domain/core.ts";
 
-const NEW_FIELD = /: \/(mounts|owner|purpose|default_network|if_unused|rules) is not a known field/;
+const NEW_FIELD =
+  /: \/(mounts|owner|purpose|default_network|if_unused|rules|delete_after_s|expire_after_s) is not a known field/;
 const NEW_ROUTE =
   /^\/v1\/(sandboxes\/[^/]+\/egress\/\w+|secrets\/[^/]+\/sandboxes) does not exist$/;
 

@@ -2930,6 +2930,8 @@ export type Caller = {
   actor: string;
   role: string;
   project?: string;
+  /** with the role use: patterns of the templates that it may run */
+  templates?: Array<string>;
 };
 
 export type ChangeProcessRequest = {
@@ -3971,6 +3973,8 @@ export type CreateSnapshotRequest = {
   mode?: "full" | "filesystem" | undefined;
   /** nodes that hold it, with the sandbox's own; a copy that is lost is replaced */
   copies?: number | undefined;
+  /** it is deleted after it has had no sandbox on any node for this many seconds */
+  expire_after_s?: number | undefined;
 };
 
 export type CreateTemplateRequest = {
@@ -4736,6 +4740,7 @@ export type Job = {
     expire_after_s?: number;
   };
   snapshot_copies?: number;
+  snapshot_expire_after_s?: number;
   sandbox_gen?: number;
   from_id?: string;
   commit?: Record<string, unknown>;
@@ -6696,6 +6701,8 @@ export type RunBatchRequest = {
   on_timeout?: "delete" | "pause" | "stop" | undefined;
   /** filesystem keeps only the disk, from which a resume boots; default: full */
   timeout_pause_mode?: "full" | "filesystem" | undefined;
+  /** it is deleted when it has been paused or stopped for so many seconds */
+  delete_after_s?: number | undefined;
   /** stopped: it is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
   delete_when?: "stopped" | "detached" | undefined;
   /** when its node starts it again after it has stopped, as in docker; default: no */
@@ -6966,6 +6973,8 @@ export type RunSandboxRequest = {
   on_timeout?: "delete" | "pause" | "stop" | undefined;
   /** filesystem keeps only the disk, from which a resume boots; default: full */
   timeout_pause_mode?: "full" | "filesystem" | undefined;
+  /** it is deleted when it has been paused or stopped for so many seconds */
+  delete_after_s?: number | undefined;
   /** stopped: it is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
   delete_when?: "stopped" | "detached" | undefined;
   /** when its node starts it again after it has stopped, as in docker; default: no */
@@ -7201,6 +7210,7 @@ export type Sandbox = {
   on_timeout?: "stop" | "pause";
   auto_resume?: boolean;
   auto_resume_timeout_s?: number;
+  delete_after_s?: number;
   delete_when?: "stopped" | "detached";
   /** filesystem keeps only the disk, from which a resume boots; default: full */
   timeout_pause_mode?: "full" | "filesystem";
@@ -7813,6 +7823,8 @@ export type Snapshot = {
   runtime_ref_sandboxes: Array<string>;
   /** nodes that should hold it; absent if not set */
   copies?: number;
+  /** it is deleted when unused for this long */
+  expire_after_s?: number;
   replicas: Array<Replica>;
   create_request?: {
     request_id?: string;

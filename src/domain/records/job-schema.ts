@@ -77,6 +77,7 @@ export const jobRecordSchema = z.looseObject({
   commit_storage: storageRequestSchema.optional(),
   /** Snapshots only: the number of nodes that should hold it. */
   snapshot_copies: z.number().int().positive().optional(),
+  snapshot_expire_after_s: z.number().int().positive().optional(),
   /** Rollbacks only: the sandbox's generation afterwards. */
   sandbox_gen: z.number().int().nonnegative().optional(),
   /** Rollbacks only: the snapshot or template that the sandbox was started from before. */

@@ -9,7 +9,9 @@ export function adaptContainerToNode(
   request: RunSandboxRequest,
   node: Pick<NodeFact, "features"> | undefined,
 ): RunSandboxRequest {
-  if (request.guest === undefined || node === undefined || supportsMounts(node)) return request;
+  if (node === undefined || supportsMounts(node)) return request;
+  const { delete_after_s: _deletion, ...known } = request;
+  if (request.guest === undefined) return known;
   const {
     container: _container,
     log_bytes: _bytes,
@@ -19,13 +21,13 @@ export function adaptContainerToNode(
   } = request.guest;
   if (domain_name !== undefined)
     guest.sysctls = { "kernel.domainname": domain_name, ...guest.sysctls };
-  return { ...request, guest };
+  return { ...known, guest };
 }
 
 /** Adds a warning to a new sandbox whose node has ignored some of its options. */
 export function withIgnoredOptions(
   sandbox: SandboxInfo,
-  { guest = {} }: RunSandboxRequest,
+  { guest = {}, delete_after_s }: RunSandboxRequest,
   node: (Pick<NodeFact, "features"> & { readonly hasEarlierAgent: boolean }) | undefined,
 ): SandboxInfo {
   const isUpgraded = supportsMounts(node);
@@ -35,6 +37,7 @@ export function withIgnoredOptions(
     guest.container && "clients of published ports may count as local",
     guest.container && "UDP ports are not served",
     !isUpgraded && guest.log_bytes && "the log keeps 2 MiB",
+    !isUpgraded && delete_after_s && "it is not deleted while it is paused",
     guest.log_blocking && "output does not wait for the daemon",
   ].filter(Boolean);
   if (effects.length === 0) return sandbox;

@@ -41,6 +41,23 @@ export const nextTimeoutAt = ({
     ? idle_end_at
     : end_at;
 
+/** Returns when `delete_after_s` ends a sandbox that is paused or stopped. */
+export function findDeletionAt(info: SandboxInfo): string | undefined {
+  const { status, paused_at, end, delete_after_s } = info;
+  const since = status === "PAUSED" ? paused_at : status === "STOPPED" ? end?.at : undefined;
+  return since === undefined ? undefined : endAfter(Date.parse(since), delete_after_s);
+}
+
+/** Returns when the node must next pause or delete the sandbox, apart from its idle timeout. */
+export function findDeadline(info: SandboxInfo): string | undefined {
+  const { status, on_timeout, paused_until, end_at } = info;
+  const deletion = findDeletionAt(info);
+  // A stopped sandbox cannot be paused.
+  if (status === "STOPPED" && on_timeout === "pause") return deletion ?? end_at;
+  const own = status === "PAUSED" ? paused_until : end_at;
+  return own === undefined || (deletion !== undefined && deletion < own) ? deletion : own;
+}
+
 /** An idle timeout replaces every fixed timeout, also those that a resume would start. */
 const idleTimeoutFields = (timeoutS: number | null): Partial<SandboxInfo> => ({
   idle_timeout_s: timeoutS === null ? undefined : Math.max(1, timeoutS),

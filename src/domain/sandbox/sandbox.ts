@@ -55,6 +55,10 @@ export const sandboxLifecycleFields = {
       "delete (default), or pause, which keeps memory and disk; stop is the older name of delete",
     ),
   timeout_pause_mode: pauseModeSchema.optional(),
+  delete_after_s: sandboxTimeoutS
+    .min(1)
+    .optional()
+    .describe("it is deleted when it has been paused or stopped for so many seconds"),
   delete_when: z
     .enum(DELETE_CONDITIONS)
     .optional()
@@ -196,6 +200,7 @@ export const sandboxSchema = z.looseObject({
   on_timeout: z.enum(["stop", "pause"]).optional().describe("absent or stop: it is deleted"),
   auto_resume: z.boolean().optional(),
   auto_resume_timeout_s: sandboxTimeoutS.optional(),
+  delete_after_s: sandboxTimeoutS.optional(),
   delete_when: z.enum(DELETE_CONDITIONS).optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
   restart: shortTextSchema.optional().describe("its restart policy"),

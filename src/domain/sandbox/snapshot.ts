@@ -19,6 +19,7 @@ import {
 import { toReplicaView } from "../template/replica.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import { sandboxRequestSchema } from "../records/request-schema.ts";
+import { sandboxTimeoutS } from "./sandbox.ts";
 
 const text = z.string();
 import { copiesSchema } from "./snapshot-copies.ts";
@@ -36,6 +37,10 @@ export const createSnapshotSchema = z.strictObject({
   copies: copiesSchema
     .optional()
     .describe("nodes that hold it, with the sandbox's own; a copy that is lost is replaced"),
+  expire_after_s: sandboxTimeoutS
+    .min(1)
+    .optional()
+    .describe("it is deleted after it has had no sandbox on any node for this many seconds"),
 });
 export type CreateSnapshotRequest = z.infer<typeof createSnapshotSchema>;
 
@@ -66,6 +71,7 @@ export const snapshotInfoSchema = z.object({
   runtime_ref_count: z.number().int().nonnegative(),
   runtime_ref_sandboxes: z.array(text),
   copies: z.number().int().optional().describe("nodes that should hold it; absent if not set"),
+  expire_after_s: z.number().optional().describe("it is deleted when unused for this long"),
   replicas: z.array(replicaSchema),
   create_request: sandboxRequestSchema.optional(),
 });
@@ -169,6 +175,7 @@ export function snapshotInfo(
     runtime_ref_count: refs.count,
     runtime_ref_sandboxes: [...refs.sandboxes],
     ...(record.copies === undefined ? {} : { copies: record.copies }),
+    ...(record.expire_after_s === undefined ? {} : { expire_after_s: record.expire_after_s }),
     replicas: replicas.map(toReplicaView),
     ...(options.includeRequest === true ? { create_request: record.request } : {}),
   };
@@ -199,7 +206,13 @@ export function snapshotFilter(filter: SnapshotFilter): (record: TemplateRecord)
 const requestPayload = (job: JobRecord): string =>
   JSON.stringify(
     job.operation === "SNAPSHOT_CREATE"
-      ? [job.sandbox_id, job.display_name ?? "", job.snapshot_mode ?? "", job.snapshot_copies]
+      ? [
+          job.sandbox_id,
+          job.display_name ?? "",
+          job.snapshot_mode ?? "",
+          job.snapshot_copies,
+          job.snapshot_expire_after_s,
+        ]
       : [job.sandbox_id ?? "", job.resource_id, ...(job.asked_nodes ?? [])],
   );
 

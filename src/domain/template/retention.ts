@@ -189,11 +189,14 @@ export function planRetention(
   limits: LineLimits,
 ): RetentionItem[] {
   const templates = [...sight.templates].filter(
-    (one) => one.kind === "template" && (isUsable(one) || one.status === "FAILED"),
+    (one) =>
+      (one.kind === "template" || one.expire_after_s !== undefined) &&
+      (isUsable(one) || one.status === "FAILED"),
   );
   const superseded = new Set(
     templates.filter(
       (one) =>
+        one.kind === "template" &&
         one.created_at < (limits.get(lineKey(one)) ?? "") &&
         plausible(one.created_at, sight.now) !== undefined,
     ),
@@ -245,12 +248,13 @@ function taggedBy(tags: Iterable<TagRecord>): Map<string, { name: string; reason
 }
 
 function keptBy(
-  { protected: isProtected, retain, template_id: id }: TemplateRecord,
+  { protected: isProtected, retain, kind, template_id: id }: TemplateRecord,
   refs: number,
   tag: string | undefined,
   sight: RetentionSight,
 ): string {
-  if (isProtected === true || retain === true) return "protected";
+  // Every snapshot has `retain`, which only lets it outlive its sandbox.
+  if (isProtected === true || (retain === true && kind === "template")) return "protected";
   if (tag !== undefined) return tag;
   if (refs > 0) return `in use by ${refs} ${refs === 1 ? "sandbox" : "sandboxes"}`;
   return sight.hasActiveJob(id) ? "a job is working on it" : "";

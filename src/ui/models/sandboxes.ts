@@ -1,5 +1,5 @@
 /** Texts, filters and addresses of sandboxes. Pure. */
-import { SANDBOX_STATUSES, endText, nextTimeoutAt } from "../../domain/index.ts";
+import { SANDBOX_STATUSES, endText, findDeadline, nextTimeoutAt } from "../../domain/index.ts";
 import type { SandboxFilter, SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { absoluteTime, formatSize, formatDuration, parseTime } from "../frame/format.ts";
 import { sentence } from "./templates.ts";
@@ -18,7 +18,7 @@ export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
 /** `in 12 min`, `no end`, or blank for a sandbox that has ended. */
 export function endsIn(box: SandboxInfo, now: number): string {
   if (hasEnded(box) || box.unreachable === true) return "";
-  const end = parseTime(nextTimeoutAt(box) ?? box.paused_until);
+  const end = parseTime(nextTimeoutAt(box) ?? findDeadline(box));
   if (end !== undefined) return `in ${formatDuration(Math.max(0, end - now))}`;
   if (box.status !== "PAUSED") return "no end";
   if (box.timeout_s === undefined) return "paused";
@@ -32,9 +32,11 @@ export function sandboxSentence(box: SandboxInfo): string {
   if (box.status === "STARTING") return `Being started ${where}.`;
   if (box.status === "PAUSED") {
     const use = box.auto_resume === true ? " It resumes when somebody uses it." : "";
-    const until = parseTime(box.paused_until);
-    const limit =
-      until === undefined ? "" : ` Its project's limit deletes it at ${absoluteTime(until)}.`;
+    const deadline = findDeadline(box);
+    const until = parseTime(deadline);
+    const cause =
+      deadline === box.paused_until ? "Its project's limit deletes it" : "It is deleted";
+    const limit = until === undefined ? "" : ` ${cause} at ${absoluteTime(until)}.`;
     return `Paused ${where}, with its memory and disk.${use}${limit}`;
   }
   if (hasEnded(box)) return `It no longer runs ${where}.`;

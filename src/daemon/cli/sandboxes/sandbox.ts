@@ -349,6 +349,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["idle_timeout", one.idle_timeout_s === undefined ? undefined : `${one.idle_timeout_s} s`],
     ["idle_end_at", one.idle_end_at],
     ["delete_when", one.delete_when],
+    ["delete_after", one.delete_after_s === undefined ? undefined : `${one.delete_after_s} s`],
     ["restart", restartText(one)],
     ["restart_error", one.restart_error],
     ["started_by", one.started_by],

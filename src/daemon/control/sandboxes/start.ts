@@ -84,7 +84,7 @@ const REQUEST_FIELDS = [
     "volumes",
     "delete_when",
   ] as const),
-  ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode"] as const),
+  ...(["timeout_s", "idle_timeout_s", "timeout_pause_mode", "delete_after_s"] as const),
   ...(["auto_resume", "auto_resume_timeout_s", "restart"] as const),
   ...(["public_ports", "request_host", "https_ports", "deferred_mounts"] as const),
 ];

@@ -8,6 +8,9 @@ import {
   assertTimeoutAllowed,
   durationText,
   endAfter,
+  errorText,
+  findDeadline,
+  findDeletionAt,
   isAppError,
   isListed,
   timestampNow,
@@ -106,8 +109,7 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
   queue.start();
   registry.follow((sandbox) => {
     const { id, info, state, deadline } = sandbox;
-    const end = info.status === "PAUSED" ? info.paused_until : info.end_at;
-    const at = isListed(state) ? end : undefined;
+    const at = isListed(state) ? findDeadline(info) : undefined;
     if (at !== deadline?.at) {
       const monotonic = clock.monotonic() + Date.parse(at ?? "") - clock.now();
       sandbox.deadline = Number.isNaN(monotonic) ? undefined : { at, monotonic };
@@ -118,8 +120,8 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
   return queue;
 }
 
-const pausesAtEnd = ({ status, on_timeout }: SandboxInfo): boolean =>
-  status !== "PAUSED" && on_timeout === "pause";
+const pausesAtEnd = (info: SandboxInfo): boolean =>
+  info.status !== "PAUSED" && info.on_timeout === "pause" && findDeletionAt(info) === undefined;
 
 async function expire(
   context: SandboxContext,
@@ -128,7 +130,7 @@ async function expire(
 ) {
   const { clock, log, admission } = context;
   const { info } = sandbox;
-  const { sandbox_id, status, project = "" } = info;
+  const { sandbox_id, status, project = "", delete_after_s } = info;
   const remove = (detail: string | undefined) => {
     const end = { reason: "timed_out", detail, at: timestampNow(clock) } as const;
     return deleteSandbox(context, sandbox, withoutUndefined(end));
@@ -139,12 +141,18 @@ async function expire(
   const limit = status === "PAUSED" ? "max_paused_s" : isLimited ? "max_lifetime_s" : undefined;
   const detail = isIdle
     ? `not used for ${durationText(info.idle_timeout_s ?? 0)}`
-    : limit && `by ${limit} of project ${project}`;
+    : sandbox.deadline?.at === findDeletionAt(info)
+      ? `${status.toLowerCase()} for ${durationText(delete_after_s ?? 0)}`
+      : limit && `by ${limit} of project ${project}`;
   log.info("the sandbox has timed out", { sandbox_id, action, detail });
   if (action === "delete") return remove(detail);
   try {
     await pauseLocally(context, sandbox, info.timeout_pause_mode, signal);
   } catch (error) {
+    // A pause that keeps failing must not keep the sandbox longer than one that has succeeded.
+    const lateMs = clock.monotonic() - (sandbox.deadline?.monotonic ?? Infinity);
+    if (!signal.aborted && lateMs >= (delete_after_s ?? Infinity) * 1_000)
+      return remove(`it could not be paused: ${errorText(error)}`);
     // If the disk quota prevents the pause, the sandbox keeps running until its lifetime ends.
     const endless = { ...withoutTimeLimits(info), end_at: undefined };
     const { end_at } = withTimeLimits(endless, admission.limits(info), clock.now());

@@ -224,6 +224,7 @@ export class SnapshotsWorker {
       desired_nodes: [facts.nodeId],
       distribution_scope: [facts.nodeId],
       ...(job.snapshot_copies === undefined ? {} : { copies: job.snapshot_copies }),
+      ...(job.snapshot_expire_after_s ? { expire_after_s: job.snapshot_expire_after_s } : {}),
       request: { ...spec, template_id: id },
       last_error: "",
       created_at: at,

@@ -194,6 +194,7 @@ export function createSnapshots(
         template_status: "CREATING",
         ...(request.mode === "filesystem" ? { snapshot_mode: request.mode } : {}),
         ...(request.copies === undefined ? {} : { snapshot_copies: request.copies }),
+        ...(request.expire_after_s ? { snapshot_expire_after_s: request.expire_after_s } : {}),
         ...(request.display_name ? { display_name: request.display_name } : {}),
       });
       return submit(job, context, (nodeId) => {

@@ -92,12 +92,20 @@ const self = route(
         description: "the caller",
         schema: named(
           "Caller",
-          z.object({ actor: z.string(), role: z.string(), project: z.string().optional() }),
+          z.object({
+            actor: z.string(),
+            role: z.string(),
+            project: z.string().optional(),
+            templates: z
+              .array(z.string())
+              .optional()
+              .describe("with the role use: patterns of the templates that it may run"),
+          }),
         ),
       },
     },
   },
-  (_deps, c) => json(pickFields(c.get("caller"), ["actor", "role", "project"])),
+  (_deps, c) => json(pickFields(c.get("caller"), ["actor", "role", "project", "templates"])),
 );
 
 export const accessRoutes: readonly Route[] = [list, self, create, revoke, reset];

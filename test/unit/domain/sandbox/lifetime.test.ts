@@ -1,8 +1,11 @@
 import { expect, test } from "vitest";
 import {
+  adaptContainerToNode,
   assertLifetimeLeft,
   assertTimeoutAllowed,
   endRun,
+  findDeadline,
+  withIgnoredOptions,
   withTimeLimits,
   type SandboxInfo,
 } from "../../../../src/domain/index.ts";
@@ -45,4 +48,29 @@ test("a timeout may be as long as the lifetime, but not longer, and not endless"
   assertTimeoutAllowed(sandbox, {}, null);
   expect(() => assertTimeoutAllowed(sandbox, quota, 3_600)).toThrow("a timeout of 1h");
   expect(() => assertTimeoutAllowed(sandbox, quota, null)).toThrow("no end");
+});
+
+test.each<[Partial<SandboxInfo>, number | undefined]>([
+  [{ status: "RUNNING" }, undefined],
+  [{ status: "RUNNING", end_at: at(500) }, 500],
+  [{ status: "PAUSED", paused_at: at(10) }, 70],
+  [{ status: "PAUSED", paused_at: at(10), paused_until: at(20) }, 20],
+  [{ status: "PAUSED", paused_at: at(10), paused_until: at(90) }, 70],
+  [{ status: "PAUSED", paused_at: at(10), delete_after_s: undefined }, undefined],
+  [{ status: "STOPPED", end_at: at(20) }, 20],
+  [{ status: "STOPPED", end_at: at(20), on_timeout: "pause" }, 65],
+])("with delete_after_s of 60, the deadline of %j is %s", (fields, deadline) => {
+  const end = { reason: "timed_out", at: at(5) } as const;
+  expect(findDeadline({ ...sandbox, delete_after_s: 60, end, ...fields })).toBe(
+    deadline && at(deadline),
+  );
+});
+
+test("a node with 0.3.0 gets no delete_after_s, and the sandbox has a warning", () => {
+  const request = { template_id: "web", delete_after_s: 60 };
+  expect(adaptContainerToNode(request, { features: ["mounts"] })).toEqual(request);
+  expect(adaptContainerToNode(request, { features: [] })).toEqual({ template_id: "web" });
+  expect(
+    withIgnoredOptions(sandbox, request, { features: [], hasEarlierAgent: true }).warning,
+  ).toContain("not deleted");
 });
