@@ -1,13 +1,9 @@
 /** `templatecenter mcp` with the official SDK's client, and real guests. */
-import { join } from "node:path";
-import { Client } from "@modelcontextprotocol/client";
-import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
-import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { type TestDaemon, waitFor } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
-import { scaled } from "../support/time-scale.ts";
+import { connectMcp } from "./setup/mcp-client.ts";
 
-const main = join(import.meta.dirname, "../../dist/daemon/main.js");
 let daemon: TestDaemon;
 
 beforeAll(async () => {
@@ -15,25 +11,13 @@ beforeAll(async () => {
 });
 afterAll(() => daemon.remove());
 
-async function connect(...flags: string[]) {
-  const client = new Client({ name: "test", version: "1" });
-  const args = [main, "--data-dir", daemon.dataDir, "mcp", "--image", "web", ...flags];
-  const transport = new StdioClientTransport({ command: process.execPath, args });
-  await client.connect(transport);
-  onTestFinished(() => client.close());
-  const call = async (name: string, input: Row = {}): Promise<Row> => {
-    const result = await client.callTool({ name, arguments: input }, { timeout: scaled(120_000) });
-    if (result.isError) throw new Error(JSON.stringify(result.content));
-    return result.structuredContent as Row;
-  };
-  return { client, transport, call };
-}
+const connect = (...flags: string[]) => connectMcp(daemon, "--image", "web", ...flags);
 
 const listIds = async () => (await daemon.items("/v1/sandboxes")).map((one) => one["sandbox_id"]);
 
 test("an agent works in a sandbox, with bounded time and output", async () => {
   const { client, call } = await connect();
-  expect((await client.listTools()).tools).toHaveLength(9);
+  expect((await client.listTools()).tools).toHaveLength(12);
   const box = await call("create_sandbox", { env: { WORD: "hi" } });
   const run = (command: string, more = {}) => call("run_command", { ...box, command, ...more });
   expect(await run("echo $WORD; pwd >&2; exit 3", { working_dir: "/tmp" })).toEqual({

@@ -23,6 +23,7 @@ import type { HostFolder } from "./host-folder.ts";
 
 const RETRY = { firstMs: 100, maxMs: 1_000 };
 const LAST_CHECK_MS = 3_000;
+const PROBE_AFTER_MS = 10_000;
 const BUFFER_BYTES = 1_048_576;
 /** A node that has just restarted may not know a sandbox's node yet. */
 const MAX_MISSES = 3;
@@ -39,6 +40,9 @@ export interface LinkDeps {
   readonly client: Client;
   readonly sandbox: Pick<SandboxInfo, "sandbox_id" | "created_at">;
   readonly signal: AbortSignal;
+  /** The guest may have the mount already, from the sandbox of which it is a fork or a snapshot. */
+  readonly isCopy?: boolean;
+  readonly onConnection?: (isOpen: boolean) => void;
 }
 
 /**
@@ -130,6 +134,7 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
       server.configure(
         { ...(await readSettings(deps, folder.path, signal)), state },
         deps.io.clock.now(),
+        deps.isCopy,
       );
     isConfigured = true;
     const responses = new PassThrough({ highWaterMark: BUFFER_BYTES }).on("error", () => undefined);
@@ -142,6 +147,10 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     });
     const lost = new AbortController();
     requests.socket.setNoDelay().once("close", () => lost.abort());
+    // A suspended machine misses the end of its connections.
+    requests.socket.setKeepAlive(true, PROBE_AFTER_MS);
+    deps.onConnection?.(true);
+    signal.addEventListener("abort", () => deps.onConnection?.(false));
     const sendNotices = (): void => {
       if (lost.signal.aborted || responses.writableNeedDrain) return;
       const notices = server.takeNotices();

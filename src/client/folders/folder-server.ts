@@ -43,10 +43,11 @@ export class FolderServer {
   configure(
     settings: Pick<ServedFolder, "inner" | "checksPermissions" | "state">,
     nowMs: number,
+    isCopy = false,
   ): void {
     this.#folder = { ...this.#folder, ...settings };
     this.#open();
-    if (settings.state?.isResumed !== true) return;
+    if (settings.state?.isResumed !== true && !isCopy) return;
     this.dropCaches();
     this.#session?.hostChanges.recover(nowMs - RECENT_MS);
   }

@@ -16,6 +16,13 @@ export class BoundedOutput {
         : Buffer.concat([all.subarray(0, HALF), all.subarray(-HALF)]);
   }
 
+  copy(): BoundedOutput {
+    const copy = new BoundedOutput();
+    copy.#kept = this.#kept;
+    copy.#totalBytes = this.#totalBytes;
+    return copy;
+  }
+
   toString(): string {
     const omitted = this.#totalBytes - this.#kept.length;
     if (omitted === 0) return this.#kept.toString();

@@ -1,28 +1,29 @@
-/** The sandboxes, snapshots and forwarded ports of one MCP server, which end with it. */
+/** The sandboxes and snapshots of one MCP server, which end with it. */
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
-import { type AddressInfo, type Server, createServer } from "node:net";
-import { errorText, isAppError, parseSecretUse } from "../../domain/index.ts";
+import { AppError, errorText, isAppError, parseSecretUse } from "../../domain/index.ts";
+import type { SandboxInfo } from "../../domain/index.ts";
 import { toContainerRequest } from "../../domain/core.ts";
-import type { Client } from "../api/client.ts";
+import { type Client, withCallOptions } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
 import { listAll } from "../api/pages.ts";
-import { type SandboxPolicy, applyPolicy } from "../sandboxes/policy.ts";
-import { forwardSocket } from "../sandboxes/port-tunnel.ts";
+import { applyPolicy, findPolicyExcess, isRestrictive } from "../sandboxes/policy.ts";
 import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
-import type { CliIo } from "../api/io.ts";
+import { AgentCommands } from "./commands.ts";
+import { AgentFiles } from "./files.ts";
+import { ForwardedPorts } from "./forwarded-ports.ts";
+import { type Offer, describeImages, mayWrite } from "./offer.ts";
+import type { McpOptions } from "./options.ts";
 import { MCP_LABEL, type ServerIdentity, assertMayUse, chooseOwner, mayUse } from "./owners.ts";
-import { withCallOptions } from "../api/client.ts";
+import { PendingWork } from "./pending-work.ts";
+import { SharedFolders } from "./shared-folders.ts";
+import { SandboxTimeouts } from "./timeouts.ts";
+import type { ToolCall } from "./tool-call.ts";
+import { Workspace } from "./workspace.ts";
 
-/** The server renews this timeout, so its sandboxes also end after it was killed. */
-const TIMEOUT = { seconds: 600, renewedMs: 60_000 } as const;
-
-export interface McpFlags {
-  readonly image: string;
-  readonly keep?: boolean;
-  readonly name?: string;
-  readonly policy: SandboxPolicy;
-}
+const IMAGE_LABEL = "templatecenter.mcp.image";
+/** Keeps the labels short enough for the inventory. */
+const MAX_IMAGE_CHARACTERS = 512;
 
 interface WantedSandbox {
   readonly image?: string | undefined;
@@ -34,166 +35,260 @@ interface WantedSandbox {
 }
 
 export class McpSession {
-  readonly io: CliIo;
-  readonly client: Client;
-  readonly #flags: McpFlags;
+  readonly commands: AgentCommands;
+  readonly files: AgentFiles;
+  readonly ports: ForwardedPorts;
+  readonly #io: CliIo;
+  readonly #client: Client;
+  /** For requests that save or start a guest, which may take minutes. */
+  readonly #patientClient: Client;
+  readonly #options: McpOptions;
+  readonly #offer: Offer;
   readonly #identity: ServerIdentity;
-  readonly #sandboxes = new Set<string>();
+  readonly #folders: SharedFolders;
+  readonly #timeouts: SandboxTimeouts;
+  /** The sandboxes that this server has started, by id. */
+  readonly #sandboxes = new Map<string, { readonly isKept: boolean }>();
+  readonly #workspaces = new Map<string, Workspace>();
+  /** Those that are not kept. */
   readonly #snapshots = new Set<string>();
-  /** By sandbox id and port. */
-  readonly #listeners = new Map<string, Server>();
   /** Requests that make something, whose results the end must also delete. */
-  readonly #creations = new Set<Promise<unknown>>();
-  #timer: { cancel(): void } | undefined;
+  readonly #creations = new PendingWork();
 
-  constructor(io: CliIo, client: Client, flags: McpFlags) {
-    this.io = io;
-    this.client = client;
-    this.#flags = flags;
+  constructor(io: CliIo, given: Client, options: McpOptions, offer: Offer) {
+    // The requests that end the session follow Ctrl-C.
+    const client = withCallOptions(given, { signal: NEVER_ABORTED });
+    this.#io = io;
+    this.#client = client;
+    this.#patientClient = withCallOptions(client, { silenceMs: 0 });
+    this.#options = options;
+    this.#offer = offer;
     this.#identity = {
-      id: flags.name ?? randomBytes(12).toString("hex"),
-      isNamed: flags.name !== undefined,
+      id: options.name ?? randomBytes(12).toString("hex"),
+      isNamed: options.name !== undefined,
     };
-    this.#renewTimeouts();
+    this.commands = new AgentCommands(io.clock, client, (id) => this.open(id));
+    this.files = new AgentFiles(client);
+    this.ports = new ForwardedPorts(io, client);
+    this.#folders = new SharedFolders(io, client, options.folders);
+    this.#timeouts = new SandboxTimeouts(io.clock, client, options);
   }
 
-  /** Returns the sandbox's id. @throws AppError sandbox_not_found, forbidden */
-  async find(idOrName: string): Promise<string> {
-    const sandbox = await this.client.call("GET /v1/sandboxes/{id}", { params: { id: idOrName } });
-    assertMayUse(this.#identity, sandbox, idOrName);
-    return sandbox.sandbox_id;
+  /**
+   * Makes a sandbox ready for work: resumes it, and serves its folders.
+   * @throws AppError sandbox_not_found, forbidden
+   */
+  async open(idOrName: string): Promise<Workspace> {
+    const sandbox = await this.#find(idOrName);
+    const { sandbox_id: id } = sandbox;
+    // An earlier server of this name may have been killed.
+    if (!this.#isKept(sandbox)) this.#timeouts.add(id, false);
+    if ((await this.#timeouts.resume(sandbox)) === "RUNNING") await this.#folders.serve(sandbox);
+    const workspace =
+      this.#workspaces.get(id) ?? new Workspace(this.#client, id, this.#folders.list(sandbox));
+    this.#workspaces.set(id, workspace);
+    return workspace;
   }
 
   async list() {
-    const all = await listAll(this.client, "GET /v1/sandboxes", {
-      query: {
-        cluster: true,
-        label: MCP_LABEL,
-      },
+    const all = await listAll(this.#client, "GET /v1/sandboxes", {
+      query: { cluster: true, label: MCP_LABEL },
     });
     return all
-      .filter((sandbox) => mayUse(this.#identity, sandbox))
-      .map(({ sandbox_id, status, created_at }) => ({ sandbox_id, status, created_at }));
+      .filter((one) => mayUse(this.#identity, one) && this.#findExcess(one) === undefined)
+      .map((one) => ({
+        sandbox_id: one.sandbox_id,
+        name: one.name,
+        image: one.labels[IMAGE_LABEL] ?? one.snapshot_id ?? one.template_id,
+        status: one.status,
+        created_at: one.created_at,
+        forked_from: one.forked_from,
+        created_here: this.#sandboxes.has(one.sandbox_id),
+        kept: this.#isKept(one),
+      }));
   }
 
-  async create(
-    { image = this.#flags.image, keep = this.#flags.keep, ...wanted }: WantedSandbox,
-    signal: AbortSignal,
-  ): Promise<string> {
-    const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
-    const target = await findRunTarget(this.io, this.client, image, {
-      flags: { quiet: true },
-      size,
-    });
-    signal.throwIfAborted();
-    const egress = wanted.secrets?.length
-      ? { secrets: wanted.secrets.map(parseSecretUse) }
-      : undefined;
-    // The agent starts its own commands, and the image's command does not run.
-    const { main: _main, ...fields } = toContainerRequest(target, size);
-    const request = await applyPolicy(this.client, this.#flags.policy, {
-      ...fields,
-      env: wanted.env,
-      egress,
-      owner: chooseOwner(this.#identity, keep === true),
-    });
-    const start = (timeout_s?: number) =>
-      this.client.call("POST /v1/sandboxes", {
-        body: { ...request, timeout_s },
-        signal: NEVER_ABORTED,
-        silenceMs: 0,
-      });
-    return this.#track(async () => {
-      const { sandbox_id } = await start(keep ? undefined : TIMEOUT.seconds).catch(
-        (error: unknown) => {
-          // The project's limit then ends the sandbox even earlier.
-          if (isAppError(error, "quota_exceeded") && error.meta["quota"] === "max_lifetime_s")
-            return start();
-          throw error;
-        },
+  async create(wanted: WantedSandbox, call: ToolCall): Promise<string> {
+    const { image = this.#offer.defaultImage, keep: isKept = this.#options.keep === true } = wanted;
+    const note = (text: string) => call.attach({ type: "text", text });
+    try {
+      const request = await this.#toRequest({ ...wanted, image, keep: isKept }, call);
+      const unserved = await this.#folders.listUnserved(request.template_id);
+      call.signal.throwIfAborted();
+      call.report("starting the sandbox");
+      const start = (lifetime = {}) =>
+        this.#patientClient.call("POST /v1/sandboxes", { body: { ...request, ...lifetime } });
+      const sandbox = await this.#track(async () =>
+        this.#add(await (isKept ? start() : this.#timeouts.start(start)), isKept),
       );
-      if (!keep) this.#sandboxes.add(sandbox_id);
-      return sandbox_id;
-    });
+      await this.#prepare(sandbox, unserved);
+      if (sandbox.warning !== undefined) note(`Warning: ${sandbox.warning}`);
+      if (unserved.length > 0)
+        note(`The snapshot lacks the files of ${unserved.join(", ")}, which a host has shared.`);
+      return sandbox.sandbox_id;
+    } catch (error) {
+      if (isAppError(error, "forbidden") && !mayWrite(this.#offer))
+        note(describeImages(this.#offer));
+      throw error;
+    }
   }
 
-  /** The copies end when their original does. */
-  fork = (id: string, count: number) =>
-    this.#track(async () => {
-      const { items } = await this.#send("POST /v1/sandboxes/{id}/fork", {
+  /** The copies are kept if their original is. */
+  async fork(idOrName: string, count: number) {
+    const { id } = await this.open(idOrName);
+    const followCommands = this.commands.prepareCopies(id);
+    const isOriginalKept = this.#sandboxes.get(id)?.isKept;
+    const { copies, errors } = await this.#track(async () => {
+      const { items } = await this.#patientClient.call("POST /v1/sandboxes/{id}/fork", {
         params: { id },
         body: { count },
       });
-      const sandbox_ids = items.flatMap(({ sandbox }) => sandbox?.sandbox_id ?? []);
-      if (this.#sandboxes.has(id)) for (const copy of sandbox_ids) this.#sandboxes.add(copy);
-      return { sandbox_ids, errors: items.flatMap(({ error }) => error?.detail ?? []) };
+      return {
+        copies: items.flatMap(({ sandbox }) =>
+          sandbox ? this.#add(sandbox, isOriginalKept ?? this.#isKept(sandbox)) : [],
+        ),
+        errors: items.flatMap(({ error }) => error?.detail ?? []),
+      };
     });
+    // The next call for a copy reports a folder that cannot be served.
+    await Promise.allSettled(
+      copies.flatMap((copy) => [this.#folders.serve(copy), followCommands(copy.sandbox_id)]),
+    );
+    const shared = copies.slice(0, 1).flatMap(this.#folders.list);
+    return {
+      sandbox_ids: copies.map(({ sandbox_id }) => sandbox_id),
+      errors,
+      ...(shared.length > 0 && { shared_folders: shared.map(({ path }) => path) }),
+    };
+  }
 
-  snapshot = (id: string, keep = this.#flags.keep) =>
-    this.#track(async () => {
-      const { snapshot_id } = await this.#send("POST /v1/sandboxes/{id}/snapshots", {
+  async snapshot(idOrName: string, keep = this.#options.keep) {
+    const { id } = await this.open(idOrName);
+    return this.#track(async () => {
+      const { snapshot_id } = await this.#patientClient.call("POST /v1/sandboxes/{id}/snapshots", {
         params: { id },
-        body: {},
+        // For a server that is killed before it has deleted the snapshot.
+        body: keep ? {} : { expire_after_s: this.#options.deleteAfter },
       });
       if (!keep) this.#snapshots.add(snapshot_id);
       return { snapshot_id };
     });
-
-  /** A tunnel works with any node, and needs neither a token in the URL nor a name in DNS. */
-  async forward(sandboxId: string, port: number): Promise<string> {
-    const key = `${sandboxId} ${port}`;
-    const server =
-      this.#listeners.get(key) ??
-      createServer(
-        { allowHalfOpen: true, noDelay: true },
-        (socket) => void forwardSocket(this.io, this.client, { sandboxId, port }, socket),
-      ).listen(0, "127.0.0.1");
-    this.#listeners.set(key, server);
-    if (!server.listening) await once(server, "listening");
-    return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   }
 
-  async delete(id: string): Promise<void> {
-    await this.#send("DELETE /v1/sandboxes/{id}", { params: { id } });
-    this.#sandboxes.delete(id);
-    for (const [key, server] of this.#listeners) {
-      if (key.startsWith(`${id} `) && this.#listeners.delete(key)) server.close();
+  async delete(idOrName: string): Promise<void> {
+    const { sandbox_id } = await this.#find(idOrName);
+    // The file may be the user's.
+    await this.files.finishChanges();
+    await this.#delete(sandbox_id);
+  }
+
+  /** Clients kill a server within seconds, so all deletions begin at once. */
+  async close(): Promise<void> {
+    this.#timeouts.close();
+    await this.files.finishChanges();
+    await Promise.allSettled([
+      ...this.#deleteSandboxes(),
+      ...this.#deleteSnapshots(),
+      this.#creations.settled(),
+    ]);
+    const warn = (error: unknown) => {
+      if (!isAppError(error, "sandbox_not_found") && !isAppError(error, "snapshot_not_found"))
+        this.#io.err(`warning: ${errorText(error)}\n`);
+    };
+    // These were still being made, or were in use.
+    await Promise.all(this.#deleteSandboxes().map((deletion) => deletion.catch(warn)));
+    await Promise.all(this.#deleteSnapshots().map((deletion) => deletion.catch(warn)));
+    await this.commands.finishKills();
+    await this.#folders.close();
+  }
+
+  async #find(idOrName: string) {
+    const params = { id: idOrName };
+    const sandbox = await this.#client.call("GET /v1/sandboxes/{id}", { params });
+    assertMayUse(this.#identity, sandbox, idOrName);
+    let excess = this.#findExcess(sandbox);
+    if (!this.#sandboxes.has(sandbox.sandbox_id) && isRestrictive(this.#options.policy)) {
+      const { networks = [] } = await this.#client.call("GET /v1/sandboxes/{id}/config", {
+        params,
+      });
+      if (networks.length > 0)
+        excess ??= "is in a private network, whose members may have more rights";
+    }
+    if (excess !== undefined) throw new AppError("forbidden", `sandbox ${idOrName} ${excess}`);
+    return sandbox;
+  }
+
+  /** Only the owner can have given one of this server's sandboxes more than the options allow. */
+  #findExcess(sandbox: SandboxInfo): string | undefined {
+    if (this.#sandboxes.has(sandbox.sandbox_id)) return undefined;
+    if (this.#folders.hasOthers(sandbox)) return "has other folders than this server's -v";
+    return findPolicyExcess(this.#options.policy, sandbox);
+  }
+
+  #isKept = (sandbox: SandboxInfo): boolean =>
+    this.#sandboxes.get(sandbox.sandbox_id)?.isKept ??
+    (sandbox.owner?.id !== this.#identity.id || sandbox.delete_after_s === undefined);
+
+  async #toRequest(wanted: WantedSandbox & { image: string; keep: boolean }, call: ToolCall) {
+    const { image, secrets = [] } = wanted;
+    const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
+    const io = { ...this.#io, isTty: false, err: (line: string) => call.report(line.trim()) };
+    const target = await findRunTarget({ ...io, interrupted: call.signal }, this.#client, image, {
+      flags: {},
+      size,
+    });
+    // The agent starts its own commands, and the image's command does not run.
+    const { main: _main, ...fields } = toContainerRequest(target, size);
+    const { guest, labels } = this.#folders.startFields;
+    return applyPolicy(this.#client, this.#options.policy, {
+      ...fields,
+      env: wanted.env,
+      egress: secrets.length > 0 ? { secrets: secrets.map(parseSecretUse) } : undefined,
+      guest,
+      labels: { ...labels, [IMAGE_LABEL]: image.slice(0, MAX_IMAGE_CHARACTERS) },
+      owner: chooseOwner(this.#identity, wanted.keep),
+    });
+  }
+
+  #add(sandbox: SandboxInfo, isKept: boolean): SandboxInfo {
+    this.#sandboxes.set(sandbox.sandbox_id, { isKept });
+    if (!isKept) this.#timeouts.add(sandbox.sandbox_id);
+    return sandbox;
+  }
+
+  /** Deletes the new sandbox after a failure, because the agent does not learn its id. */
+  async #prepare(sandbox: SandboxInfo, unserved: readonly string[]): Promise<void> {
+    try {
+      // The daemon may have added something from the template.
+      const excess = findPolicyExcess(this.#options.policy, sandbox);
+      if (excess !== undefined) throw new AppError("forbidden", `the new sandbox ${excess}`);
+      await this.#folders.serve(sandbox, unserved);
+    } catch (error) {
+      await this.#delete(sandbox.sandbox_id).catch(() => undefined);
+      throw error;
     }
   }
 
-  async close(): Promise<void> {
-    this.#timer?.cancel();
-    const warn = (error: unknown) => {
-      if (!isAppError(error, "sandbox_not_found")) this.io.err(`warning: ${errorText(error)}\n`);
-    };
-    await Promise.allSettled(this.#creations);
-    await Promise.all([...this.#sandboxes].map((id) => this.delete(id).catch(warn)));
-    await Promise.all(
-      [...this.#snapshots].map((id) =>
-        this.#send("DELETE /v1/snapshots/{id}", { params: { id } }).catch(warn),
-      ),
-    );
+  async #delete(id: string): Promise<void> {
+    await this.#patientClient.call("DELETE /v1/sandboxes/{id}", { params: { id } });
+    this.#sandboxes.delete(id);
+    this.#workspaces.delete(id);
+    this.#timeouts.remove(id);
+    this.commands.release(id);
+    this.ports.release(id);
+    await this.#folders.release(id);
   }
 
-  #send: Client["call"] = (route, ...request) =>
-    withCallOptions(this.client, { signal: NEVER_ABORTED, silenceMs: 0 }).call(route, ...request);
+  #deleteSandboxes = (): Promise<void>[] =>
+    [...this.#sandboxes].flatMap(([id, { isKept }]) => (isKept ? [] : this.#delete(id)));
+
+  #deleteSnapshots = (): Promise<void>[] =>
+    [...this.#snapshots].map(async (id) => {
+      await this.#patientClient.call("DELETE /v1/snapshots/{id}", { params: { id } });
+      this.#snapshots.delete(id);
+    });
 
   #track<T>(create: () => Promise<T>): Promise<T> {
-    const creation: Promise<T> = create().finally(() => this.#creations.delete(creation));
-    this.#creations.add(creation);
-    return creation;
-  }
-
-  #renewTimeouts(): void {
-    this.#timer = this.io.clock.after(TIMEOUT.renewedMs, () => this.#renewTimeouts());
-    // After a failure, the next renewal is still in time.
-    void Promise.allSettled(
-      [...this.#sandboxes].map((id) =>
-        this.#send("PUT /v1/sandboxes/{id}/timeout", {
-          params: { id },
-          body: { timeout_s: TIMEOUT.seconds },
-        }),
-      ),
-    );
+    return this.#creations.add(create());
   }
 }

@@ -109,7 +109,11 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "snapshot rollback": ["@ web snap-0123456789ab"],
   "snapshot copies": ["@ snap-0123456789ab 3"],
   "snapshot delete": ["@ snap-0123456789ab"],
-  mcp: ["@", "@ --image python:3.13 --server https://sandboxes.example --token-file token"],
+  mcp: [
+    "@",
+    "@ -v ./app:/work --secret GITHUB_TOKEN --allow-out github.com",
+    "@ --image python:3.13 --server https://sandboxes.example --token-file token",
+  ],
   "cluster token": ["@", "@ --uses 5 --ttl 1h"],
   "cluster join": ["@ - < join-token"],
   "cluster status": ["@", "@ --json"],

@@ -1,0 +1,119 @@
+/** Finds out what a server's token and options allow, and tells the agent. */
+import {
+  type Role,
+  formatEgress,
+  matchesPattern,
+  reaches,
+  toSecretVariable,
+} from "../../domain/index.ts";
+import { type Client, withCallOptions } from "../api/client.ts";
+import { allowsSecret } from "../sandboxes/policy.ts";
+import type { McpOptions } from "./options.ts";
+
+/** A client waits for the instructions before anything else. */
+const MAX_WAIT_MS = 10_000;
+const MAX_NAMED = 30;
+
+export interface Offer {
+  /** Undefined if the daemon has not responded. */
+  readonly role?: Role;
+  readonly defaultImage: string;
+  /** Templates and converted images that the token may run. */
+  readonly ready: readonly string[];
+  readonly secrets: readonly { readonly name: string; readonly hosts: readonly string[] }[];
+}
+
+const shorten = (image: string): string => image.replace(/^docker\.io\/(library\/)?/, "");
+
+async function listReady(client: Client, patterns: readonly string[]): Promise<string[]> {
+  const [templates, images] = await Promise.all([
+    client.call("GET /v1/templates", { query: { kind: "template" } }),
+    client.call("GET /v1/images", {}).catch(() => ({ items: [] })),
+  ]);
+  const mayRun = (name: string) => patterns.some((pattern) => matchesPattern(pattern, name));
+  const usable = templates.items.filter(({ status }) => status.endsWith("READY"));
+  const names = [
+    // These may be tags.
+    ...patterns.filter((pattern) => !pattern.includes("*")),
+    ...usable
+      .filter(({ purpose, display_name }) => purpose === undefined && display_name !== "")
+      .filter(({ template_id, display_name }) => mayRun(template_id) || mayRun(display_name))
+      .map(({ display_name }) => display_name),
+    ...images.items
+      .filter(({ template_id }) => mayRun(template_id))
+      .flatMap(({ names }) => names.map(shorten)),
+  ];
+  return [...new Set(names)];
+}
+
+/** Never throws: the tools report what is wrong with the daemon or the token. */
+export async function readOffer(given: Client, options: McpOptions): Promise<Offer> {
+  const client = withCallOptions(given, { signal: AbortSignal.timeout(MAX_WAIT_MS) });
+  const { image, isImageChosen, policy } = options;
+  const caller = await client.call("GET /v1/caller").catch(() => undefined);
+  if (caller === undefined) return { defaultImage: image, ready: [], secrets: [] };
+  const role = caller.role as Role;
+  const [ready, secrets] = await Promise.all([
+    listReady(client, role === "use" ? (caller.templates ?? []) : ["*"]).catch((): string[] => []),
+    client.call("GET /v1/secrets").catch(() => ({ items: [] })),
+  ]);
+  // The role use cannot convert the usual default.
+  const keepsImage = isImageChosen || role !== "use" || ready.includes(image);
+  return {
+    role,
+    defaultImage: keepsImage ? image : (ready[0] ?? image),
+    ready,
+    secrets: secrets.items.filter(
+      ({ name, project, hosts }) =>
+        project === caller.project && hosts.length > 0 && allowsSecret(policy, name),
+    ),
+  };
+}
+
+/** Converting an image and taking a snapshot need the same role. */
+export const mayWrite = ({ role }: Offer): boolean => role === undefined || reaches(role, "write");
+
+function formatList(items: readonly string[]): string {
+  const more = items.length > MAX_NAMED ? [`and ${items.length - MAX_NAMED} more`] : [];
+  return [...items.slice(0, MAX_NAMED), ...more].join(", ");
+}
+
+export function describeImages(offer: Offer): string {
+  const ready = formatList(offer.ready);
+  if (offer.role === "read") return "This server's token cannot start sandboxes.";
+  if (mayWrite(offer))
+    return `Other OCI images work too.${ready && ` These start without a download: ${ready}.`}`;
+  return `This server's token cannot download images, and may start: ${ready || "nothing"}.`;
+}
+
+function describeSecrets({ secrets }: Offer, { policy }: McpOptions): string {
+  if (secrets.length === 0) return policy.secrets?.length === 0 ? "Secrets are not available." : "";
+  const list = formatList(secrets.map(({ name, hosts }) => `${name} (for ${hosts.join(" and ")})`));
+  const variables = policy.secrets?.map(toSecretVariable).join(", ");
+  return [
+    variables === undefined
+      ? `create_sandbox can give a sandbox these secrets as variables: ${list}.`
+      : `Each sandbox has these secrets, and can get no others: ${list}. Their variables are ${variables}.`,
+    "A variable holds a placeholder, which becomes the real value in the headers of HTTPS requests to the secret's hosts, also as the password in a URL for git.",
+  ].join(" ");
+}
+
+export function formatInstructions(offer: Offer, options: McpOptions): string {
+  const { folders, keep, policy } = options;
+  const shared = folders.map(({ path, read_only }) => (read_only ? `${path} (read-only)` : path));
+  const first = folders.find(({ is_file }) => is_file !== true);
+  return [
+    "These tools run commands in Linux micro-VMs. Begin with create_sandbox.",
+    `The default image is ${offer.defaultImage}. ${describeImages(offer)}`,
+    `Commands start in the image's working directory${first ? `, or in ${first.path} if it has none` : ""}. Relative paths start there too.`,
+    shared.length > 0 &&
+      `The user's own files are at ${shared.join(", ")}. Changes there reach the user at once. Forks and snapshots do not copy these files: all sandboxes share them.`,
+    describeSecrets(offer, options),
+    policy.allowOut && `Sandboxes can reach only ${formatList(policy.allowOut)}.`,
+    policy.rules &&
+      `The first of these rules that matches an HTTP request decides: ${formatEgress({ rules: [...policy.rules] }).rules}.`,
+    keep ? "" : "Sandboxes are deleted when this server ends, unless they were created with keep.",
+  ]
+    .filter(Boolean)
+    .join("\n");
+}

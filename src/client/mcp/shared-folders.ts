@@ -1,0 +1,167 @@
+/** Serves the folders of `mcp -v` to each sandbox that was started with them. */
+import { createHash } from "node:crypto";
+import { once, setMaxListeners } from "node:events";
+import { createServer } from "node:net";
+import { hostname } from "node:os";
+import { AppError, type SandboxInfo, backoffMs } from "../../domain/index.ts";
+import { type Client, readBytes } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import { serveFolder } from "../folders/folder-link.ts";
+import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
+
+/** Tells which folders of which machine a sandbox has, without naming them. Forks inherit it. */
+const FOLDERS_LABEL = "templatecenter.mcp.folders";
+const MOUNT_MS = 60_000;
+const RETRY = { firstMs: 20, maxMs: 500 };
+
+type Sandbox = Pick<
+  SandboxInfo,
+  "sandbox_id" | "created_at" | "labels" | "forked_from" | "snapshot_id"
+>;
+
+interface Service {
+  readonly stop: AbortController;
+  readonly connected: Set<string>;
+  ended: Promise<unknown>;
+  isMounted: boolean;
+  failure?: Error;
+}
+
+/** Two servers that serve one mount would keep displacing each other. Undefined if one does. */
+async function claim(sandboxId: string) {
+  const lock = createServer((socket) => socket.destroy());
+  try {
+    await once(lock.listen(`\0templatecenter-mcp-${sandboxId}`), "listening");
+    return lock;
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") return undefined;
+    throw error;
+  }
+}
+
+export class SharedFolders {
+  readonly #io: CliIo;
+  readonly #client: Client;
+  readonly #folders: readonly HostFolder[];
+  readonly #digest: string;
+  readonly #services = new Map<string, Promise<Service | undefined>>();
+
+  constructor(io: CliIo, client: Client, folders: readonly HostFolder[]) {
+    this.#io = io;
+    this.#client = client;
+    this.#folders = folders;
+    const sorted = folders.map((one) => [one.path, one.source, one.read_only].join("\0")).sort();
+    const hash = createHash("sha256").update(JSON.stringify([hostname(), sorted]));
+    this.#digest = hash.digest("hex").slice(0, 32);
+  }
+
+  /** The fields that give a new sandbox the folders. */
+  get startFields() {
+    if (this.#folders.length === 0) return {};
+    return {
+      guest: { folders: this.#folders.map(toGuestFolder) },
+      labels: { [FOLDERS_LABEL]: this.#digest },
+    };
+  }
+
+  /** Returns those of this server's folders that the sandbox has. */
+  list = ({ labels }: Pick<Sandbox, "labels">): readonly HostFolder[] =>
+    labels[FOLDERS_LABEL] === this.#digest ? this.#folders : [];
+
+  /** Through such a sandbox, an agent would reach folders that its server does not offer. */
+  hasOthers = ({ labels }: Pick<Sandbox, "labels">): boolean =>
+    (labels[FOLDERS_LABEL] ?? this.#digest) !== this.#digest;
+
+  /** Lists the paths at which a snapshot has folders that this server does not serve. */
+  async listUnserved(id: string): Promise<string[]> {
+    if (!id.startsWith("snap-")) return [];
+    const { create_request } = await this.#client.call("GET /v1/snapshots/{id}", {
+      params: { id },
+      query: { include_request: true },
+    });
+    return (create_request?.guest?.folders ?? [])
+      .map(({ path }) => path)
+      .filter((path) => !this.#folders.some((own) => own.path === path));
+  }
+
+  /**
+   * Resolves when the running sandbox can use its folders. Before that, their paths lead to its
+   * own disk.
+   * @param unserved as `listUnserved`
+   * @throws AppError sandbox_unavailable, and those of `serveFolder`
+   */
+  async serve(sandbox: Sandbox, unserved: readonly string[] = []): Promise<void> {
+    if (this.list(sandbox).length === 0) return;
+    const { sandbox_id: id } = sandbox;
+    const opening = this.#services.get(id) ?? this.#open(sandbox);
+    this.#services.set(id, opening);
+    const service = await opening;
+    // The next call takes over if the other server has ended by then.
+    if (service === undefined) return void this.#services.delete(id);
+    const { clock } = this.#io;
+    const deadline = clock.monotonic() + MOUNT_MS;
+    for (let attempt = 1; clock.monotonic() < deadline; attempt++) {
+      if (service.failure !== undefined) {
+        await this.release(id);
+        throw service.failure;
+      }
+      if (service.connected.size === this.#folders.length) {
+        service.isMounted ||= (await this.#countMounts(id, unserved)) >= this.#folders.length;
+        if (service.isMounted) return;
+      }
+      await clock.sleep(backoffMs(RETRY, attempt), { signal: service.stop.signal });
+    }
+    const paths = this.#folders.map(({ path }) => path).join(", ");
+    throw new AppError("sandbox_unavailable", `sandbox ${id} has not mounted ${paths}`);
+  }
+
+  async release(id: string): Promise<void> {
+    const opening = this.#services.get(id);
+    this.#services.delete(id);
+    const service = await opening;
+    service?.stop.abort(new AppError("sandbox_unavailable", `sandbox ${id} has ended`));
+    await service?.ended;
+  }
+
+  async close(): Promise<void> {
+    await Promise.allSettled([...this.#services.keys()].map((id) => this.release(id)));
+  }
+
+  async #open(sandbox: Sandbox): Promise<Service | undefined> {
+    const lock = await claim(sandbox.sandbox_id);
+    if (lock === undefined) return undefined;
+    const stop = new AbortController();
+    setMaxListeners(0, stop.signal);
+    const connected = new Set<string>();
+    const service: Service = { stop, connected, ended: Promise.resolve(), isMounted: false };
+    const link = {
+      io: this.#io,
+      client: this.#client,
+      sandbox,
+      signal: stop.signal,
+      isCopy: (sandbox.forked_from ?? sandbox.snapshot_id) !== undefined,
+    };
+    const serveOne = (folder: HostFolder) => {
+      const onConnection = (isOpen: boolean) => {
+        if (isOpen) return void connected.add(folder.path);
+        connected.delete(folder.path);
+        // The guest may boot again.
+        service.isMounted = false;
+      };
+      return serveFolder({ ...link, onConnection }, folder).catch((error: unknown) => {
+        service.failure = error as Error;
+      });
+    };
+    service.ended = Promise.all(this.#folders.map(serveOne)).finally(() => lock.close());
+    return service;
+  }
+
+  /** Paths cannot be compared, because a link of the image may lead a mount elsewhere. */
+  async #countMounts(id: string, unserved: readonly string[]): Promise<number> {
+    const table = await this.#client
+      .stream("GET /v1/sandboxes/{id}/files", { params: { id }, query: { path: "/proc/1/mounts" } })
+      .then(readBytes);
+    const mounts = [...table.toString().matchAll(/^client (\S+) fuse /gm)];
+    return mounts.filter(([, path = ""]) => !unserved.includes(path)).length;
+  }
+}
