@@ -24,6 +24,8 @@ Examples:
   templatecenter run -it --secret GITHUB_TOKEN python:3.13 bash
 `;
 
+const INPUT_NOTICE_MS = 2_000;
+
 interface ValueFlags {
   host?: string[];
   http?: HttpRule[];
@@ -37,6 +39,15 @@ async function readValue(io: CliIo, { file = "-" }: ValueFlags): Promise<string>
   if (file !== "-") return (await readTextFile(file, "--file")).trim();
   if (io.terminal !== undefined) io.err("Type the value, then Enter and Ctrl-D:\n");
   return (await io.readStdin()).trim();
+}
+
+/** Undefined for a terminal or an empty input. A script may leave its input open by mistake. */
+async function readOptionalValue(io: CliIo): Promise<string | undefined> {
+  if (io.terminal !== undefined) return undefined;
+  const notice = io.clock.after(INPUT_NOTICE_MS, () =>
+    io.err("waiting for a value on standard input; with </dev/null the value stays\n"),
+  );
+  return (await readValue(io, {}).finally(() => notice.cancel())) || undefined;
 }
 
 const ruleFlag = (text: string, earlier: HttpRule[] = []): HttpRule[] => [
@@ -74,8 +85,7 @@ async function updateSecret(io: CliIo, client: Client, name: string, flags: Valu
   const params = { name };
   const rules = flags.http ?? (flags.clearHttp && []);
   const mayKeepValue = rules !== undefined && (flags.host ?? flags.file) === undefined;
-  const given = mayKeepValue && io.terminal !== undefined ? "" : await readValue(io, flags);
-  const value = mayKeepValue && given === "" ? undefined : given;
+  const value = await (mayKeepValue ? readOptionalValue(io) : readValue(io, flags));
   const before = rules && (await client.call("GET /v1/secrets/{name}", { params }));
   const body = { value, hosts: flags.host, rules };
   const secret = await client.call("PUT /v1/secrets/{name}", { params, body });
