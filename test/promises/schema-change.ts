@@ -162,6 +162,7 @@ function merged(document: SchemaDocument, schema: Schema): Schema {
 /** By released pattern: a later pattern that matches all of its texts, and more. */
 const WIDER_PATTERNS = new Map<unknown, readonly string[]>([
   ["^[a-z0-9][a-z0-9-]{0,62}$", ["^[A-Za-z0-9][\\w.-]{0,127}$", "^[A-Za-z0-9][\\w.-]{0,95}$"]],
+  ["^\\/[^*?#\\s]*\\*?$", ["^\\/[^*?#\\s]*(\\*[^*?#\\s]*){0,16}$"]],
   ["^[a-z0-9][a-z0-9-]{0,57}$", ["^[A-Za-z0-9][\\w.-]{0,122}$"]],
   [
     "^([a-z0-9-]{1,63}\\/)?[a-z0-9-]{1,63}:[a-z0-9-]{1,63}$",

@@ -3187,6 +3187,7 @@ export type ChangedEgress = {
   on_timeout?: "stop" | "pause";
   auto_resume?: boolean;
   auto_resume_timeout_s?: number;
+  delete_after_s?: number;
   delete_when?: "stopped" | "detached";
   /** filesystem keeps only the disk, from which a resume boots; default: full */
   timeout_pause_mode?: "full" | "filesystem";

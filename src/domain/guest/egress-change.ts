@@ -4,7 +4,7 @@ import { AppError } from "../base/errors.ts";
 import { withoutUndefined } from "../base/fields.ts";
 import { assertNoProblems } from "../base/request-rules.ts";
 import { type EgressRules, egressRulesSchema, hideEgressValues } from "./egress.ts";
-import { findOrderProblem, singleRuleProblems } from "./http-rule-checks.ts";
+import { singleRuleProblems } from "./http-rule-checks.ts";
 import { coversRule } from "./http-rule-scope.ts";
 import { formatHttpRule, splitHttpRule } from "./http-rule-text.ts";
 import { type HttpRule, MAX_HTTP_RULES } from "./http-rule.ts";
@@ -54,12 +54,9 @@ function addRule(before: readonly HttpRule[], rule: HttpRule, pointer: string): 
   const equalAt = before.findIndex((one) => formatHttpRule(one) === text);
   const coveringAt = rules.findIndex((one) => coversRule(one, rule));
   const at = Math.min(...[equalAt, coveringAt, rules.length].filter((index) => index >= 0));
-  const lifted = rules.find(
-    (one, index) =>
-      index >= at &&
-      findOrderProblem(one, [...rules.slice(0, at), rule]) !== undefined &&
-      coversRule(rule, one),
-  );
+  const lifted = rules
+    .slice(at)
+    .find((one) => one.action === "deny" && coversRule(rule, one) && !coversRule(one, rule));
   if (lifted !== undefined) {
     const detail = `'${text}' would lift '${formatHttpRule(lifted)}': remove that rule, or replace all rules`;
     assertNoProblems([{ pointer, detail }]);

@@ -3,6 +3,7 @@
  */
 import { z } from "zod";
 import { ownerSchema } from "../access/project.ts";
+import type { FieldProblem } from "../base/errors.ts";
 import { withoutUndefined } from "../base/fields.ts";
 import { HTTP_PORTS, splitHostPort } from "./host-pattern.ts";
 import { SECRET_REFERENCE } from "./http-headers.ts";
@@ -79,6 +80,21 @@ export const storedEgressSchema = egressRulesSchema
   })
   .loose();
 export type StoredEgress = z.infer<typeof storedEgressSchema>;
+
+/** The proxy reads only `encrypted`, so rules that a template's request has beside it would do nothing. */
+export const templateEgressProblems = ({
+  egress,
+}: {
+  egress?: StoredEgress | undefined;
+}): FieldProblem[] =>
+  egress?.encrypted === undefined && (egress?.rules?.[0] ?? egress?.proxy) !== undefined
+    ? [
+        {
+          pointer: "/egress",
+          detail: "has no effect in a template: give HTTP rules to its sandboxes, or to a secret",
+        },
+      ]
+    : [];
 
 /** Leaves out all that may be a key or a password. */
 export function hideEgressValues({ rules, proxy }: EgressRules): EgressRules {

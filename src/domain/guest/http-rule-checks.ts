@@ -63,6 +63,8 @@ function findHostProblem(rule: HttpRule): string | undefined {
 }
 
 function findPathProblem({ path = "" }: HttpRule): string | undefined {
+  if (path.length > 1_024 || path.split("*").length > 17)
+    return "must have a path of at most 1,024 characters, with * at most 16 times";
   if (/[?#]/.test(path)) return "has ? or # in its path, but rules do not see the query";
   if (/\/(:[a-z]\w*|\{\w+\}|<\w+>)(\/|$)/i.test(path))
     return "has a parameter in its path: write * for any characters, or percent-encode the sign";
@@ -94,7 +96,7 @@ const findRuleProblem = (rule: HttpRule): string | undefined =>
   findHeaderProblem(rule);
 
 /** A denial with the same scope as an allowance is left alone: programs add one as their default. */
-export function findOrderProblem(rule: HttpRule, earlier: readonly HttpRule[]): string | undefined {
+function findOrderProblem(rule: HttpRule, earlier: readonly HttpRule[]): string | undefined {
   const first = isDenial(rule) ? earlier.find((one) => coversRule(one, rule)) : undefined;
   return first?.action === "allow" && !coversRule(rule, first)
     ? `would deny nothing after ${quote(first)}: the first match decides, so it must come first`

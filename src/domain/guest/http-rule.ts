@@ -43,7 +43,10 @@ export const httpRuleSchema = z.strictObject({
   path: z
     .string()
     .max(1_024)
-    .regex(/^\/[^?#\s]*$/, "must begin with /, and have no ?, # or space")
+    .regex(
+      /^\/[^*?#\s]*(\*[^*?#\s]*){0,16}$/,
+      "must begin with /, and have no ?, # or space, and * at most 16 times",
+    )
     .optional()
     .describe("* stands for any characters, also for /; default: all paths"),
   headers: z

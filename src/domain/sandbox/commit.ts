@@ -13,6 +13,7 @@ import { containerProblems } from "../template/prepared.ts";
 import { assertNoProblems } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
+import { templateEgressProblems } from "../guest/egress.ts";
 import {
   STORAGE_FIELDS,
   createFromImageSchema,
@@ -57,10 +58,12 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
     ...(request.on_demand === true && request.mode !== "filesystem"
       ? [{ pointer: "/on_demand", detail: "needs the mode filesystem (--no-memory)" }]
       : []),
-    ...containerProblems(request.create_request ?? {}).map(({ pointer, detail }) => ({
-      pointer: `/create_request${pointer}`,
-      detail,
-    })),
+    ...[containerProblems, templateEgressProblems]
+      .flatMap((find) => find(request.create_request ?? {}))
+      .map(({ pointer, detail }) => ({
+        pointer: `/create_request${pointer}`,
+        detail,
+      })),
   ]);
 
 /**

@@ -8,6 +8,7 @@ import { ANNOTATIONS } from "./create-request.ts";
 import { AppError, type FieldProblem } from "../base/errors.ts";
 import { newTemplateId, parseTemplateId } from "../base/ids.ts";
 import { labelProblems } from "../base/labels.ts";
+import { templateEgressProblems } from "../guest/egress.ts";
 import { networkProblems } from "../guest/network-rules.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
 import type { Random } from "../base/effects.ts";
@@ -50,6 +51,7 @@ export function prepareRequest(request: CreateTemplateRequest, random: Random): 
   assertNoProblems([
     ...networkProblems(request.cube_network_config),
     ...containerProblems(request),
+    ...templateEgressProblems(request),
     ...labelProblems(request.labels),
     ...(artifact_id === "" ? [NO_ARTIFACT] : []),
   ]);

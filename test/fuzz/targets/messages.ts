@@ -9,6 +9,7 @@ import { refProtocol } from "../../../src/daemon/control/refs/ref-rpc.ts";
 import { compatProtocol } from "../../../src/daemon/control/replicas/compat.ts";
 import type { RpcMethods, RpcProtocol } from "../../../src/daemon/control/rpc/protocol.ts";
 import { sandboxProtocol } from "../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
+import { secretUserProtocol } from "../../../src/daemon/control/secrets/secret-users.ts";
 import { webhookProtocol } from "../../../src/daemon/control/webhooks/progress.ts";
 import * as terminal from "../../../src/daemon/http/page/terminal-socket.ts";
 import * as registry from "../../../src/daemon/images/source/auth.ts";
@@ -28,6 +29,7 @@ const PROTOCOLS = [
   jobProtocol,
   refProtocol,
   sandboxProtocol,
+  secretUserProtocol,
   storageProtocol,
   volumeCleanupProtocol,
   webhookProtocol,

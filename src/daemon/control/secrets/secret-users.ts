@@ -18,7 +18,7 @@ import type { EgressPolicies } from "./egress-policies.ts";
 const word = z.string().max(1_024);
 
 /** Headers are encrypted in a sandbox's row, so only its node knows which secrets they name. */
-const secretUserProtocol = defineProtocol({
+export const secretUserProtocol = defineProtocol({
   id: "secret-users",
   subject: "a question about the users of a secret",
   methods: {

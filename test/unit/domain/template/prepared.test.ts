@@ -37,6 +37,11 @@ describe("a prepared request", () => {
     expect(problems({ template_id: "x" })).toEqual(["/template_id"]);
   });
 
+  test("is refused with HTTP rules, which the proxy would not apply", () => {
+    const egress = { rules: [{ action: "deny" as const }], secrets: [], ports: [443] };
+    expect(problems({ egress })).toEqual(["/egress"]);
+  });
+
   test("has its id trimmed; the annotation counts more than the field", () => {
     const made = prepare({ annotations: { [ID]: " tpl-abc " }, template_id: "tpl-other" });
     expect([made.template_id, made.request.template_id]).toEqual(["tpl-abc", "tpl-abc"]);
