@@ -22,8 +22,8 @@ const STATIC_PIE = [
   ...["-fPIE", "-nostartfiles", "-Wl,-static,-pie,--no-dynamic-linker,-z,text"],
   ...["-l:rcrt1.o", "-l:crti.o", "-l:crtn.o"],
 ];
-/** Nothing unwinds the agent's stack, and every guest has the agent in its memory. */
-const NO_UNWIND_TABLES = ["-fno-asynchronous-unwind-tables", "-fno-unwind-tables"];
+/** Every guest has the agent in its memory, so it has neither unwind tables nor unused code. */
+const SMALL = ["-fno-asynchronous-unwind-tables", "-fno-unwind-tables", "-Wl,--gc-sections"];
 /** A shared library names no C library, so it fits that of every host. */
 const LIBRARY = ["-shared", "-fPIC", "-nostdlib"];
 /** Without -no-pie, older sanitizers fail by chance where addresses are very random. */
@@ -58,7 +58,7 @@ function describeBinary(folder, architecture) {
       ...FLAGS,
       ...flags,
       ...(isLibrary ? LIBRARY : STATIC_PIE),
-      ...(folder === "guest/agent" ? NO_UNWIND_TABLES : []),
+      ...(folder === "guest/agent" ? SMALL : []),
     ],
   };
 }

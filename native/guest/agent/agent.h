@@ -19,7 +19,7 @@ enum { MARK_BYTES = 16, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
   OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT, MOUNT, LIMIT,
-  PART, MESSAGE, NETWORKS, FOLDER, EXPORT
+  PART, MESSAGE, NETWORKS, FOLDER, EXPORT, HOLD
 };
 enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG,
@@ -85,6 +85,10 @@ int link_is_idle(void);
 void link_reset(void);
 void link_read(void);
 void link_write(void);
+/* Reads without handling any frame. Returns whether one of this type has arrived, whole or with at
+ * least that many bytes of its payload. */
+int link_peek(uint32_t type, size_t bytes, struct reader *payload);
+void link_handle_peeked(void);
 
 /* streams.c */
 extern struct stream *streams;
@@ -111,6 +115,9 @@ void power_off(void);
 /* container.c */
 /* The root of the cgroups, whatever is mounted over it, or -1 outside of a guest. */
 extern int cgroup_fd;
+/* Returns an error number, or 0. */
+int write_at(int folder, const char *name, const char *text);
+void read_at(int folder, const char *name, char *text, size_t size);
 int limit_container(struct reader);
 int find_container(void);
 int create_container(void);
@@ -161,6 +168,10 @@ int set_limits(struct reader);
 int apply_limits(int has_group);
 
 /* helpers.c */
+/* The guest's programs can't see the children that are made between these two calls. The first
+ * returns the argument of the second, or -1 with `errno`. */
+int leave_inner_pids(void);
+void return_to_inner_pids(int inner);
 int fork_helper(int count, int *descriptors);
 int leaves_root_disk(const char *path);
 void open_in_helper(uint32_t id, const char *path, int how, int mode, int uid, int gid,
@@ -220,7 +231,17 @@ int hold_host_locks(const char *access);
 int write_text(const char *path, const char *text);
 int set_size(struct reader);
 
+/* hold.c */
+void request_hold(uint32_t id, struct reader);
+void cancel_hold(void);
+void serve_hold(void);
+
 /* reseed.c */
+/* A payload of RENEW has its time and entropy within RENEW_ENTROPY_END bytes. */
+enum { MAX_ENTROPY_BYTES = 256, RENEW_ENTROPY_END = 20 + MAX_ENTROPY_BYTES };
+void open_random(void);
+/* Reads a payload of RENEW up to the end of its entropy. */
+void reseed(struct reader *);
 void renew(struct reader);
 void tell_time(uint32_t id);
 void adjust_clock(struct reader);

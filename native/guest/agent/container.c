@@ -27,8 +27,7 @@ static int container_fd = -1;
 /* The last number that the main process's namespace had given out when the container began. */
 static int last_pid;
 
-/* Returns an error number, or 0. */
-static int write_at(int folder, const char *name, const char *text) {
+int write_at(int folder, const char *name, const char *text) {
   int fd = openat(folder, name, O_WRONLY | O_CLOEXEC);
   if (fd < 0) return errno;
   int error = write(fd, text, strlen(text)) < 0 ? errno : 0;
@@ -36,7 +35,7 @@ static int write_at(int folder, const char *name, const char *text) {
   return error;
 }
 
-static void read_at(int folder, const char *name, char *text, size_t size) {
+void read_at(int folder, const char *name, char *text, size_t size) {
   int fd = openat(folder, name, O_RDONLY | O_CLOEXEC);
   ssize_t length = fd < 0 ? 0 : read(fd, text, size - 1);
   if (fd >= 0) close(fd);

@@ -12,19 +12,32 @@
 /* From Linux 5.9. Older C libraries do not name them. */
 enum { CLOSE_RANGE = 436, OPENAT2 = 437, NO_OTHER_MOUNTS = 1 };
 
+int leave_inner_pids(void) {
+  int inner = openat(proc_fd, "self/ns/pid_for_children", O_RDONLY | O_CLOEXEC);
+  int own = openat(proc_fd, "self/ns/pid", O_RDONLY | O_CLOEXEC);
+  int has_failed = inner < 0 || setns(own, CLONE_NEWPID), error = errno;
+  close(own);
+  if (has_failed) close(inner);
+  errno = error;
+  return has_failed ? -1 : inner;
+}
+
+void return_to_inner_pids(int inner) {
+  setns(inner, CLONE_NEWPID);
+  close(inner);
+}
+
 /* Like fork. The guest's programs can't see the child, which has only these descriptors, numbered
  * from 0. The agent's own begin at 4. */
 int fork_helper(int count, int *descriptors) {
-  int inner = openat(proc_fd, "self/ns/pid_for_children", O_RDONLY | O_CLOEXEC);
-  int own = openat(proc_fd, "self/ns/pid", O_RDONLY | O_CLOEXEC);
-  int pid = inner < 0 || setns(own, CLONE_NEWPID) ? -1 : fork(), error = errno;
+  int inner = leave_inner_pids();
+  int pid = inner < 0 ? -1 : fork(), error = errno;
   if (pid == 0) {
     for (int i = 0; i < count; i++) dup2(descriptors[i], i);
     syscall(CLOSE_RANGE, count, ~0U, 0);
     return 0;
   }
-  setns(inner, CLONE_NEWPID);
-  close(inner), close(own);
+  return_to_inner_pids(inner);
   errno = error;
   return pid;
 }

@@ -76,14 +76,20 @@ void link_write(void) {
   out_from = out_to = 0;
 }
 
-/* Handles the complete frames. A new host's mark wins over everything before it. The first `known`
- * bytes were searched before, so only a mark's beginning can be among them. */
-static void handle_input(size_t known) {
+/* A new host's mark wins over everything before it. The first `known` bytes were searched before,
+ * so only a mark's beginning can be among them. */
+static size_t find_first_frame(size_t known) {
   size_t from = 0, search = known < MARK_BYTES ? 0 : known - MARK_BYTES + 1;
   uint8_t *mark;
   while ((mark = memmem(in + search, in_bytes - search, MARK, MARK_BYTES))) {
     from = search = mark - in + MARK_BYTES;
   }
+  return from;
+}
+
+/* Handles the complete frames. */
+static void handle_input(size_t known) {
+  size_t from = find_first_frame(known);
   while (in_bytes - from >= HEAD_BYTES) {
     uint32_t head[3];
     memcpy(head, in + from, HEAD_BYTES);
@@ -112,3 +118,19 @@ void link_read(void) {
     handle_input(in_bytes - got);
   }
 }
+
+int link_peek(uint32_t type, size_t bytes, struct reader *payload) {
+  ssize_t got = read(link_fd, in + in_bytes, sizeof in - in_bytes);
+  if (got <= 0) return 0;
+  in_bytes += got;
+  uint32_t head[3];
+  for (size_t at = find_first_frame(0); at + HEAD_BYTES <= in_bytes; at += head[0]) {
+    memcpy(head, in + at, HEAD_BYTES);
+    at += HEAD_BYTES;
+    size_t end = at + (head[0] < bytes ? head[0] : bytes);
+    if (head[1] == type && end <= in_bytes) return *payload = (struct reader){in + at, in + end}, 1;
+  }
+  return 0;
+}
+
+void link_handle_peeked(void) { handle_input(0); }

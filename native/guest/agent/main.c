@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 4, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 5, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
@@ -108,8 +108,9 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   struct reader from = {payload, payload + bytes};
   struct stream *one = id ? find_stream(id) : 0;
   switch (type) {
-  case HELLO: welcome(from); return;
-  case RENEW: renew(from); return;
+  case HELLO: cancel_hold(); welcome(from); return;
+  case RENEW: cancel_hold(); renew(from); return;
+  case HOLD: request_hold(id, from); return;
   case CLOCK: tell_time(id); return;
   case ADJUST: adjust_clock(from); return;
   case LOG_TAKEN:
@@ -301,6 +302,7 @@ int main(int count, char **words) {
   fcntl(link_fd, F_SETOWN, getpid());
   if (is_init) stop_unused_timer();
   umask(022);
+  if (is_in_guest) open_random();
   if (count > 2) prepare_root(words[2], words[3]), prepare_reapers(count, words);
   if (count == 3) boot_image();
   if (is_in_guest) host_left(), link_read();
@@ -327,6 +329,7 @@ int main(int count, char **words) {
     if (polled[2].revents) log_read();
     if (polled[3].revents) log_read_kernel();
     if (polled[1].revents & POLLIN) link_read();
+    serve_hold();
     tell_ends();
     if (host_is_there) log_send();
     link_write();

@@ -11,7 +11,10 @@
 
 /* From <linux/random.h>, which is not installed everywhere. */
 enum { RNDADDENTROPY = 0x40085203, RNDRESEEDCRNG = 0x5207 };
-struct pool { int entropy_bits, bytes; uint8_t data[256]; };
+struct pool { int entropy_bits, bytes; uint8_t data[MAX_ENTROPY_BYTES]; };
+
+/* -1 outside of a guest. */
+static int random_fd = -1;
 
 static void write_identity(const char *name, const char *content) {
   if (strchr(name, '/') || identity_fd < 0) return;
@@ -21,25 +24,31 @@ static void write_identity(const char *name, const char *content) {
   close(fd);
 }
 
+/* Early, because the guest's programs may change /dev. */
+void open_random(void) { random_fd = open("/dev/urandom", O_RDWR | O_CLOEXEC); }
+
+/* Without entropy, the new key comes from the processor's generator or its counter. */
+void reseed(struct reader *from) {
+  read_u64(from), read_u64(from);
+  struct pool pool;
+  uint32_t bytes = read_u32(from);
+  if (bytes <= sizeof pool.data && bytes <= from->end - from->at) {
+    for (uint32_t i = 0; i < bytes; i++) pool.data[i] = *from->at++;
+    pool.entropy_bits = bytes * 8;
+    pool.bytes = bytes;
+    ioctl(random_fd, RNDADDENTROPY, &pool);
+  } else from->at = from->end;
+  /* Otherwise the kernel would use its old key for up to a minute. */
+  ioctl(random_fd, RNDRESEEDCRNG);
+}
+
 /* Seconds, nanoseconds, entropy, host name, then files by name and content. */
 void renew(struct reader from) {
-  struct timespec now = {.tv_sec = read_u64(&from)};
-  now.tv_nsec = read_u64(&from);
-  uint32_t bytes = read_u32(&from);
+  struct reader time = from;
+  struct timespec now = {.tv_sec = read_u64(&time)};
+  now.tv_nsec = read_u64(&time);
+  reseed(&from);
   if (is_in_guest && now.tv_sec > 0) clock_settime(CLOCK_REALTIME, &now);
-  struct pool pool;
-  if (bytes > sizeof pool.data || bytes > from.end - from.at) return;
-  memcpy(pool.data, from.at, bytes);
-  from.at += bytes;
-  pool.entropy_bits = bytes * 8;
-  pool.bytes = bytes;
-  int random = open("/dev/urandom", O_RDWR | O_CLOEXEC);
-  if (random >= 0 && bytes > 0 && is_in_guest) {
-    ioctl(random, RNDADDENTROPY, &pool);
-    /* Otherwise the kernel would use its old key for up to a minute. */
-    ioctl(random, RNDRESEEDCRNG);
-  }
-  if (random >= 0) close(random);
   char *name = read_text(&from);
   if (*name && is_in_guest) sethostname(name, strlen(name));
   for (uint32_t files = read_u32(&from); files > 0 && from.at < from.end; files--) {

@@ -5,6 +5,7 @@ import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
 import { ProcessMemory } from "../../../src/daemon/runtime/qemu/guest-memory.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { OwnQemuVm } from "../../../src/daemon/runtime/qemu/vm.ts";
+import { ProgramHold } from "../../../src/daemon/runtime/vm/guests/program-hold.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { shell, type Guests } from "./guests.ts";
 
@@ -34,6 +35,8 @@ export async function startStreaming(on: Guests, sandboxId: string, script = "tr
 
   /** Fills the agent's socket, so that QEMU has output left when the guest is next suspended. */
   const stall = async () => {
+    // As with an earlier agent. The confirmation of a hold would follow all other output.
+    vi.spyOn(ProgramHold.prototype, "begin").mockResolvedValue();
     const agent = vm.process.agent.pause();
     const held = vi.spyOn(agent, "resume").mockReturnThis();
     await untilPort("throttle on");

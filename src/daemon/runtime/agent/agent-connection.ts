@@ -95,6 +95,8 @@ export class AgentConnection implements Sender {
   #main: GuestStream | undefined;
   /** Frames that wait for the end of a pause. Undefined at other times. */
   #held: Buffer[] | undefined;
+  /** Frames that wait while the guest's programs are held. Undefined at other times. */
+  #deferred: Buffer[] | undefined;
   /** Called with each use while the guest sleeps or falls asleep. */
   #onUse: (() => void) | undefined;
   /** Streams for the host's own purposes, which are no use of the guest. */
@@ -138,9 +140,12 @@ export class AgentConnection implements Sender {
     this.closed = new Promise((resolve) => (this.#onClosed = resolve));
     this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
     this.#listen(channel);
+    // In one write, so that the agent responds to both requests at once.
+    channel.cork();
     if (this.#isOpen) channel.write(MARK);
     this.send(REQUEST.hello, 0, encode(this.#session, BigInt(logFrom)));
     if (identity !== undefined) this.renew(identity);
+    channel.uncork();
     this.#handshakeResponses = identity === undefined ? 1 : 2;
   }
 
@@ -263,6 +268,37 @@ export class AgentConnection implements Sender {
     return false;
   }
 
+  /**
+   * Asks the agent to keep the guest's programs from running. It reads nothing but a renewal then,
+   * so further frames wait for `releasePrograms`.
+   * @returns the stream that ends with the agent's response
+   */
+  holdPrograms(limitMs: number): GuestStream {
+    const stream = this.#sendAhead(() => this.probe(() => this.open(REQUEST.hold, limitMs)));
+    this.#deferred = [];
+    return stream;
+  }
+
+  /** Does nothing unless `holdPrograms` was called. */
+  releasePrograms(identity: GuestIdentity): void {
+    const deferred = this.#deferred;
+    if (deferred === undefined) return;
+    this.#deferred = undefined;
+    this.#sendAhead(() => this.renew(identity));
+    if (this.#isOpen && deferred.length > 0) this.#channel.write(Buffer.concat(deferred));
+  }
+
+  /** The frames of `work` pass those that wait for the end of a pause. */
+  #sendAhead<T>(work: () => T): T {
+    const held = this.#held;
+    this.#held = undefined;
+    try {
+      return work();
+    } finally {
+      this.#held = held;
+    }
+  }
+
   /** Sends what was held back. Call it when the pause has failed. */
   release(): void {
     const held = this.#held;
@@ -298,6 +334,7 @@ export class AgentConnection implements Sender {
     this.#deps = { ...this.#deps, onLog };
     this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
     this.#held = [];
+    this.#deferred = undefined;
     this.renew(identity);
     this.#held = [...this.#held, ...held];
     this.#listen(channel);
@@ -326,9 +363,8 @@ export class AgentConnection implements Sender {
 
   /** Bytes that wait for the guest. */
   get backlog(): number {
-    return this.#held === undefined
-      ? this.#channel.writableLength
-      : this.#held.length * FRAME_BYTES;
+    const waiting = this.#held ?? this.#deferred;
+    return waiting === undefined ? this.#channel.writableLength : waiting.length * FRAME_BYTES;
   }
 
   /** Sends parts ahead until the rest fits into a frame, and lacks the mark. @returns the rest */
@@ -356,7 +392,8 @@ export class AgentConnection implements Sender {
     if (type !== REQUEST.adjust) this.#traffic.receivedBytes += payload.length;
     this.#noteUse(stream);
     const frame = encode(payload.length, type, stream, payload);
-    if (this.#held !== undefined) return void this.#held.push(frame);
+    const waiting = this.#held ?? this.#deferred;
+    if (waiting !== undefined) return void waiting.push(frame);
     const channel = this.#channel;
     // The parts of a large input share one system call.
     if (isData && channel.writableCorked === 0) {
@@ -414,7 +451,7 @@ export class AgentConnection implements Sender {
     if (this.isHeld && (isProbe || this.#onUse === undefined)) {
       throw new AppError("sandbox_unavailable", "the sandbox is being paused");
     }
-    if (this.#streams.size >= MAX_STREAMS) {
+    if (this.#streams.size >= MAX_STREAMS && type !== REQUEST.hold) {
       throw new AppError("too_many_requests", "the sandbox has too many open streams");
     }
     while (this.#streams.has(this.#next)) this.#next++;

@@ -38,6 +38,7 @@ export const REQUEST = {
   networks: 23,
   folder: 24,
   export: 25,
+  hold: 26,
 } as const;
 
 export const RESPONSE = {

@@ -54,3 +54,11 @@ export function createIdentity(
     files: identityFiles(hostName, sandboxId ?? "", options),
   };
 }
+
+/** Gives a guest new entropy, and leaves its time and its names as they are. */
+export const createReseed = (random: Random): GuestIdentity => ({
+  epochMs: 0,
+  entropy: random.bytes(ENTROPY_BYTES),
+  hostName: "",
+  files: {},
+});

@@ -46,7 +46,6 @@ export async function warmUp(
   const { offsetMs } = await connection.clockOffset();
   const identity = createIdentity(undefined, deps);
   connection.renew({ ...identity, epochMs: identity.epochMs + offsetMs });
-  await connection.renewed;
   // A client's first request makes the agent open a socket. Nothing listens on port 0, and the
   // refusal is not awaited, because the guest's firewall may drop it.
   connection.open(REQUEST.dial, 0, 4, 0).drop();

@@ -10,7 +10,7 @@ import { writeLayer } from "../memory/layer-writer.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
-import type { SaveTimings } from "../vm/hypervisor.ts";
+import type { SaveHold, SaveTimings } from "../vm/hypervisor.ts";
 import { BACKING_FILES, VM_FILES } from "./command.ts";
 import { joinStates } from "./device-state.ts";
 import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
@@ -30,6 +30,7 @@ export interface Freeze {
   readonly digests: MemoryDigests;
   /** Called right before the pause. Its result is called in the pause, to switch the disks. */
   readonly beforePause: () => Promise<() => Promise<unknown>>;
+  readonly hold: SaveHold;
   /** Folder for memory and state. */
   readonly to: string;
   readonly clock: Clock;
@@ -88,13 +89,14 @@ async function openMemory(
  * the pages are read.
  */
 async function pause(
-  { qmp, clock, staySuspended }: Freeze,
+  { qmp, clock, hold, staySuspended }: Freeze,
   memory: MemoryReader,
   switchDisks: () => Promise<unknown>,
 ) {
   const stood = listenForPause(qmp);
+  const resume = () => qmp.execute("cont").finally(() => hold.end());
   try {
-    await suspendGuest(qmp, clock);
+    await suspendGuest(qmp, clock, hold);
     const saved = [
       switchDisks(),
       // Despite its name, this works with every hypervisor. No other command saves devices without
@@ -105,10 +107,10 @@ async function pause(
     for (const result of await Promise.allSettled([taken, ...saved])) {
       if (result.status === "rejected") throw result.reason;
     }
-    if (!staySuspended) await qmp.execute("cont");
+    if (!staySuspended) await resume();
     return { pauseMs: stood.milliseconds(), written: await taken };
   } catch (error) {
-    await qmp.execute("cont");
+    await resume();
     throw error;
   } finally {
     stood.stop();

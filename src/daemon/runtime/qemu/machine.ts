@@ -16,7 +16,7 @@ import {
 import { connectUnix } from "../agent/unix-socket.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
-import type { PortMap, VmProcess } from "../vm/hypervisor.ts";
+import type { PortMap, SaveHold, VmProcess } from "../vm/hypervisor.ts";
 import { endProcess } from "../../host/process-id.ts";
 import { toAccess } from "./access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
@@ -246,13 +246,14 @@ function migrationEnd(
 export async function saveState(
   qmp: Qmp,
   dir: string,
+  hold: SaveHold,
   clock: Clock,
   signal: AbortSignal,
 ): Promise<void> {
   const options = { timeoutMs: MIGRATE_TIMEOUT_MS, signal };
   let receiver: StateReceiver | undefined;
   try {
-    await suspendGuest(qmp, clock);
+    await suspendGuest(qmp, clock, hold);
     const saved = migrationEnd(qmp, options);
     receiver = await receiveState(dir);
     await qmp.passConnection("state", dir, VM_FILES.incoming);
@@ -261,6 +262,7 @@ export async function saveState(
     await receiver.written;
   } catch (cause) {
     if (signal.aborted) throw signal.reason;
+    if (isAppError(cause, "snapshot_failed")) throw cause;
     throw await withQemuLog(
       "snapshot_failed",
       dir,

@@ -9,6 +9,7 @@
  * stopped guest adds nothing to that queue, so it is enough to wait until the queue is empty.
  */
 import { AppError, type Clock } from "../../../domain/index.ts";
+import type { SaveHold } from "../vm/hypervisor.ts";
 import { isOutputBlocked } from "./agent-channel.ts";
 import type { Qmp } from "./qmp.ts";
 
@@ -17,8 +18,8 @@ const OUTPUT_QUEUE = 5;
 /** The daemon always reads the agent's socket, so the queue is normally empty in milliseconds. */
 const DRAIN_MS = 10_000;
 
-/** @throws AppError driver_unavailable; the guest's processors may be stopped then */
-export async function suspendGuest(qmp: Qmp, clock: Clock): Promise<void> {
+/** @throws AppError driver_unavailable, or as `hold`; the guest's processors may be stopped then */
+export async function suspendGuest(qmp: Qmp, clock: Clock, hold?: SaveHold): Promise<void> {
   const devices = (await qmp.execute("x-query-virtio")) as { name: string; path: string }[];
   const path = devices.find(({ name }) => name === "virtio-serial")?.path;
   const readQueue = async () =>
@@ -26,7 +27,9 @@ export async function suspendGuest(qmp: Qmp, clock: Clock): Promise<void> {
       inuse: number;
       "used-idx": number;
     };
+  await hold?.begin();
   await qmp.execute("stop");
+  hold?.check();
   const until = clock.monotonic() + DRAIN_MS;
   // QEMU leaves the queue either empty, or with the refused buffer in use.
   for (let queue = await readQueue(); queue.inuse > 0;) {

@@ -13,6 +13,7 @@ import type {
   PortMap,
   PreparedVm,
   RootDrive,
+  SaveHold,
   SaveOptions,
   SaveTimings,
   Vm,
@@ -138,6 +139,7 @@ export class QemuVm implements Vm {
         this.#isSaving = true;
         return this.drives.prepareSwitch(options.disks);
       },
+      hold: options.hold,
       to,
       clock: this.clock,
       signal,
@@ -196,8 +198,8 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
     await this.onLoad?.(true);
   }
 
-  saveInPlace = (signal: AbortSignal): Promise<void> =>
-    saveState(this.qmp, this.dir, this.clock, signal);
+  saveInPlace = (hold: SaveHold, signal: AbortSignal): Promise<void> =>
+    saveState(this.qmp, this.dir, hold, this.clock, signal);
 
   forwardedPorts(guestPorts: readonly number[]): Promise<PortMap> {
     return forwardedPorts(this.qmp, guestPorts);

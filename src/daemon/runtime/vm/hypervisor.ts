@@ -226,6 +226,16 @@ export interface VmStatus {
 
 export const DISK_FULL_NOTE = `its guest is paused: ${DISK_FULL}`;
 
+/** Keeps the guest's programs from running at the moment of a save. */
+export interface SaveHold {
+  /** Called right before the guest's processors stop. */
+  begin(): Promise<void>;
+  /** Called when they have stopped. @throws AppError when the hold may have ended before that */
+  check(): void;
+  /** Called when they run again, also after a failure. */
+  end(): void;
+}
+
 export interface SaveOptions {
   /** Existing folder for the snapshot's files. */
   readonly to: string;
@@ -234,8 +244,9 @@ export interface SaveOptions {
   readonly digests: MemoryDigests;
   /** Leaves the guest suspended once its state is captured. */
   readonly staySuspended: boolean;
-  /** Called right before the guest is suspended. */
+  /** Called before the last preparations for the suspension. */
   readonly beforeSuspend: () => Promise<void>;
+  readonly hold: SaveHold;
   readonly signal: AbortSignal;
   readonly onStep: (step: string) => void;
 }
@@ -351,7 +362,7 @@ export interface BootedVm extends OwnVm {
    * Suspends the guest for good, and completes a snapshot's files in the VM's own folder.
    * @throws AppError snapshot_failed
    */
-  saveInPlace(signal: AbortSignal): Promise<void>;
+  saveInPlace(hold: SaveHold, signal: AbortSignal): Promise<void>;
   /** Removes what only the killed process needed from its folder. */
   removeRuntimeFiles(): Promise<void>;
 }

@@ -17,6 +17,7 @@ import {
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { CommandLog } from "../../agent/command-log.ts";
+import { createReseed } from "../../agent/identity.ts";
 import { readCommandLog, readLogPage } from "../../agent/log-files.ts";
 import { flushLog } from "../../agent/log-flush.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
@@ -298,7 +299,9 @@ export class AgentConnections {
     });
     const onLog = log.append.bind(log);
     const { clock, random } = this.#deps;
-    const connection = new AgentConnection(channel, { clock, random, onLog }, log.guestEnd);
+    // The entropy releases programs that an interrupted save has left held.
+    const reseed = createReseed(random);
+    const connection = new AgentConnection(channel, { clock, random, onLog }, log.guestEnd, reseed);
     void connection.closed.then(() => log.close());
     const agent = { connection, log: Promise.resolve(log) };
     if (isWanted()) this.#onConnected(sandboxId, agent);

@@ -5,7 +5,7 @@ import { ENTROPY_BYTES, supportsConnections } from "../../guest/guest-agent.ts";
 import { CommandLog } from "../../agent/command-log.ts";
 import { AgentConnection, type GuestIdentity } from "../../agent/agent-connection.ts";
 import { REQUEST, encode } from "../../agent/frames.ts";
-import { createIdentity } from "../../agent/identity.ts";
+import { createIdentity, createReseed } from "../../agent/identity.ts";
 import type { OwnVm } from "../hypervisor.ts";
 
 /**
@@ -53,9 +53,8 @@ export interface Continuation {
 }
 
 /**
- * Writes the message before the guest resumes, so that the agent is among the first programs to
- * run. The restore does not wait for the response, because the guest's own programs run meanwhile
- * anyway.
+ * Writes the message before the guest resumes, whose programs are held until it has the entropy.
+ * The restore does not wait for the response.
  */
 export function initializeGuest(
   vm: OwnVm,
@@ -86,18 +85,18 @@ export function handOver(
   return toInitialization(agent, guest, deps.clock);
 }
 
-/** @param options.identity without it, the guest stays as in its snapshot */
+/** @param options without them, the guest keeps the time and the names of its snapshot */
 export function connectGuest(
   vm: OwnVm,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
   options?: { readonly identity: GuestIdentity; readonly parked: AgentConnection | undefined },
 ): ConnectedAgent {
-  const { identity, parked } = options ?? {};
+  const { identity = createReseed(random), parked } = options ?? {};
   const { agent: channel } = vm.process;
   const log = CommandLog.open(vm.dir);
   log.catch(() => undefined);
   const onLog: CommandLog["append"] = async (...part) => (await log).append(...part);
-  options?.parked?.resume(channel, onLog, options.identity);
+  parked?.resume(channel, onLog, identity);
   const connection = parked ?? new AgentConnection(channel, { clock, random, onLog }, 0, identity);
   void connection.closed.then(async () => (await log).close()).catch(() => undefined);
   return { connection, log };

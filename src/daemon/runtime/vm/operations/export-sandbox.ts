@@ -125,7 +125,8 @@ export const exportRunning = (
       await hypervisor.launcher();
       const volumes = listWrittenVolumes(live.vm.dir, live.record.sandbox);
       const wanted = { snapshotId: "move", dir, sync: volumes.length > 0, volumes };
-      await snapshotLive(live, wanted).finally(() => vms.clocks.soon(id));
+      const holdPolicy = purpose === "checkpoint" ? "optional" : "none";
+      await snapshotLive(live, { ...wanted, holdPolicy }).finally(() => vms.clocks.soon(id));
       await copyVolumes(live, volumes, images);
       return live.record.origin;
     };

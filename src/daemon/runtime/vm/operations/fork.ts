@@ -44,6 +44,7 @@ async function saveOriginal(live: LiveSandbox, dir: string, wanted: readonly Cop
     sync: false,
     volumes,
     savesVolumes: true,
+    holdPolicy: "required",
   });
   // The forks name the snapshot that the original sandbox runs on.
   const snapshot: DriverSnapshot = withoutUndefined({

@@ -20,7 +20,7 @@ import {
 import { endProcess } from "../../../host/process-id.ts";
 import { listWrittenVolumes } from "../guests/volumes.ts";
 import type { WrittenDisk } from "../hypervisor.ts";
-import { flushGuest, saveVm, settleDisks } from "../snapshots/live-snapshot.ts";
+import { createHold, flushGuest, saveVm, settleDisks } from "../snapshots/live-snapshot.ts";
 import { completeSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
@@ -82,6 +82,8 @@ export async function pauseGuest(
   let volumes: WrittenDisk[] = [];
   let release: (() => void | Promise<void>) | undefined;
   const beforeSuspend = async () => void (release = await hold());
+  // After the loss of a node, a copy of the state may be resumed a second time.
+  const programs = createHold(live, "optional");
   try {
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
@@ -91,7 +93,14 @@ export async function pauseGuest(
     volumes = listWrittenVolumes(vm.dir, record.sandbox).filter((one) =>
       readDisk(one).files.some(isOverlay),
     );
-    await saveVm(live, backing, { to: work, sync, volumes, staySuspended: true, beforeSuspend });
+    await saveVm(live, backing, {
+      to: work,
+      sync,
+      volumes,
+      hold: programs,
+      staySuspended: true,
+      beforeSuspend,
+    });
     await completeSnapshot(live.hypervisor, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
     await beforeCommit?.();
@@ -99,6 +108,7 @@ export async function pauseGuest(
     await rename(work, dir);
   } catch (cause) {
     await rm(work, { recursive: true, force: true }).catch(() => undefined);
+    programs.end();
     await release?.();
     await vm.resume();
     await settleDisks(live, [vmDisk(vm.dir), ...volumes]);

@@ -41,7 +41,9 @@ export function snapshotSandbox(
         }
         // The snapshot's versions are known only when VMs can be started.
         await vms.deps.hypervisor.launcher();
-        return await snapshotLive(live, { snapshotId, dir, sync, volumes, savesVolumes: true });
+        const holdPolicy = input.isNeverRestored === true ? "none" : "required";
+        const wanted = { snapshotId, dir, sync, volumes, savesVolumes: true, holdPolicy } as const;
+        return await snapshotLive(live, wanted);
       } finally {
         // The guest's clock stood still while it was suspended.
         vms.clocks.soon(sandboxId);
@@ -78,6 +80,7 @@ async function snapshotFiles(
     sync: true,
     volumes,
     savesVolumes: true,
+    holdPolicy: "none",
   });
   try {
     if (taken.unsynced !== undefined) throw new Error(taken.unsynced);

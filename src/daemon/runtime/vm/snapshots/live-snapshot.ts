@@ -1,6 +1,6 @@
 /** Turns a running sandbox into a snapshot: saves its VM, and publishes the files. */
 import { rm } from "node:fs/promises";
-import { explainFailure, type DriverSnapshot } from "../../../../domain/index.ts";
+import { explainFailure, isAppError, type DriverSnapshot } from "../../../../domain/index.ts";
 import { createDiskFolder } from "../../disk/disk-folder.ts";
 import { toSealedPart } from "../../disk/layered-disks.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
@@ -13,6 +13,7 @@ import {
   type BackingSnapshot,
 } from "../folders/vm-folder.ts";
 import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
+import { ProgramHold, type HoldPolicy } from "../guests/program-hold.ts";
 import type { SaveTimings, WrittenDisk } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
@@ -32,7 +33,8 @@ export async function snapshotLive(
     sync,
     volumes = [],
     savesVolumes = false,
-  }: { snapshotId: string; dir: string; savesVolumes?: boolean } & Pick<
+    holdPolicy,
+  }: { snapshotId: string; dir: string; savesVolumes?: boolean; holdPolicy: HoldPolicy } & Pick<
     SaveOptions,
     "sync" | "volumes"
   >,
@@ -44,7 +46,14 @@ export async function snapshotLive(
   await resetFolder(work);
   try {
     signal.throwIfAborted();
-    const saved = await saveVm(live, backing, { to: work, sync, volumes, staySuspended: false });
+    const hold = createHold(live, holdPolicy);
+    const saved = await saveVm(live, backing, {
+      to: work,
+      sync,
+      volumes,
+      hold,
+      staySuspended: false,
+    });
     signal.throwIfAborted();
     const [disks, kept] = [hypervisor.layeredDisks, savesVolumes ? volumes : []];
     for (const volume of kept) await disks.seal(volume, { isWritten: true, signal });
@@ -68,7 +77,8 @@ export async function snapshotLive(
     await rm(work, { recursive: true, force: true });
     if (signal.aborted) throw signal.reason;
     const what = `sandbox ${record.sandbox.sandboxId} could not be snapshotted`;
-    throw explainFailure("snapshot_failed", what, cause);
+    const why = isAppError(cause, "snapshot_failed") ? `: ${cause.message}` : "";
+    throw explainFailure("snapshot_failed", what + why, cause);
   } finally {
     await settleDisks(live, [vmDisk(live.vm.dir), ...volumes]);
   }
@@ -80,10 +90,17 @@ async function readVersions({ record: { origin }, hypervisor }: LiveSandbox) {
   return (await hypervisor.launcher()).restoreVersions(origin.versions, origin);
 }
 
+export function createHold(live: LiveSandbox, policy: HoldPolicy): ProgramHold {
+  const log = live.log.child({ sandbox_id: live.record.sandbox.sandboxId });
+  return new ProgramHold({ ...live, log }, policy);
+}
+
 interface SaveOptions {
   readonly to: string;
   readonly sync: boolean;
   readonly staySuspended: boolean;
+  /** The caller ends it if it resumes a guest that has stayed suspended. */
+  readonly hold: ProgramHold;
   /** Volumes that get new overlays at the same moment. The caller may seal them. */
   readonly volumes?: readonly WrittenDisk[];
   /** Called after the guest has flushed. */
@@ -94,7 +111,7 @@ interface SaveOptions {
 export async function saveVm(
   live: LiveSandbox,
   backing: BackingSnapshot,
-  { to, sync, staySuspended, beforeSuspend, volumes = [] }: SaveOptions,
+  { to, sync, staySuspended, hold, beforeSuspend, volumes = [] }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
   const [disks, disk] = [live.hypervisor.layeredDisks, vmDisk(live.vm.dir)];
   // A state with a disk that cannot be opened would be of no use.
@@ -105,8 +122,10 @@ export async function saveVm(
     disks: [disk, ...volumes],
     digests: live.hypervisor.memoryDigests,
     staySuspended,
+    hold,
     async beforeSuspend() {
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);
+      await hold.prepare(backing.versions.agent_version);
       await beforeSuspend?.();
     },
     signal: live.signal,

@@ -29,6 +29,7 @@ import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import { retryBoot, type BootAttempt } from "../guests/boot-retry.ts";
 import { quoteConsole, readConsole } from "../guests/console.ts";
+import { ProgramHold } from "../guests/program-hold.ts";
 import type { BootConfig, BootedVm, PortMap, RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
@@ -129,7 +130,11 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     await awaitIdle(vm.process.id.pid, boot.clock, following.signal);
     leave();
     const idle = boot.clock.monotonic();
-    await within(vm.saveInPlace(following.signal), {
+    // The guest of a base snapshot has no programs.
+    const connect = () => Promise.resolve(following.connection);
+    const hold = new ProgramHold({ ...boot, connect }, isBase === true ? "none" : "required");
+    await hold.prepare(versions.agent_version);
+    await within(vm.saveInPlace(hold, following.signal), {
       ...limit,
       signal: boot.signal,
       what: "get saved",
