@@ -64,7 +64,8 @@ beforeAll(async () => {
   await daemon.start();
   const cli = [await buildExecutable(), "--data-dir", daemon.dataDir];
   const create = ["secret", "create", "GIT_TOKEN", "--host", HOST];
-  await execa(process.execPath, [...cli, ...create], { input: VALUE });
+  const rules = ["--http", `allow ${HOST}/app.git/*`, "--http", "deny *"];
+  await execa(process.execPath, [...cli, ...create, ...rules], { input: VALUE });
 });
 afterAll(async () => {
   await daemon.remove();
@@ -76,10 +77,11 @@ test("an agent clones, edits, tests, forks and pushes, and cannot reach a second
   const { client, call, run, sh, fork, progress } = await connectMcp(
     daemon,
     ...["--image", image, "--secret", "GIT_TOKEN", "--allow-out", HOST],
-    ...["--http", `allow ${HOST}/app.git/*`, "--http", "deny *"],
   );
   expect(client.getInstructions()).toContain(`The default image is ${image}.`);
-  expect(client.getInstructions()).toContain(`GIT_TOKEN (for ${HOST})`);
+  expect(client.getInstructions()).toContain(
+    `GIT_TOKEN (for ${HOST}; rules: allow ${HOST}/app.git/*, deny *)`,
+  );
   const box = await call("create_sandbox", { cpus: 1, memory: "256m" });
   expect(progress).not.toEqual([]);
   const clone = (name: string) => `git clone -q "https://agent:$GIT_TOKEN@${HOST}/${name}"`;
@@ -107,5 +109,7 @@ test("an agent clones, edits, tests, forks and pushes, and cannot reach a second
   expect(await run(box, clone("payroll.git"))).toMatchObject(denied);
   const push = `git push "https://agent:$GIT_TOKEN@${HOST}/payroll.git"`;
   expect(await run(copy, push, inApp)).toMatchObject(denied);
-  expect(web.seen.filter(({ url }) => url.includes("payroll"))).toEqual([]);
+  // git first tries without its password.
+  const payroll = web.seen.filter(({ url }) => url.includes("payroll"));
+  expect(payroll.map(({ headers }) => headers.authorization)).toEqual([undefined, undefined]);
 });

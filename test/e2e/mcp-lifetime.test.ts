@@ -94,6 +94,18 @@ test("a suspended server finds its processes, files and folder again", async () 
   ).toMatchObject({ exit_code: 0, stdout: "before\nafter\n" });
 });
 
+test("the next server of a name takes over from a killed one", async () => {
+  const killed = await connect("--name", "editor", "--pause-after", "3s");
+  const box = await killed.call("create_sandbox");
+  await killed.sh(box, "echo kept >/dev/shm/note");
+  process.kill(killed.transport.pid!, "SIGKILL");
+  await awaitStatus(box, "PAUSED");
+  const { call, sh } = await connect("--name", "editor", "--pause-after", "1h");
+  expect(await sh(box, "cat /dev/shm/note")).toBe("kept\n");
+  expect(await daemon.get(toPath(box))).toMatchObject({ timeout_s: 3_600 });
+  await call("delete_sandbox", box);
+});
+
 test("the daemon deletes what a killed server has not kept", async () => {
   const { transport, call, fork } = await connect("--pause-after", "3s", "--delete-after", "3s");
   const [box, kept] = [await call("create_sandbox"), await call("create_sandbox", { keep: true })];

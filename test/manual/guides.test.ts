@@ -8,5 +8,6 @@ test("the agent's requests have reached the server with the first key, and then 
   expect(requests.map(({ headers }) => headers.authorization)).toEqual([
     "Bearer sk-example-first",
     "Bearer sk-example-second",
+    "Bearer sk-example-second",
   ]);
 });

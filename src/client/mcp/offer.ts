@@ -1,12 +1,13 @@
 /** Finds out what a server's token and options allow, and tells the agent. */
 import {
   type Role,
-  formatEgress,
+  formatHttpRule,
   matchesPattern,
   reaches,
   toSecretVariable,
 } from "../../domain/index.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
+import type { Secret } from "../api/schema.ts";
 import { allowsSecret } from "../sandboxes/policy.ts";
 import type { McpOptions } from "./options.ts";
 
@@ -20,7 +21,7 @@ export interface Offer {
   readonly defaultImage: string;
   /** Templates and converted images that the token may run. */
   readonly ready: readonly string[];
-  readonly secrets: readonly { readonly name: string; readonly hosts: readonly string[] }[];
+  readonly secrets: readonly Secret[];
 }
 
 const shorten = (image: string): string => image.replace(/^docker\.io\/(library\/)?/, "");
@@ -86,9 +87,14 @@ export function describeImages(offer: Offer): string {
   return `This server's token cannot download images, and may start: ${ready || "nothing"}.`;
 }
 
+function describeSecret({ name, hosts, rules = [] }: Secret): string {
+  const limits = rules.length > 0 ? `; rules: ${rules.map(formatHttpRule).join(", ")}` : "";
+  return `${name} (for ${hosts.join(" and ")}${limits})`;
+}
+
 function describeSecrets({ secrets }: Offer, { policy }: McpOptions): string {
   if (secrets.length === 0) return policy.secrets?.length === 0 ? "Secrets are not available." : "";
-  const list = formatList(secrets.map(({ name, hosts }) => `${name} (for ${hosts.join(" and ")})`));
+  const list = formatList(secrets.map(describeSecret));
   const variables = policy.secrets?.map(toSecretVariable).join(", ");
   return [
     variables === undefined
@@ -111,7 +117,7 @@ export function formatInstructions(offer: Offer, options: McpOptions): string {
     describeSecrets(offer, options),
     policy.allowOut && `Sandboxes can reach only ${formatList(policy.allowOut)}.`,
     policy.rules &&
-      `The first of these rules that matches an HTTP request decides: ${formatEgress({ rules: [...policy.rules] }).rules}.`,
+      `The first of these rules that matches an HTTP request decides: ${policy.rules.map(formatHttpRule).join("; ")}.`,
     keep ? "" : "Sandboxes are deleted when this server ends, unless they were created with keep.",
   ]
     .filter(Boolean)

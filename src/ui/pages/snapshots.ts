@@ -1,7 +1,7 @@
 /**
  * Pages about snapshots of running sandboxes: the list with five filters, and a single snapshot.
  */
-import { TEMPLATE_STATUSES } from "../../domain/index.ts";
+import { TEMPLATE_STATUSES, durationText } from "../../domain/index.ts";
 import type { LineageEntry, Page, SnapshotInfo } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
@@ -237,6 +237,12 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
           ["Copies", copiesText(snapshot)],
           ["Storage", snapshot.storage_backend],
           ["Outlives its sandbox", snapshot.retain ? "yes" : "no"],
+          [
+            "Deleted",
+            snapshot.expire_after_s === undefined
+              ? ""
+              : `after ${durationText(snapshot.expire_after_s)} without a sandbox`,
+          ],
           ["Instance type", unusualType(snapshot.instance_type)],
           ["Version", snapshot.version],
           ["Last error", snapshot.last_error],

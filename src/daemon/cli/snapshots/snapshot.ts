@@ -257,6 +257,7 @@ const snapshotText = (one: SnapshotInfo): string =>
     ["on_disk", formatBytes(one.rootfs_size_bytes_at_snapshot)],
     ["runtime_refs", `${one.runtime_ref_count} ${one.runtime_ref_sandboxes.join(", ")}`.trim()],
     ["copies", one.copies],
+    ["expire_after", one.expire_after_s === undefined ? undefined : `${one.expire_after_s} s`],
     ["replicas", one.replicas.map((held) => `${held.node_id}=${held.status}`).join(", ")],
     ["created_at", one.created_at],
     ["updated_at", one.updated_at],
