@@ -174,3 +174,59 @@ test("the thread ends without ports, and the next one has all settings", async (
   (await join("b", 2)).send(packet(2, 7, "out"));
   await vi.waitFor(() => expect(outbound).toEqual(["far lan out"]));
 });
+
+function tcpPacket(source: number, destination: number, text: string): Buffer {
+  const bytes = packet(source, destination, text);
+  bytes[9] = 6;
+  return bytes;
+}
+
+type Link = Awaited<ReturnType<typeof openLink>>;
+
+/** Only a packet that takes a shortcut arrives before `send` returns. */
+function arrivesAtOnce(from: Link, to: Link, bytes: Buffer): boolean {
+  const before = to.received.length;
+  from.send(bytes);
+  return to.received.length > before;
+}
+
+async function joinWithShortcut() {
+  const [a, b] = [await join("a", 1), await join("b", 2)];
+  await vi.waitFor(() => expect(arrivesAtOnce(a, b, tcpPacket(1, 2, "early"))).toBe(true));
+  return [a, b] as const;
+}
+
+test("TCP between the links of one thread takes a shortcut, but only with its addresses", async () => {
+  const [a, b] = await joinWithShortcut();
+  expect(arrivesAtOnce(a, b, tcpPacket(3, 2, "forged source"))).toBe(false);
+  expect(arrivesAtOnce(a, b, tcpPacket(1, 9, "nobody"))).toBe(false);
+  expect(arrivesAtOnce(a, b, packet(1, 2, "no TCP"))).toBe(false);
+  await vi.waitFor(() => expect(b.received.filter((one) => one !== "early")).toEqual(["no TCP"]));
+});
+
+test.each<[string, () => void]>([
+  ["a hold", () => forwarder.setHeld(["lan"])],
+  ["the sender's move to another network", () => addPort("a", 1, "wan")],
+  ["the receiver's move to another network", () => addPort("b", 2, "wan")],
+  ["the receiver's removal", () => forwarder.setPort("b", undefined)],
+  ["another guest with the receiver's address", () => addPort("next", 2)],
+  ["a limit of the sender", () => addPort("a", 1, "lan", { bytesPerS: 1_000_000 })],
+  ["a limit of the receiver", () => addPort("b", 2, "lan", { bytesPerS: 1_000_000 })],
+])("%s ends a shortcut before the change has settled", async (_, change) => {
+  const [a, b] = await joinWithShortcut();
+  change();
+  await forwarder.settled();
+  expect(arrivesAtOnce(a, b, tcpPacket(1, 2, "late"))).toBe(false);
+});
+
+test("a shortcut comes back after a hold, and a limited guest gets none", async () => {
+  const [a, b] = await joinWithShortcut();
+  forwarder.setHeld(["lan"]);
+  forwarder.setHeld([]);
+  const slow = await join("slow", 3, "lan", { bytesPerS: 1_000_000 });
+  a.send(tcpPacket(1, 3, "first"));
+  await slow.expectReceived("first");
+  // The switch sends shortcuts in order, so one to the limited guest would precede this one.
+  await vi.waitFor(() => expect(arrivesAtOnce(a, b, tcpPacket(1, 2, "again"))).toBe(true));
+  expect(arrivesAtOnce(a, slow, tcpPacket(1, 3, "second"))).toBe(false);
+});

@@ -6,13 +6,17 @@ import {
   type ForwarderClient,
   MAX_LINK_BACKLOG_BYTES,
   MessageReader,
+  type PacketHead,
   SWITCH_LENGTH_BYTES,
   SWITCH_MESSAGE_BYTES,
+  type Shortcut,
+  type SwitchAddress,
   type SwitchPort,
+  readPacketHead,
+  toFlow,
   toSwitchMessage,
 } from "../../domain/index.ts";
 
-const IP = { headBytes: 20, sourceAt: 12, destinationAt: 16 };
 /** Packets that are kept for a guest without a link. */
 const MAX_WAITING = 16;
 /** A limited guest may send or receive this much at once, or the bytes of a second. */
@@ -20,25 +24,46 @@ const MIN_BURST_BYTES = 131_072;
 /** Any process of the host can connect, so a connection without a token ends after this time. */
 const TOKEN_MS = 30_000;
 
-export interface PortSettings extends SwitchPort {
-  readonly token: string;
-}
+export type PortSettings = SwitchPort & Omit<SwitchAddress, "path">;
 
 interface Port {
   readonly sandboxId: string;
   settings: PortSettings;
   link?: Socket | undefined;
   readonly waiting: Uint8Array[];
+  readonly version: Int32Array;
+  /** Those that its link has got, by flow. */
+  readonly shortcuts: Map<string, Shortcut>;
   /** The times up to which the guest's rate is used up. */
   readonly busyUntil: { sent: number; received: number };
 }
 
-/** Undefined for a message that has no IPv4 packet. */
-const readAddress = (message: Uint8Array, at: number): number | undefined =>
-  message.length < SWITCH_LENGTH_BYTES + IP.headBytes ||
-  (message[SWITCH_LENGTH_BYTES] ?? 0) >> 4 !== 4
-    ? undefined
-    : new DataView(message.buffer, message.byteOffset).getUint32(SWITCH_LENGTH_BYTES + at);
+const createPort = (sandboxId: string, settings: PortSettings): Port => ({
+  sandboxId,
+  settings,
+  waiting: [],
+  version: new Int32Array(settings.version),
+  shortcuts: new Map(),
+  busyUntil: { sent: 0, received: 0 },
+});
+
+/** Ends the shortcuts from and to a guest, at once and in all threads. */
+function endShortcuts(port: Port): void {
+  Atomics.add(port.version, 0, 1);
+  port.shortcuts.clear();
+}
+
+/** Only for TCP, because the first packets on a shortcut overtake those that are still here. */
+function offerShortcut(sender: Port, receiver: Port, head: PacketHead): void {
+  if (!head.isTcp || sender.settings.bytesPerS > 0 || receiver.settings.bytesPerS > 0) return;
+  const [flow, receiverToken] = [toFlow(head), receiver.settings.token];
+  const [known, receiverVersion] = [sender.shortcuts.get(flow), Atomics.load(receiver.version, 0)];
+  if (known?.receiverToken === receiverToken && known.receiverVersion === receiverVersion) return;
+  const senderVersion = Atomics.load(sender.version, 0);
+  const shortcut = { flow, senderVersion, receiverToken, receiverVersion };
+  sender.shortcuts.set(flow, shortcut);
+  sender.link?.write(toSwitchMessage(Buffer.from(JSON.stringify(shortcut))));
+}
 
 const ignore = (): void => undefined;
 
@@ -72,11 +97,15 @@ export class Forwarding {
     const known = this.#ports.get(sandboxId);
     if (known !== undefined) this.#unlist(known);
     if (settings === undefined) return void known?.link?.destroy();
-    const port = known ?? { sandboxId, settings, waiting: [], busyUntil: { sent: 0, received: 0 } };
+    const port = known ?? createPort(sandboxId, settings);
     port.settings = settings;
     this.#ports.set(sandboxId, port);
     this.#byToken.set(settings.token, port);
-    for (const [address, id] of settings.networks) this.#byAddress.set(`${id} ${address}`, port);
+    for (const [address, id] of settings.networks) {
+      const previous = this.#byAddress.get(`${id} ${address}`);
+      if (previous !== undefined) endShortcuts(previous);
+      this.#byAddress.set(`${id} ${address}`, port);
+    }
   }
 
   setRoutes(networkId: string, nodeIds: ReadonlyMap<number, string>): void {
@@ -86,6 +115,9 @@ export class Forwarding {
 
   setHeld(networkIds: readonly string[]): void {
     this.#held = networkIds;
+    for (const port of this.#ports.values())
+      if ([...port.settings.networks.values()].some((id) => networkIds.includes(id)))
+        endShortcuts(port);
   }
 
   dropWaiting(sandboxId: string): void {
@@ -94,10 +126,12 @@ export class Forwarding {
 
   /** The sender's node has checked the source. */
   receive(networkId: string, packet: Uint8Array): void {
-    this.#deliver(networkId, toSwitchMessage(packet), false);
+    const head = readPacketHead(packet);
+    if (head !== undefined) this.#deliver(networkId, head, toSwitchMessage(packet));
   }
 
   #unlist(port: Port): void {
+    endShortcuts(port);
     this.#ports.delete(port.sandboxId);
     this.#byToken.delete(port.settings.token);
     for (const [address, id] of port.settings.networks) {
@@ -122,6 +156,7 @@ export class Forwarding {
       if (port === undefined) return void socket.destroy();
       port.link?.destroy();
       port.link = socket;
+      endShortcuts(port);
       for (const waiting of port.waiting.splice(0)) socket.write(waiting);
     };
     socket.on("data", (bytes: Buffer) => {
@@ -140,21 +175,26 @@ export class Forwarding {
 
   /** The source decides the network, so a packet with another's address has none. */
   #take(port: Port, message: Uint8Array): void {
-    const networkId = port.settings.networks.get(readAddress(message, IP.sourceAt) ?? 0);
+    const head = readPacketHead(message.subarray(SWITCH_LENGTH_BYTES));
+    if (head === undefined) return;
+    const networkId = port.settings.networks.get(head.source);
     if (networkId !== undefined && this.#isWithinRate(port, "sent", message))
-      this.#deliver(networkId, message, true);
+      this.#deliver(networkId, head, message, port);
   }
 
-  #deliver(networkId: string, message: Uint8Array, mayForward: boolean): void {
+  /** @param sender absent for a packet from another node, which is not sent on again */
+  #deliver(networkId: string, head: PacketHead, message: Uint8Array, sender?: Port): void {
     if (this.#held.includes(networkId)) return;
-    const address = readAddress(message, IP.destinationAt) ?? 0;
+    const address = head.destination;
     const port = this.#byAddress.get(`${networkId} ${address}`);
     if (port === undefined) {
-      const nodeId = mayForward ? this.#routes.get(networkId)?.get(address) : undefined;
+      const nodeId = sender && this.#routes.get(networkId)?.get(address);
       if (nodeId !== undefined)
         this.#client.onOutbound(nodeId, networkId, message.subarray(SWITCH_LENGTH_BYTES));
-    } else if (port.link !== undefined) this.#send(port, port.link, message);
-    else if (port.settings.isRunning && port.waiting.length < MAX_WAITING) {
+    } else if (port.link !== undefined) {
+      if (sender !== undefined) offerShortcut(sender, port, head);
+      this.#send(port, port.link, message);
+    } else if (port.settings.isRunning && port.waiting.length < MAX_WAITING) {
       port.waiting.push(new Uint8Array(message));
       this.#client.onWaiting(port.sandboxId);
     }

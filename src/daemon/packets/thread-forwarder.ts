@@ -60,9 +60,12 @@ export class ThreadForwarder implements PacketForwarder {
   }
 
   setPort(sandboxId: string, port: SwitchPort | undefined): void {
-    const token = this.#ports.get(sandboxId)?.token ?? this.#deps.random.uuid();
+    const { token, version } = this.#ports.get(sandboxId) ?? {
+      token: this.#deps.random.uuid(),
+      version: new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT),
+    };
     if (port === undefined) this.#ports.delete(sandboxId);
-    else this.#ports.set(sandboxId, { ...port, token });
+    else this.#ports.set(sandboxId, { ...port, token, version });
     this.#change((thread) => thread.setPort(sandboxId, this.#ports.get(sandboxId)));
     this.#idle?.cancel();
     if (this.#ports.size === 0 && this.#thread !== undefined)
@@ -85,12 +88,12 @@ export class ThreadForwarder implements PacketForwarder {
   settled = (): Promise<void> => this.#lastChange;
 
   async findAddress(sandboxId: string): Promise<SwitchAddress> {
-    const token = this.#ports.get(sandboxId)?.token;
-    if (token === undefined)
+    const port = this.#ports.get(sandboxId);
+    if (port === undefined)
       throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is in no network`);
     const { path, listening } = this.#start();
     await Promise.all([listening, this.#lastChange]);
-    return { path, token };
+    return { path, token: port.token, version: port.version };
   }
 
   receive(networkId: string, packet: Uint8Array): void {

@@ -2,11 +2,14 @@
 
 /**
  * Where a guest's link connects. The Unix socket carries messages that begin with their whole length
- * (see `MessageReader`): first the token, and then packets in both directions.
+ * (see `MessageReader`): first the token, and then packets in both directions. The switch also
+ * sends shortcuts.
  */
 export interface SwitchAddress {
   readonly path: string;
   readonly token: string;
+  /** An `Int32Array`'s memory. The switch increases the number to end the guest's shortcuts. */
+  readonly version: SharedArrayBuffer;
 }
 
 export const SWITCH_LENGTH_BYTES = 4;
@@ -20,6 +23,40 @@ export function toSwitchMessage(content: Uint8Array): Uint8Array {
   message.set(content, SWITCH_LENGTH_BYTES);
   return message;
 }
+
+const IP = { headBytes: 20, protocolAt: 9, sourceAt: 12, destinationAt: 16, tcp: 6 };
+
+export interface PacketHead {
+  readonly source: number;
+  readonly destination: number;
+  readonly isTcp: boolean;
+}
+
+/** Undefined for anything but an IPv4 packet. */
+export function readPacketHead(packet: Uint8Array): PacketHead | undefined {
+  if (packet.length < IP.headBytes || (packet[0] ?? 0) >> 4 !== 4) return undefined;
+  const view = new DataView(packet.buffer, packet.byteOffset);
+  return {
+    source: view.getUint32(IP.sourceAt),
+    destination: view.getUint32(IP.destinationAt),
+    isTcp: packet[IP.protocolAt] === IP.tcp,
+  };
+}
+
+/**
+ * Allows a link to hand a flow's packets to the receiver's link, if that is in the same thread, while
+ * both keep these versions. It is sent as JSON, which no guest can imitate: the switch passes on only
+ * IPv4 packets.
+ */
+export interface Shortcut {
+  /** See `toFlow`. */
+  readonly flow: string;
+  readonly senderVersion: number;
+  readonly receiverToken: string;
+  readonly receiverVersion: number;
+}
+
+export const toFlow = ({ source, destination }: PacketHead): string => `${source} ${destination}`;
 
 /** A member on this node. */
 export interface SwitchPort {
