@@ -156,3 +156,20 @@ test("a volume has one writer among all workers, and its layers are merged in th
   expect(await sh("reader", "cat /data/rounds")).toBe("0\n1\n2\n");
   expect(daemon.output).not.toContain("a sandbox is starting with it");
 });
+
+test("a death cuts the download that a worker writes, and ends a command's events with the reason", async () => {
+  await runThree();
+  const url = `${daemon.url}/v1/sandboxes/one`;
+  const download = await fetch(`${url}/files?path=/dev/zero`);
+  const command = await fetch(`${url}/processes`, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify({ command: ["sleep", "600"] }),
+  });
+  await crashWorkers();
+  await expect(download.arrayBuffer()).rejects.toThrow("terminated");
+  const events = (await command.text()).trim().split("\n");
+  expect(JSON.parse(events.at(-1) ?? "")).toMatchObject({ error: { code: "sandbox_unavailable" } });
+  await expectWhole("one");
+  expect(await (await fetch(`${url}/files?path=/word`)).text()).toBe("one\n");
+});

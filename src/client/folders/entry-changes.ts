@@ -12,6 +12,7 @@ import {
   symlinkSync,
   unlinkSync,
 } from "node:fs";
+import { hasSystemCalls } from "../../system/system-calls.ts";
 import type { NoteState } from "./change-journal.ts";
 import { type FileOwners, SET_GROUP_ID, SET_ID_BITS } from "./file-owners.ts";
 import type { FolderEntries } from "./folder-entries.ts";
@@ -26,7 +27,7 @@ import {
 import { type FuseRequest, errnoError, hasCode } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
 import { type OpenFiles, toOpenFlags } from "./open-files.ts";
-import { AT_FDCWD, callSystem, hasSystemCalls } from "./system-calls.ts";
+import { AT_FDCWD, callSystem } from "./system-calls.ts";
 
 const { O_CREAT, O_EXCL, S_IFMT, S_IFIFO, S_IFREG, S_IFSOCK } = constants;
 const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;

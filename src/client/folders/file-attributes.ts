@@ -1,5 +1,6 @@
 /** Reads and changes the attributes of a served folder's files. */
 import { type BigIntStats, constants, fstatSync, utimesSync } from "node:fs";
+import { hasSystemCalls } from "../../system/system-calls.ts";
 import type { FileOwners } from "./file-owners.ts";
 import {
   type FileNode,
@@ -11,7 +12,7 @@ import {
 } from "./folder-tree.ts";
 import { type FuseRequest, errnoError, pack, packAttributes } from "./fuse-messages.ts";
 import type { OpenFiles } from "./open-files.ts";
-import { AT_FDCWD, UTIME_NOW, UTIME_OMIT, callSystem, hasSystemCalls } from "./system-calls.ts";
+import { AT_FDCWD, UTIME_NOW, UTIME_OMIT, callSystem } from "./system-calls.ts";
 
 const SET = {
   mode: 1,

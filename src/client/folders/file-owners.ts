@@ -15,9 +15,10 @@ import {
 } from "node:fs";
 import { constants as system } from "node:os";
 import { dirname, join } from "node:path";
+import { trySystem } from "../../system/system-calls.ts";
 import { toBirth, toPath, toSystemPath } from "./folder-tree.ts";
 import { type Ownership, hasCode, packText } from "./fuse-messages.ts";
-import { callSystem, trySystem } from "./system-calls.ts";
+import { callSystem } from "./system-calls.ts";
 
 /** Its value is UID:GID:MODE, with an octal mode. */
 const ATTRIBUTE = packText("user.templatecenter.owner");

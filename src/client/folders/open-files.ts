@@ -14,6 +14,7 @@ import {
   writeSync,
 } from "node:fs";
 import { promisify } from "node:util";
+import { trySystem } from "../../system/system-calls.ts";
 import type { NoteState } from "./change-journal.ts";
 import { type FileOwners, SET_ID_BITS } from "./file-owners.ts";
 import { type FileNode, type FolderTree, O_PATH, toBirth, toPath, toStamp } from "./folder-tree.ts";
@@ -26,7 +27,7 @@ import {
   splitTime,
 } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
-import { UTIME_OMIT, callSystem, trySystem } from "./system-calls.ts";
+import { UTIME_OMIT, callSystem } from "./system-calls.ts";
 
 const { O_RDONLY, O_WRONLY, O_RDWR, O_APPEND } = constants;
 const ACCESS_MODE = O_WRONLY | O_RDWR;

@@ -1,4 +1,8 @@
 /** Reads an asynchronous iterable of another thread, at the pace of its reader. */
+import type { Writable } from "node:stream";
+import { finished, pipeline } from "node:stream/promises";
+import { limitLength } from "../limit-length.ts";
+import { BorrowedConnection, type DirectSource, type LentConnection } from "./lent-connection.ts";
 import type { Remote } from "./remote.ts";
 
 type Step = IteratorResult<unknown, unknown>;
@@ -6,6 +10,7 @@ type Step = IteratorResult<unknown, unknown>;
 export class ServedIterable {
   readonly #iterable: AsyncIterable<unknown>;
   #iterator: AsyncIterator<unknown, unknown> | undefined;
+  #body: Writable | undefined;
 
   constructor(iterable: AsyncIterable<unknown>) {
     this.#iterable = iterable;
@@ -15,7 +20,19 @@ export class ServedIterable {
     return this.#open().next();
   }
 
+  /** Only for an iterable of bytes that belong to their reader. */
+  async writeTo(connection: LentConnection, length: number | undefined): Promise<void> {
+    const bytes = { [Symbol.asyncIterator]: () => this.#open() as AsyncIterator<Uint8Array> };
+    const body = (this.#body = new BorrowedConnection(connection));
+    // A failure destroys the body. The connection must not wait for a source that is silent.
+    pipeline(length === undefined ? bytes : limitLength(bytes, length), body).catch(
+      () => undefined,
+    );
+    await finished(body);
+  }
+
   async return(): Promise<void> {
+    this.#body?.destroy();
     await this.#open().return?.();
   }
 
@@ -25,7 +42,9 @@ export class ServedIterable {
 }
 
 /** Not a generator function, whose `return` would wait for a pending `next`. */
-export class RemoteIterator implements AsyncIterableIterator<unknown> {
+export class RemoteIterator
+  implements AsyncIterableIterator<unknown>, DirectSource<number | undefined>
+{
   #source: Remote<ServedIterable> | undefined;
   readonly #onEnd: () => void;
 
@@ -48,6 +67,13 @@ export class RemoteIterator implements AsyncIterableIterator<unknown> {
       this.#end();
       throw error;
     }
+  }
+
+  /** Lets the other thread write the remaining bytes. @param length that the response has promised */
+  async writeTo(connection: LentConnection, length: number | undefined): Promise<void> {
+    if (this.#source === undefined) throw new Error("the reader has left");
+    await this.#source.writeTo(connection, length);
+    this.#end();
   }
 
   async return(value?: unknown): Promise<Step> {

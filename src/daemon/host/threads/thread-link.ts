@@ -9,6 +9,7 @@
  * A function always returns a promise in the other thread. Other objects of classes cannot be used there.
  */
 import type { MessagePort } from "node:worker_threads";
+import { ByteBatches } from "./byte-batches.ts";
 import { HeldObjects, OfferedObjects } from "./references.ts";
 import { RemoteIterator, ServedIterable } from "./remote-iterator.ts";
 import { Exposed, type Remote } from "./remote.ts";
@@ -207,7 +208,7 @@ export class ThreadLink {
     }
     if (Symbol.asyncIterator in value) {
       const served = new ServedIterable(value as AsyncIterable<unknown>);
-      if (scope === undefined) this.#moving.add(served);
+      if (scope === undefined || value instanceof ByteBatches) this.#moving.add(served);
       return { kind: "iterable", ...this.#offer(served, scope) };
     }
     if (value instanceof AbortSignal && scope !== undefined) return this.#forward(value, scope);

@@ -1,10 +1,10 @@
 /** `/files`: reads a file, and takes uploads while they arrive. */
 import { posix } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { Readable } from "node:stream";
+import type { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { attachment, isAppError, type GuestContent } from "../../../domain/index.ts";
-import { freeAfterUse, sendBody } from "../kit/bulk-body.ts";
+import { freeAfterUse, sendParts } from "../kit/bulk-body.ts";
 import { parseRange, type RangeChoice } from "../kit/range.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { composeFiles } from "./compose.ts";
@@ -48,21 +48,6 @@ function responseHead(
   };
 }
 
-/** Yields at most so many bytes: the file may be growing. */
-async function* limited(
-  bytes: AsyncIterable<Uint8Array>,
-  max: number,
-): AsyncGenerator<Uint8Array, void> {
-  let left = max;
-  for await (const part of bytes) {
-    const wanted = part.length > left ? part.subarray(0, left) : part;
-    left -= part.length;
-    yield wanted;
-    if (left <= 0) return;
-  }
-  if (left > 0) throw new Error("the file became shorter while it was read");
-}
-
 async function download(call: GuestCall): Promise<void> {
   const { access, request, response, url } = call;
   const path = pathFor(url.searchParams.get("path") ?? "", await callUser(call));
@@ -92,8 +77,7 @@ async function download(call: GuestCall): Promise<void> {
   }
   response.writeHead(status, length === 0 ? headers : { ...headers, "content-length": length });
   if (first !== undefined) response.write(first.value);
-  const content = length === 0 ? file.bytes : limited(file.bytes, length);
-  await sendBody(Readable.from(content, { objectMode: false }), response);
+  await sendParts(file.bytes, response, length === 0 ? undefined : length);
 }
 
 /** @throws RpcError invalid_argument above the limits */

@@ -1,9 +1,11 @@
 /** Passes large bodies on, and frees each chunk when it has arrived (see `freeBuffer`). */
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
-import { PassThrough, finished as onFinished, type Readable } from "node:stream";
+import { PassThrough, Readable, finished as onFinished } from "node:stream";
 import { finished } from "node:stream/promises";
 import { freeBuffer } from "../../host/free-buffer.ts";
+import { limitLength } from "../../host/limit-length.ts";
+import { isDirect, lendConnection, mayLend } from "../../host/threads/lent-connection.ts";
 
 /** The connection to another member may still need a buffer after it has confirmed the write. */
 const isOnSocket = (response: ServerResponse): boolean => response.socket instanceof Socket;
@@ -31,6 +33,29 @@ export async function sendBody(body: Readable, response: ServerResponse): Promis
     body.destroy();
     response.destroy();
   }
+}
+
+/**
+ * Like `sendBody`, for the bytes of a guest, which its worker writes where that is possible.
+ * @param length the response's `Content-Length`, if it has one
+ */
+export async function sendParts(
+  parts: AsyncGenerator<Uint8Array, void>,
+  response: ServerResponse,
+  length?: number,
+): Promise<void> {
+  if (isDirect<typeof parts, number | undefined>(parts) && mayLend(response)) {
+    const stop = () => void parts.return();
+    response.on("close", stop);
+    try {
+      if (await lendConnection(response, "", (lent) => parts.writeTo(lent, length)))
+        return void response.end();
+    } catch {
+      return void response.destroy();
+    }
+  }
+  const content = length === undefined ? parts : limitLength(parts, length);
+  await sendBody(Readable.from(content, { objectMode: false }), response);
 }
 
 /** The chunks of a body as they have arrived. Its own iterator and web stream copy them. */

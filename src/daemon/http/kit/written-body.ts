@@ -9,10 +9,12 @@ import { API_HEADERS } from "./response.ts";
 /** Must end the body, or stop when that is destroyed, which it may be already. */
 type WriteBody = (body: Writable) => void;
 
-const WRITERS = new WeakMap<Response, { readonly type: string; readonly write: WriteBody }>();
+type Fields = Readonly<Record<string, string>>;
+
+const WRITERS = new WeakMap<Response, { readonly headers: Fields; readonly write: WriteBody }>();
 
 /** The page and the Idempotency-Key's store read the body, and HEAD has none. */
-const ownsConnection = (c: AppContext): boolean =>
+export const ownsConnection = (c: AppContext): boolean =>
   c.env?.incoming?.httpVersionMajor === 1 &&
   c.req.method !== "HEAD" &&
   c.req.header("idempotency-key") === undefined;
@@ -34,12 +36,12 @@ function toWebStream(write: WriteBody): ReadableStream<Uint8Array> {
   );
 }
 
-/** Creates a response with the status 200 and that media type. */
-export function writtenResponse(c: AppContext, type: string, write: WriteBody): Response {
+/** Creates a response with the status 200, the API's headers and those given. */
+export function writtenResponse(c: AppContext, headers: Fields, write: WriteBody): Response {
   if (!ownsConnection(c))
-    return new Response(toWebStream(write), { headers: { ...API_HEADERS, "content-type": type } });
+    return new Response(toWebStream(write), { headers: { ...API_HEADERS, ...headers } });
   const response = new Response(null);
-  WRITERS.set(response, { type, write });
+  WRITERS.set(response, { headers, write });
   return response;
 }
 
@@ -54,7 +56,7 @@ export function startBody(c: AppContext): boolean {
   outgoing.writeHead(200, {
     "x-request-id": c.get("requestId"),
     ...API_HEADERS,
-    "content-type": writer.type,
+    ...writer.headers,
   });
   writer.write(outgoing);
   return true;

@@ -2,7 +2,7 @@
 import { type GuestAccess, type GuestFiles, isAppError } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
-import { onResponseEnd, requireGuests, toResponseBody } from "./guest-routes.ts";
+import { onResponseEnd, partsResponse, requireGuests } from "./guest-routes.ts";
 
 type Read<T> = (files: GuestFiles) => Promise<T>;
 
@@ -39,16 +39,17 @@ export async function readFiles<T>(deps: RouteDeps, c: AppContext, read: Read<T>
   return result;
 }
 
-/** Returns a response's body. The page's requests have no connection, so the body ends the lease too. */
+/** The page's requests have no connection, so the body ends the lease too. */
 export async function streamFiles(
   deps: RouteDeps,
   c: AppContext,
+  type: string,
   read: Read<AsyncGenerator<Uint8Array, void>>,
-) {
+): Promise<Response> {
   const { result, end } = await beginRead(deps, c, read);
   onResponseEnd(c, end);
   c.req.raw.signal.addEventListener("abort", end);
-  return toResponseBody(c, result, end);
+  return partsResponse(c, { "content-type": type }, result, end);
 }
 
 export async function changeFiles(

@@ -1,8 +1,11 @@
 /** Shared by the routes that reach into a guest. */
 import { AppError } from "../../../domain/index.ts";
 import { freeBuffer } from "../../host/free-buffer.ts";
-import { isFlushed } from "../kit/bulk-body.ts";
+import { mayLend } from "../../host/threads/lent-connection.ts";
+import { isFlushed, sendParts } from "../kit/bulk-body.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { API_HEADERS } from "../kit/response.ts";
+import { ownsConnection, writtenResponse } from "../kit/written-body.ts";
 import { assertMayAccessInside } from "../middleware/auth.ts";
 
 export const BYTES = "application/octet-stream";
@@ -52,4 +55,17 @@ export function toResponseBody(
     },
     { highWaterMark: 0 },
   );
+}
+
+/** Responds with the bytes of a guest, which its worker writes where that is possible. */
+export function partsResponse(
+  c: AppContext,
+  headers: Readonly<Record<string, string>>,
+  parts: AsyncGenerator<Uint8Array, void>,
+  onEnd?: () => void,
+): Response {
+  const outgoing = c.env?.outgoing;
+  if (outgoing !== undefined && ownsConnection(c) && mayLend(outgoing))
+    return writtenResponse(c, headers, () => void sendParts(parts, outgoing).finally(onEnd));
+  return new Response(toResponseBody(c, parts, onEnd), { headers: { ...API_HEADERS, ...headers } });
 }

@@ -6,36 +6,23 @@ import { z } from "@hono/zod-openapi";
 import {
   AppError,
   type GuestFile,
-  type GuestProcess,
   LIMITS,
-  type OutputReader,
-  type ProcessEvent,
   changeProcessSchema,
-  errorText,
-  isAppError,
   processEventSchema,
   processRowSchema,
   processSchema,
   sandboxFileSchema,
   startProcessSchema,
 } from "../../../domain/index.ts";
-import { API_HEADERS, json } from "../kit/response.ts";
-import {
-  ALIVE_MS,
-  BYTES,
-  LINES,
-  guestRoute,
-  onResponseEnd,
-  requireGuests,
-} from "./guest-routes.ts";
-import { writeJsonLines } from "../kit/json-lines.ts";
-import { writtenResponse } from "../kit/written-body.ts";
-import type { AppContext, RouteDeps } from "../kit/ports.ts";
+import { json } from "../kit/response.ts";
+import { BYTES, LINES, guestRoute, onResponseEnd, requireGuests } from "./guest-routes.ts";
+import type { AppContext } from "../kit/ports.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { borrowBody } from "../kit/upload.ts";
 import { changeFiles, readFiles, streamFiles } from "./file-leases.ts";
 import { leaseRoute } from "./leases.ts";
+import { outputResponse } from "./process-output.ts";
 import { Config, readConfigAndState } from "./sandbox-configs.ts";
 import { unlessMissing } from "../scope/project-scope.ts";
 
@@ -52,35 +39,6 @@ const readPid = (c: AppContext): number => {
   if (Number.isInteger(pid) && pid > 0) return pid;
   throw new AppError("invalid_request", "a process is named by its number");
 };
-
-async function* processEvents(
-  first: ProcessEvent,
-  output: OutputReader,
-): AsyncGenerator<ProcessEvent> {
-  yield first;
-  try {
-    for (;;) {
-      const next = await output.next();
-      if (next.done === true) {
-        yield { exited: next.value };
-        return;
-      }
-      yield { [next.value.from]: Buffer.from(next.value.bytes).toString("base64") };
-    }
-  } catch (error) {
-    const code = isAppError(error) ? error.code : "internal";
-    yield { error: { code, detail: errorText(error) } };
-  }
-}
-
-/** Streams one event a line, as fast as the client reads. @param more fields of the first event */
-function lines(deps: RouteDeps, c: AppContext, process: GuestProcess, more: object = {}): Response {
-  const output = process.output();
-  const events = processEvents({ started: { pid: process.pid }, ...more }, output);
-  // The process continues without its reader.
-  const source = { events, onCancel: () => output.leave(), aliveMs: ALIVE_MS };
-  return writtenResponse(c, LINES, (body) => void writeJsonLines(body, deps.clock, source));
-}
 
 const streamed = { 200: { description: "one event a line", contentType: LINES, schema: Event } };
 
@@ -103,7 +61,7 @@ const start = route(
     c.set("object", body.command[0] ?? "");
     const guests = requireGuests(deps, c);
     if (body.main === true) onResponseEnd(c, guests.attach(param(c)));
-    return lines(deps, c, await guests.start(param(c), body));
+    return outputResponse(deps, c, await guests.start(param(c), body));
   },
 );
 
@@ -134,7 +92,8 @@ const attach = route(
     tag,
     responses: streamed,
   },
-  async (deps, c) => lines(deps, c, await requireGuests(deps, c).process(param(c), readPid(c))),
+  async (deps, c) =>
+    outputResponse(deps, c, await requireGuests(deps, c).process(param(c), readPid(c))),
 );
 
 const input = route(
@@ -203,15 +162,9 @@ const read = route(
     },
   },
   async (deps, c, { query }) => {
-    if (query.archive === true) {
-      const headers = { ...API_HEADERS, "content-type": TAR };
-      return new Response(await streamFiles(deps, c, (files) => files.pack(query.path)), {
-        headers,
-      });
-    }
+    if (query.archive === true) return streamFiles(deps, c, TAR, (files) => files.pack(query.path));
     // Without a length, because files grow meanwhile, and those of /sys have a wrong size.
-    const headers = { ...API_HEADERS, "content-type": BYTES };
-    return new Response(await streamFiles(deps, c, (files) => files.read(query.path)), { headers });
+    return streamFiles(deps, c, BYTES, (files) => files.read(query.path));
   },
 );
 
@@ -365,7 +318,7 @@ const startMain = route(
     const config = /\breturn=representation\b/i.test(c.req.header("prefer") ?? "")
       ? unlessMissing("sandbox_not_found", () => readConfigAndState(deps, c))
       : undefined;
-    return lines(deps, c, process, { config });
+    return outputResponse(deps, c, process, { config });
   },
 );
 

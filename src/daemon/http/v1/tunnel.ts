@@ -2,10 +2,9 @@
 import { z } from "zod";
 import { AppError, type GuestConnection, listInboundRoutes } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
-import { API_HEADERS } from "../kit/response.ts";
 import { count, param, route, type Route } from "../kit/route.ts";
 import { borrowBody } from "../kit/upload.ts";
-import { BYTES, guestRoute, onResponseEnd, requireGuests, toResponseBody } from "./guest-routes.ts";
+import { BYTES, guestRoute, onResponseEnd, partsResponse, requireGuests } from "./guest-routes.ts";
 
 const portSchema = count(1, 65_535);
 
@@ -18,8 +17,8 @@ async function sendInput(body: AsyncIterable<Uint8Array>, connection: GuestConne
 export function relayConnection(c: AppContext, connection: GuestConnection): Response {
   onResponseEnd(c, () => connection.close());
   sendInput(borrowBody(c), connection).catch(() => c.env.outgoing?.destroy());
-  const headers = { ...API_HEADERS, "content-type": BYTES, "x-accel-buffering": "no" };
-  return new Response(toResponseBody(c, connection.output()), { headers });
+  const headers = { "content-type": BYTES, "x-accel-buffering": "no" };
+  return partsResponse(c, headers, connection.output());
 }
 
 const tunnel = route(

@@ -8,6 +8,8 @@ import type {
   OutputReader,
   TerminalSize,
 } from "../../../../domain/index.ts";
+import { ByteBatches } from "../../../host/threads/byte-batches.ts";
+import type { DirectSource } from "../../../host/threads/lent-connection.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
 import { parseAccounts } from "../../agent/guest-accounts.ts";
 import { createRemoteLinks } from "./remote-links.ts";
@@ -38,11 +40,12 @@ class RemoteProcess implements GuestProcess {
     return (this.#ended ??= this.#remote.awaitEnd().catch(() => undefined));
   }
 
-  output({ untilPause = false } = {}): OutputReader {
+  output({ untilPause = false } = {}): OutputReader & DirectSource<{ aliveMs: number }> {
     const id = ++this.#lastReader;
     this.#remote.addReader.notify(id, untilPause);
     return {
       next: () => this.#remote.read(id),
+      writeTo: (connection, { aliveMs }) => this.#remote.writeEvents(id, connection, aliveMs),
       leave: () => this.#remote.removeReader.notify(id),
     };
   }
@@ -138,9 +141,11 @@ export class RemoteGuest implements GuestAccess {
   listAllProcesses: Call<"listAllProcesses"> = () => this.#remote.client.listAllProcesses();
   pack: Call<"pack"> = (...args) => this.#remote.client.pack(...args);
   packAll: Call<"packAll"> = (...args) => this.#remote.client.packAll(...args);
-  unpack: Call<"unpack"> = (...args) => this.#remote.client.unpack(...args);
+  unpack: Call<"unpack"> = (folder, archive, options) =>
+    this.#remote.unpack(folder, new ByteBatches(archive), options);
   stat: Call<"stat"> = (...args) => this.#remote.client.stat(...args);
   read: Call<"read"> = (...args) => this.#remote.client.read(...args);
   open: Call<"open"> = (...args) => this.#remote.client.open(...args);
-  write: Call<"write"> = (...args) => this.#remote.client.write(...args);
+  write: Call<"write"> = (path, content, options) =>
+    this.#remote.write(path, new ByteBatches(content), options);
 }

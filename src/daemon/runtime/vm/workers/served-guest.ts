@@ -1,4 +1,6 @@
 /** Serves a guest's processes, files and connections to the main thread. */
+import type { Writable } from "node:stream";
+import { finished } from "node:stream/promises";
 import type {
   Clock,
   GuestCommand,
@@ -8,6 +10,9 @@ import type {
   OutputReader,
   PortOptions,
 } from "../../../../domain/index.ts";
+import { writeProcessEvents } from "../../../host/process-events.ts";
+import { readBatches } from "../../../host/threads/byte-batches.ts";
+import { BorrowedConnection, type LentConnection } from "../../../host/threads/lent-connection.ts";
 import { expose, type Remote } from "../../../host/threads/remote.ts";
 import type { AgentClient } from "../../agent/agent-client.ts";
 import { ServedLinks } from "./served-links.ts";
@@ -16,9 +21,13 @@ import { ServedLinks } from "./served-links.ts";
 export class ServedProcess {
   readonly process: GuestProcess;
   readonly #readers = new Map<number, OutputReader>();
+  /** The clients' connections of some readers. */
+  readonly #bodies = new Map<number, Writable>();
+  readonly #clock: Clock;
 
-  constructor(process: GuestProcess) {
+  constructor(process: GuestProcess, clock: Clock) {
     this.process = process;
+    this.#clock = clock;
   }
 
   awaitEnd = (): GuestProcess["ended"] => this.process.ended;
@@ -28,14 +37,27 @@ export class ServedProcess {
   }
 
   async read(id: number): ReturnType<OutputReader["next"]> {
-    const reader = this.#readers.get(id);
-    if (reader === undefined) throw new Error("the reader has left");
-    return reader.next();
+    return this.#getReader(id).next();
+  }
+
+  async writeEvents(id: number, connection: LentConnection, aliveMs: number): Promise<void> {
+    const [reader, body] = [this.#getReader(id), new BorrowedConnection(connection)];
+    this.#bodies.set(id, body);
+    void writeProcessEvents(body, reader, { clock: this.#clock, aliveMs });
+    await finished(body).finally(() => this.removeReader(id));
   }
 
   removeReader(id: number): void {
+    this.#bodies.get(id)?.destroy();
+    this.#bodies.delete(id);
     this.#readers.get(id)?.leave();
     this.#readers.delete(id);
+  }
+
+  #getReader(id: number): OutputReader {
+    const reader = this.#readers.get(id);
+    if (reader === undefined) throw new Error("the reader has left");
+    return reader;
   }
 }
 
@@ -64,14 +86,18 @@ function sendConnection(opened: GuestConnection): SentConnection {
   return { output, remote };
 }
 
+type Batches = AsyncIterable<readonly Uint8Array[]>;
+
 /** The main thread calls `client` itself where arguments and results can be sent as they are. */
 export class ServedGuest {
   readonly client: AgentClient;
   readonly links: ServedLinks;
+  readonly #clock: Clock;
   readonly #processes = new WeakMap<GuestProcess, ServedProcess>();
 
   constructor(client: AgentClient, clock: Clock) {
     this.client = client;
+    this.#clock = clock;
     this.links = new ServedLinks(client.links, clock);
   }
 
@@ -104,6 +130,14 @@ export class ServedGuest {
     return sendConnection(await this.client.exportVolume(path, isReadOnly));
   }
 
+  write(path: string, content: Batches, options: Parameters<AgentClient["write"]>[2]) {
+    return this.client.write(path, readBatches(content), options);
+  }
+
+  unpack(folder: string, archive: Batches, options: Parameters<AgentClient["unpack"]>[2]) {
+    return this.client.unpack(folder, readBatches(archive), options);
+  }
+
   async watch(...request: Parameters<GuestFolders["watch"]>) {
     const watch = await this.client.folders.watch(...request);
     return { changes: watch.changes(), close: () => watch.close() };
@@ -115,7 +149,7 @@ export class ServedGuest {
   }
 
   #send(process: GuestProcess): SentProcess {
-    const served = this.#processes.get(process) ?? new ServedProcess(process);
+    const served = this.#processes.get(process) ?? new ServedProcess(process, this.#clock);
     this.#processes.set(process, served);
     const { pid, command, note } = process;
     return { pid, command, note, remote: expose(served) };
