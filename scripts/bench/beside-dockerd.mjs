@@ -1,4 +1,5 @@
 // Times docker's client against docker-api and against dockerd: runs, and copies of small files.
+import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readdirSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -58,10 +59,23 @@ function writeFiles() {
   return dir;
 }
 
+/** @returns a function that times the guest's least work for a direction, by the guest's clock */
+async function prepareFloor(docker) {
+  const program = join(mkdtempSync(join(tmpdir(), "floor-")), "copy-floor");
+  const source = join(import.meta.dirname, "throughput/copy-floor.c");
+  execFileSync("gcc", ["-static", "-O2", "-o", program, source]);
+  await docker("cp", program, "box:/copy-floor");
+  const sizes = [COPIES.folders, COPIES.files, COPIES.bytes].map(String);
+  return async (direction, folder) =>
+    Number((await docker("exec", "box", "/copy-floor", direction, folder, ...sizes)).stdout);
+}
+
 async function* compareCopies(engines, image) {
   const source = writeFiles();
   for (const docker of engines)
     await docker("run", "-d", "--name", "box", image, "busybox", "sleep", "3600");
+  const timeFloor = await prepareFloor(engines[0]);
+  const floors = { in: [], out: [] };
   await untilQuiet();
   const times = engines.map(() => ({ in: [], out: [] }));
   for (let round = 0; round < COPIES.rounds; round++) {
@@ -72,12 +86,17 @@ async function* compareCopies(engines, image) {
       const count = readdirSync(target, { recursive: true }).length - COPIES.folders;
       if (count !== COPIES.files) throw new Error(`${count} files came back`);
     }
+    for (const direction of ["in", "out"])
+      floors[direction].push(await timeFloor(direction, `/floor-${round}`));
   }
   for (const direction of ["in", "out"]) {
     const name = `docker cp of ${COPIES.files} files of 1 KiB, ${direction}: median of ${COPIES.rounds}`;
     const medians = times.map((one) => median(one[direction]));
     yield compare(name, medians, 1.5);
     console.log(`  each here: ${times[0][direction].map(seconds).join(", ")}`);
+    const floor = median(floors[direction]);
+    const ratio = (floor / medians[1]).toFixed(2);
+    console.log(`  only the guest's system calls: ${seconds(floor)}, ${ratio} of dockerd's copy`);
   }
   for (const docker of engines) await docker("rm", "-f", "box");
 }

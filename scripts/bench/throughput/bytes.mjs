@@ -4,6 +4,7 @@ import { post } from "../sandbox-measures.mjs";
 import { compare, measure } from "./costs.mjs";
 
 const MIB = 512;
+const OUTPUT_MIB = 128;
 
 const shell = (daemon, sandbox, script) => run(daemon, sandbox, "sh", "-c", script);
 
@@ -36,6 +37,17 @@ async function* measureDownload(sides) {
       let received = 0;
       for await (const part of (await fetch(url)).body) received += part.length;
       if (received !== MIB * 2 ** 20) throw new Error(`the download has ${received} bytes`);
+    };
+  });
+}
+
+async function* measureOutput(sides) {
+  yield compareWork(sides, `${OUTPUT_MIB} MiB of a command's output`, async (daemon, start) => {
+    const sandbox = await start();
+    return async () => {
+      const command = ["busybox", "dd", "if=/dev/zero", "bs=1M", `count=${OUTPUT_MIB}`];
+      const { length } = await run(daemon, sandbox, ...command);
+      if (length !== OUTPUT_MIB * 2 ** 20) throw new Error(`the output has ${length} bytes`);
     };
   });
 }
@@ -78,6 +90,7 @@ async function* measurePrivate(sides) {
 
 export const BYTE_GROUPS = {
   download: measureDownload,
+  output: measureOutput,
   pause: measurePause,
   private: measurePrivate,
 };

@@ -1,5 +1,8 @@
 // The cost of one operation, with real guests.
+import { fork } from "node:child_process";
+import { once } from "node:events";
 import { run } from "../daemon-process.mjs";
+import { readMainThreadS } from "../processor-time.mjs";
 import { runTypeScript } from "../typescript.mjs";
 import { compare, measure } from "./costs.mjs";
 
@@ -37,6 +40,21 @@ async function* measureE2b(sides) {
   yield compare("Create, command and kill by E2B's SDK: the main thread", cycles, "main", 8);
 }
 
+/** @returns the main thread's milliseconds for one exec through bare-server.mjs */
+async function measureBareExec({ daemon, sandbox }) {
+  const server = fork(new URL("./bare-server.mjs", import.meta.url), [daemon.url]);
+  try {
+    const [url] = await once(server, "message");
+    const exec = () => run({ url }, sandbox, "busybox", "true");
+    await repeat(COUNTS.warmUp, exec);
+    const before = readMainThreadS(server.pid);
+    await repeat(COUNTS.execs, exec);
+    return ((readMainThreadS(server.pid) - before) * 1_000) / COUNTS.execs;
+  } finally {
+    server.kill();
+  }
+}
+
 async function* measureExec(sides) {
   const execs = await measureSides(await sides.get(), COUNTS.execs, async (side, count) => {
     const { daemon, templateId: template_id } = side;
@@ -44,6 +62,9 @@ async function* measureExec(sides) {
     await repeat(count, () => run(daemon, side.sandbox, "busybox", "true"));
   });
   yield compare("One exec: the main thread", execs, "main", 4);
+  const floor = { main: await measureBareExec((await sides.get())[0]) };
+  const name = "The same for a bare node:http server, with one message to a worker and back";
+  compare(name, [floor, execs[1]], "main", 4);
 }
 
 export const OPERATION_GROUPS = {
