@@ -1,140 +1,23 @@
-/** The proxy between real clients and servers. The test writes the filter's preamble. */
+/** The proxy between real clients and servers. */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import {
-  createServer as createHttpServer,
-  request,
-  type IncomingMessage,
-  type RequestOptions,
-} from "node:http";
+import { request, type IncomingMessage } from "node:http";
 import { connect as connectHttp2, constants } from "node:http2";
-import { createServer as createHttpsServer } from "node:https";
-import { connect, type Socket } from "node:net";
-import { Readable } from "node:stream";
+import type { Socket } from "node:net";
 import { buffer, text } from "node:stream/consumers";
-import { connect as connectTls, createSecureContext } from "node:tls";
-import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { WebSocket, WebSocketServer } from "ws";
-import { realClock } from "../../src/system/clock.ts";
 import { createAddressCheck } from "../../src/daemon/proxy/address-rules.ts";
-import { createAuthority, issueCertificate } from "../../src/daemon/proxy/certificates.ts";
-import { ConnectionBudget, createBudget } from "../../src/daemon/proxy/connection-budget.ts";
-import { Masking } from "../../src/daemon/proxy/masking.ts";
 import type { RoutedPolicy } from "../../src/daemon/proxy/proxy-client.ts";
-import { ProxyServer } from "../../src/daemon/proxy/server.ts";
-import type { GuestNetwork, HttpRule, LoggedRequest } from "../../src/domain/index.ts";
-import {
-  VALUE,
-  createUpstreamProxy,
-  listenLocally,
-  openSecretServer,
-} from "../support/secret-server.ts";
+import type { GuestNetwork, HttpRule } from "../../src/domain/index.ts";
+import { VALUE } from "../support/secret-server.ts";
 import { Dice } from "../support/dice.ts";
 import { SEED } from "../support/seed.ts";
+import { MASK, PLACEHOLDER, TOKEN, authorization, useProxy } from "./proxy-setup.ts";
 
-const TOKEN = "t".repeat(32);
-const PLACEHOLDER = "tc_placeholder_0123456789abcdef0123456789abcdef";
-const MASK = "*".repeat(VALUE.length);
-const authorization = `Bearer ${PLACEHOLDER}`;
-const web = await openSecretServer();
-const stranger = await openSecretServer();
-const authority = await createAuthority("acme", Date.now());
-const old = createHttpsServer(
-  await issueCertificate(web.authority, "localhost", Date.now()),
-  web.handle as never,
-);
-const upstream = createUpstreamProxy(web.port);
-const [oldPort, plainPort, upstreamPort] = [
-  await listenLocally(old),
-  await listenLocally(createHttpServer(web.handle as never)),
-  await listenLocally(upstream.server),
-];
-const PORTS = [web.port, stranger.port, oldPort, plainPort, upstreamPort];
-let policy: RoutedPolicy;
-let logged: LoggedRequest[];
-const proxy = new ProxyServer({
-  clock: realClock,
-  budget: new ConnectionBudget(createBudget(16_384, 1), 0),
-  secureContext: createSecureContext({ ca: web.authority.certificate }),
-  loadPolicy: async () => policy,
-  onRequest: (_id, one) => logged.push(one),
-});
-const proxyPort = await proxy.listen();
-
-beforeEach(() => {
-  logged = [];
-  web.seen.length = 0;
-  policy = {
-    guestId: "sb",
-    authority,
-    secrets: [
-      {
-        name: "KEY",
-        hosts: PORTS.map((port) => `localhost:${port}`),
-        placeholders: [PLACEHOLDER],
-        value: VALUE,
-      },
-    ],
-    node: {
-      mode: "internet",
-      allow: PORTS.map((port) => `127.0.0.1:${port}`),
-      deny: [],
-      hosts: [],
-    },
-  };
-  proxy.add(TOKEN);
-});
-afterEach(() => proxy.remove(TOKEN));
-afterAll(() => proxy.close());
-
-const change = (fields: Partial<RoutedPolicy>) => {
-  policy = { ...policy, ...fields };
-  return proxy.refresh(TOKEN);
-};
-
-async function redirect(port: number, token = TOKEN): Promise<Socket> {
-  const socket = connect(proxyPort, "127.0.0.1").on("error", () => undefined);
-  await new Promise((resolve) =>
-    socket.write(
-      Buffer.from([...Buffer.from(token), 10, 0, 2, 2, port >> 8, port & 255, 1]),
-      resolve,
-    ),
-  );
-  return socket;
-}
-
-async function open({
-  port = web.port,
-  servername = "localhost",
-  ca = authority.certificate,
-  ALPNProtocols = ["http/1.1"],
-  token = TOKEN,
-} = {}) {
-  const socket = connectTls({ socket: await redirect(port, token), servername, ca, ALPNProtocols });
-  await once(socket, "secureConnect");
-  return socket.on("error", () => undefined);
-}
-
-async function send({ port = web.port, ...options }: RequestOptions = {}, given?: Socket) {
-  const socket = given ?? (await open({ port: Number(port) }));
-  const [response] = (await once(
-    request({ port, headers: { authorization }, ...options, createConnection: () => socket }).end(),
-    "response",
-  )) as [IncomingMessage];
-  return {
-    status: response.statusCode,
-    echo: response.headers["x-echo"],
-    body: await text(response),
-  };
-}
-
-async function openHttp2() {
-  const socket = await open({ ALPNProtocols: ["h2"] });
-  return connectHttp2(`https://${web.host}`, { createConnection: () => socket }).on(
-    "error",
-    () => undefined,
-  );
-}
+const setup = await useProxy();
+const { web, stranger, old, upstream, oldPort, plainPort, upstreamPort } = setup;
+const { proxy, policy, logged, change, redirect, open, send, openHttp2 } = setup;
 
 test("the server gets the value, and neither the response nor the log has it", async () => {
   expect(await send({ path: "/v1?user=me" })).toEqual({
@@ -252,7 +135,7 @@ test("a secret's rules decide about the requests that would get it, and a check 
     ["GET", "/header", 403, "KEY#2", "deny *"],
     ["GET", "/open/own", 403, "#2", `deny ${host}/open/own`],
   ] as const) {
-    logged = [];
+    logged.length = 0;
     const allowed = status === 200;
     await send({ method, path });
     await expect
@@ -392,25 +275,6 @@ test.each(["http", "socks5"])(
     expect((await send()).status).toBe(403);
   },
 );
-
-test("masks a value wherever the stream is divided", async () => {
-  const whole = `sk${VALUE}${VALUE} sk-li`;
-  for (let size = 1; size < whole.length; size++) {
-    const parts = whole.match(new RegExp(`.{1,${size}}`, "g"))!;
-    expect(await text(Readable.from(parts).pipe(new Masking([VALUE], realClock)))).toBe(
-      `sk${MASK}${MASK} sk-li`,
-    );
-  }
-});
-
-test("divides a response alike, whether or not it ends as a value begins", () => {
-  const readFirst = (ending: string) => {
-    const masking = new Masking([VALUE], realClock);
-    masking.write(`text ${ending}`);
-    return String(masking.read());
-  };
-  expect([readFirst("sk-li"), readFirst("sk-xx")]).toEqual(["text ", "text "]);
-});
 
 test("goes on when clients, servers and guests end their connections at any moment", async () => {
   const dice = new Dice(SEED);

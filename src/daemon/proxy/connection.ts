@@ -169,10 +169,12 @@ export class ProxyConnection {
       secureContext,
       ALPNProtocols: [isHttp2 ? "h2" : "http/1.1"],
     });
-    await awaitReady(guest, "secure", clock, HTTP_GREETING_MS);
+    // Only a client of HTTP/1.1 can still wait for a response when it has closed its side.
+    const close = () => guest.destroy();
+    await awaitReady(guest.once("end", close), "secure", clock, HTTP_GREETING_MS);
     if (isHttp2)
       return serveHttp2(Object.assign(guest, { secureConnecting: false }), connection, server);
-    serveHttp1(guest, connection, async () => {
+    serveHttp1(guest.off("end", close), connection, async () => {
       const unused = early;
       early = undefined;
       const socket = await unused;

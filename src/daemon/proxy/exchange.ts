@@ -12,34 +12,16 @@ import {
   SECRET_REFERENCE,
   errorText,
   isAppError,
+  isOfDomain,
   listSecretReferences,
   splitHostPort,
   timestampNow,
-  withoutFields,
 } from "../../domain/index.ts";
+import { type HeaderFields, mapValues } from "./header-fields.ts";
 import { applyRules, applySecretRules, isBoundTo, selectRules } from "./http-rules.ts";
-import { Masking } from "./masking.ts";
-
-export type HeaderFields = Record<string, string | string[] | number | undefined>;
+import { type FilteredResponse, ResponseFilter } from "./response-filter.ts";
 
 const MAX_LOGGED_LENGTH = 256;
-/** Shorter values would be found in responses that do not echo them. */
-const MIN_MASKED_LENGTH = 8;
-
-const mapValues = (
-  headers: HeaderFields,
-  change: (value: string, name: string) => string,
-): HeaderFields =>
-  Object.fromEntries(
-    Object.entries(headers).map(([name, value]) => [
-      name,
-      typeof value === "string"
-        ? change(value, name)
-        : Array.isArray(value)
-          ? value.map((one) => change(one, name))
-          : value,
-    ]),
-  );
 
 /** A connection whose requests the proxy reads. */
 export interface Interception {
@@ -55,11 +37,12 @@ export class ProxyExchange {
   readonly #connection: Interception;
   readonly #target: string;
   readonly #entry: LoggedRequest;
-  readonly #hidden = new Set<string>();
+  readonly #filter: ResponseFilter;
 
   constructor(connection: Interception, method: string, target: string) {
     this.#connection = connection;
     this.#target = target;
+    this.#filter = new ResponseFilter(connection.clock, method.toUpperCase());
     const { host, port, scheme } = connection.origin;
     this.#entry = {
       time: timestampNow(connection.clock),
@@ -94,59 +77,51 @@ export class ProxyExchange {
     if (this.#target.includes("#")) throw new AppError("forbidden", "the path must not contain #");
     const rules = selectRules(policy, origin);
     const rule = applyRules(this.#entry, rules);
-    // Also in requests without a secret, because a server may show what an earlier request sent.
     const referenced = rules.flatMap(listSecretReferences);
     const secrets = policy.secrets.filter(
       (one) =>
         isBoundTo(one, origin) ||
         (one.hosts.length === 0 && referenced.includes(one.name.toLowerCase())),
     );
-    for (const value of [
-      ...secrets.map((one) => one.value),
-      ...rules.flatMap((one) => one.hidden_values ?? []),
-    ])
-      this.#hide(value);
+    // Also in requests without a secret, because a server may show what an earlier request sent.
+    const ofHost = policy.secrets.filter(({ hosts }) =>
+      hosts.some((one) => isOfDomain(origin.host, splitHostPort(one).host)),
+    );
+    for (const { value } of new Set([...secrets, ...ofHost])) this.#filter.values.add(value);
+    for (const value of rules.flatMap((one) => one.hidden_values ?? []))
+      this.#filter.values.add(value);
     // The response to TRACE is the request.
-    if (origin.scheme === "http" || method.toUpperCase() === "TRACE") return headers;
+    if (origin.scheme === "http" || method.toUpperCase() === "TRACE")
+      return this.#filter.prepareRequest(headers);
     const changed = {
       ...this.#replacePlaceholders(headers, secrets),
       ...this.#renderHeaders(rule, secrets),
     };
     applySecretRules(this.#entry, secrets, origin);
-    if (this.#entry.secrets.length === 0 && rule?.hidden_values === undefined) return changed;
-    // A value cannot be found in compressed bytes.
-    return {
-      ...withoutFields(changed, "sec-websocket-extensions", "grpc-accept-encoding"),
-      "accept-encoding": "identity",
-    };
+    return this.#filter.prepareRequest(changed);
   }
 
-  maskText = (text: string): string =>
-    [...this.#hidden].reduce(
-      (masked, value) => masked.replaceAll(value, "*".repeat(value.length)),
-      text,
-    );
+  maskText = (text: string): string => this.#filter.values.maskText(text);
 
-  maskHeaders = (headers: HeaderFields): HeaderFields => mapValues(headers, this.maskText);
+  maskTrailers = (fields: HeaderFields): HeaderFields => this.#filter.maskHeaders(fields);
 
-  /** @returns the stream that the response's body must pass */
-  beginResponse(status: number): Masking {
-    this.#entry.status = status;
-    return new Masking([...this.#hidden], this.#connection.clock).on(
-      "data",
-      ({ length }: Buffer) => (this.#entry.received_bytes += length),
-    );
+  /** @throws Error for a response that the proxy cannot mask */
+  beginResponse(status: number, headers: HeaderFields): FilteredResponse {
+    const response = this.#filter.filter(status, headers);
+    this.#entry.status = response.status;
+    response.output.on("data", ({ length }: Buffer) => (this.#entry.received_bytes += length));
+    return response;
   }
 
   countSent<T extends Readable>(body: T): T {
     return body.on("data", ({ length }: Buffer) => (this.#entry.sent_bytes += length));
   }
 
-  /** Describes the proxy's own response. */
+  /** Describes the proxy's own response. The log keeps the first error, which causes the others. */
   fail(error: unknown) {
     const status = isAppError(error, "forbidden") ? 403 : 502;
     this.#entry.status ||= status;
-    this.#entry.error = this.maskText(
+    this.#entry.error ??= this.maskText(
       errorText(error instanceof AggregateError ? error.errors[0] : error),
     ).slice(0, MAX_LOGGED_LENGTH);
     return {
@@ -158,19 +133,14 @@ export class ProxyExchange {
 
   finish = (): void => {
     const { method, path } = this.#entry;
+    const { changes } = this.#filter;
     this.#connection.log({
       ...this.#entry,
+      ...(changes.size > 0 && { response_changes: [...changes].sort() }),
       method: method.slice(0, 32),
       path: path.slice(0, MAX_LOGGED_LENGTH),
     });
   };
-
-  #hide(value: string): void {
-    if (value.length < MIN_MASKED_LENGTH) return;
-    const quoted = JSON.stringify(value).slice(1, -1);
-    for (const form of [value, encodeURIComponent(value), quoted, quoted.replaceAll("/", "\\/")])
-      this.#hidden.add(form);
-  }
 
   #use({ name, value }: OpenedSecret): string {
     if (!this.#entry.secrets.includes(name)) this.#entry.secrets.push(name);
@@ -194,7 +164,7 @@ export class ProxyExchange {
       const replaced = replace(login);
       if (replaced === login) return replace(value);
       const encoded = Buffer.from(replaced, "latin1").toString("base64");
-      this.#hide(encoded);
+      this.#filter.values.add(encoded);
       return `Basic ${encoded}`;
     });
   }

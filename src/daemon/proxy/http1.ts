@@ -1,25 +1,70 @@
 /** Passes the HTTP/1.1 requests of one connection on, and WebSockets after their handshake. */
 import {
   Agent,
+  IncomingMessage,
   createServer,
   request,
   type ClientRequest,
-  type IncomingMessage,
   type ServerResponse,
 } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { AppError, HOP_HEADERS, KeyedLock } from "../../domain/index.ts";
-import { type HeaderFields, type Interception, ProxyExchange } from "./exchange.ts";
+import { KeyedLock } from "../../domain/index.ts";
+import { type Interception, ProxyExchange } from "./exchange.ts";
+import { type HeaderFields, withoutHopHeaders } from "./header-fields.ts";
 import { splice } from "./sockets.ts";
 
 const MAX_HEADER_BYTES = 65_536;
 const MAX_PIPELINED = 32;
 
-function readHeaders({ headersDistinct }: IncomingMessage): HeaderFields {
-  const fields = Object.entries(headersDistinct).filter(([name]) => !HOP_HEADERS.includes(name));
-  return Object.fromEntries(
-    fields.map(([name, values = []]) => [name, values.length === 1 ? values[0] : values]),
+const WEBSOCKET_HEADERS = { connection: "Upgrade", upgrade: "websocket" };
+
+const namesWebSocket = ({ headers }: IncomingMessage): boolean =>
+  headers.upgrade?.toLowerCase() === "websocket";
+
+/**
+ * Makes the server take each offer but a WebSocket's for an ordinary request (RFC 9110, 7.8). Other
+ * protocols, such as h2c, would carry requests that no rule has seen. Node.js sets and reads this
+ * property, and its version 20 has no option for the purpose.
+ */
+class GuestRequest extends IncomingMessage {
+  declare private offersUpgrade: boolean | null;
+
+  get upgrade(): boolean {
+    if (this.offersUpgrade !== true) return false;
+    const { "content-length": length = "0", "transfer-encoding": coding } = this.headers;
+    return this.method === "CONNECT" || (namesWebSocket(this) && length === "0" && !coding);
+  }
+
+  set upgrade(value: boolean | null) {
+    this.offersUpgrade = value;
+  }
+}
+
+const readHeaders = ({ headersDistinct }: IncomingMessage): HeaderFields =>
+  Object.fromEntries(
+    Object.entries(headersDistinct).map(([name, values = []]) => [
+      name,
+      values.length === 1 ? values[0] : values,
+    ]),
+  );
+
+/** A guest's connection is read to its end, also when the server responds before it has the body. */
+function passBody(body: IncomingMessage, sent: ClientRequest): void {
+  body.pipe(sent);
+  sent.once("close", () => body.unpipe(sent).resume());
+  sent.once("response", (response) =>
+    response.once("end", () => {
+      if (sent.writableEnded) return;
+      // The server has refused the body, and may never read it.
+      if ((response.statusCode ?? 0) >= 300) return void sent.destroy();
+      // Node.js reports no drain after a whole response.
+      const { socket } = sent;
+      const drain = () => sent.emit("drain");
+      sent.once("close", () => socket?.off("drain", drain));
+      socket?.on("drain", drain);
+      drain();
+    }),
   );
 }
 
@@ -92,7 +137,7 @@ class Http1Relay {
     hop: HeaderFields,
   ): Promise<ClientRequest> {
     const headers = restoreCase(
-      { ...(await exchange.admit(readHeaders(incoming))), ...hop },
+      { ...(await exchange.admit(withoutHopHeaders(readHeaders(incoming)))), ...hop },
       incoming,
     );
     return request({
@@ -119,32 +164,34 @@ class Http1Relay {
     );
     sent.on("continue", () => outgoing.writeContinue());
     if (isChunked) sent.flushHeaders();
-    exchange.countSent(incoming).pipe(sent);
+    passBody(exchange.countSent(incoming), sent);
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
       sent.once("response", resolve).on("error", (error) => {
         // The server has closed an idle connection. Clients repeat a request after that.
         if (sent.reusedSocket && !outgoing.headersSent) outgoing.destroy();
         reject(error);
       });
+      sent.once("close", () => reject(new Error("the server has switched protocols unasked")));
     });
     const { statusCode = 502, statusMessage = "" } = response.on("error", fail);
-    outgoing.writeHead(
+    const { status, headers, input, output } = exchange.beginResponse(
       statusCode,
-      exchange.maskText(statusMessage),
-      restoreCase(exchange.maskHeaders(readHeaders(response)), response),
+      readHeaders(response),
+    );
+    outgoing.once("close", () => output.destroy());
+    outgoing.writeHead(
+      status,
+      status === statusCode ? exchange.maskText(statusMessage) : undefined,
+      restoreCase(headers, response),
     );
     if (response.readableLength === 0) outgoing.flushHeaders();
-    response.once("end", () => outgoing.addTrailers(exchange.maskHeaders(response.trailers)));
-    response.pipe(exchange.beginResponse(statusCode)).pipe(outgoing);
+    response.once("end", () => outgoing.addTrailers(exchange.maskTrailers(response.trailers)));
+    response.pipe(input);
+    output.on("error", fail).pipe(outgoing);
   }
 
   async #upgrade(exchange: ProxyExchange, incoming: IncomingMessage, guest: Duplex): Promise<void> {
-    const { upgrade = "", "content-length": length = "0" } = incoming.headers;
-    if (length !== "0" || "transfer-encoding" in incoming.headers)
-      throw new AppError("forbidden", "a request with Upgrade must have no body");
-    // Other protocols, such as h2c, would carry requests that no rule has seen.
-    const hop = upgrade.toLowerCase() === "websocket" ? { connection: "Upgrade", upgrade } : {};
-    const sent = await this.#send(exchange, incoming, hop);
+    const sent = await this.#send(exchange, incoming, WEBSOCKET_HEADERS);
     const [response, server, head] = await new Promise<[IncomingMessage, Socket?, Buffer?]>(
       (resolve, reject) => {
         sent
@@ -155,20 +202,32 @@ class Http1Relay {
       },
     );
     const { statusCode = 502, statusMessage = "" } = response.on("error", () => guest.destroy());
-    const headers = {
-      ...exchange.maskHeaders(readHeaders(response)),
-      ...(server ? hop : { connection: "close" }),
-    };
+    if (server !== undefined && !namesWebSocket(response))
+      throw new Error("the server has switched to another protocol than WebSocket");
+    const { status, headers, input, output } = exchange.beginResponse(
+      statusCode,
+      readHeaders(response),
+    );
+    guest.once("close", () => output.destroy());
+    output.on("error", (error) => {
+      if (!guest.destroyed) exchange.fail(error);
+      guest.destroy();
+    });
     guest.write(
       formatHead(
-        `${statusCode} ${exchange.maskText(statusMessage)}`,
-        restoreCase(headers, response),
+        `${status} ${exchange.maskText(statusMessage)}`,
+        restoreCase(
+          { ...headers, ...(server ? WEBSOCKET_HEADERS : { connection: "close" }) },
+          response,
+        ),
       ),
     );
-    if (server === undefined)
-      return void response.pipe(exchange.beginResponse(statusCode)).pipe(guest.resume());
+    if (server === undefined) {
+      response.pipe(input);
+      return void output.pipe(guest.resume());
+    }
     server.unshift(head);
-    splice(exchange.countSent(guest), server, exchange.beginResponse(statusCode));
+    splice(exchange.countSent(guest), server, { input, output });
   }
 }
 
@@ -178,7 +237,10 @@ export function serveHttp1(
   dial: () => Promise<Socket>,
 ): void {
   const { onRequest, onUpgrade } = new Http1Relay(connection, dial);
-  const server = createServer({ maxHeaderSize: MAX_HEADER_BYTES, keepAliveTimeout: 0 }, onRequest);
+  const server = createServer(
+    { IncomingMessage: GuestRequest, maxHeaderSize: MAX_HEADER_BYTES, keepAliveTimeout: 0 },
+    onRequest,
+  );
   // A client may close its side after the request, as busybox's wget does.
   Object.assign(server, { httpAllowHalfOpen: true });
   server.on("checkContinue", onRequest).on("upgrade", onUpgrade).emit("connection", guest);

@@ -9,7 +9,8 @@ import {
   type ServerHttp2Stream,
 } from "node:http2";
 import type { Socket } from "node:net";
-import { type HeaderFields, type Interception, ProxyExchange } from "./exchange.ts";
+import { type Interception, ProxyExchange } from "./exchange.ts";
+import type { HeaderFields } from "./header-fields.ts";
 import { ignoreError } from "./sockets.ts";
 
 const { NGHTTP2_FLAG_END_STREAM: END_STREAM, NGHTTP2_CANCEL: CANCEL } = constants;
@@ -50,9 +51,12 @@ async function passStream(
   // A request that broke off must not look complete to the server.
   stream.once("aborted", () => cancel.abort()).once("close", () => sent.closed || cancel.abort());
   passTrailers(stream, sent);
-  passTrailers(sent, stream, exchange.maskHeaders);
+  passTrailers(sent, stream, exchange.maskTrailers);
   if (endStream) stream.resume();
   else exchange.countSent(stream).pipe(sent);
+  // A server may respond early and take no more. One more write would destroy its response.
+  const discardBody = () => stream.unpipe(sent).resume();
+  sent.once("aborted", discardBody).once("close", discardBody);
   sent.on(
     "continue",
     () => stream.closed || stream.headersSent || stream.additionalHeaders({ ":status": 100 }),
@@ -64,15 +68,27 @@ async function passStream(
       .once("close", () => reject(new Error("the server has closed the stream")));
   });
   const isEmpty = (flags & END_STREAM) !== 0;
-  stream.respond(exchange.maskHeaders(response), { endStream: isEmpty, waitForTrailers: !isEmpty });
-  const body = exchange.beginResponse(Number(response[":status"]));
+  const { status, input, output, ...filtered } = exchange.beginResponse(
+    Number(response[":status"]),
+    response,
+  );
+  stream.once("close", () => output.destroy());
+  stream.respond(
+    { ...filtered.headers, ":status": status },
+    { endStream: isEmpty, waitForTrailers: !isEmpty },
+  );
   if (stream.writableEnded) return void sent.resume();
   const finish = () =>
-    sent.rstCode ? stream.destroy(new Error("the server has reset the stream")) : body.end();
+    sent.rstCode ? stream.destroy(new Error("the server has reset the stream")) : input.end();
   sent
     .once("end", finish)
     .once("close", () => sent.readableEnded || stream.destroy(new Error("the response broke off")));
-  sent.pipe(body, { end: false }).pipe(stream);
+  sent.pipe(input, { end: false });
+  output.pipe(stream);
+  output.on("error", (error) => {
+    if (!stream.destroyed) exchange.fail(error);
+    stream.destroy(error);
+  });
 }
 
 /** @param upstream a connection on which the server has chosen HTTP/2 */

@@ -1,74 +1,55 @@
-/** Overwrites values in a stream with asterisks. Lengths stay, and with them all framing. */
+/** Masks a body that has no messages of its own, and so may pause anywhere. */
 import { Transform, type TransformCallback } from "node:stream";
 import type { Clock } from "../../domain/index.ts";
+import type { Decoder } from "./decoder.ts";
+import { type HiddenValues, StreamMask } from "./hidden-values.ts";
 
 /** How long a chunk's last word waits for its rest. A small chunk is probably a whole message. */
 const HOLD_MS = { small: 5, large: 200 };
 const MAX_SMALL_BYTES = 1_000;
-const DELIMITERS = Buffer.from('"{}[]<>');
 
-/**
- * Counts the bytes of the last word. What is held back must not depend on the values: a guest sees
- * where its response is divided, and could guess a value byte by byte.
- */
-const countLastWord = (bytes: Buffer): number =>
-  bytes.length -
-  1 -
-  bytes.findLastIndex((byte) => byte <= 0x20 || byte > 0x7e || DELIMITERS.includes(byte));
+interface MaskingOptions {
+  /** Without it, the last word waits for its rest however long that takes. */
+  readonly clock?: Clock | undefined;
+  /** The streams between the server and this one. */
+  readonly decoders?: readonly Decoder[];
+}
 
 export class Masking extends Transform {
-  readonly #values: readonly Buffer[];
-  readonly #clock: Clock;
-  /** The last bytes as they came, with which a value may begin. */
-  #prefix: Buffer = Buffer.alloc(0);
-  /** The end of that prefix as it will be sent. */
-  #held: Buffer = Buffer.alloc(0);
+  readonly #mask: StreamMask;
+  readonly #clock: Clock | undefined;
+  readonly #decoders: readonly Decoder[];
   #timer: { cancel(): void } | undefined;
 
-  constructor(values: readonly string[], clock: Clock) {
+  constructor(values: HiddenValues, { clock, decoders = [] }: MaskingOptions) {
     super({ highWaterMark: 262_144 });
-    this.#values = values.map((value) => Buffer.from(value, "latin1"));
+    this.#mask = new StreamMask(values);
     this.#clock = clock;
+    this.#decoders = decoders;
   }
 
   override _transform(chunk: Buffer, _encoding: string, done: TransformCallback): void {
     this.#timer?.cancel();
-    const [input, output] = [this.#prefix, this.#held].map((head) =>
-      head.length === 0 ? chunk : Buffer.concat([head, chunk]),
-    ) as [Buffer, Buffer];
-    const sent = input.length - output.length;
-    let masked = output;
-    for (const value of this.#values) {
-      for (let at = input.indexOf(value); at >= 0; at = input.indexOf(value, at + value.length)) {
-        if (masked === chunk) masked = Buffer.from(chunk);
-        masked.fill("*", Math.max(0, at - sent), Math.max(0, at + value.length - sent));
-      }
-    }
-    const longest = Math.max(1, ...this.#values.map(({ length }) => length));
-    this.#prefix = input.subarray(Math.max(0, input.length - longest + 1));
-    const end = Math.max(0, masked.length - countLastWord(this.#prefix));
-    this.#held = masked.subarray(end);
-    if (this.#held.length > 0)
-      this.#timer = this.#clock.after(
-        HOLD_MS[chunk.length > MAX_SMALL_BYTES ? "large" : "small"],
-        () => this.#releaseIfSilent(),
-      );
-    done(null, end === 0 ? undefined : masked.subarray(0, end));
+    const bytes = this.#mask.pass(chunk, "word");
+    const received = this.#decoders[0]?.lastChunkBytes ?? chunk.length;
+    if (this.#mask.heldBytes > 0) this.#wait(received > MAX_SMALL_BYTES ? "large" : "small");
+    done(null, bytes.length === 0 ? undefined : bytes);
   }
 
   override _flush(done: TransformCallback): void {
     this.#timer?.cancel();
-    done(null, this.#held);
+    done(null, this.#mask.release());
   }
 
-  /** A guest that stops reading must not get the beginning of a value that way. */
+  #wait(size: keyof typeof HOLD_MS): void {
+    this.#timer = this.#clock?.after(HOLD_MS[size], () => this.#releaseIfSilent());
+  }
+
+  /** Neither a guest that stops reading nor a slow decoder may reveal the beginning of a value. */
   #releaseIfSilent(): void {
     if (this.destroyed) return;
-    if (this.readableLength > 0 || this.writableLength > 0 || this.isPaused()) {
-      this.#timer = this.#clock.after(HOLD_MS.large, () => this.#releaseIfSilent());
-      return;
-    }
-    this.push(this.#held);
-    this.#held = Buffer.alloc(0);
+    const isBusy = this.readableLength > 0 || this.writableLength > 0 || this.isPaused();
+    if (isBusy || this.#decoders.some((decoder) => decoder.isBusy)) this.#wait("large");
+    else this.push(this.#mask.release());
   }
 }

@@ -39,7 +39,11 @@ export function peek<T>(
 }
 
 /** Passes bytes and ends both ways. A side that breaks off destroys the other. */
-export function splice(guest: Duplex, server: Duplex, toGuest?: Duplex): void {
+export function splice(
+  guest: Duplex,
+  server: Duplex,
+  toGuest?: { input: Duplex; output: Duplex },
+): void {
   for (const [from, to] of [
     [guest, server],
     [server, guest],
@@ -49,5 +53,6 @@ export function splice(guest: Duplex, server: Duplex, toGuest?: Duplex): void {
     else from.on("error", ignoreError).once("close", onClose);
   }
   guest.pipe(server);
-  (toGuest === undefined ? server : server.pipe(toGuest)).pipe(guest);
+  server.pipe(toGuest?.input ?? guest);
+  toGuest?.output.pipe(guest);
 }
