@@ -15,6 +15,7 @@ import { templateValue } from "../../../../support/storage.ts";
 
 let clock: ReturnType<typeof steppedClock>;
 let sandboxes: Awaited<ReturnType<typeof startNode>>["sandboxes"];
+let fake: FakeDriver;
 let restart: () => Promise<void>;
 
 beforeEach(async () => {
@@ -23,7 +24,7 @@ beforeEach(async () => {
   const catalog = await openMemoryCatalog();
   const value = templateValue("tpl-1");
   await catalog.merge([{ owner: CLUSTER, kind: "template", id: "tpl-1", version: 1, value }]);
-  const fake = new FakeDriver();
+  fake = new FakeDriver();
   restart = async () => {
     clock = steppedClock();
     ({ sandboxes } = await startNode(catalog, fake, dir, { sandboxClock: clock }));
@@ -138,4 +139,13 @@ it("a fork is a use, and the copy has its own time", async () => {
   expect(secondsLeft()).toBe(6);
   sandboxes.beginUse("one")();
   expect(secondsLeft(copy?.sandbox?.sandbox_id)).toBe(6);
+});
+
+it("delete_after_s also ends a sandbox whose pause at the timeout keeps failing", async () => {
+  await run({ timeout_s: 5, on_timeout: "pause", delete_after_s: 60 });
+  fake.before = () => Promise.reject(new Error("no space"));
+  await pass(55);
+  expect(get()?.status).toBe("RUNNING");
+  await expect.poll(() => pass(10).then(() => get()), { interval: 2 }).toBeUndefined();
+  expect(sandboxes.ended()[0]?.end?.detail).toContain("could not be paused");
 });
