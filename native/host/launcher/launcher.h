@@ -25,7 +25,7 @@ void restrict_calls(int is_offline, int are_signals_scoped);
 
 /* sockets.c */
 int listen_at(const char *name);
-void send_connection(const char *name, int channel);
+int connect_to(const char *name);
 void relay(const char *name, int file, int channel);
 
 enum { LANDLOCK_WITH_SCOPES = 6 };

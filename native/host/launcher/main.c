@@ -4,8 +4,8 @@
  *   probe                              prints what this kernel can enforce
  *   enter CGROUP FILE=VALUE… -- CMD…   creates the cgroup with these settings, and enters it
  *   confine OPTION… -- CMD…            gives up everything that the options do not allow
- *   send SOCKET                        connects, and sends the connection through descriptor 3
- *   relay SOCKET                       connects, sends descriptor 3, and relays for descriptor 0
+ *   relay SOCKET [OTHER]               connects, sends descriptor 3 or a connection to the other
+ *                                      socket, and relays for descriptor 0
  *   extents FILE                       prints the start and end of each part that is no hole
  *
  * Options of `confine`; relative paths begin at the working directory:
@@ -38,7 +38,7 @@
 #include <unistd.h>
 
 /* The network filter passes 10 to 12. Descriptors from SPARE_FD on are nobody's. */
-enum { FIRST_LISTENER = 7, LISTENERS = 2, SHIM_FD = 13, SPARE_FD = 32, CHANNEL_FD = 3, FILE_FD = 3 };
+enum { FIRST_LISTENER = 7, LISTENERS = 2, SHIM_FD = 13, SPARE_FD = 32, FILE_FD = 3 };
 /* Bounds the host's ports that one guest can take; see open-shim/flows.c. */
 enum { MAX_OPEN_FILES = 8192 };
 /* From linux/capability.h, which musl does not bring. */
@@ -175,8 +175,8 @@ int main(int count, char **words) {
     printf("{\"landlock\":%d,\"seccomp\":%s}\n", landlock_version(), has_seccomp() ? "true" : "false");
     return 0;
   }
-  if (!strcmp(command, "send") && count == 3) return send_connection(words[2], CHANNEL_FD), 0;
   if (!strcmp(command, "relay") && count == 3) return relay(words[2], FILE_FD, 0), 0;
+  if (!strcmp(command, "relay") && count == 4) return relay(words[2], connect_to(words[3]), 0), 0;
   if (!strcmp(command, "extents") && count == 3) return print_extents(words[2]), 0;
   int end = 2;
   while (end < count && strcmp(words[end], "--")) end++;

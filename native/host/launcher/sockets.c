@@ -35,14 +35,12 @@ static void send_descriptor(int fd, int channel) {
   if (sendmsg(channel, &message, MSG_NOSIGNAL) != 1) fail("the control channel");
 }
 
-static int connect_to(const char *name) {
+int connect_to(const char *name) {
   struct sockaddr_un address = to_address(name);
   int fd = socket(AF_UNIX, SOCK_STREAM, 0);
   if (fd < 0 || connect(fd, (void *)&address, sizeof address)) fail(name);
   return fd;
 }
-
-void send_connection(const char *name, int channel) { send_descriptor(connect_to(name), channel); }
 
 /* Returns 0 at the end of the input. What the other side no longer takes is discarded. */
 static int copy(int from, int to) {
@@ -58,6 +56,7 @@ void relay(const char *name, int file, int channel) {
   /* The process that works in a guest's folder is its QEMU. */
   if (chdir("/")) fail("/");
   send_descriptor(file, monitor);
+  close(file);
   struct pollfd polled[] = {{monitor, POLLIN, 0}, {channel, POLLIN, 0}};
   for (;;) {
     if (poll(polled, 2, -1) < 0) fail("poll");

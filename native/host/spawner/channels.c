@@ -5,13 +5,15 @@
  */
 #include "spawner.h"
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 #include <sys/random.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { BACKLOG = 4096 };
+enum { BACKLOG = 4096, NAME_DIGITS = 32, CONNECT_LIMIT_MS = 60000 };
 
 static struct channel {
   int socket, has_label;
@@ -22,20 +24,24 @@ static int count, listener, daemon_pid;
 static int accept_error;
 
 /*
- * An abstract socket needs no folder, and leaves nothing behind. Its name fills the address, because
- * some versions of Node.js pad a shorter name with zeros, and others do not.
+ * The socket has a name only for a moment, and only its owner may connect: every user could fill the
+ * backlog of an abstract socket. The thread reaches it through this process's folder in /proc.
  */
-const char *listen_for_channels(void) {
-  struct sockaddr_un address = {.sun_family = AF_UNIX};
-  static char name[sizeof address.sun_path] = "templatecenter-";
-  size_t from = strlen(name), length = sizeof name - 1;
-  if (getrandom(name + from, length - from, 0) < 0) return 0;
-  for (size_t at = from; at < length; at++) name[at] = "0123456789abcdef"[name[at] & 15];
-  memcpy(address.sun_path + 1, name, length);
+int listen_for_channels(char **folders) {
+  struct sockaddr_un address = {AF_UNIX, ".templatecenter-"};
+  char *name = address.sun_path, *digits = name + strlen(name);
+  if (getrandom(digits, NAME_DIGITS, 0) < 0) return -1;
+  for (int at = 0; at < NAME_DIGITS; at++) digits[at] = "0123456789abcdef"[digits[at] & 15];
   daemon_pid = getppid();
   listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-  if (listener < 0 || bind(listener, (void *)&address, sizeof address)) return 0;
-  return listen(listener, BACKLOG) ? 0 : name;
+  if (listener < 0) return -1;
+  mode_t mask = umask(077);
+  errno = EINVAL;
+  while (*folders && (chdir(*folders) || bind(listener, (void *)&address, sizeof address))) folders++;
+  umask(mask);
+  if (!*folders) return -1;
+  int file = open(name, O_PATH | O_CLOEXEC);
+  return unlink(name) || chdir("/") || listen(listener, BACKLOG) ? -1 : file;
 }
 
 int poll_channels(struct pollfd polled[MAX_CHANNELS + 1]) {
@@ -49,11 +55,20 @@ static void drop(int at) {
   channels[at] = channels[--count];
 }
 
-/* An abstract socket has no permissions, so every process can connect. */
+/* Other processes of the same user can connect too. */
 static int is_from_daemon(int socket) {
   struct ucred peer;
   socklen_t size = sizeof peer;
   return !getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &peer, &size) && peer.pid == daemon_pid;
+}
+
+int accept_thread(void) {
+  while (poll(&(struct pollfd){listener, POLLIN, 0}, 1, CONNECT_LIMIT_MS) > 0) {
+    int socket = accept4(listener, 0, 0, SOCK_CLOEXEC);
+    if (socket < 0 || is_from_daemon(socket)) return socket;
+    close(socket);
+  }
+  return -1;
 }
 
 void update_channels(void) {

@@ -1,7 +1,12 @@
 /*
  * Starts processes for one thread of the daemon, whose own forks would copy the page tables of all
- * its memory. Descriptor 3 is a socket to that thread. The spawner ends when the socket closes, and
- * its children run on.
+ * its memory. The arguments are folders, in one of which the spawner makes a socket. Its parent gets
+ * one of these lines through descriptor 3:
+ *
+ *   ready FD        the descriptor of the socket's file
+ *   broken ERRNO
+ *
+ * The first connection is the thread's. The spawner ends when that closes, and its children run on.
  *
  * A request is its length in 4 bytes, little-endian, and words that each end with a zero:
  *
@@ -16,8 +21,6 @@
  *
  * Events are lines:
  *
- *   ready NAME             the abstract socket for connections
- *   broken ERRNO           in place of `ready`
  *   forked ID PID TICKS    comes from the child, so that no program runs without the thread's knowledge
  *   started ID             the child runs the program
  *   failed ID ERRNO STEP   STEP is `fork`, `cwd`, `exec` or the number of a descriptor
@@ -129,15 +132,19 @@ static int reset_signals(void) {
   return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
-int main(void) {
+int main(int count, char **words) {
+  if (count < 2) return BAD_REQUEST;
   replace_descriptors();
   int signals = reset_signals();
   require(signals >= 0);
   /* A network filter outlives its VM. If the daemon is process 1, nobody else would reap it. */
   prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
-  const char *name = listen_for_channels();
-  require(name != 0);
-  report("ready %s\n", name);
+  int file = listen_for_channels(words + 1);
+  require(file >= 0);
+  report("ready %d\n", file);
+  int thread = accept_thread();
+  if (thread < 0 || dup3(thread, CONTROL_FD, O_CLOEXEC) < 0) return 1;
+  close(thread);
   for (;;) {
     struct pollfd polled[MAX_CHANNELS + 3] = {{CONTROL_FD, POLLIN, 0}, {signals, POLLIN, 0}};
     if (poll(polled, 2 + poll_channels(polled + 2), -1) < 0 && errno != EINTR) return 1;

@@ -18,8 +18,10 @@ void report(const char *format, ...) __attribute__((format(printf, 1, 2)));
 
 /* channels.c: the client has at most 64 connections that wait for their requests. */
 enum { MAX_CHANNELS = 128 };
-/* Returns the socket's abstract name without the leading zero, or 0 with errno. */
-const char *listen_for_channels(void);
+/* Returns a descriptor that refers to the socket's file, or -1 with errno. */
+int listen_for_channels(char **folders);
+/* Returns the daemon's first connection, or -1 if none comes in time. */
+int accept_thread(void);
 /* Fills in the listener and the waiting connections, and returns their number. */
 int poll_channels(struct pollfd polled[MAX_CHANNELS + 1]);
 /* Closes the connections that the client has given up, and accepts new ones. */

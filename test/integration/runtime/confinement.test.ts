@@ -5,11 +5,10 @@
 import { execFileSync, spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
-import { connect, createServer, type AddressInfo } from "node:net";
+import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
-import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { getSystemErrorName } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
@@ -169,15 +168,18 @@ describe("the launcher", () => {
     expect(run("extents", "rootfs")).toEqual({ status: 0, stdout: "0 7\n", stderr: "" });
   });
 
-  test("sends a connection through its channel", async () => {
-    const child = spawn(underTest.launcher, ["send", "admin.sock"], {
+  test("sends a connection to the socket for which it relays", async () => {
+    const monitor = createServer().listen(at("monitor.sock"));
+    onTestFinished(() => void monitor.close());
+    const child = spawn(underTest.launcher, ["relay", "monitor.sock", "admin.sock"], {
       cwd: root,
       env: SANITIZER_ENV,
-      stdio: ["ignore", "ignore", "inherit", "pipe"],
+      stdio: ["pipe", "ignore", "inherit"],
     });
-    const sent = text(child.stdio[3] as Readable);
+    child.stdin.end("command");
+    const sent = once(monitor, "connection").then(([socket]) => text(socket as Socket));
     await Promise.all([once(child, "exit"), once(servers.admin, "connection")]);
-    expect([child.exitCode, await sent]).toEqual([0, " "]);
+    expect([child.exitCode, await sent]).toEqual([0, " command"]);
   });
 
   test.each([

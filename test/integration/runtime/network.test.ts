@@ -238,6 +238,18 @@ test("a guest is cut off when its filter ends, until it gets rules again", async
   expect(await reached("dead", SERVERS)).toEqual(SERVERS.slice(0, 2));
 });
 
+test("the next daemon replaces an ended filter too, through its spawner", async () => {
+  await start("adopted", { deny_out: ["203.0.113.9"] });
+  await lab.reopen();
+  process.kill(filtersOf("adopted")[0]!, "SIGKILL");
+  expect(await reached("adopted", [SERVERS[0]!])).toEqual([]);
+  await lab.change("adopted", { deny_out: ["203.0.113.9"] });
+  expect(await reached("adopted", SERVERS)).toEqual(SERVERS.slice(0, 2));
+  const status = readFileSync(`/proc/${filtersOf("adopted")[0]}/status`, "utf8");
+  const parent = /^PPid:\t(\d+)/m.exec(status)![1];
+  expect(readFileSync(`/proc/${parent}/comm`, "utf8")).toMatch(/^spawner/);
+});
+
 test("a filter ends with its guest", async () => {
   await start("brief", { deny_out: ["203.0.113.9"] });
   const [filter] = filtersOf("brief");

@@ -1,11 +1,14 @@
-/** A confined QEMU gets files through its second control channel. */
+/** A confined QEMU gets files and connections through its second control channel. */
+import { ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { VM_FDS, VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { passFile } from "../../../src/daemon/runtime/qemu/pass-file.ts";
+import { passConnection, passFile } from "../../../src/daemon/runtime/qemu/pass-file.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
 import { realClock } from "../../support/real-clock.ts";
@@ -31,7 +34,7 @@ async function startQemu() {
   await qmp.execute("qmp_capabilities");
   const file = join(root, "image");
   writeFileSync(file, Buffer.alloc(4_096));
-  return { dir, qmp, file };
+  return { root, dir, qmp, file, vm };
 }
 
 test("QEMU keeps passed files when the channel has closed, which is then free again", async () => {
@@ -53,4 +56,44 @@ test("a missing file or socket fails with its name", async () => {
   rmSync(join(dir, VM_FILES.qmp));
   await expect(passFile(dir, file, realClock)).rejects.toThrow("control channel was closed");
   expect(readFileSync(join(dir, VM_FILES.log), "utf8")).toContain("launcher: qmp.sock: No such");
+});
+
+describe.each(["own", "adopted"])("a connection for an %s VM", (kind) => {
+  async function start() {
+    const { root, dir, vm, qmp: first } = await startQemu();
+    const qmp = kind === "own" ? first : await Qmp.open(join(dir, VM_FILES.qmp), realClock);
+    const server = createServer().listen(join(root, "peer.sock"));
+    onTestFinished(() => void server.close());
+    await once(server, "listening");
+    const pass = (socket: string, use: (second: Qmp) => Promise<unknown>) =>
+      passConnection(qmp, { dir, socket, fdname: "peer" }, realClock, use);
+    return { vm, qmp, server, pass };
+  }
+
+  test("arrives without a fork of the daemon, and costs the VM no command or event", async () => {
+    const { qmp, server, pass } = await start();
+    const forks = vi.spyOn(ChildProcess.prototype as unknown as { spawn(): void }, "spawn");
+    onTestFinished(() => forks.mockRestore());
+    const accepted = once(server, "connection");
+    const events: string[] = [];
+    qmp.onEvent(({ event }) => void events.push(event));
+    const commands = [qmp.execute("query-name")];
+    await pass("../peer.sock", async (second) => {
+      commands.push(qmp.execute("query-name"));
+      await second.execute("netdev_add", { type: "socket", id: "peer", fd: "peer" });
+      await second.execute("stop");
+    });
+    await Promise.all([accepted, ...commands, qmp.execute("cont")]);
+    expect(await qmp.monitor("info network")).toContain("peer:");
+    expect(events).toEqual(["STOP", "RESUME"]);
+    expect(forks).not.toHaveBeenCalled();
+  });
+
+  test("that fails leaves the VM under control, and the VM's end is noticed", async () => {
+    const { vm, qmp, pass } = await start();
+    await expect(pass("missing.sock", () => Promise.resolve())).rejects.toThrow("was closed");
+    expect(await qmp.execute("query-status")).toMatchObject({ running: true });
+    await pass("../peer.sock", () => endProcess(vm.id, realClock));
+    await expect.poll(() => qmp.closed.aborted).toBe(true);
+  });
 });

@@ -12,6 +12,7 @@ import {
   type Child,
   type SpawnRequest,
 } from "../../../src/daemon/runtime/qemu/spawner-process.ts";
+import { startSpawner as startProgram } from "../../../src/daemon/runtime/qemu/spawner-start.ts";
 import { spawnDetached } from "../../../src/daemon/runtime/qemu/spawner.ts";
 import type { Clock } from "../../../src/domain/index.ts";
 import { underTest } from "../../support/native.ts";
@@ -47,8 +48,12 @@ async function expectEcho({ channels: [input, output] }: Child, line: string) {
 }
 
 /** Starts a spawner, and a `cat` in it, by which its pid is known. */
-async function startSpawner(clock: Clock = realClock, program = underTest.spawner) {
-  const spawner = new SpawnerProcess(program, clock);
+async function startSpawner(
+  clock: Clock = realClock,
+  program = underTest.spawner,
+  folders = [cwd],
+) {
+  const spawner = new SpawnerProcess(startProgram(folders, program), clock);
   const spawn = async (request: SpawnRequest) => {
     const child = await spawner.spawn(request);
     onTestFinished(() => endProcess(child.id, realClock));
@@ -75,7 +80,7 @@ describe("a new process", () => {
 
   test("inherits neither descriptors nor ignored signals from the daemon", async () => {
     const wrapper = join(cwd, "wrapper");
-    const script = `trap '' HUP PIPE CHLD 40; exec '${underTest.spawner}' 5<"$0" 8<"$0" 30<"$0"`;
+    const script = `trap '' HUP PIPE CHLD 40; exec '${underTest.spawner}' "$@" 5<"$0" 8<"$0" 30<"$0"`;
     fs.writeFileSync(wrapper, `#!/bin/bash\n${script}\n`, { mode: 0o700 });
     const { cat } = await startSpawner(realClock, wrapper);
     await expectEcho(cat, "it runs");
@@ -144,8 +149,8 @@ test.each<[string, Partial<SpawnRequest>]>([
       fs.statSync(`/proc/${pid}/fd/${fd}`, { throwIfNoEntry: false })?.isSocket(),
     ).length;
   await expect(spawn({ ...CAT, ...change })).rejects.toThrow(message);
-  // Its listener, and its connection to this thread.
-  await expect.poll(countSockets).toBe(2);
+  // Its listener, that listener's file, and its connection to this thread.
+  await expect.poll(countSockets).toBe(3);
   await expectEcho(await spawn(CAT), "the next one runs");
 });
 
@@ -158,16 +163,29 @@ test("a spawner without free descriptors refuses starts, and recovers", async ()
   await expectEcho(await spawn(CAT), "it runs");
 });
 
-test("a spawner closes the connections of other processes", async () => {
-  const { spawn, pid } = await startSpawner();
+function findSocketFile(pid: number): string {
+  const paths = listDescriptors(pid).map((fd) => `/proc/${pid}/fd/${fd}`);
+  const isFile = (path: string) =>
+    fs.statSync(path, { throwIfNoEntry: false })?.nlink === 0 && fs.statSync(path).isSocket();
+  return paths.find(isFile)!;
+}
+
+test("a spawner's socket has no name that other users could connect to", async () => {
+  const folder = fs.mkdtempSync(join(cwd, "socket-"));
+  const { pid } = await startSpawner(realClock, underTest.spawner, [join(cwd, "absent"), folder]);
+  const file = findSocketFile(pid);
+  expect(fs.readlinkSync(file)).toMatch(new RegExp(`^${folder}/.+ \\(deleted\\)$`));
+  expect([fs.statSync(file).mode & 0o077, fs.readdirSync(folder)]).toEqual([0, []]);
   const inodes = listDescriptors(pid).map((fd) =>
     String(fs.statSync(`/proc/${pid}/fd/${fd}`, { throwIfNoEntry: false })?.ino),
   );
-  const sockets = fs
-    .readFileSync("/proc/net/unix", "utf8")
-    .matchAll(/ (\d+) @(templatecenter-\w+)/g);
-  const name = [...sockets].find(([, inode]) => inodes.includes(inode!))![2]!;
-  const script = `net.connect("\\0${name}", () => console.log("connected")).resume()`;
+  const abstract = fs.readFileSync("/proc/net/unix", "utf8").matchAll(/ (\d+) @/g);
+  expect([...abstract].filter(([, inode]) => inodes.includes(inode!))).toEqual([]);
+});
+
+test("a spawner closes the connections of its user's other processes", async () => {
+  const { spawn, pid } = await startSpawner();
+  const script = `net.connect("${findSocketFile(pid)}", () => console.log("connected")).resume()`;
   const { status, stdout } = spawnSync(process.execPath, ["-e", script], {
     timeout: scaled(60_000),
   });
@@ -175,8 +193,11 @@ test("a spawner closes the connections of other processes", async () => {
   await expectEcho(await spawn(CAT), "it runs");
 });
 
-test("a spawner that cannot be run fails the start", async () => {
-  const spawner = new SpawnerProcess(join(cwd, "missing"), realClock);
+test.each([
+  ["cannot be run", cwd, join(cwd, "missing")],
+  ["has no folder for its socket", join(cwd, "missing"), underTest.spawner],
+])("a spawner that %s fails the start", async (_, folder, program) => {
+  const spawner = new SpawnerProcess(startProgram([folder], program), realClock);
   await expect(spawner.spawn(CAT)).rejects.toThrow(/^the spawner cannot be run: .*ENOENT/);
   expect(spawner.isRunning).toBe(false);
 });

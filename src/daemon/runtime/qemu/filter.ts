@@ -5,7 +5,8 @@ import { connectUnix } from "../agent/unix-socket.ts";
 import { FilterConnection } from "../network/filter-connection.ts";
 import type { NodeRules } from "../network/node-rules.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
-import { addFilter, canHaveFilter, CONTROL_SOCKET, formatPolicy } from "./network.ts";
+import { addFilter } from "./add-filter.ts";
+import { canHaveFilter, CONTROL_SOCKET, formatPolicy } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
 
 /** Refusals that are kept until somebody listens. */
@@ -77,7 +78,7 @@ export class VmFilter {
       throw new AppError("driver_unsupported", what);
     }
     const forwards = ports.map((port) => `port ${port}\n`).join("");
-    await addFilter(this.#qmp, dir, this.#nodeRules.text + rules + forwards);
+    await addFilter(this.#qmp, dir, this.#nodeRules.text + rules + forwards, this.#clock);
     await this.connect(dir);
   }
 }

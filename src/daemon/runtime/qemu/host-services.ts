@@ -7,6 +7,7 @@ import type { ProxyAddress } from "../network/node-rules.ts";
 import type { VmResources } from "../vm/cgroups/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import type { QemuHosts } from "./hosts.ts";
+import { startSpawner } from "./spawner-start.ts";
 import type { TrialSource } from "./tried-qemus.ts";
 
 /** What the main thread reports to a worker. */
@@ -63,6 +64,7 @@ export function createHostServices(
   });
   return {
     trials: createTrialSource(hosts),
+    startSpawner: (folders: readonly string[]) => startSpawner(folders),
     cgroups,
     release,
     reserveCgroup(resources: VmResources) {

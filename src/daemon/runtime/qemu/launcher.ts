@@ -1,10 +1,8 @@
 /** Builds the command lines of the launcher (native/host/launcher), and runs its small commands. */
-import { execFile, spawn } from "node:child_process";
-import { once } from "node:events";
+import { execFile } from "node:child_process";
 import { realpath } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import type { Duplex } from "node:stream";
-import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { z } from "zod";
 import type { Extent } from "../../../domain/index.ts";
@@ -124,39 +122,26 @@ export async function listExtents(path: string): Promise<Extent[]> {
   }));
 }
 
-/**
- * Connects to a Unix socket, and sends the descriptor through `channel`, which is a Unix socket as
- * well. This forks the daemon, because only its own children can inherit `channel`.
- * @param name relative to `dir`
- */
-export async function sendConnection(channel: Duplex, dir: string, name: string): Promise<void> {
-  const child = spawn(LAUNCHER, ["send", name], {
-    cwd: dir,
-    env: {},
-    stdio: ["ignore", "ignore", "pipe", channel],
-  });
-  // Node.js pauses a stream that it passes to a child.
-  channel.resume();
-  const output = child.stderr === null ? "" : text(child.stderr).catch(() => "");
-  const [code] = (await once(child, "exit")) as [number | null];
-  if (code !== 0) throw new Error(`${name} could not be passed to QEMU: ${(await output).trim()}`);
-}
+/** A file for reading, or a connection to a Unix socket. */
+export type Passed = { readonly file: string } | { readonly socket: string };
 
 /**
- * Connects to a Unix socket, and sends a descriptor for reading a file before anything else.
- * @param socket relative to `dir`, like `log`, which gets the reason if the connection fails
+ * Connects to a Unix socket, and sends a descriptor before anything else.
+ * @param socket relative to `dir`, like `log`, which gets the reason if a connection fails
  * @throws Error when the file cannot be opened
  */
-export async function connectWithFile(
+export async function connectWithDescriptor(
   dir: string,
-  { socket, log, file }: { socket: string; log: string; file: string },
+  { socket, log }: { socket: string; log: string },
+  passed: Passed,
 ): Promise<Duplex> {
+  const output = { append: log };
   const { channels } = await spawnDetached({
     program: LAUNCHER,
-    args: ["relay", socket],
+    args: ["relay", socket, ...("socket" in passed ? [passed.socket] : [])],
     cwd: dir,
     env: {},
-    descriptors: ["channel", { append: log }, { append: log }, { read: file }],
+    descriptors: ["channel", output, output, "file" in passed ? { read: passed.file } : "closed"],
   });
   return channels[0] as Duplex;
 }

@@ -23,6 +23,7 @@ import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./disk-limits.ts";
 import { writeFirmware } from "./firmware.ts";
 import { withFilter } from "./network.ts";
+import { passConnection } from "./pass-file.ts";
 import { Qmp } from "./qmp.ts";
 import { assertReadOnly } from "./shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
@@ -256,9 +257,11 @@ export async function saveState(
     await suspendGuest(qmp, clock, hold);
     const saved = migrationEnd(qmp, options);
     receiver = await receiveState(dir);
-    await qmp.passConnection("state", dir, VM_FILES.incoming);
-    await qmp.execute("migrate", { uri: "fd:state" });
-    if (!(await saved)) throw new Error("QEMU's migration failed");
+    const passed = { dir, socket: VM_FILES.incoming, fdname: "state" };
+    await passConnection(qmp, passed, clock, async (second) => {
+      await second.execute("migrate", { uri: "fd:state" });
+      if (!(await saved)) throw new Error("QEMU's migration failed");
+    });
     await receiver.written;
   } catch (cause) {
     if (signal.aborted) throw signal.reason;

@@ -5,15 +5,14 @@
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { execa } from "execa";
-import { ALL_TRAFFIC, AppError } from "../../../domain/index.ts";
+import { ALL_TRAFFIC } from "../../../domain/index.ts";
 import { findProgram } from "../../host/architecture.ts";
 import { formatGuestRules } from "../network/filter-rules.ts";
 import { formatNameServers } from "../network/name-servers.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
 import type { Qmp } from "./qmp.ts";
 
-const PROGRAM = findProgram("netfilter");
+export const FILTER_PROGRAM = findProgram("netfilter");
 /** Gives forwarded ports a long backlog, and a mark by which filters recognize them. */
 const LISTEN_SHIM = findProgram("listen-shim.so");
 /** Sockets of a filter in its VM's folder; the first two exist only until QEMU has come. */
@@ -25,13 +24,12 @@ const SOCKETS = {
 export const CONTROL_SOCKET = SOCKETS.control;
 const CARD = "card";
 /** Joins the hub of the card with the user-mode network. */
-const WIRE = "wire";
-/** A port of the card's hub that leads nowhere, and so discards packets. */
-const DISCARD = "discard";
+export const WIRE = "wire";
 /** Rules for a filter that starts with its VM, which removes the file. */
 const RULES_FILE = "net-rules";
-/** Ends the commands with which a filter starts. */
-const START = "start\n";
+
+/** Completes the commands with which a filter starts. */
+export const toFirstCommands = (rules: string): string => `${rules}${formatNameServers()}start\n`;
 
 export interface VmNetwork {
   readonly guestPorts: readonly number[];
@@ -68,11 +66,11 @@ export const toVmNetwork = (
 });
 
 /** A filter's ends of the hubs, by the number of the hub. */
-const ENDS = [
+export const ENDS = [
   { id: "filter-guest", socket: SOCKETS.guest, fd: 10 },
   { id: "filter-host", socket: SOCKETS.host, fd: 11 },
 ] as const;
-const hubPort = (id: string): string => `${id}-port`;
+export const hubPort = (id: string): string => `${id}-port`;
 
 export function networkArguments({ guestPorts, isolated, rules }: VmNetwork): string[] {
   // With port 0 the system picks a free port, and no other process can take it in between.
@@ -103,63 +101,8 @@ export async function withFilter(
   rules: string | undefined,
 ): Promise<readonly [program: string, args: readonly string[]]> {
   if (rules === undefined) return command;
-  await writeFile(join(dir, RULES_FILE), rules + formatNameServers() + START, { mode: 0o640 });
-  return [PROGRAM, [LISTEN_SHIM, command[0], ...command[1]]];
-}
-
-/**
- * Starts a filter in the folder of a running VM, and puts it between the guest and its network.
- * @throws AppError driver_unavailable
- */
-export async function addFilter(qmp: Qmp, dir: string, text: string): Promise<void> {
-  const child = execa(PROGRAM, [], {
-    cwd: dir,
-    detached: true,
-    cleanup: false,
-    reject: false,
-    buffer: false,
-    extendEnv: false,
-    stdio: ["pipe", "pipe", "ignore"],
-  });
-  const { stdin, stdout } = child;
-  try {
-    for (const stream of [stdin, stdout]) stream.on("error", () => undefined);
-    stdin.write(text + formatNameServers() + START);
-    const ready = new Promise((resolve) => stdout.once("data", resolve));
-    const ended = child.then(({ message = "it ended" }) => {
-      throw new AppError("driver_unavailable", `the network filter did not start: ${message}`);
-    });
-    await Promise.race([ready, ended]);
-    ended.catch(() => undefined);
-    child.unref();
-    await connectFilter(qmp, dir);
-  } finally {
-    // Ends the filter unless QEMU is connected.
-    stdin.destroy();
-    stdout.destroy();
-  }
-}
-
-async function connectFilter(qmp: Qmp, dir: string): Promise<void> {
-  // QEMU queues a packet that no port of the hub can take, and the card sends nothing more until
-  // that queue is flushed, which a new port does not do. A failed attempt may have left this port.
-  const discard = { type: "hubport", id: DISCARD, hubid: 0 };
-  await qmp.execute("netdev_add", discard).catch(() => undefined);
-  // Cuts the guest off first. Only some of these exist.
-  for (const id of [WIRE, ...ENDS.flatMap((end) => [hubPort(end.id), end.id])]) {
-    await qmp.execute("netdev_del", { id }).catch(() => undefined);
-  }
-  const addPort = (id: string, hubid: number, netdev: string) =>
-    qmp.execute("netdev_add", { type: "hubport", id, hubid, netdev });
-  // Before the filter's ends, because the queue of this hub would stop the filter likewise.
-  await addPort(WIRE, 1, "net");
-  for (const [hub, { id, socket }] of ENDS.entries()) {
-    await qmp.passConnection(id, dir, socket);
-    // Has the frames of `stream`, which does not find a descriptor by its name in all versions.
-    await qmp.execute("netdev_add", { type: "socket", id, fd: id });
-    await addPort(hubPort(id), hub, id);
-  }
-  await qmp.execute("netdev_del", { id: DISCARD });
+  await writeFile(join(dir, RULES_FILE), toFirstCommands(rules), { mode: 0o640 });
+  return [FILTER_PROGRAM, [LISTEN_SHIM, command[0], ...command[1]]];
 }
 
 /** False for a VM of the first release, whose card is joined to the network without a hub. */

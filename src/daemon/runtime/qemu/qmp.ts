@@ -6,7 +6,6 @@ import type { Duplex } from "node:stream";
 import { z } from "zod";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
-import { sendConnection } from "./launcher.ts";
 
 export interface QmpEvent {
   readonly event: string;
@@ -40,7 +39,12 @@ const failed = (message: string, cause?: unknown): AppError =>
   new AppError("driver_unavailable", message, { cause });
 
 export class Qmp {
-  readonly #stream: Duplex;
+  #stream: Duplex;
+  /** Whether the stream is a connection to QEMU's socket, which serves one client at a time. */
+  #hasSocket = false;
+  #isLent = false;
+  /** Commands that wait while the socket is lent. Undefined at other times. */
+  #waiting: string[] | undefined;
   readonly #clock: Clock;
   readonly #pending = new Map<number, Pending>();
   readonly #listeners = new Set<(event: QmpEvent) => void>();
@@ -51,17 +55,25 @@ export class Qmp {
   constructor(stream: Duplex, clock: Clock) {
     this.#stream = stream;
     this.#clock = clock;
+    this.#listen(stream);
+  }
+
+  #listen(stream: Duplex): void {
+    const onEnd = (error?: Error) => {
+      if (stream === this.#stream && !this.#isLent) this.#end(error);
+    };
     stream.setEncoding("utf8");
-    stream.on("data", (text: string) => this.#read(text));
-    stream.on("error", (error) => this.#end(error));
-    stream.on("close", () => this.#end());
-    stream.on("end", () => this.#end());
-    if (stream.destroyed) this.#end(stream.errored ?? undefined);
+    stream.on("data", (text: string) => stream === this.#stream && this.#read(text));
+    stream.on("error", onEnd);
+    stream.on("close", () => onEnd());
+    stream.on("end", onEnd);
+    if (stream.destroyed) onEnd(stream.errored ?? undefined);
   }
 
   /** Connects to a control socket with a path of any length, and leaves negotiation mode. */
   static async open(path: string, clock: Clock, options: { signal?: AbortSignal } = {}) {
     const qmp = new Qmp(await connectUnix(path), clock);
+    qmp.#hasSocket = true;
     try {
       await qmp.execute("qmp_capabilities", {}, options);
       return qmp;
@@ -83,7 +95,9 @@ export class Qmp {
         resolve: settle.resolve,
         reject: (cause) => settle.reject(failed(`QEMU refused ${command}`, cause)),
       });
-      this.#stream.write(`${JSON.stringify({ execute: command, arguments: args, id })}\n`);
+      const line = `${JSON.stringify({ execute: command, arguments: args, id })}\n`;
+      if (this.#waiting === undefined) this.#stream.write(line);
+      else this.#waiting.push(line);
       return () => this.#pending.delete(id);
     });
     return response;
@@ -97,13 +111,39 @@ export class Qmp {
   }
 
   /**
-   * Gives QEMU a connection to a Unix socket in `dir`, which it cannot make itself. Later commands
-   * name the descriptor by `fdname`. Calls must not overlap.
+   * Runs work that connects to QEMU's socket at `path`. If this client has that socket, it leaves
+   * it meanwhile, and its commands wait. Calls must not overlap.
+   * @param work passes on the events that it gets
    */
-  async passConnection(fdname: string, dir: string, socket: string): Promise<void> {
-    this.#closed.signal.throwIfAborted();
-    await sendConnection(this.#stream, dir, socket);
-    await this.execute("getfd", { fdname });
+  async lendSocket<T>(
+    path: string,
+    work: (onEvent: (event: QmpEvent) => void) => Promise<T>,
+  ): Promise<T> {
+    if (!this.#hasSocket) return work(() => undefined);
+    // QEMU responds in order, so no earlier command loses its response.
+    const last = this.execute("query-status");
+    this.#waiting = [];
+    try {
+      await last;
+      this.#isLent = true;
+      this.#stream.end();
+      return await work((event) => this.#emit(event));
+    } finally {
+      await this.#reconnect(path);
+    }
+  }
+
+  async #reconnect(path: string): Promise<void> {
+    const stream = await connectUnix(path).catch((error: unknown) => this.#end(error));
+    if (stream === undefined || this.#closed.signal.aborted) return void stream?.destroy();
+    const waiting = this.#waiting ?? [];
+    this.#stream.destroy();
+    this.#stream = stream;
+    this.#buffer = "";
+    this.#waiting = undefined;
+    this.#isLent = false;
+    this.#listen(stream);
+    stream.write([`${JSON.stringify({ execute: "qmp_capabilities" })}\n`, ...waiting].join(""));
   }
 
   /** Resolves with the first matching event. Call this before triggering the event. */
@@ -193,13 +233,15 @@ export class Qmp {
     if (message.event !== undefined) {
       const { seconds = 0, microseconds = 0 } = message.timestamp;
       const at = seconds * 1_000 + microseconds / 1_000;
-      const event = { event: message.event, data: message.data, at };
-      for (const listener of [...this.#listeners]) listener(event);
-      return;
+      return this.#emit({ event: message.event, data: message.data, at });
     }
     const pending = this.#pending.get(Number(message.id));
     if (message.error === undefined) pending?.resolve(message.return);
     else pending?.reject(new Error(message.error.desc));
+  }
+
+  #emit(event: QmpEvent): void {
+    for (const listener of [...this.#listeners]) listener(event);
   }
 
   #end(cause?: unknown): void {

@@ -1,10 +1,9 @@
-/** Runs one spawner, and speaks its protocol (native/host/spawner/main.c). */
-import { spawn, type ChildProcess } from "node:child_process";
+/** Speaks the protocol of one spawner (native/host/spawner/main.c). */
 import { connect, type Socket } from "node:net";
 import { resolve as resolvePath } from "node:path";
-import { getSystemErrorMap } from "node:util";
 import { backoffMs, errorText, type Clock } from "../../../domain/index.ts";
 import { endProcess, isAliveSync, type ProcessId } from "../../host/process-id.ts";
+import { describeErrno, type SpawnerAddress } from "./spawner-start.ts";
 
 /** A channel is a Unix socket between the caller and the process. */
 export type Descriptor =
@@ -45,11 +44,6 @@ interface Running extends Pick<Child, "id" | "channels"> {
 /** A start takes a millisecond, unless the disk or the spawner stands still. */
 const START_TIMEOUT_MS = 60_000;
 const EXIT_CHECKS = { firstMs: 5, maxMs: 5_000 };
-
-function describeErrno(errno: string): string {
-  const [name, text] = getSystemErrorMap().get(-Number(errno)) ?? [`errno ${errno}`, "failed"];
-  return `${text} (${name})`;
-}
 
 function describeStep({ program, cwd, descriptors }: SpawnRequest, step: string): string {
   if (step === "exec") return program;
@@ -118,35 +112,38 @@ function pollForExit({ id, channels, onExit }: Running, clock: Clock): void {
 /** Keeps its thread alive only while a request is under way. */
 export class SpawnerProcess {
   readonly #clock: Clock;
-  readonly #process: ChildProcess;
-  /** Undefined if the daemon had no descriptors left for it. */
-  readonly #control: Socket | undefined;
+  /** Undefined until the spawner runs. */
+  #control: Socket | undefined;
   readonly #pending = new Map<number, Pending>();
   readonly #running = new Map<number, Running>();
-  readonly #address: Promise<string>;
-  #onReady: (address: string) => void = () => undefined;
+  /** Resolves with undefined if the spawner cannot be used. */
+  readonly #address: Promise<SpawnerAddress | undefined>;
   #failure: Error | undefined;
   #partialLine = "";
   #lastId = 0;
 
-  constructor(program: string, clock: Clock) {
+  constructor(started: Promise<SpawnerAddress>, clock: Clock) {
     this.#clock = clock;
-    this.#address = new Promise((resolve) => (this.#onReady = resolve));
-    // In its own session, it does not get the signals of the daemon's terminal.
-    this.#process = spawn(program, [], {
-      cwd: "/",
-      env: {},
-      detached: true,
-      stdio: ["ignore", "ignore", "ignore", "pipe"],
-    });
-    this.#process.on("error", (error) => this.#end(`cannot be run: ${error.message}`)).unref();
-    if (this.#process.pid === undefined) return;
-    this.#control = (this.#process.stdio[3] as Socket)
+    this.#address = started.then(
+      (address) => this.#connect(address),
+      (error: unknown) => void this.#end(`cannot be run: ${errorText(error)}`),
+    );
+  }
+
+  async #connect(address: SpawnerAddress): Promise<SpawnerAddress | undefined> {
+    if (this.#failure !== undefined) return undefined;
+    const control = (this.#control = connect(address.path))
       .setEncoding("latin1")
-      .on("data", (text: string) => this.#read(text))
-      .on("error", () => undefined)
-      .on("close", () => this.#end("has ended"))
-      .unref();
+      .on("data", (text: string) => this.#read(text));
+    if (this.#pending.size === 0) control.unref();
+    const isConnected = await new Promise((resolve) => {
+      control.once("connect", () => resolve(true)).once("close", () => resolve(false));
+      control.on("close", () => this.#end("has ended"));
+      control.on("error", (error: NodeJS.ErrnoException) => {
+        if (error.syscall === "connect") this.#end(`cannot be reached: ${error.message}`);
+      });
+    });
+    return isConnected === true ? address : undefined;
   }
 
   get isRunning(): boolean {
@@ -158,23 +155,19 @@ export class SpawnerProcess {
       if (this.#failure !== undefined) throw this.#failure;
       const id = (this.#lastId = (this.#lastId + 1) >>> 0);
       const bytes = encodeRequest(id, request);
-      const timer = this.#clock.after(START_TIMEOUT_MS, () =>
-        this.#end(`did not respond within ${START_TIMEOUT_MS} ms`),
-      );
+      const timer = this.#clock.after(START_TIMEOUT_MS, () => this.#kill());
       this.#pending.set(id, { request, channels: [], resolve, reject, timer });
       this.#control?.ref();
       this.#send(id, bytes).catch((error: unknown) => {
-        // The message of a failed connection has the address, with its null byte.
-        const reason = (error as NodeJS.ErrnoException).code ?? errorText(error);
-        this.#fail(id, new Error(`the spawner cannot be reached: ${reason}`));
+        this.#fail(id, new Error(`the spawner cannot be reached: ${errorText(error)}`));
       });
     });
   }
 
   async #send(id: number, bytes: Buffer): Promise<void> {
-    const path = await this.#address;
+    const { path } = (await this.#address) ?? {};
     const pending = this.#pending.get(id);
-    if (pending === undefined) return;
+    if (pending === undefined || path === undefined) return;
     const labels = pending.request.descriptors.flatMap((descriptor, fd) => {
       if (descriptor !== "channel") return [];
       const channel = connect({ path });
@@ -192,9 +185,7 @@ export class SpawnerProcess {
       const [event, subject = "", first = "", second = ""] = line.split(" ");
       const number = Number(subject);
       const pending = this.#pending.get(number);
-      if (event === "ready") this.#onReady(`\0${subject}`);
-      else if (event === "broken") this.#end(`cannot be run: ${describeErrno(subject)}`);
-      else if (event === "exited") this.#running.get(number)?.onExit();
+      if (event === "exited") this.#running.get(number)?.onExit();
       else if (pending === undefined) continue;
       else if (event === "forked") pending.process = { pid: Number(first), startTicks: second };
       else if (event === "started") this.#succeed(number, pending);
@@ -239,10 +230,20 @@ export class SpawnerProcess {
     else endProcess(pending.process, this.#clock).then(reject, reject);
   }
 
+  /** A spawner that is not ready yet ends by itself, because nobody connects to it. */
+  #kill(): void {
+    const isConnected = this.#control?.readyState === "open";
+    this.#end(`did not respond within ${START_TIMEOUT_MS} ms`);
+    // While its connection is open, no other process has its pid.
+    if (isConnected)
+      this.#address
+        .then((address) => address && process.kill(address.pid, "SIGKILL"))
+        .catch(() => undefined);
+  }
+
   #end(reason: string): void {
     if (this.#failure !== undefined) return;
     this.#failure = new Error(`the spawner ${reason}`);
-    if (this.#control !== undefined) this.#process.kill("SIGKILL");
     this.#control?.destroy();
     for (const id of this.#pending.keys()) this.#fail(id, this.#failure);
     for (const running of this.#running.values()) pollForExit(running, this.#clock);

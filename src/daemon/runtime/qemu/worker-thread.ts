@@ -5,7 +5,9 @@ import { realClock as clock } from "../../../system/clock.ts";
 import { createBulk } from "../../host/bulk/bulk.ts";
 import { skipHoles } from "../../host/bulk/skip-holes.ts";
 import { realRandom as random } from "../../host/effects/random.ts";
+import type { HostServices } from "./host-services.ts";
 import { listExtents } from "./launcher.ts";
+import { delegateSpawnerStart } from "./spawner.ts";
 import { serveWorker, type QemuWorkerSetup } from "./worker.ts";
 
 // The driver's signal has a listener for each operation under way.
@@ -15,4 +17,6 @@ const { port, setup } = workerData as { port: MessagePort; setup: QemuWorkerSetu
 // Each worker hashes in a thread of its own, so that saves do not wait for each other.
 const { hashChunks, ...bulk } = createBulk(clock);
 const readManifest = skipHoles(bulk.readManifest, listExtents);
-serveWorker(port, setup, { clock, random, hashChunks, readManifest, listExtents });
+const link = serveWorker(port, setup, { clock, random, hashChunks, readManifest, listExtents });
+const { host } = link.connect<{ host: HostServices }>();
+delegateSpawnerStart((folders) => host.startSpawner(folders));
