@@ -88,7 +88,7 @@ function routeStarts(
         const ids = input.copies.map(({ sandboxId }) => sandboxId);
         const moved = ids.filter((id) => assignments.move(id, worker));
         const held = ids.map((id) => assignments.hold(id, () => worker));
-        followers.resume((id) => moved.includes(id)).catch(() => undefined);
+        followers.resume((id) => moved.includes(id));
         return driver.fork(input, options).finally(() => held.forEach(({ release }) => release()));
       }),
   };

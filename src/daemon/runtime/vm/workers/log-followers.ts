@@ -1,5 +1,12 @@
 /** Follows the logs of sandboxes, without a gap or a repetition when their worker changes. */
-import { splitLog, type Clock, type LogPart, type LogTail } from "../../../../domain/index.ts";
+import {
+  backoffMs,
+  splitLog,
+  type Clock,
+  type Log,
+  type LogPart,
+  type LogTail,
+} from "../../../../domain/index.ts";
 import { expose } from "../../../host/threads/remote.ts";
 import type { Assignments } from "./assignments.ts";
 
@@ -10,24 +17,40 @@ interface Follower {
   position: number;
   /** Ends the present subscription. */
   unsubscribe: () => void;
+  /** Counts the changes of its worker. Each ends the attempts to continue after the last one. */
+  changes: number;
 }
+
+interface FollowerDeps {
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly closing: AbortSignal;
+}
+
+const RETRY = { firstMs: 100, maxMs: 10_000 };
 
 const findEnd = ({ position, bytes }: LogPart): number => position + bytes.length;
 
 export class LogFollowers {
-  readonly #assignments: Assignments;
-  readonly #clock: Clock;
+  readonly #assignments: Pick<Assignments, "hold" | "use">;
+  readonly #deps: FollowerDeps;
   readonly #followers = new Set<Follower>();
   #lastId = 0;
 
-  constructor(assignments: Assignments, clock: Clock) {
+  constructor(assignments: Pick<Assignments, "hold" | "use">, deps: FollowerDeps) {
     this.#assignments = assignments;
-    this.#clock = clock;
+    this.#deps = deps;
   }
 
   async follow(sandboxId: string, onPart: Follower["onPart"], signal?: AbortSignal) {
     const { release } = this.#assignments.hold(sandboxId);
-    const follower: Follower = { sandboxId, onPart, position: 0, unsubscribe: () => undefined };
+    const follower: Follower = {
+      sandboxId,
+      onPart,
+      position: 0,
+      changes: 0,
+      unsubscribe: () => undefined,
+    };
     const end = (): void => {
       if (!this.#followers.delete(follower)) return;
       follower.unsubscribe();
@@ -45,10 +68,26 @@ export class LogFollowers {
     }
   }
 
-  /** Continues in the worker that these sandboxes have now. */
-  async resume(isAffected: (sandboxId: string) => boolean): Promise<void> {
-    const affected = [...this.#followers].filter(({ sandboxId }) => isAffected(sandboxId));
-    await Promise.all(affected.map((follower) => this.#resume(follower)));
+  /** Continues in the worker that these sandboxes have now. No follower waits for another. */
+  resume(isAffected: (sandboxId: string) => boolean): void {
+    for (const follower of this.#followers)
+      if (isAffected(follower.sandboxId)) void this.#keepResuming(follower);
+  }
+
+  async #keepResuming(follower: Follower): Promise<void> {
+    const { clock, log, closing: signal } = this.#deps;
+    const change = ++follower.changes;
+    const isWanted = () =>
+      !signal.aborted && this.#followers.has(follower) && follower.changes === change;
+    for (let failures = 1; isWanted(); failures++) {
+      try {
+        return await this.#resume(follower);
+      } catch (err) {
+        const fields = { sandbox_id: follower.sandboxId, err };
+        if (failures === 1 && isWanted()) log.warn("a log cannot be followed again yet", fields);
+        await clock.sleep(backoffMs(RETRY, failures), { signal }).catch(() => undefined);
+      }
+    }
   }
 
   async #resume(follower: Follower): Promise<void> {
@@ -57,7 +96,7 @@ export class LogFollowers {
     let until = follower.position;
     const deliverNew = (part: LogPart): void => {
       if (part.position >= until) return this.#deliver(follower, part);
-      for (const { position, bytes, source, atMs } of splitLog(part, this.#clock.now())) {
+      for (const { position, bytes, source, atMs } of splitLog(part, this.#deps.clock.now())) {
         const rest = bytes.subarray(Math.max(0, until - position));
         const marks = [{ offset: 0, source, atMs }];
         if (rest.length > 0)
@@ -72,6 +111,7 @@ export class LogFollowers {
       // Positions may begin anew, as after a rollback.
       if (findEnd(part) >= until) until = 0;
     });
+    const { unsubscribe } = follower;
     try {
       while (until < findEnd(tail)) {
         const page = await this.#assignments.use(sandboxId, ({ driver }) =>
@@ -81,10 +121,13 @@ export class LogFollowers {
         deliverNew(page);
         until = findEnd(page);
       }
-    } finally {
-      waiting.forEach(deliverNew);
-      waiting = undefined;
+    } catch (error) {
+      // The parts that wait would leave a gap. The next attempt reads them again.
+      unsubscribe();
+      throw error;
     }
+    waiting.forEach(deliverNew);
+    waiting = undefined;
   }
 
   #subscribe(follower: Follower, onPart: Follower["onPart"]): Promise<LogTail> {

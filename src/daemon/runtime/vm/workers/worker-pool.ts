@@ -88,7 +88,11 @@ export class WorkerPool {
     this.workers = Array.from({ length: count }, (_, index) => new VmWorker(index, shared));
     this.assignments = new Assignments(sandboxesDir, this.workers);
     this.warm = new WarmShares(this.workers);
-    this.followers = new LogFollowers(this.assignments, clock);
+    this.followers = new LogFollowers(this.assignments, {
+      clock,
+      log,
+      closing: this.#closing.signal,
+    });
   }
 
   /** Runs work that concerns no sandbox. A further thread starts only if the others are busy. */
@@ -202,7 +206,7 @@ export class WorkerPool {
   async #recover(worker: VmWorker): Promise<void> {
     // The list repairs interrupted operations, and connects to the VMs.
     await worker.use(({ list }) => list());
-    await this.followers.resume((id) => worker.sandboxes.has(id));
+    this.followers.resume((id) => worker.sandboxes.has(id));
     await this.reap((name) => !isDriverWork(name));
     this.warm.refill(worker);
     for (const id of worker.sandboxes) this.listeners.onDiskChange(id);
