@@ -1,7 +1,9 @@
 /** Workers die in the middle of operations, and share what exists once on a node. */
-import { mkdir, readdir, rmdir } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdir, readFile, readdir, rmdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
+import { readVmRecord } from "../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { waitFor } from "../support/daemon.ts";
 import { getStatus } from "./setup/sleep-node.ts";
 import {
@@ -101,21 +103,38 @@ test("a pause, resume or sleep that is complete on the disk succeeds although it
   expect(await getStatus(sleeper)).toBe(200);
 });
 
-test("a start from the disk that a death interrupts leaves the sandbox stopped and whole", async () => {
-  await run("one");
-  await sh("one", "echo one >/word; sync");
-  await cli("sandbox", "stop", "--timeout", "0", "one");
+test("a start from the disk that a death interrupts leaves the sandbox whole, with its volumes", async () => {
+  await cli("volume", "create", "kept", "--size", "64MiB");
+  await run("one", { volumes: [{ name: "kept", path: "/data" }] });
+  await sh("one", "echo disk >/word; echo volume >/data/word; sync");
   const incoming = join(daemon.dataDir, "sandboxes/.incoming-move");
   await mkdir(incoming);
-  const { status } = await crashAfterRename(/sandboxes\/one$/, () =>
-    daemon.request("POST", "/v1/sandboxes/one/start", {}),
-  );
-  expect([status, (await get("one"))["status"]]).toEqual([503, "STOPPED"]);
+  for (const [end, begin] of [
+    [["stop", "--timeout", "0"], "start"],
+    [["pause", "--no-memory"], "resume"],
+  ] as const) {
+    await cli("sandbox", ...end, "one");
+    const started = await crashAfterRename(/sandboxes\/one$/, () => post(`/one/${begin}`));
+    expect(started["status"]).toBe("RUNNING");
+    expect(await sh("one", "cat /word /data/word")).toBe("disk\nvolume\n");
+  }
   // The folder of a transfer is not the dead worker's.
   await waitFor("the leftovers' removal", async () => (await listWorkFolders()).length <= 1);
   await rmdir(incoming);
-  await post("/one/start");
-  expect(await sh("one", "cat /word")).toBe("one\n");
+});
+
+test("the spawners of dead workers are reaped", async () => {
+  await runThree();
+  const findSpawner = async (id: string) => {
+    const record = await readVmRecord(join(daemon.dataDir, "sandboxes", id));
+    const status = await readFile(`/proc/${record!.process.pid}/status`, "utf8");
+    return `/proc/${/^PPid:\t(\d+)/m.exec(status)![1]}`;
+  };
+  const spawners = await Promise.all(IDS.map(findSpawner));
+  for (const one of spawners) expect(await readFile(`${one}/comm`, "utf8")).toMatch(/^spawner/);
+  await crashWorkers();
+  await waitFor("the spawners to be gone", () => !spawners.some((one) => existsSync(one)));
+  await Promise.all(IDS.map(expectWhole));
 });
 
 test("a start that a death interrupts is undone, and frees its id and its turn", async () => {

@@ -14,13 +14,7 @@ import {
 } from "../../../domain/index.ts";
 import type { AgentClient } from "../agent/agent-client.ts";
 import { volumesFrom } from "./folders/data-paths.ts";
-import {
-  endVm,
-  hasSavedMemory,
-  isPaused,
-  readVmRecord,
-  requireVmRecord,
-} from "./folders/vm-folder.ts";
+import { hasSavedMemory, isPaused, readVmRecord, requireVmRecord } from "./folders/vm-folder.ts";
 import type { Hypervisor } from "./hypervisor.ts";
 import { snapshotSandboxDisk } from "./operations/disk-snapshot.ts";
 import { forkGuest } from "./operations/fork.ts";
@@ -61,8 +55,6 @@ export interface VmDriver extends Required<
   isUnfiltered(sandboxId: string): boolean;
   /** Whether a folder, or the process in it, belongs to work in progress. */
   isInUse(dir: string, pid?: number): Promise<boolean>;
-  /** Ends a sandbox's VM, and keeps its disk. */
-  endVm(sandboxId: string): Promise<unknown>;
   /** Takes over sleeping sandboxes from an ended worker, before any later operation on them. */
   adoptSleepers(sandboxIds: readonly string[]): Promise<void>;
   /** Whether the process is the VM of one of this worker's sandboxes. */
@@ -191,7 +183,6 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
         (pid !== undefined && hypervisor.ownPids().includes(pid))
       );
     },
-    endVm: (id) => endVm(hypervisor, running.folder(id), deps.clock),
     adoptSleepers: (ids) => sleep.adoptAll(ids),
     hasVm: (pid) => running.known().some((id) => running.get(id)?.pid === pid),
     dropWarmVms: (dir) => starts.pool.drop(dir),

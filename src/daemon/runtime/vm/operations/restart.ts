@@ -17,6 +17,7 @@ import {
   getArchitecture,
   isAppError,
   toGuestSize,
+  untilAborted,
 } from "../../../../domain/index.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import { continueCommandLog } from "../../agent/command-log.ts";
@@ -52,11 +53,8 @@ interface Restart extends Omit<Resume, "record"> {
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
 }
 
-interface Restarted extends Replacement {
-  /** The guest's names for the drives of its volumes. */
-  readonly drives: readonly string[];
-  readonly areVolumesMounted: boolean;
-}
+/** A VM that has loaded its state, and is not the sandbox's yet. */
+type Started = [vm: PreparedVm, record: VmRecord, agent: Initialization["agent"]];
 
 /** Even under emulation on a busy host, the steps before the command take only seconds. */
 const COMMAND_START_MS = 120_000;
@@ -100,30 +98,15 @@ export async function restartSandbox(
         watchDisk,
       }),
     );
-    const { vm, sandbox, drives } = started;
+    const { sandbox } = started;
     vms.register(sandboxId, started);
     await vms.removeReplaced(sandboxId, swap.dirs);
     vms.noteDiskChange(sandbox);
-    if (volumes.length === 0 || started.areVolumesMounted) return sandbox;
-    const live = vms.live({ record: { ...disk.record, sandbox }, vm, agent: undefined, signal });
-    try {
-      await mountVolumes(
-        await live.connect(),
-        volumes,
-        drives,
-        isIdle ? toIdleGuest(guest) : guest,
-      );
-    } catch (error) {
-      // Unlike `remove`, this keeps the disk.
-      await vm.kill();
-      throw error;
-    }
-    await growOrWarn(live);
     return sandbox;
   });
 }
 
-async function restartGuest(restart: Restart): Promise<Restarted> {
+async function restartGuest(restart: Restart): Promise<Replacement> {
   const { deps, disk, bootDir, volumes } = restart;
   const began = deps.clock.monotonic();
   try {
@@ -137,22 +120,23 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
       sandbox: volumes.length === 0 ? rest : { ...rest, volumes },
       origin: { ...machine, ...files, versions: snapshot.versions },
     };
-    const drives = machine.volumeDrives;
     // Volumes without `mounts` come after the template's command, as at a start from its snapshot.
-    const areVolumesMounted = awaitsImage === true && hasMounts(volumes);
-    const onBase = { ...restart, volumes: areVolumesMounted ? volumes : [] };
+    const mountsFirst = awaitsImage === true && hasMounts(volumes);
+    const complete = async (...started: Started) => {
+      if (awaitsImage)
+        await startOnBase({ ...restart, volumes: mountsFirst ? volumes : [] }, ...started);
+      if (volumes.length > 0 && !mountsFirst) await mountAfterCommand(restart, ...started);
+    };
     const resumed = await resumeFrom(
       { ...restart, record },
       {
         dir: bootDir,
         failure: "could not be started, and is still stopped",
         prepare: continueCommandLog,
-        complete:
-          awaitsImage &&
-          ((...started) =>
-            startOnBase(onBase, ...started).catch((cause: unknown) => {
-              throw (failure = toStartError(restart, cause));
-            })),
+        complete: (...started) =>
+          complete(...started).catch((cause: unknown) => {
+            throw (failure = toStartError(restart, cause));
+          }),
       },
     ).catch((error: unknown) => {
       restart.signal.throwIfAborted();
@@ -160,19 +144,14 @@ async function restartGuest(restart: Restart): Promise<Restarted> {
     });
     const boot_ms = Math.round(deps.clock.monotonic() - began);
     const timings = { ...resumed.sandbox.timings, boot_ms };
-    return { ...resumed, sandbox: { ...resumed.sandbox, timings }, drives, areVolumesMounted };
+    return { ...resumed, sandbox: { ...resumed.sandbox, timings } };
   } finally {
     await rm(bootDir, { recursive: true, force: true }).catch(ignore);
   }
 }
 
 /** Resolves when the guest is as ready as after a boot. */
-async function startOnBase(
-  restart: Restart,
-  vm: PreparedVm,
-  record: VmRecord,
-  agent: Initialization["agent"],
-): Promise<void> {
+async function startOnBase(restart: Restart, ...[vm, record, agent]: Started): Promise<void> {
   if (agent === undefined) throw new Error("the base snapshot has no agent");
   const { connection } = agent;
   const { clock } = restart.deps;
@@ -227,6 +206,22 @@ async function startOnBase(
     endTurn?.();
     endWatch();
   }
+}
+
+/** Comes before the swap of the folders, after which a crash leaves the guest running as it is. */
+async function mountAfterCommand(
+  { vms, volumes, guest, isIdle, signal }: Restart,
+  ...[vm, record, agent]: Started
+): Promise<void> {
+  if (agent === undefined) throw new Error("the guest has no agent");
+  const connect = () => agent.connection.ready.then(() => agent.connection);
+  const owner = isIdle ? toIdleGuest(guest) : guest;
+  await vm.resume();
+  const mounting = connect().then((connection) =>
+    mountVolumes(connection, volumes, record.origin.volumeDrives, owner),
+  );
+  await untilAborted(mounting, signal);
+  await growOrWarn({ ...vms.live({ record, vm, agent: undefined, signal }), connect });
 }
 
 function toStartedGuest({ guest, disk, isIdle }: Restart): GuestSpec {

@@ -75,16 +75,11 @@ export const routeResume =
     return resumed;
   };
 
-/** Ends the VM of an interrupted start from the disk, because its guest may lack its volumes. */
 export const useToRestart = (
   assignments: Assignments,
   id: string,
   work: SandboxWork<DriverSandbox>,
-) =>
-  useOrConclude(assignments, id, work, async ({ list, driver }) => {
-    if ((await findIn(list(), id)) !== undefined) await driver.endVm(id);
-    return undefined;
-  });
+) => useOrConclude(assignments, id, work, ({ list }) => findIn(list(), id));
 
 /** Runs work that may be repeated, and after whose success the sandbox has no folder under its id. */
 export async function useToRemove(
