@@ -78,16 +78,8 @@ export function formatClientData(data: ClientData): string {
   return JSON.stringify(separateExposedRuns(separatePortRanges(own)));
 }
 
-/** The requests for one container follow each other, and each reads the same text. */
-let lastParsed: { readonly text: string; readonly data: ClientData } | undefined;
-
 /** @throws Error unless a docker-api has stored the text */
 export function parseClientData(text: string): ClientData {
-  if (lastParsed?.text !== text) lastParsed = { text, data: parseStored(text) };
-  return lastParsed.data;
-}
-
-function parseStored(text: string): ClientData {
   const { exposedRuns, ...data } = storedSchema.parse(JSON.parse(text));
   if (exposedRuns === undefined) return data;
   const ExposedPorts = { ...data.config.ExposedPorts, ...expandPortRuns(exposedRuns) };

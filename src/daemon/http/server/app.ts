@@ -3,6 +3,7 @@
  * page, and responses for unknown paths.
  */
 import { Hono, type Next } from "hono";
+import { TrieRouter } from "hono/router/trie-router";
 import { AppError } from "../../../domain/index.ts";
 import { problem } from "../kit/response.ts";
 import { noteUnserved, registerCube } from "../cube/cube.ts";
@@ -17,7 +18,6 @@ import { createHttpMetrics } from "../middleware/metrics.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
 import { openApiDocument } from "../v1/openapi.ts";
 import { requestSteps } from "./request-steps.ts";
-import { CachingRouter } from "./router.ts";
 import { createGate, type Gate } from "./overload/gate.ts";
 import {
   type AppContext,
@@ -62,7 +62,7 @@ export function createApp(given: AppDeps): HttpApp {
   const checkHost = createHostCheck(deps.allowedHosts);
   const app = new Hono<AppEnv>({
     getPath: createGetPath(deps.allowedHosts),
-    router: new CachingRouter(),
+    router: new TrieRouter(),
   });
 
   const onError = (error: Error, c: AppContext): Response => {
