@@ -8,66 +8,42 @@ import { createParser } from "eventsource-parser";
 import {
   type ChangeEvent,
   KeyedLock,
-  type NetworkRecord,
   type SandboxEnd,
   type SandboxInfo,
   backoffMs,
   errorText,
-  findMainEnd,
   isAppError,
   isMainRunning,
   readOwner,
-  toExitCode,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
-import { isEndOfRun, listActions, toStateKey } from "./container-changes.ts";
+import { isEndOfRun, toStateKey } from "./container-changes.ts";
 import { type Container, Containers, OWNER } from "./containers.ts";
-import { listUserNetworks } from "./default-bridge.ts";
-import { fromDockerId, toDockerId } from "./ids.ts";
+import type { EngineEvents } from "./engine-events.ts";
+import { fromDockerId } from "./ids.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { ServedFolders } from "./served-folders.ts";
 import type { Signatures } from "./signatures.ts";
 
-const MAX_EVENTS_KEPT = 1_000;
 const UNREACHABLE_RETRY_MS = 5_000;
 /** Longest time for which a new sandbox's event waits for the response to a creation. */
 const MAX_HOLD_MS = 1_000;
-
-export interface EngineEvent {
-  readonly type: "container" | "network";
-  readonly action: string;
-  readonly id: string;
-  readonly attributes: Readonly<Record<string, string>>;
-  readonly atMs: number;
-}
 
 interface WatchDeps {
   readonly io: CliIo;
   readonly client: Client;
   readonly containers: Containers;
+  readonly events: EngineEvents;
   readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
   readonly signatures: Signatures;
 }
 
-type NamedNetwork = Pick<NetworkRecord, "network_id" | "name">;
-
-function listNetworks({ config, stored }: Container): NamedNetwork[] {
-  const networks = listUserNetworks(stored);
-  const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
-  return ["bridge", "none"].includes(mode)
-    ? [{ network_id: mode, name: mode }, ...networks]
-    : networks;
-}
-
 export class ContainerWatch {
-  /** Oldest first. */
-  readonly history: EngineEvent[] = [];
   readonly #deps: WatchDeps;
   readonly #known = new Map<string, Container>();
-  readonly #listeners = new Set<(event: EngineEvent) => void>();
   /** Sandboxes whose next refresh is planned. */
   readonly #retries = new Set<string>();
   /** By sandbox: the refresh that has not begun yet. */
@@ -84,12 +60,6 @@ export class ContainerWatch {
 
   constructor(deps: WatchDeps) {
     this.#deps = deps;
-  }
-
-  subscribe(signal: AbortSignal, listener: (event: EngineEvent) => void): void {
-    if (signal.aborted) return;
-    this.#listeners.add(listener);
-    signal.addEventListener("abort", () => this.#listeners.delete(listener), { once: true });
   }
 
   /**
@@ -188,14 +158,14 @@ export class ContainerWatch {
 
   /** Makes it the known state. The caller holds the sandbox's lock. */
   async #enter(now: Container): Promise<void> {
-    const { folders, ports } = this.#deps;
+    const { events, folders, ports } = this.#deps;
     const { sandbox_id, status } = now.sandbox;
     const before = this.#known.get(sandbox_id);
     if (status === "DELETED") {
       this.#known.delete(sandbox_id);
       this.#expected.delete(sandbox_id);
     } else this.#known.set(sandbox_id, now);
-    this.#publishChanges(before, now);
+    events.publishChanges(before, now);
     if (status === "STOPPED" || status === "DELETED") folders.close(sandbox_id);
     else folders.open(now);
     if (!isMainRunning(now.sandbox)) return ports.close(sandbox_id);
@@ -290,46 +260,6 @@ export class ContainerWatch {
   }
 
   #warn = (error: unknown): void => this.#deps.io.err(`warning: ${plain(errorText(error))}\n`);
-
-  publishNetwork(action: string, { network_id, name }: NamedNetwork, container?: Container): void {
-    const attributes = { ...(container && { container: container.id }), name, type: "bridge" };
-    this.#publish({ type: "network", action, id: toDockerId(network_id), attributes });
-  }
-
-  /** For docker, a container is connected to its networks only while it runs. */
-  #publishChanges(before: Container | undefined, now: Container): void {
-    let connected = before && isMainRunning(before.sandbox) ? listNetworks(before) : [];
-    const connect = (wanted: NamedNetwork[]): void => {
-      const isNotIn = (all: NamedNetwork[]) => (one: NamedNetwork) =>
-        all.every(({ network_id }) => network_id !== one.network_id);
-      for (const one of connected.filter(isNotIn(wanted)))
-        this.publishNetwork("disconnect", one, now);
-      for (const one of wanted.filter(isNotIn(connected))) this.publishNetwork("connect", one, now);
-      connected = wanted;
-    };
-    for (const action of listActions(before?.sandbox, now.sandbox)) {
-      if (action === "start") connect(listNetworks(now));
-      if (action === "die") connect([]);
-      this.#publishContainer(action, now);
-    }
-    connect(isMainRunning(now.sandbox) ? listNetworks(now) : []);
-  }
-
-  #publishContainer(action: string, { id, name, labels, config, sandbox }: Container): void {
-    const attributes = {
-      ...labels,
-      name,
-      image: config.Image,
-      ...(action === "die" && { exitCode: String(toExitCode(findMainEnd(sandbox))) }),
-    };
-    this.#publish({ type: "container", action, id, attributes });
-  }
-
-  #publish(fields: Omit<EngineEvent, "atMs">): void {
-    const event = { ...fields, atMs: this.#deps.io.clock.now() };
-    if (this.history.push(event) > MAX_EVENTS_KEPT) this.history.shift();
-    for (const listener of this.#listeners) listener(event);
-  }
 
   async #follow(): Promise<void> {
     const { io, client, containers } = this.#deps;

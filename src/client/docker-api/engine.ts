@@ -5,6 +5,7 @@ import type { SandboxPolicy } from "../sandboxes/policy.ts";
 import type { Attachment } from "./attachments.ts";
 import { ContainerWatch } from "./container-watch.ts";
 import { Containers } from "./containers.ts";
+import type { EngineEvents } from "./engine-events.ts";
 import { Exchange } from "./exchange.ts";
 import { PublishedPorts } from "./published-ports.ts";
 import { ServedFolders } from "./served-folders.ts";
@@ -22,6 +23,7 @@ export interface Engine {
   readonly signatures: Signatures;
   readonly folders: ServedFolders;
   readonly ports: PublishedPorts;
+  readonly events: EngineEvents;
   readonly watch: ContainerWatch;
   /** Clients that have attached before the start, by the container's id. */
   readonly waiting: Map<string, Set<Attachment>>;

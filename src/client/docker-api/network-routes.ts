@@ -129,14 +129,14 @@ async function withRunningMembers(
 
 /** For docker, only running containers keep a network in use. */
 export async function removeNetwork(
-  { client, watch }: Engine,
+  { client, events }: Engine,
   network: NetworkRecord,
 ): Promise<void> {
   await client.call("DELETE /v1/networks/{name}", {
     params: { name: network.name },
     query: { disconnect: OWNER.client },
   });
-  watch.publishNetwork("destroy", network);
+  events.publishNetwork("destroy", network);
 }
 
 async function changeMember(
@@ -189,13 +189,13 @@ export const dockerNetworkRoutes: EngineRoutes = {
   "GET /networks/*": async (engine, _call, text) =>
     BUILT_IN.find(({ Name, Id }) => Name === text || Id === text) ??
     describe(await withRunningMembers(engine, await getNetwork(engine, text))),
-  async "POST /networks/create"({ client, watch }, call) {
+  async "POST /networks/create"({ client, events }, call) {
     const { request, warnings } = toNetworkRequest(await call.json(networkOptionsSchema));
     const conflict = `network with name ${request.name} already exists`;
     const network = await client
       .call("POST /v1/networks", { body: { ...request, owner: OWNER } })
       .catch(replaceError("network_already_exists", 409, conflict));
-    watch.publishNetwork("create", network);
+    events.publishNetwork("create", network);
     call.send(201, { Id: toDockerId(network.network_id), Warning: warnings.join("; ") });
   },
   "POST /networks/*/connect": (engine, call, text) => changeMember(engine, call, text, "PUT"),

@@ -34,7 +34,7 @@ async function attachToRunning(
 }
 
 async function attach(engine: Engine, call: Exchange, name: string): Promise<void> {
-  const { client, containers, waiting, watch } = engine;
+  const { client, containers, waiting, events } = engine;
   // dockerode sends a body, which is no input.
   await call.json(z.unknown());
   const container = await containers.get(name);
@@ -63,7 +63,7 @@ async function attach(engine: Engine, call: Exchange, name: string): Promise<voi
     await sendLog(engine, call, container, followsLog);
   if (followsLog || !call.flag("stream")) return;
   if (!awaitsStart) return attachToRunning(client, container, attachment);
-  watch.subscribe(call.signal, (event) => {
+  events.subscribe(call.signal, (event) => {
     // A start through this process has taken the attachment already.
     if (
       event.id !== id ||

@@ -5,7 +5,7 @@ import { fetchFirstArchitecture } from "../api/node-architectures.ts";
 import { listAll } from "../api/pages.ts";
 import { unsupported } from "./container-config.ts";
 import { inspectContainer, toContainerState } from "./container-views.ts";
-import type { EngineEvent } from "./container-watch.ts";
+import type { EngineEvent } from "./engine-events.ts";
 import { listContainers } from "./container-list.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { ignoreErrors } from "./errors.ts";
@@ -57,7 +57,7 @@ const isAbout =
   ({ type, id, attributes }: EngineEvent, value: string): boolean =>
     type === wanted && (id.startsWith(value) || attributes["name"] === value);
 
-async function events({ io: { clock }, watch }: Engine, call: Exchange): Promise<void> {
+async function followEvents({ io: { clock }, events }: Engine, call: Exchange): Promise<void> {
   const fits = compileFilters<EngineEvent>(call, {
     type: ({ type }, value) => value === type,
     event: ({ action }, value) => action === value || action.startsWith(`${value}:`),
@@ -81,8 +81,8 @@ async function events({ io: { clock }, watch }: Engine, call: Exchange): Promise
     });
   };
   call.begin();
-  if (since !== undefined || until !== Infinity) watch.history.forEach(send);
-  watch.subscribe(call.signal, send);
+  if (since !== undefined || until !== Infinity) events.history.forEach(send);
+  events.subscribe(call.signal, send);
   while (clock.now() < until)
     await clock.sleep(Math.min(until - clock.now(), 60_000), { signal: call.signal });
 }
@@ -131,7 +131,7 @@ export const reportRoutes: EngineRoutes = {
     Arch: await fetchFirstArchitecture(client),
   }),
   "GET /info": info,
-  "GET /events": events,
+  "GET /events": followEvents,
   "GET /containers/json": listContainers,
   "GET /containers/*/json": async ({ io, containers }, _call, name) =>
     inspectContainer(await containers.getLastKnown(name), io.clock.now()),

@@ -16,6 +16,7 @@ import { Containers } from "./containers.ts";
 import { reportDiskUsage } from "./disk-usage.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, toDockerError } from "./errors.ts";
+import { EngineEvents } from "./engine-events.ts";
 import { Exchange } from "./exchange.ts";
 import { createExecRoutes } from "./exec-routes.ts";
 import { exportRoutes } from "./export-routes.ts";
@@ -109,7 +110,8 @@ export async function serveEngine(
   const containers = new Containers(client, project, signatures);
   const ports = new PublishedPorts(io, client, signatures, containers);
   const folders = new ServedFolders({ io, client, signatures });
-  const watch = new ContainerWatch({ io, folders, client, containers, ports, signatures });
+  const events = new EngineEvents(io.clock);
+  const watch = new ContainerWatch({ io, events, folders, client, containers, ports, signatures });
   const handle = createRouter({
     ...deps,
     folders,
@@ -117,6 +119,7 @@ export async function serveEngine(
     containers,
     signatures,
     ports,
+    events,
     watch,
     waiting: new Map(),
   });
