@@ -198,7 +198,7 @@ export function createGuests({
     request: StartProcessRequest,
   ) => {
     const { folders } = sandboxes.read(sandboxId).spec.guest ?? {};
-    if (folders !== undefined) await guest.links.awaitFolders(folders);
+    if (folders?.length) await guest.links.awaitFolders(folders);
     const { working_dir: folder, user = defaults(sandboxId).user } = request;
     if (folder?.startsWith("/") === true && folder !== "/")
       await guest.folders.make(folder, { user });

@@ -220,14 +220,14 @@ export class QemuHost {
    * Repeats the trial when this host's access to KVM has changed, and now and then when KVM could
    * be opened but failed. In the second case the last result stays in use until there is a new one.
    */
-  async #recheck(): Promise<void> {
+  #recheck(): void {
     const { clock, log } = this.#deps;
     const present = this.#present;
     if (present === undefined || this.#closing.aborted) return;
     if (present.hasFailed && clock.monotonic() - present.triedMs >= RETRY_MS) this.#take(present);
     if (present.tried === undefined) return;
     const { accelerator, hasKvm } = present.tried.chosen;
-    if ((await canOpenKvm(present.architecture, this.#deps.kvmDevice)) !== hasKvm) {
+    if (canOpenKvm(present.architecture, this.#deps.kvmDevice) !== hasKvm) {
       log.info("this host's access to KVM has changed", { had_kvm: hasKvm });
       if (this.#present === present) this.#take(present);
       return;
@@ -278,7 +278,7 @@ export class QemuHost {
   /** @throws AppError driver_unavailable */
   async chosen(): Promise<TriedQemu> {
     await this.#search();
-    await this.#recheck();
+    this.#recheck();
     const present = this.#present;
     if (present === undefined) {
       const what = `no guest can be started now: ${this.failure() ?? ""}`;
@@ -309,7 +309,7 @@ export class QemuHost {
   /** Does not wait for the trial boot: until it has ended, accelerator and CPU are blank. */
   async versions(): Promise<ComponentVersions> {
     await this.#search();
-    await this.#recheck();
+    this.#recheck();
     if (this.#present === undefined) return this.#deps.lastVersions ?? UNKNOWN;
     // Without assets no guest can boot; other nodes then keep seeing the last known versions.
     this.#assets = await this.assets().catch(() => this.#assets);

@@ -4,8 +4,8 @@
  * still hang every guest, so the trial has a time limit. For TCG: guests need the frequency of the
  * time stamp counter.
  */
-import { access, readFile } from "node:fs/promises";
-import { constants } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { accessSync, constants, existsSync } from "node:fs";
 import { join } from "node:path";
 import { finished } from "node:stream";
 import { z } from "zod";
@@ -73,18 +73,22 @@ export interface TrialDeps {
 }
 
 /** Reports whether this process may use KVM. Groups, permissions and modules can change that. */
-export const canOpenKvm = async (architecture: string, device = "/dev/kvm"): Promise<boolean> =>
-  architecture === HOST_ARCHITECTURE &&
-  access(device, constants.R_OK | constants.W_OK).then(
-    () => true,
-    () => false,
-  );
+export function canOpenKvm(architecture: string, device = "/dev/kvm"): boolean {
+  // Each start asks, and a synchronous call costs the least.
+  if (architecture !== HOST_ARCHITECTURE || !existsSync(device)) return false;
+  try {
+    accessSync(device, constants.R_OK | constants.W_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}
 
 /** Takes seconds the first time after the host's boot. Later calls use the stored result. */
 export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): Promise<Chosen> {
   const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
   const { architecture } = deps.assets.record;
-  const hasKvm = await canOpenKvm(architecture, deps.kvmDevice);
+  const hasKvm = canOpenKvm(architecture, deps.kvmDevice);
   const { guest_image_version: image } = deps.assets.versions;
   const key = [boot, deps.qemuVersion, image, hasKvm ? "kvm" : "no-kvm", deps.cpu].join(" ");
   const path = join(deps.stateDir, toResultFile(TRIAL_FILE, architecture));

@@ -9,6 +9,7 @@ import {
   ChangeSource,
   surveyDriver,
   type DriverMoves,
+  type DriverSandbox,
   type RuntimeDriver,
   type Sighting,
 } from "../../../domain/index.ts";
@@ -52,6 +53,10 @@ export interface VmDriver extends Required<
 > {
   readonly moves: Required<DriverMoves>;
   guest(sandboxId: string): Promise<AgentClient>;
+  /** Finds the entry that `list` would have for the sandbox. */
+  findRunning(sandboxId: string): Promise<DriverSandbox | undefined>;
+  /** Finds the entry that `paused` would have. */
+  findPaused(sandboxId: string): Promise<DriverSandbox | undefined>;
   isUnfiltered(sandboxId: string): boolean;
   /** Whether a folder, or the process in it, belongs to work in progress. */
   isInUse(dir: string, pid?: number): Promise<boolean>;
@@ -71,6 +76,10 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
   const sleep = new SleepingSandboxes(vms);
   const traffic = new TrafficReader(vms);
   const sightings = new ChangeSource<Sighting>();
+  const withNote = (sandbox: DriverSandbox): DriverSandbox => {
+    const note = sandbox.note ?? agents.note(sandbox.sandboxId);
+    return note === undefined ? sandbox : { ...sandbox, note };
+  };
 
   const driver: VmDriver = {
     ...createSnapshotStore(vms, starts),
@@ -139,11 +148,10 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
 
     async list() {
       await vms.work.removeEnded();
-      return (await running.list()).map((sandbox) => {
-        const note = sandbox.note ?? agents.note(sandbox.sandboxId);
-        return note === undefined ? sandbox : { ...sandbox, note };
-      });
+      return (await running.list()).map(withNote);
     },
+    findRunning: async (id) => (await running.list(id)).map(withNote)[0],
+    findPaused: async (id) => (await running.folders.paused(id))[0],
     paused: () => running.folders.paused(),
     ended: () => running.folders.ended(),
     takeSurveyChanges: async ({ isFull, ...scope }) =>

@@ -105,13 +105,15 @@ export class SandboxIndex {
     const { driver } = this.#deps.hypervisor.format;
     const isEnded = async (dir: string) =>
       !(await isPaused(dir)) && (await findDriver(dir)) === driver;
-    return this.#withoutProcess((dir) => isEnded(dir).catch(() => false));
+    return this.#withoutProcess(undefined, (dir) => isEnded(dir).catch(() => false));
   }
 
-  async paused(): Promise<readonly DriverSandbox[]> {
+  /** @param only the one sandbox to look at */
+  async paused(only?: string): Promise<readonly DriverSandbox[]> {
     // A folder that cannot be read may have saved memory, which a start from its disk would drop.
     const mayBePaused = (dir: string) => isPaused(dir).catch(() => true);
-    const found = await this.#withoutProcess(mayBePaused, (sandbox) => {
+    if (only !== undefined) return this.#withoutProcess(only, mayBePaused);
+    const found = await this.#withoutProcess(undefined, mayBePaused, (sandbox) => {
       const { sandboxId: id, hasLostRecord } = sandbox;
       if (hasLostRecord === true || this.#paused.has(id) || this.#memory.isBusy(id)) return;
       if (!this.#memory.known().includes(id)) this.#paused.set(id, sandbox);
@@ -122,12 +124,14 @@ export class SandboxIndex {
   }
 
   async #withoutProcess(
+    only: string | undefined,
     isWanted: (dir: string) => Promise<boolean>,
     onFound?: (sandbox: DriverSandbox) => void,
   ): Promise<readonly DriverSandbox[]> {
-    const living = new Set((await this.living()).map(({ sandbox }) => sandbox.sandboxId));
+    const living = new Set((await this.living(only)).map(({ sandbox }) => sandbox.sandboxId));
     const found: DriverSandbox[] = [];
-    const names = (await this.#listOwnFolders()).filter((name) => !living.has(name));
+    const all = only === undefined ? await this.#listOwnFolders() : [only];
+    const names = all.filter((name) => !living.has(name));
     const wanted = await mapInBatches(names, (name) => isWanted(this.path(name)));
     for (const name of names.filter((_, at) => wanted[at])) {
       const recorded = this.#paused.get(name) ?? (await readVmRecord(this.path(name)))?.sandbox;

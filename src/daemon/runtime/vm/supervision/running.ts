@@ -86,9 +86,12 @@ export class RunningSandboxes {
     this.health.forget(sandboxId);
   }
 
-  /** @throws Error when it cannot be determined which processes are alive */
-  async list(): Promise<readonly DriverSandbox[]> {
-    const living = await this.folders.living();
+  /**
+   * @param only the one sandbox to look at
+   * @throws Error when it cannot be determined which processes are alive
+   */
+  async list(only?: string): Promise<readonly DriverSandbox[]> {
+    const living = await this.folders.living(only);
     for (const { sandbox, process, record } of living) {
       const { sandboxId } = sandbox;
       if (record === undefined) continue;
@@ -102,7 +105,8 @@ export class RunningSandboxes {
         this.health.note(sandbox.sandboxId);
       return note === undefined ? sandbox : { ...sandbox, note };
     });
-    return [...found, ...this.folders.listSwitching()];
+    const switching = this.folders.listSwitching();
+    return [...found, ...switching.filter(({ sandboxId }) => sandboxId === (only ?? sandboxId))];
   }
 
   /** Uses this process's connection to the VM, or attaches to the VM and stays connected. */

@@ -38,6 +38,8 @@ export class Assignments {
   readonly #workers: readonly VmWorker[];
   readonly #assigned = new Map<string, Assignment>();
   #hasDiscovered = false;
+  /** The thread that has listed the folders last, and the ids that have lost their worker since. */
+  #lister: { readonly remote: Remote<ServedDriver>; readonly forgotten: string[] } | undefined;
 
   constructor(sandboxesDir: string, workers: readonly VmWorker[]) {
     this.#sandboxesDir = sandboxesDir;
@@ -48,8 +50,20 @@ export class Assignments {
 
   /** Assigns the folders that have no worker yet. @throws Error when they cannot be listed */
   async discover(): Promise<void> {
-    this.#assignFolders(await foldersIn(this.#sandboxesDir));
+    // Without a thread, the node has no sandbox, or has just started.
+    const worker = this.#workers.find(({ isStarted }) => isStarted);
+    if (worker === undefined) return this.#assignFolders(await foldersIn(this.#sandboxesDir));
+    const take = (remote: Remote<ServedDriver>) => {
+      const forgotten = this.#lister?.remote === remote ? this.#lister.forgotten : undefined;
+      this.#lister = { remote, forgotten: [] };
+      return remote.newFolders.take(forgotten);
+    };
+    this.#assignFolders(await worker.use(take));
   }
+
+  /** False if the sandbox certainly has no folder, and no call is under way for it. */
+  mayHave = (sandboxId: string): boolean =>
+    !this.#hasDiscovered || this.#assigned.has(sandboxId) || this.#mayExist(sandboxId);
 
   /** @param choose finds the worker of a sandbox that has none */
   async use<T>(sandboxId: string, work: SandboxWork<T>, choose?: () => VmWorker): Promise<T> {
@@ -70,6 +84,7 @@ export class Assignments {
     const release = (): void => {
       if (--assignment.users > 0 || (assignment.exists ||= this.#mayExist(sandboxId))) return;
       this.#assigned.delete(sandboxId);
+      this.#lister?.forgotten.push(sandboxId);
       assignment.worker.unassign(sandboxId);
     };
     return { assignment, release };

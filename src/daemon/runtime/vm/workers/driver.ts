@@ -170,7 +170,8 @@ function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {
     onChange: (onDiskChange) => void Object.assign(listeners, { onDiskChange }),
     async compact(key, options) {
       const compact = ({ driver }: Remote<ServedDriver>) => driver.layers.compact(key, options);
-      if (!isAbsolute(key)) return assignments.use(key, compact);
+      // Each deletion changes a disk, which is gone by now.
+      if (!isAbsolute(key)) return assignments.mayHave(key) && assignments.use(key, compact);
       return (await findWriter(key))?.use(compact) ?? pool.useAny(compact);
     },
     async *listLeases() {

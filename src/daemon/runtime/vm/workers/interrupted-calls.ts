@@ -33,9 +33,6 @@ async function useOrConclude<T>(
   }
 }
 
-const findIn = async (list: Promise<readonly DriverSandbox[]>, id: string) =>
-  (await list).find(({ sandboxId }) => sandboxId === id);
-
 export const routePause =
   (assignments: Assignments): RuntimeDriver["pause"] =>
   (input, options) =>
@@ -43,7 +40,7 @@ export const routePause =
       assignments,
       input.sandboxId,
       ({ driver }) => driver.pause(input, options),
-      ({ driver }) => findIn(driver.paused(), input.sandboxId),
+      ({ driver }) => driver.findPaused(input.sandboxId),
     );
 
 export const routeSleepBegin =
@@ -55,7 +52,7 @@ export const routeSleepBegin =
       async ({ driver }, assignment) =>
         (assignment.isAsleep = await driver.sleep.begin(id, options)),
       async ({ driver }, assignment) => {
-        if ((await findIn(driver.paused(), id)) === undefined) return undefined;
+        if ((await driver.findPaused(id)) === undefined) return undefined;
         assignment.isAsleep = true;
         await driver.adoptSleepers([id]);
         return true;
@@ -69,7 +66,7 @@ export const routeResume =
       assignments,
       input.sandboxId,
       ({ driver }) => driver.resume(input, options),
-      ({ list }) => findIn(list(), input.sandboxId),
+      ({ driver }) => driver.findRunning(input.sandboxId),
     );
     Object.assign(assignments.find(input.sandboxId) ?? {}, { isAsleep: false });
     return resumed;
@@ -79,7 +76,7 @@ export const useToRestart = (
   assignments: Assignments,
   id: string,
   work: SandboxWork<DriverSandbox>,
-) => useOrConclude(assignments, id, work, ({ list }) => findIn(list(), id));
+) => useOrConclude(assignments, id, work, ({ driver }) => driver.findRunning(id));
 
 /** Runs work that may be repeated, and after whose success the sandbox has no folder under its id. */
 export async function useToRemove(

@@ -16,6 +16,7 @@ import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { MemoryDigests } from "../../memory/memory-digests.ts";
 import { createVmDriver, type VmDriver } from "../driver.ts";
 import type { Hypervisor } from "../hypervisor.ts";
+import { NewFolders } from "./new-folders.ts";
 import type { NodeServices } from "./node-services.ts";
 import { ServedGuest } from "./served-guest.ts";
 import { RemoteContent, RemoteLocks, createRemoteLog } from "./service-clients.ts";
@@ -67,6 +68,7 @@ function toDriverOptions({ signal, turn, refusals }: StartOptions) {
 export class ServedDriver {
   readonly driver: VmDriver;
   readonly locks: RemoteLocks;
+  readonly newFolders: NewFolders;
   readonly #clock: Clock;
   readonly #content: RemoteContent;
   readonly #reports: StatusReports;
@@ -101,6 +103,7 @@ export class ServedDriver {
     driver.layers.onChange((key) => events.onDiskChange.notify(key));
     driver.sleep.onDemand((sandboxId) => events.wake(sandboxId));
     this.driver = driver;
+    this.newFolders = new NewFolders(dirs.sandboxesDir);
     this.#clock = clock;
     this.#reports = new StatusReports({ driver, clock, events, owned: this.#owned });
   }
