@@ -127,6 +127,7 @@ export class InventoryNet {
       records: { get: () => undefined },
       sandboxes: {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
+        listByVolume: () => [...rows.values()],
         startingIds: () => [...rows.keys()].filter((id) => rows.get(id)?.status === "STARTING"),
         gate: new RequestGate(clock),
         find: (idOrName) => findSandbox([...rows.values()], idOrName),

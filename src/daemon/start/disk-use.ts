@@ -7,6 +7,7 @@ import {
   cacheHolding,
   uploadHolding,
   volumeHolding,
+  type Holding,
   type OwnedHolding,
 } from "../control/quotas/holdings.ts";
 import type { Work } from "./builds.ts";
@@ -15,7 +16,7 @@ import type { State } from "./state.ts";
 
 type Builds = Pick<Work, "stepCache" | "uploads" | "buildDisks">;
 
-/** Quotas and usage read the same list, so that they always agree. */
+/** Quotas and usage read the same holdings, so that they always agree. */
 export function createHoldings({ volumes }: State, { sandboxes }: Runtime, builds: Builds) {
   const { stepCache, uploads, buildDisks } = builds;
   const listOthers = (): OwnedHolding[] => [
@@ -33,10 +34,11 @@ export function createHoldings({ volumes }: State, { sandboxes }: Runtime, build
     })),
   ];
   return {
-    /** @param project default: all holdings, also those without a project */
-    list: (project?: string): OwnedHolding[] => [
-      ...sandboxes.holdings(project),
-      ...listOthers().filter((one) => project === undefined || one.project === project),
+    /** Includes the holdings without a project. */
+    list: (): OwnedHolding[] => [...sandboxes.holdings(), ...listOthers()],
+    sum: (project: string, claimedKeys: ReadonlySet<string>): Holding[] => [
+      ...sandboxes.sumHoldings(project, claimedKeys),
+      ...listOthers().filter((one) => one.project === project),
     ],
     measure: (project?: string) =>
       Promise.all([sandboxes.measureDisks(project), buildDisks?.measure()]),
@@ -91,5 +93,5 @@ export function startCounting(state: State, runtime: Runtime, builds: Builds): v
     measureSandboxes: async () => (await holdings.measure())[0],
     listOthers: () => listOtherUsers(state, runtime, builds),
   });
-  state.quotas.start(holdings.list, holdings);
+  state.quotas.start(holdings.sum, holdings);
 }

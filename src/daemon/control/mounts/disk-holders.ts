@@ -24,7 +24,7 @@ import { sharedVolumeError } from "../volumes/assign-disks.ts";
 export const LEASE_WAIT_MS = 60_000;
 
 export interface HolderDeps extends NodeDeps<"log"> {
-  readonly sandboxes: Pick<Sandboxes, "list">;
+  readonly sandboxes: Pick<Sandboxes, "listByVolume">;
   readonly volumes: Pick<Volumes, "has" | "isHeld" | "require" | "hooks">;
   readonly leases: Pick<GuestLeases, "take" | "evict" | "awaitRelease">;
   /** Does not wait for the guest's own served mounts, which may be waiting for this guest. */
@@ -144,7 +144,9 @@ export class DiskHolders {
   }
 
   #listHolders = (key: string): SandboxInfo[] =>
-    this.#deps.sandboxes.list().filter((info) => info.status !== "STOPPED" && findDisk(info, key));
+    this.#deps.sandboxes
+      .listByVolume(key)
+      .filter((info) => info.status !== "STOPPED" && findDisk(info, key));
 
   #isFree = (key: string): boolean =>
     this.#deps.volumes.has(key) && this.#listHolders(key).length === 0;

@@ -35,7 +35,10 @@ const CONTEXT = { requestId: ACTOR, actor: ACTOR };
 const LABELS = { [ANONYMOUS_LABEL]: "" };
 
 interface FolderDeps extends Pick<TemporaryGuests, "lease"> {
-  readonly sandboxes: Pick<Sandboxes, "list" | "findRow" | "read" | "update" | "measureDisk">;
+  readonly sandboxes: Pick<
+    Sandboxes,
+    "list" | "listByVolume" | "findRow" | "read" | "update" | "measureDisk"
+  >;
   readonly local: Pick<SandboxService, "stop" | "resume">;
   readonly volumes: Pick<Volumes, "get" | "remove" | "assertNotHeld">;
   readonly volumeService: Pick<NodeVolumes, "create" | "surveyNeeds">;
@@ -155,7 +158,7 @@ export class FolderVolumes {
     const { volumes, inventory, sandboxes } = this.#deps;
     if (volumes.get(key)?.created_by !== ACTOR) return;
     volumes.assertNotHeld(key);
-    assertUnused(sandboxes.list(), key, "stop that first");
+    assertUnused(sandboxes.listByVolume(key), key, "stop that first");
     await inventory.updateVolume(await volumes.remove(key), false);
   }
 

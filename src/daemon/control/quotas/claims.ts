@@ -80,6 +80,11 @@ export function reportHoldings(holdings: Iterable<Holding>): NodeReport {
 export const demandedAmounts = ({ holdings, starts = 0 }: Demand): Amounts =>
   sumAmounts([...holdings.map(({ amounts }) => amounts), { starts_per_minute: starts }]);
 
+interface Start {
+  readonly at: number;
+  readonly count: number;
+}
+
 export class ProjectClaims {
   /** In the order of their tickets. */
   readonly waiting: WaitingClaim[] = [];
@@ -88,9 +93,11 @@ export class ProjectClaims {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #granted = new Set<Demand>();
   /** Oldest first, like the next field. */
-  readonly #starts = new Set<{ readonly at: number; readonly count: number }>();
+  readonly #starts = new Set<Start>();
   /** Templates and snapshots whose record this node has written a moment ago. */
   readonly #written = new Set<{ readonly at: number; readonly id: string }>();
+  /** The sum of `#starts`. */
+  #startCount = 0;
 
   constructor(clock: Pick<Clock, "monotonic">) {
     this.#clock = clock;
@@ -99,6 +106,7 @@ export class ProjectClaims {
   grant(demand: Demand): Claim {
     const start = { at: this.#clock.monotonic(), count: demand.starts ?? 0 };
     if (start.count > 0) this.#starts.add(start);
+    this.#startCount += start.count;
     this.#granted.add(demand);
     return {
       done: () => {
@@ -110,36 +118,40 @@ export class ProjectClaims {
         }
       },
       cancel: () => {
-        if (this.#granted.delete(demand)) this.#starts.delete(start);
+        if (this.#granted.delete(demand)) this.#forgetStart(start);
       },
     };
   }
 
   /** Ids of the templates and snapshots that other nodes may not know yet. */
   recentTemplates(): ReadonlySet<string> {
-    this.#expire(this.#written, SPREAD_MS);
+    for (const one of this.#listExpired(this.#written, SPREAD_MS)) this.#written.delete(one);
     return new Set([...this.#written].map(({ id }) => id));
   }
 
+  listGranted = (): Holding[] => [...this.#granted].flatMap((demand) => demand.holdings);
+
   /** @param holdings the project's objects on this node */
   report(holdings: readonly Holding[]): NodeReport {
-    this.#expire(this.#starts, START_WINDOW_MS);
-    const claimed = [...this.#granted].flatMap((demand) => demand.holdings);
-    const report = reportHoldings([...holdings, ...claimed]);
-    const starts = [...this.#starts].map(({ count }) => ({ starts_per_minute: count }));
+    for (const start of this.#listExpired(this.#starts, START_WINDOW_MS)) this.#forgetStart(start);
+    const report = reportHoldings([...holdings, ...this.listGranted()]);
     const [oldest] = this.#starts;
     return {
       ...report,
-      used: sumAmounts([report.used, ...starts]),
+      used: sumAmounts([report.used, { starts_per_minute: this.#startCount }]),
       waiting: this.waiting.map((one) => ({ ticket: one.ticket, amounts: demandedAmounts(one) })),
       ...(oldest && { start_frees_in_ms: oldest.at + START_WINDOW_MS - this.#clock.monotonic() }),
     };
   }
 
-  #expire(entries: Set<{ readonly at: number }>, ageMs: number): void {
+  #forgetStart(start: Start): void {
+    if (this.#starts.delete(start)) this.#startCount -= start.count;
+  }
+
+  *#listExpired<T extends { readonly at: number }>(entries: Set<T>, ageMs: number): Generator<T> {
     for (const entry of entries) {
       if (this.#clock.monotonic() - entry.at < ageMs) return;
-      entries.delete(entry);
+      yield entry;
     }
   }
 }

@@ -40,8 +40,11 @@ export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members" | 
   readonly templateSizes: Pick<TemplateSizes, "list">;
 }
 
-/** Lists what a project has on this node, besides templates and snapshots. */
-export type OwnHoldings = (project: string) => readonly Holding[];
+/**
+ * Lists what a project has on this node, besides templates and snapshots. One holding may stand for
+ * many objects of a kind, but not for one whose key is claimed: that and its claim count once.
+ */
+export type OwnHoldings = (project: string, claimedKeys: ReadonlySet<string>) => readonly Holding[];
 
 export interface OwnDisk {
   /** Brings the sizes in the project's holdings up to date. Never rejects. */
@@ -305,7 +308,8 @@ export class Quotas {
     const written = (recent.size === 0 ? [] : this.#deps.templateSizes.list(project))
       .filter(({ id }) => recent.has(id))
       .map(({ id, bytes }) => templateHolding(id, bytes));
-    return claims.report([...this.#ownHoldings(project), ...written, ...added]);
+    const keys = new Set([...claims.listGranted(), ...added].map(({ key }) => key));
+    return claims.report([...this.#ownHoldings(project, keys), ...written, ...added]);
   }
 
   /** Never rejects. */

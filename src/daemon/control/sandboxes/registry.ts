@@ -1,4 +1,4 @@
-/** The sandboxes of this node, by id and name, and the runtime refs that follow from them. */
+/** The sandboxes of this node, by id, name, volume and project, and the runtime refs that follow from them. */
 import {
   AppError,
   originSnapshotId,
@@ -10,13 +10,19 @@ import {
   type SandboxInfo,
   type SandboxState,
 } from "../../../domain/index.ts";
+import { ProjectIndex } from "./project-index.ts";
 import { SandboxNames } from "./sandbox-names.ts";
 import { readSandboxRows, type SandboxRow } from "./sandbox-row.ts";
 import { Sandbox, notFoundError, type SandboxDeps, type SandboxParent } from "./sandbox.ts";
+import { VolumeIndex } from "./volume-index.ts";
 
 export class SandboxRegistry implements SandboxParent {
   /** Refs for the checkpoints that this node holds of other nodes' sandboxes, by record id. */
   readonly checkpointRefs = new Map<string, ObservedRef>();
+  /** Also has the sandboxes that are not listed. */
+  readonly byVolume = new VolumeIndex();
+  /** Has only the listed sandboxes. */
+  readonly byProject = new ProjectIndex();
   readonly #deps: SandboxDeps;
   readonly #sandboxes = new Map<string, Sandbox>();
   readonly #names = new SandboxNames<Sandbox>();
@@ -57,7 +63,9 @@ export class SandboxRegistry implements SandboxParent {
     return this.#vcpus;
   }
 
-  infos = (): SandboxInfo[] => this.listed().map(({ info }) => info);
+  /** Lists the sandboxes that name one of this sandbox's volumes. */
+  listSharing = (info: SandboxInfo): SandboxInfo[] =>
+    this.listed(this.byVolume.listSharing(info)).map((one) => one.info);
 
   /** Finds a listed sandbox. */
   find(idOrName: string): Sandbox | undefined {
@@ -100,6 +108,9 @@ export class SandboxRegistry implements SandboxParent {
   #index(sandbox: Sandbox): void {
     const { id, info, state } = sandbox;
     this.#names.set(sandbox, info);
+    this.byVolume.set(info);
+    if (isListed(state)) this.byProject.set(sandbox);
+    else this.byProject.delete(sandbox);
     this.#count(id, isListed(state) && hasProcess(info) ? (info.cpu_count ?? 1) : 0);
   }
 
@@ -114,6 +125,8 @@ export class SandboxRegistry implements SandboxParent {
     if (sandbox === undefined) return;
     this.#sandboxes.delete(sandboxId);
     this.#names.delete(sandbox);
+    this.byVolume.delete(sandboxId);
+    this.byProject.delete(sandbox);
     this.#count(sandboxId, 0);
   }
 
@@ -129,7 +142,7 @@ export class SandboxRegistry implements SandboxParent {
     this.all().forEach(listener);
   }
 
-  beforeEvent(sandbox: Sandbox): void {
+  reindex(sandbox: Sandbox): void {
     if (this.get(sandbox.id) === sandbox) this.#index(sandbox);
   }
 
@@ -142,7 +155,7 @@ export class SandboxRegistry implements SandboxParent {
 
   /** Makes sure that every sandbox has its ref, and that this daemon has no other refs. */
   compareRefs(): Promise<void> {
-    const own = this.infos().map((info) => ({
+    const own = this.listed().map(({ info }) => ({
       snapshot_id: originSnapshotId(info),
       sandbox_id: info.sandbox_id,
     }));

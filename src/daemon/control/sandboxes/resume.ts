@@ -150,7 +150,7 @@ export async function bootStopped(
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
   await admission.assertMayRestart(info);
-  const others = (info.volumes ?? info.mounts) === undefined ? [] : registry.infos();
+  const others = registry.listSharing(info);
   const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
   assertNoDurableSharing(info, others);
   const main =

@@ -131,7 +131,7 @@ export interface SandboxRpcDeps extends NodeDeps<"clock" | "transport" | "member
   readonly records: Pick<Records, "get">;
   readonly sandboxes: Pick<
     Sandboxes,
-    "list" | "startingIds" | "ended" | "find" | "findEnded" | "findSigner" | "gate"
+    "list" | "listByVolume" | "startingIds" | "ended" | "find" | "findEnded" | "findSigner" | "gate"
   >;
   readonly inventory: Inventory;
   readonly ownVolumes: (key?: string, user?: SandboxSummary) => Promise<readonly VolumeInfo[]>;
@@ -207,7 +207,9 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
           ({ name }) =>
             needing.key === undefined || needing.key === qualifiedName(info.project, name),
         );
-      return fitIntoFrame(selectSandboxes(sandboxes.list().filter(isNeeding), limited));
+      return fitIntoFrame(
+        selectSandboxes(sandboxes.listByVolume(needing.key).filter(isNeeding), limited),
+      );
     },
   });
 

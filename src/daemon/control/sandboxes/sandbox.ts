@@ -56,8 +56,8 @@ export interface SandboxDeps extends NodeDeps<"clock" | "random" | "log" | "cata
 export interface SandboxParent {
   /** Aborted when the daemon stops. */
   readonly closing: AbortSignal;
-  /** Called for a new state before listeners hear of it, and may look the sandbox up. */
-  beforeEvent(sandbox: Sandbox): void;
+  /** Called for a new state or size of the disk, before listeners may look the sandbox up. */
+  reindex(sandbox: Sandbox): void;
   onChange(sandbox: Sandbox): void;
 }
 
@@ -113,8 +113,6 @@ const movingError = (sandboxId: string): AppError =>
 export class Sandbox implements SandboxModel {
   readonly id: string;
   readings: Readings = {};
-  /** The last result of `measureDisk`. */
-  diskBytes: number | undefined;
   /** The guest's last report about itself, which stays true while the guest sleeps. */
   guestUse: GuestUse | undefined;
   /** When the sandbox's time is over: as its row says, and by the monotonic clock. */
@@ -141,6 +139,7 @@ export class Sandbox implements SandboxModel {
   /** The version that `commit` is writing. No write of an older version may follow. */
   #pending: Version | undefined;
   #tokens: StoredTokens | undefined;
+  #diskBytes: number | undefined;
   #isUnsaved = false;
 
   constructor(deps: SandboxDeps, parent: SandboxParent, row: SandboxRow, state?: SandboxState) {
@@ -162,6 +161,11 @@ export class Sandbox implements SandboxModel {
 
   get row(): SandboxRow {
     return { info: toStoredInfo(this), spec: this.#current.spec, tokens: this.#tokens };
+  }
+
+  /** The last result of `measureDisk`. */
+  get diskBytes(): number | undefined {
+    return this.#diskBytes;
   }
 
   /** The operation that holds the lock. */
@@ -345,8 +349,11 @@ export class Sandbox implements SandboxModel {
   /** @param readings those of the time when the measurement began */
   noteDiskBytes(bytes: number | undefined, readings: Sandbox["readings"]): void {
     // A measurement that began in an earlier state must not replace a later measurement.
-    if (readings === this.readings || this.readings.isDiskMeasured !== true) this.diskBytes = bytes;
+    const isLatest = readings === this.readings || this.readings.isDiskMeasured !== true;
     readings.isDiskMeasured = true;
+    if (!isLatest || bytes === this.#diskBytes) return;
+    this.#diskBytes = bytes;
+    this.#parent.reindex(this);
   }
 
   #transition(version: Version, event: SandboxEvent): Version {
@@ -365,7 +372,7 @@ export class Sandbox implements SandboxModel {
     if (hasNewTimeout || isNewRun) this.idleTimer.restart();
     if (before.state.kind === "arriving") this.targetRef = undefined;
     if (next.state.kind === "deleted" && info.end !== undefined) this.#deps.ended.keep(info);
-    this.#parent.beforeEvent(this);
+    this.#parent.reindex(this);
     const event = describeChange(before, next);
     if (event !== undefined) this.#deps.hub.publish("sandbox", this.id, event);
     this.#parent.onChange(this);

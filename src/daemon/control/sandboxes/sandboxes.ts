@@ -15,7 +15,12 @@ import {
   timestampNow,
   withStopNote,
 } from "../../../domain/index.ts";
-import { checkpointHolding, sandboxHolding, type OwnedHolding } from "../quotas/holdings.ts";
+import {
+  checkpointHolding,
+  sandboxHolding,
+  type Holding,
+  type OwnedHolding,
+} from "../quotas/holdings.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import { watchAutoStarts } from "./auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
@@ -331,6 +336,10 @@ export class Sandboxes {
     return infos.length < 2 ? infos : infos.sort((a, b) => (a.created_at < b.created_at ? 1 : -1));
   }
 
+  /** Like `list`, for those that name the volume in any way, or without a key any volume. */
+  listByVolume = (key?: string): readonly SandboxInfo[] =>
+    this.list(this.#registry.byVolume.list(key));
+
   /** Finds a sandbox of `list` by its id or name. */
   find(idOrName: string): SandboxInfo | undefined {
     const sandbox = this.#registry.find(idOrName);
@@ -395,19 +404,33 @@ export class Sandboxes {
       .find((sandbox) => sandbox.heldTokens().some(({ envd }) => isSignedWith(envd, signed)))?.id;
 
   /** Lists what the sandboxes and their checkpoints take of quotas, as of `measureDisks`. */
-  holdings(project?: string): OwnedHolding[] {
-    return this.#listOf(project).flatMap(({ id, row: { info }, diskBytes }) => {
-      const { size_bytes } = this.#context.durability.describe(info).checkpoint ?? {};
-      const copies = size_bytes === undefined ? [] : [checkpointHolding(id, size_bytes)];
-      const all = [sandboxHolding(info, diskBytes), ...copies];
+  holdings(): OwnedHolding[] {
+    return this.#registry.listed().flatMap(({ row: { info }, diskBytes }) => {
+      const all = [sandboxHolding(info, diskBytes), ...this.#listCheckpoints(info)];
       return all.map(({ key, amounts }) => ({ key, amounts, project: info.project }));
     });
+  }
+
+  /** Like `holdings`, as `OwnHoldings` needs them. */
+  sumHoldings(project: string, claimedKeys: ReadonlySet<string>): Holding[] {
+    const { byProject } = this.#registry;
+    const durable = this.#registry.listed(byProject.listDurableIds(project));
+    return [
+      ...byProject.listHoldings(project, claimedKeys),
+      ...durable.flatMap(({ row }) => this.#listCheckpoints(row.info)),
+    ];
+  }
+
+  #listCheckpoints(info: SandboxInfo): Holding[] {
+    const { size_bytes } = this.#context.durability.describe(info).checkpoint ?? {};
+    return size_bytes === undefined ? [] : [checkpointHolding(info.sandbox_id, size_bytes)];
   }
 
   /** Measures the disks that may have changed. A sleeping sandbox has the status PAUSED here. */
   async measureDisks(project?: string): Promise<(DiskUser & Pick<SandboxInfo, "status">)[]> {
     const users = [];
-    const sandboxes = this.#listOf(project);
+    const ids = project === undefined ? undefined : this.#registry.byProject.listIds(project);
+    const sandboxes = this.#registry.listed(ids);
     await measureDisks(this.#context, sandboxes, this.#diskSizes);
     for (const sandbox of sandboxes) {
       const { id, info, state } = sandbox;
@@ -422,10 +445,6 @@ export class Sandboxes {
     }
     return users;
   }
-
-  /** Lists the sandboxes of the project. Default: all sandboxes. */
-  #listOf = (project: string | undefined): Sandbox[] =>
-    this.#registry.listed().filter(({ info }) => project === undefined || info.project === project);
 
   /** Also knows the sandboxes that are not listed yet. */
   findProject = (id: string): string | undefined => this.#registry.get(id)?.info.project;

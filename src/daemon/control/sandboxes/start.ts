@@ -204,7 +204,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
     context.durability.of(info)?.assertPossible();
     assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
     return withReservation(admission.reserve(info), async () => {
-      const others = (info.volumes ?? info.mounts) === undefined ? [] : registry.infos();
+      const others = registry.listSharing(info);
       const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
       assertNoDurableSharing(info, others);
       await beforeMounting(
@@ -311,7 +311,7 @@ async function startCopies(
   const forked = withReservation(admission.reserve(first, ...more), async () => {
     const copies = [];
     for (const sandbox of sandboxes) {
-      const others = info.mounts === undefined ? [] : registry.infos();
+      const others = registry.listSharing(sandbox.info);
       const { assigned, disks } = assignDisks(sandbox.info, context.volumes, others);
       await beforeMounting(
         await sandbox.commit({ type: "start", volumes: assigned }),

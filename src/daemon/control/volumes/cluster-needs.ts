@@ -25,7 +25,7 @@ export interface ClusterNeedsDeps extends NodeDeps<"nodeId"> {
     Inventory,
     "sandboxes" | "findSandboxes" | "findVolumes" | "onRemoteChange"
   >;
-  readonly sandboxes: { list(): readonly SandboxInfo[] };
+  readonly sandboxes: { listByVolume(key?: string): readonly SandboxInfo[] };
   /** Other members. */
   readonly others: () => readonly string[];
   /** False for a member with 0.3.0, whose inventory names no volumes. */
@@ -71,7 +71,7 @@ export class ClusterNeeds {
   async survey(key?: string): Promise<NeedsSurvey> {
     const { nodeId: self, sandboxes, inventory, others, fetchSandboxes } = this.#deps;
     const silent: string[] = [];
-    const own = summarizeUsers(sandboxes.list(), self);
+    const own = summarizeUsers(sandboxes.listByVolume(key), self);
     const lists = others().map(async (nodeId) => {
       try {
         return summarizeUsers(await fetchSandboxes(nodeId, key), nodeId);

@@ -28,7 +28,7 @@ export interface VolumeChangesDeps extends NodeDeps<"nodeId"> {
   readonly quotas: Pick<Quotas, "within" | "measureFreeDisk">;
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly sandboxes: {
-    list(): readonly SandboxInfo[];
+    listByVolume(key?: string): readonly SandboxInfo[];
     /** `lock` keeps all other operations from the sandbox. */
     readonly handOver: { lock<T>(sandboxId: string, work: () => Promise<T>): Promise<T> };
   };
@@ -51,9 +51,9 @@ export function withWriter<T>(
   key: string,
   work: (sandboxId: string | undefined) => Promise<T>,
 ): Promise<T> {
-  const writer = volumeUsers(sandboxes.list(), key).find((user) => !user.read_only);
+  const writer = volumeUsers(sandboxes.listByVolume(key), key).find((user) => !user.read_only);
   const run = (): Promise<T> => {
-    const having = sandboxes.list().filter((one) => volumeUsers([one], key).length > 0);
+    const having = sandboxes.listByVolume(key).filter((one) => volumeUsers([one], key).length > 0);
     // Also a sandbox that has got the volume during the wait for the lock.
     const isNew = (one: SandboxInfo) =>
       one.sandbox_id !== writer?.sandbox_id && volumeUsers([one], key)[0]?.read_only === false;
@@ -189,7 +189,7 @@ export function createVolumeChanges(
       return whileUnneeded(volume, "rollback", () =>
         change(reference, "rolled back", async (held, key) => {
           const image = findImage(held);
-          assertUnused(sandboxes.list(), key, "stop or delete that first");
+          assertUnused(sandboxes.listByVolume(key), key, "stop or delete that first");
           await withSpace(space, await volumes.measureCopy(image), () =>
             volumes.restore(key, image),
           );

@@ -5,7 +5,6 @@
 import {
   AppError,
   type RuntimeDriver,
-  type SandboxInfo,
   type SandboxSummary,
   type VolumeInfo,
   type VolumeList,
@@ -111,15 +110,12 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const keys = disks.map(({ name }) => qualifiedName(project, name));
     return whileClosed(keys, "rollback", () => needs.assertSoleUser(sandbox_id, keys), rollBack);
   };
-  const describe = async (
-    volume: StoredVolume,
-    all: readonly SandboxInfo[] = sandboxes.list(),
-  ): Promise<VolumeInfo> =>
+  const describe = async (volume: StoredVolume): Promise<VolumeInfo> =>
     volumes.copies.withCheckpoint({
       ...completeOwner(volume),
       node_id: self,
       used_bytes: await volumes.usedBytes(volumeKey(volume)),
-      used_by: volumeUsers(all, volumeKey(volume)),
+      used_by: volumeUsers(sandboxes.listByVolume(volumeKey(volume)), volumeKey(volume)),
     });
   /** @param from `VOLUME:SNAPSHOT` @throws AppError volume_not_found, snapshot_not_found */
   const findSource = (project: string | undefined, from: string) => {
@@ -137,9 +133,8 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         throw new AppError("volume_busy", `volume ${key} is being ${activity}`);
       if (user.node_id !== self) needs.note(user);
     }
-    const all = sandboxes.list();
     const wanted = volumes.list().filter((one) => key === undefined || volumeKey(one) === key);
-    return Promise.all(wanted.map((one) => describe(one, all)));
+    return Promise.all(wanted.map(describe));
   };
   /** The inventory stands in for nodes that do not respond. */
   const listOn = async (
@@ -296,7 +291,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         return made;
       });
       await hooks?.save(key);
-      return describe(created, []);
+      return describe(created);
     },
     async delete(reference, _context, { ifUnused = false } = {}) {
       const loss = ifUnused ? "delete_if_unused" : "delete";
@@ -305,7 +300,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const key = volumeKey(volume);
         const release = volumes.hold([key], "deleted");
         try {
-          assertUnused(sandboxes.list(), key, "delete that first");
+          assertUnused(sandboxes.listByVolume(key), key, "delete that first");
           // Otherwise the volume would come back from its copies.
           await volumes.copies.of(volume)?.drop(volume);
           await inventory.updateVolume(await volumes.remove(key), false);

@@ -138,7 +138,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
   }
 
   #findSandboxes = (key: string): SandboxInfo[] =>
-    this.#deps.sandboxes.list().filter((one) => volumeUsers([one], key).length > 0);
+    this.#deps.sandboxes.listByVolume(key).filter((one) => volumeUsers([one], key).length > 0);
 
   async #save(key: string, snapshot?: string): Promise<void> {
     const { sandboxes, volumes, random } = this.#deps;

@@ -18,7 +18,10 @@ export interface MovesDeps
     Omit<OwnerDeps, "closing">,
     TransferDeps,
     NodeDeps<"random" | "transport" | "members" | "nodes"> {
-  readonly sandboxes: Pick<Sandboxes, "handOver" | "gate" | "list" | "recover" | "measureDisk">;
+  readonly sandboxes: Pick<
+    Sandboxes,
+    "handOver" | "gate" | "list" | "listByVolume" | "recover" | "measureDisk"
+  >;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume" | "findVolumes" | "sandboxes">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;

@@ -55,7 +55,9 @@ export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: strin
     status === "STOPPED"
       ? listNeededKeys(sandbox.info)
       : disks.map(({ name }) => qualifiedName(project, name));
-  const others = keys.length === 0 ? [] : sandboxes.list().filter((one) => one.sandbox_id !== id);
+  const others = keys
+    .flatMap((key) => sandboxes.listByVolume(key))
+    .filter((one) => one.sandbox_id !== id);
   const served = new Set(others.filter((one) => one.status !== "STOPPED").flatMap(listNeededKeys));
   const taken = keys.flatMap((key) => {
     const [user] = volumeUsers(others, key);
@@ -72,7 +74,7 @@ export function readSandboxSubject({ sandboxes, volumes }: Deps, idOrName: strin
 export function readVolumeSubject({ sandboxes, volumes }: Deps, key: string): MoveSubject {
   const volume = volumes.get(key);
   if (volume === undefined) throw new AppError("volume_not_found", `volume ${key} not found`);
-  const [user] = volumeUsers(sandboxes.list(), key);
+  const [user] = volumeUsers(sandboxes.listByVolume(key), key);
   if (user === undefined) return { volumes: [volume] };
   const what = `sandbox ${user.sandbox_id} has the volume ${key}: move that sandbox instead`;
   throw new AppError("volume_in_use", what, { meta: { sandbox_id: user.sandbox_id } });

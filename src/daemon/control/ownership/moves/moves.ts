@@ -163,7 +163,7 @@ export class Moves {
   }
 
   #listNeeding = (key: string): SandboxInfo[] =>
-    this.#deps.sandboxes.list().filter((info) => listNeededKeys(info).includes(key));
+    this.#deps.sandboxes.listByVolume(key).filter((info) => listNeededKeys(info).includes(key));
 
   async #moveWithDisks(info: SandboxInfo, order: MoveOrder): Promise<MovedSandbox> {
     const { sandboxes } = this.#deps;

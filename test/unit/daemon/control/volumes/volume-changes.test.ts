@@ -72,7 +72,7 @@ async function start(images: Partial<VolumeImages> = {}) {
       },
     },
     claimName: (_key, create) => create(),
-    sandboxes: { list: () => sandboxes, handOver: { lock: (_id, work) => work() } },
+    sandboxes: { listByVolume: () => sandboxes, handOver: { lock: (_id, work) => work() } },
     driver: { name: "qemu", capabilities: toCapabilities(["volumes"]) },
     space: {
       assertWritable: async () => undefined,

@@ -83,7 +83,7 @@ const serve = async ({
     publishesNeeds: () => released === undefined,
     quotas: { measureFreeDisk: async () => Infinity, within: (_project, _demand, work) => work() },
     claimName: (_key, create) => create(),
-    sandboxes: { list: () => [], handOver: { lock: (_id, work) => work() } },
+    sandboxes: { listByVolume: () => [], handOver: { lock: (_id, work) => work() } },
     driver,
     space: {
       assertWritable: () => Promise.resolve(),
