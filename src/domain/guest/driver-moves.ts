@@ -72,7 +72,10 @@ export interface DriverMoves {
   import(sandboxId: string, files: readonly Pick<SandboxFile, "name" | "path">[]): Promise<void>;
   /** As `RuntimeDriver.tryLoad`, for the saved memory of an imported sandbox. */
   tryLoad?(sandboxId: string): Promise<void>;
-  /** Makes an imported sandbox survive a power cut. May run beside a `resume` until `beforeRun`. */
+  /**
+   * Makes an imported or a stopped sandbox survive a power cut. May run beside a `resume` until
+   * `beforeRun`.
+   */
   flush(sandboxId: string): Promise<void>;
   /**
    * Ends the sandbox's process, if it has one, and gives its files to a paused or stopped sandbox

@@ -224,9 +224,10 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       if (request.keep === true && before.delete_when !== undefined && before.status === "RUNNING")
         await sandboxes.update(before.sandbox_id, () => ({ fields: { stop_keeps: true } }));
       await sandboxes.whileStopping(before.sandbox_id, (info) => stopSandbox(deps, info, request));
+      const { sandbox_id } = before;
+      if (before.delete_when !== undefined) await sandboxes.flushIfKept(sandbox_id);
       // A sandbox with `delete_when` may have left the first list without being in the second list
       // yet.
-      const { sandbox_id } = before;
       const found = sandboxes.list([sandbox_id])[0] ?? sandboxes.findEnded(sandbox_id);
       return found ?? { ...before, status: "DELETED" };
     },

@@ -275,6 +275,16 @@ export class Sandboxes {
     }
   }
 
+  /** Makes the files of a sandbox with `delete_when` durable, if its stop has kept it. */
+  async flushIfKept(id: string): Promise<void> {
+    const { driver } = this.#context;
+    const sandbox = this.#registry.find(id);
+    if (sandbox?.info.stop_keeps !== true || !driver.capabilities.diskSync) return;
+    await sandbox.lock("update", async () => {
+      if (sandbox.state.kind === "stopped") await driver.moves?.flush(sandbox.id);
+    });
+  }
+
   /**
    * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused
    * sandbox with `auto_resume`, or after its host's shutdown.

@@ -144,6 +144,17 @@ function toSizing({ driver }: SandboxContext, input: RunInput): Sizing | undefin
   return { max, mayStartAnew: input.isFrozen !== true };
 }
 
+/**
+ * Whether the sandbox is deleted after a power cut, so that waiting for the host's disk gains
+ * nothing. A pause, and a stop that keeps the sandbox, flush its files.
+ */
+function isTransient({ request, durability }: RunInput, hasDisks: boolean): boolean {
+  // Only for images, because the warm VMs of a template cannot change this setting.
+  if (request.idle !== true || request.disk_sync === true) return false;
+  if (request.delete_when === "detached") return true;
+  return request.delete_when === "stopped" && !hasDisks && durability?.durable !== true;
+}
+
 /** @throws AppError sandbox_already_exists */
 const claim = ({ registry, random }: SandboxContext, info: SandboxInfo, spec: SandboxRequest) =>
   registry.claim({ info, spec, tokens: createTokens(random) }, { kind: "reserved" });
@@ -211,12 +222,9 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         await sandbox.commit({ type: "start", volumes: assigned }),
         context.volumes,
       );
-      // Such a sandbox is deleted after a power cut, so waiting for the host's disk gains nothing.
-      // Only for images, because the warm VMs of a template cannot change this setting.
-      const isTransient =
-        request.delete_when === "detached" && request.idle === true && driver.capabilities.diskSync;
+      const skipsSync = driver.capabilities.diskSync && isTransient(input, volumes.length > 0);
       const guest = toGuestSpec(
-        isTransient ? { ...effective, disk_sync: false } : effective,
+        skipsSync ? { ...effective, disk_sync: false } : effective,
         context.isolateGuests,
       );
       const dir = join(context.dir, sandboxId);

@@ -5,7 +5,12 @@
 import { readdir, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { z } from "zod";
-import type { Clock, ComponentVersions, DriverSandbox } from "../../../../domain/index.ts";
+import {
+  noneIfMissing,
+  type Clock,
+  type ComponentVersions,
+  type DriverSandbox,
+} from "../../../../domain/index.ts";
 import { replaceFile } from "../../../../storage/durable.ts";
 import { flushDisk, type DiskLocation } from "../../disk/disk-folder.ts";
 import type { Hypervisor, MachineConfig, SnapshotRecord, VmFormat } from "../hypervisor.ts";
@@ -120,13 +125,19 @@ export async function writeVmRecord(
   await replaceFile(join(dir, VM_RECORD), text, { mode: 0o640, flush: flushed });
 }
 
-/** Flushes what the next daemon needs to find the sandbox's disk after a power cut. */
-export async function flushVmFolder(dir: string): Promise<void> {
+/** Flushes what the next daemon needs to find the sandbox after a power cut. */
+export async function flushVmRecord(dir: string): Promise<void> {
   // Together, so that the file system commits its journal once.
   await Promise.all([
-    flushDisk(vmDisk(dir), false),
-    ...[VM_RECORD, DRIVER_FILE, ".", ".."].map((name) => flush(join(dir, name))),
+    ...[VM_RECORD, ".", ".."].map((name) => flush(join(dir, name))),
+    // Folders of 0.1.0 lack it.
+    flush(join(dir, DRIVER_FILE)).catch(noneIfMissing),
   ]);
+}
+
+/** Like `flushVmRecord`, and for the sandbox's disk. */
+export async function flushVmFolder(dir: string): Promise<void> {
+  await Promise.all([flushDisk(vmDisk(dir), false), flushVmRecord(dir)]);
 }
 
 /** Undefined when the record is missing or invalid. A process may be running all the same. */

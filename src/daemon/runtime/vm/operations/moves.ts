@@ -2,11 +2,13 @@
  * Takes a sandbox's folder to another host. Its records name other files in a way that holds in any
  * data folder, so the folder of a sandbox without a process works wherever it is copied to.
  */
+import type { Dirent } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
   allEnded,
   explainFailure,
+  noneIfMissing,
   type DriverMoves,
   type DriverVolume,
 } from "../../../../domain/index.ts";
@@ -92,9 +94,12 @@ async function importFolder(
 
 async function flushFolder(sandboxesDir: string, id: string): Promise<void> {
   const dir = join(sandboxesDir, id);
-  const names = await readdir(dir, { recursive: true });
+  const entries = await readdir(dir, { recursive: true, withFileTypes: true });
+  // An ended VM leaves sockets, and a merge may replace layers meanwhile by flushed ones.
+  const flushEntry = async (entry: Dirent) =>
+    entry.isSocket() || flush(join(entry.parentPath, entry.name)).catch(noneIfMissing);
   // At once, so that the file system commits its journal once for all of them.
-  await Promise.all([...names.map((name) => join(dir, name)), dir, sandboxesDir].map(flush));
+  await Promise.all([...entries.map(flushEntry), flush(dir), flush(sandboxesDir)]);
 }
 
 /** The record changes first, so that a repetition after a crash still finds the folder. */

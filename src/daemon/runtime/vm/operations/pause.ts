@@ -12,9 +12,9 @@ import {
   PAUSED,
   PAUSED_DISK,
   findSandboxDisk,
+  flushVmRecord,
   tidyPaused,
   toSnapshotRecord,
-  VM_RECORD,
   vmDisk,
 } from "../folders/vm-folder.ts";
 import { endProcess } from "../../../host/process-id.ts";
@@ -87,6 +87,8 @@ export async function pauseGuest(
   try {
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
+    // A start with `skipsDiskSync` has left this out.
+    await flushVmRecord(vm.dir);
     signal.throwIfAborted();
     // The overlays are switched, because only a switch confirms that their tables are written. A
     // raw file has no tables.
@@ -133,7 +135,7 @@ export async function pauseDisk(live: LiveSandbox): Promise<void> {
     const unsynced = await flushGuest(live, record.origin.versions.agent_version);
     if (unsynced !== "") throw new Error(unsynced);
     await checkSandboxDisk(hypervisor.layeredDisks, vm.dir, record);
-    await Promise.all([flush(join(vm.dir, VM_RECORD)), flushDisk(vmDisk(vm.dir))]);
+    await Promise.all([flushVmRecord(vm.dir), flushDisk(vmDisk(vm.dir))]);
     signal.throwIfAborted();
     await writeFile(marker, "", { mode: 0o640 });
     await flush(vm.dir);
