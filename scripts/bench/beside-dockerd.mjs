@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdirSync, mkdtempSync, readdirSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import { startCountingRegistry } from "../lib/counting-registry.mjs";
 import { startDaemon } from "./daemon-process.mjs";
@@ -10,8 +10,10 @@ import { readAllCpuMs, seconds, untilQuiet } from "./family/costs.mjs";
 import { startDockerApi, startDockerd } from "./family/engines.mjs";
 import { measureIsolated } from "./family/isolate.mjs";
 import { busyboxLayer } from "./family/layers.mjs";
+import { readCpuS, readSpawnersCpuS } from "./processor-time.mjs";
 import { LOOPBACK, time } from "./sandbox-measures.mjs";
 import { median, printRow } from "./table.mjs";
+import { listProcesses } from "./warm-pool.mjs";
 
 const RUNS = 20;
 const COPIES = { rounds: 5, folders: 10, files: 1_000, bytes: 1_024 };
@@ -27,7 +29,34 @@ function compare(name, [ours, theirs], most) {
   });
 }
 
-async function* compareRuns(engines, image) {
+/** Counts the VMs that have ended, and the guests of the warm pool. */
+function readQemuMs({ pid, dataDir }) {
+  const readIfAlive = (one) => {
+    try {
+      return readCpuS(one);
+    } catch {
+      // Its spawner has its time now.
+      return 0;
+    }
+  };
+  const living = listProcesses(join(dataDir, "sandboxes")).map(readIfAlive);
+  return living.reduce((sum, one) => sum + one, readSpawnersCpuS(pid)) * 1_000;
+}
+
+/** The least time in which this host's cores could do QEMU's work, if nothing else cost anything. */
+function showQemuFloor(qemuMs, dockerdMs) {
+  const floorMs = qemuMs / availableParallelism();
+  return printRow({
+    name: `The same: the processor time of QEMU alone, ${seconds(qemuMs)}, divided by the cores`,
+    ours: seconds(floorMs),
+    reference: `${seconds(dockerdMs)} of dockerd's whole time`,
+    ratio: (floorMs / dockerdMs).toFixed(2),
+    target: "none",
+    met: true,
+  });
+}
+
+async function* compareRuns(engines, image, daemon) {
   const run = (docker) => docker("run", "--rm", image, "true");
   const inSequence = async (docker) => {
     for (let done = 0; done < RUNS; done++) await run(docker);
@@ -37,15 +66,17 @@ async function* compareRuns(engines, image) {
     [`${RUNS} times docker run --rm, back to back`, inSequence, 1],
     [`${RUNS} times docker run --rm, at once`, atOnce, 1.5],
   ]) {
-    const [times, cpuTimes] = [[], []];
+    const [times, cpuTimes, qemuTimes] = [[], [], []];
     for (const docker of engines) {
       await untilQuiet();
-      const before = readAllCpuMs();
+      const [before, qemuBefore] = [readAllCpuMs(), readQemuMs(daemon)];
       times.push(await time(() => work(docker)));
       cpuTimes.push(readAllCpuMs() - before);
+      qemuTimes.push(readQemuMs(daemon) - qemuBefore);
     }
     yield compare(name, times, most);
     console.log(`  processor time: ${cpuTimes.map(seconds).join(" against ")}`);
+    yield showQemuFloor(qemuTimes[0], times[1]);
   }
 }
 
@@ -114,7 +145,7 @@ export async function measure({ name }) {
     for (const docker of engines)
       for (let done = 0; done < 3; done++) await docker("run", "--rm", image, "true");
     const rows = [];
-    for await (const row of COMPARISONS[name](engines, image)) rows.push(row);
+    for await (const row of COMPARISONS[name](engines, image, daemon)) rows.push(row);
     return rows;
   } finally {
     dockerd.stop();

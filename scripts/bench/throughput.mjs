@@ -2,6 +2,7 @@
 // bounds a large host, whatever its guests cost.
 import { DOCKERD_GROUPS } from "./beside-dockerd.mjs";
 import { BYTE_GROUPS } from "./throughput/bytes.mjs";
+import { FLOOR_GROUPS } from "./throughput/floors.mjs";
 import { FULL_NODE_GROUPS } from "./throughput/full-node.mjs";
 import { MEMORY_GROUPS } from "./throughput/memory.mjs";
 import { OPERATION_GROUPS } from "./throughput/operations.mjs";
@@ -10,6 +11,7 @@ import { Sides } from "./throughput/sides.mjs";
 /** Each group gets the `Sides`, and yields its rows. */
 const GROUPS = {
   ...OPERATION_GROUPS,
+  ...FLOOR_GROUPS,
   ...BYTE_GROUPS,
   ...MEMORY_GROUPS,
   ...FULL_NODE_GROUPS,

@@ -1,5 +1,6 @@
 // Runs a TypeScript file of test/bench in a process of its own.
 import { execFileSync } from "node:child_process";
+import { execa } from "execa";
 import { compileProgram } from "../lib/program.mjs";
 
 /**
@@ -10,4 +11,9 @@ export async function runTypeScript(file, args, flags = []) {
   const command = [...flags, await compileProgram(`test/bench/${file}`), ...args];
   const out = execFileSync(process.execPath, command.map(String), { encoding: "utf8" });
   return JSON.parse(out.trim().split("\n").at(-1));
+}
+
+/** Like `runTypeScript`, without a result. The bench's other work goes on meanwhile. */
+export async function runTypeScriptAside(file, args) {
+  await execa(process.execPath, [await compileProgram(`test/bench/${file}`), ...args.map(String)]);
 }

@@ -6,8 +6,8 @@ import { readMainThreadS } from "../processor-time.mjs";
 import { runTypeScript } from "../typescript.mjs";
 import { compare, measure } from "./costs.mjs";
 
-const COUNTS = { warmUp: 10, runs: 20, execs: 100 };
-const CONTAINER = ["--entrypoint", "busybox", "bench", "true"];
+export const COUNTS = { warmUp: 10, runs: 20, execs: 100 };
+export const CONTAINER = ["--entrypoint", "busybox", "bench", "true"];
 
 async function repeat(count, work) {
   for (let done = 0; done < count; done++) await work();

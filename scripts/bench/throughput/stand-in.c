@@ -18,12 +18,14 @@
 /* As in src/daemon/runtime/qemu/command.ts. */
 enum { QMP_FD = 4, QMP_LISTENER = 7, AGENT_LISTENER = 8 };
 /* As in src/daemon/runtime/agent/frames.ts and guest-commands.ts. */
-enum { HELLO = 1, RENEW, START, INPUT_END = 5, OPEN = 10, DIAL, FILE_WORK, CLOCK = 14 };
+enum { HELLO = 1, RENEW, START, INPUT_END = 5, FORGET, OPEN = 10, DIAL, FILE_WORK, CLOCK = 14 };
 enum { ENTER_ROOT = 18, MOUNT, LIMIT };
 enum { WELCOME = 32, LISTED = 34, STARTED, EXITED = 39, DONE, TIME = 42 };
 enum { PROTOCOL = 4, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 enum { FOR_WRITING = 1, IS_MAIN = 4, IS_COMMAND = 32 };
 static const char mark[] = "\x9c\x1b\xe4" "agent\x8f\x02\xd7link\xf3";
+/* A list of words in a frame. */
+static const char only_true[] = "\1\0\0\0true";
 enum { MARK_BYTES = sizeof mark - 1 };
 
 struct channel {
@@ -67,9 +69,11 @@ static void finish(int fd, uint32_t type, uint32_t stream, uint32_t error) {
   respond(fd, type, stream, (uint32_t[]){error, 0}, 8);
 }
 
-/* The guest has no files and no servers, accepts every change, and its main command never ends. */
+/* The guest has no files and no servers, and accepts every change. Its main command never ends,
+ * unless that is `true`. */
 static size_t handle_frame(int fd, char *bytes, size_t length) {
   if (length >= MARK_BYTES && !memcmp(bytes, mark, MARK_BYTES)) return MARK_BYTES;
+  static uint32_t main_process;
   uint32_t words[5] = {0};
   memcpy(words, bytes, length < sizeof words ? length : sizeof words);
   if (length < HEAD_BYTES || length - HEAD_BYTES < words[0]) return 0;
@@ -87,8 +91,18 @@ static size_t handle_frame(int fd, char *bytes, size_t length) {
     break;
   case START:
     respond(fd, STARTED, stream, &stream, 4);
-    if (!(flags & (IS_MAIN | IS_COMMAND))) finish(fd, EXITED, stream, 0);
+    if (flags & IS_MAIN) main_process = stream;
+    else if (!(flags & IS_COMMAND)) finish(fd, EXITED, stream, 0);
+    else if (memmem(bytes, HEAD_BYTES + words[0], only_true, sizeof only_true)) {
+      finish(fd, EXITED, stream, 0);
+      finish(fd, EXITED, main_process, 0);
+    }
     break;
+  case FORGET:
+    /* The host has confirmed the end of the main process, so the guest powers off. */
+    if (stream != main_process) break;
+    dprintf(QMP_FD, "{\"event\":\"SHUTDOWN\",\"data\":{\"guest\":true}}\n");
+    exit(0);
   case OPEN:
     if (flags & FOR_WRITING) respond(fd, STARTED, stream, (uint64_t[]){0}, 8);
     else finish(fd, DONE, stream, ENOENT);
