@@ -97,6 +97,7 @@ export class AgentConnection implements Sender {
   #held: Buffer[] | undefined;
   /** Frames that wait while the guest's programs are held. Undefined at other times. */
   #deferred: Buffer[] | undefined;
+  #deferredBytes = 0;
   /** Called with each use while the guest sleeps or falls asleep. */
   #onUse: (() => void) | undefined;
   /** Streams for the host's own purposes, which are no use of the guest. */
@@ -276,6 +277,7 @@ export class AgentConnection implements Sender {
   holdPrograms(limitMs: number): GuestStream {
     const stream = this.#sendAhead(() => this.probe(() => this.open(REQUEST.hold, limitMs)));
     this.#deferred = [];
+    this.#deferredBytes = 0;
     return stream;
   }
 
@@ -363,8 +365,8 @@ export class AgentConnection implements Sender {
 
   /** Bytes that wait for the guest. */
   get backlog(): number {
-    const waiting = this.#held ?? this.#deferred;
-    return waiting === undefined ? this.#channel.writableLength : waiting.length * FRAME_BYTES;
+    if (this.#held !== undefined) return this.#held.length * FRAME_BYTES;
+    return this.#deferred === undefined ? this.#channel.writableLength : this.#deferredBytes;
   }
 
   /** Sends parts ahead until the rest fits into a frame, and lacks the mark. @returns the rest */
@@ -392,8 +394,11 @@ export class AgentConnection implements Sender {
     if (type !== REQUEST.adjust) this.#traffic.receivedBytes += payload.length;
     this.#noteUse(stream);
     const frame = encode(payload.length, type, stream, payload);
-    const waiting = this.#held ?? this.#deferred;
-    if (waiting !== undefined) return void waiting.push(frame);
+    if (this.#held !== undefined) return void this.#held.push(frame);
+    if (this.#deferred !== undefined) {
+      this.#deferredBytes += frame.length;
+      return void this.#deferred.push(frame);
+    }
     const channel = this.#channel;
     // The parts of a large input share one system call.
     if (isData && channel.writableCorked === 0) {

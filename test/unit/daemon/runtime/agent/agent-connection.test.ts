@@ -9,6 +9,7 @@ import {
   encode,
 } from "../../../../../src/daemon/runtime/agent/frames.ts";
 import { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
+import { createReseed } from "../../../../../src/daemon/runtime/agent/identity.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 
 const SESSION = Buffer.alloc(8, 7);
@@ -219,4 +220,19 @@ test("a request to a sleeping guest wakes it and reaches its next VM, but a prob
   expect([uses, Buffer.concat(written).includes("meanwhile")]).toEqual([1, false]);
   link.resume(channel(), () => undefined, IDENTITY);
   expect([waiting.isOver, Buffer.concat(written).includes("meanwhile")]).toEqual([false, true]);
+});
+
+test("while programs are held, frames wait behind the entropy that releases them", () => {
+  const written: Buffer[] = [];
+  const write = (bytes: Buffer, _: unknown, done: () => void) => (written.push(bytes), done());
+  const guest = new Duplex({ read: () => undefined, write });
+  const link = new AgentConnection(guest, { clock: realClock, random, onLog: () => undefined });
+  const takeTypes = () => written.splice(0).map((bytes) => bytes.readUInt32LE(4));
+  takeTypes();
+  link.holdPrograms(1_000);
+  link.open(REQUEST.start, 0);
+  expect([takeTypes(), link.backlog]).toEqual([[REQUEST.hold], 16]);
+  link.releasePrograms(createReseed(random));
+  link.releasePrograms(createReseed(random));
+  expect(takeTypes()).toEqual([REQUEST.renew, REQUEST.start]);
 });
