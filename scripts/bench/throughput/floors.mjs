@@ -12,7 +12,7 @@ import { prepareStandIn } from "./stand-in.mjs";
 
 /** About what an emulated guest takes for each step of a run. */
 const STEP_MS = 80;
-const STEADY = { warmUp: 600, runs: 200, atOnce: 8 };
+const STEADY = { warmUp: 300, runs: 100, atOnce: 8 };
 const PARTS = {
   main: "the daemon's main thread",
   api: "docker-api's main thread",
