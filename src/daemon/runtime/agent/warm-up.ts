@@ -32,32 +32,23 @@ async function runShell(connection: AgentConnection): Promise<void> {
 }
 
 /**
- * A client's first request makes the agent open a socket. Nothing listens on port 0, and the
- * refusal is not awaited, because the guest's firewall may drop it.
- */
-function openSocket(connection: AgentConnection): void {
-  connection.open(REQUEST.dial, 0, 4, 0).drop();
-}
-
-/**
  * The guest keeps the time and the names of its template, so that its programs are as in a snapshot
  * that was taken a moment later.
- * @param options.hasImage false for the guest of a base snapshot, whose disk is a scratch disk
- * @param options.isAwaited leaves out the further steps, which cost more than they save a sandbox
+ * @param hasImage false for the guest of a base snapshot, whose disk is a scratch disk
  * @throws the connection's failure
  */
 export async function warmUp(
   connection: AgentConnection,
-  { hasImage, isAwaited }: { readonly hasImage: boolean; readonly isAwaited: () => boolean },
+  hasImage: boolean,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<void> {
   await connection.ready;
   const { offsetMs } = await connection.clockOffset();
   const identity = createIdentity(undefined, deps);
   connection.renew({ ...identity, epochMs: identity.epochMs + offsetMs });
-  if (!hasImage && !isAwaited()) await tryScratchDisk(connection);
-  if (!isAwaited()) await runShell(connection);
-  if (!isAwaited()) openSocket(connection);
-  // The agent handles requests in their order, so it has finished the others when it responds.
-  await connection.clockOffset();
+  // A client's first request makes the agent open a socket. Nothing listens on port 0, and the
+  // refusal is not awaited, because the guest's firewall may drop it.
+  connection.open(REQUEST.dial, 0, 4, 0).drop();
+  if (!hasImage) await tryScratchDisk(connection);
+  await runShell(connection);
 }

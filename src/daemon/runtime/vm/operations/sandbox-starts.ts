@@ -275,8 +275,8 @@ export class SandboxStarts {
           : config,
       ),
     ]);
-    const filling = this.pool.fill(snapshot, guest, size, async (...args) =>
-      startWarmVm(...(await needs), ...args),
+    const filling = this.pool.fill(snapshot, guest, size, async (dir, signal) =>
+      startWarmVm(...(await needs), dir, signal),
     );
     await Promise.all([needs, filling]);
   };

@@ -79,14 +79,10 @@ export async function fillFolder(
 const mayRunAhead = ({ snapshotId, versions }: DriverSnapshot): boolean =>
   snapshotId === undefined && supportsConnections(versions.agent_version);
 
-async function runAhead(
-  deps: RestoreDeps,
-  { vm, awaitsImage }: WarmVm,
-  isAwaited: () => boolean,
-): Promise<ConnectedAgent> {
+async function runAhead(deps: RestoreDeps, { vm, awaitsImage }: WarmVm): Promise<ConnectedAgent> {
   const agent = connectGuest(vm, deps);
   await loadAndResume(vm);
-  await warmUp(agent.connection, { hasImage: !awaitsImage, isAwaited }, deps);
+  await warmUp(agent.connection, !awaitsImage, deps);
   await vm.suspend();
   if (awaitsImage) await vm.rootDrive.eject();
   return agent;
@@ -98,7 +94,6 @@ export async function startWarmVm(
   config: RestoreConfig,
   dir: string,
   signal: AbortSignal,
-  isAwaited: () => boolean,
 ): Promise<WarmVm> {
   await makeFolders(dir, 0o750);
   let vm: PreparedVm | undefined;
@@ -109,7 +104,7 @@ export async function startWarmVm(
     const warm = { vm, backing, awaitsImage, ports: await vm.forwardedPorts(config.guestPorts) };
     if (!mayRunAhead(config.snapshot)) return warm;
     const limit = { clock: deps.clock, signal, limitMs: WARM_UP_MS, what: "run its first steps" };
-    return { ...warm, agent: await within(runAhead(deps, warm, isAwaited), limit) };
+    return { ...warm, agent: await within(runAhead(deps, warm), limit) };
   } catch (error) {
     await vm?.kill();
     await rm(dir, { recursive: true, force: true });

@@ -40,8 +40,7 @@ export interface WarmVm {
   readonly agent?: ConnectedAgent;
 }
 
-/** @param isAwaited whether a start is waiting for a VM of the pool */
-type StartVm = (dir: string, signal: AbortSignal, isAwaited: () => boolean) => Promise<WarmVm>;
+type StartVm = (dir: string, signal: AbortSignal) => Promise<WarmVm>;
 
 interface Entry {
   readonly dir: string;
@@ -202,7 +201,7 @@ export class WarmPool {
     this.#startingDirs.add(dir);
     group.missing--;
     const vm = group
-      .start(dir, ending.signal, () => this.#waitingStarts > 0)
+      .start(dir, ending.signal)
       .catch((error: unknown) => {
         if (ending.signal.aborted) return undefined;
         this.#deps.log.warn("a VM could not be started for the pool", { err: error });

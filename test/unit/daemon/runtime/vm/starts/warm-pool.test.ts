@@ -11,9 +11,9 @@ const snapshot = (dir: string) => ({ dir }) as DriverSnapshot;
 function createPool(concurrency: number) {
   const [clock, log] = [manualClock(), recordedLog()];
   const pool = new WarmPool({ folder: "/nonexistent/pool", prefix: "", concurrency, clock, log });
-  const starting: { name: string; isAwaited(): boolean; end(error?: Error): void }[] = [];
+  const starting: { name: string; end(error?: Error): void }[] = [];
   const fill = (name: string, size: number) =>
-    pool.fill(snapshot(name), guest, size, (dir, signal, isAwaited) => {
+    pool.fill(snapshot(name), guest, size, (dir, signal) => {
       const vm = {
         dir,
         process: { alive: () => true, isOutdated: () => name === "old" },
@@ -22,22 +22,14 @@ function createPool(concurrency: number) {
       return new Promise((resolve, reject) => {
         const end = (error?: Error) => (error ? reject(error) : resolve({ vm } as WarmVm));
         signal.addEventListener("abort", () => end(new Error("aborted")));
-        starting.push({ name, isAwaited, end });
+        starting.push({ name, end });
       });
     });
   const endFirst = async (error?: Error) => {
     starting.shift()?.end(error);
     await setImmediate();
   };
-  return {
-    pool,
-    clock,
-    log,
-    fill,
-    endFirst,
-    starting,
-    names: () => starting.map(({ name }) => name),
-  };
+  return { pool, clock, log, fill, endFirst, names: () => starting.map(({ name }) => name) };
 }
 
 test("starts a few VMs at a time, for the emptiest group first", async () => {
@@ -73,18 +65,6 @@ test("uses one more processor when a start has to wait for a VM", async () => {
   expect(names()).toEqual(["a", "a"]);
   await endFirst();
   expect(await taking).toBeDefined();
-  await pool.close();
-});
-
-test("cuts the warm-up of its VMs short only while a start waits", async () => {
-  const { pool, fill, endFirst, starting } = createPool(2);
-  const areAwaited = () => starting.map((one) => one.isAwaited());
-  void fill("a", 2);
-  expect(areAwaited()).toEqual([false, false]);
-  const taking = pool.take(snapshot("a"), guest);
-  expect(areAwaited()).toEqual([true, true, true]);
-  await Promise.all([endFirst(), taking]);
-  expect(areAwaited()).toEqual([false, false]);
   await pool.close();
 });
 
