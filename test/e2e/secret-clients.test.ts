@@ -151,7 +151,20 @@ RUN KEY=$(cat /kept); ${CURL} -k https://${HOST}
   ).not.toMatch(/KEY|trust|secrets|templatecenter.crt/);
 });
 
-test("a restored secret needs its key", async () => {
+test("a secret's rules hold in a build", async () => {
+  await run("secret update KEY --http", `deny ${HOST}/billing`);
+  web.seen.length = 0;
+  writeFileSync(
+    join(dir, "Dockerfile"),
+    `FROM ${image}
+RUN --mount=type=secret,id=KEY,env=KEY ${CURL} https://${HOST}/billing; ${CURL} https://${HOST}/models
+`,
+  );
+  await run(`tpl build ${dir} --name limited --cpu 1000 --memory 256 --node a`);
+  expect(web.seen.map(({ url }) => url)).toEqual(["/models"]);
+});
+
+test("a restored secret needs its key, and keeps its rules", async () => {
   await run(`backup ${dir}/backup`);
   const { daemon: c } = await startWebDaemon([], { namespace, env });
   try {
@@ -167,6 +180,7 @@ test("a restored secret needs its key", async () => {
         `wget -qO- --header "Authorization: $KEY" https://${HOST}`,
       ),
     ).toContain("got ****");
+    expect(await runAt(c, "secret info KEY")).toContain(`http_rules: deny ${HOST}/billing`);
   } finally {
     await c.remove();
   }

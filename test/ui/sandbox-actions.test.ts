@@ -385,5 +385,13 @@ test("a secret is created without being shown, and its sandbox's requests are li
   await page.getByText("KEY as TOKEN").waitFor();
   await page.getByRole("link", { name: "Show the latest requests" }).click();
   await page.getByText("No requests yet").waitFor();
+  await page.goto(`${b.url}/ui/secrets/KEY/rules`);
+  await fillForm(page, { "HTTP rules": "deny POST" });
+  await pressButton(page, "Set rules");
+  await page.getByText("write 'deny POST *'").first().waitFor();
+  await fillForm(page, { "HTTP rules": "deny POST *" });
+  await pressButton(page, "Set rules");
+  await page.getByRole("cell", { name: "$TOKEN" }).waitFor();
+  await page.getByText("deny POST *").waitFor();
   await page.close();
 });
