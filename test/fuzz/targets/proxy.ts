@@ -53,7 +53,7 @@ export const proxy: Target = () => ({
       assert.ok(findRule([{ action: "deny", path: "/admin/*" }], "GET", `/admin${path}`));
       return findRule([{ action: "allow", path: "/v1/*" }], "GET", path);
     },
-    ["v1/a%2Fb/../c;d", "v1//%252e%252e/a.git\\b%00"],
+    ["v1/a%2Fb/../c;d", "v1/a/b//%252e%252e/a.git\\b%00"],
   ),
   rule: shortText(
     (text) => {
