@@ -145,6 +145,11 @@ async function showEgress(
   if (changed?.removed !== undefined) reportRemoved(io, changed.removed);
   else if (changed !== undefined)
     io.err("removed all earlier rules and any proxy; a node of 0.3.0 does not name them\n");
+  const rules = changed?.egress?.rules ?? [];
+  if (rules.every(({ action }) => action === "allow") && rules.some(({ headers }) => !headers))
+    io.err(
+      "warning: no rule denies, and a request without a match is allowed; 'deny *' closes the rest\n",
+    );
   const one = changed ?? (await client.call("GET /v1/sandboxes/{id}", { params: { id } }));
   io.out(flags.json ? json(one) : lines([["sandbox_id", one.sandbox_id], ...egressRows(one)]));
 }
