@@ -127,6 +127,7 @@ export const NEEDS = {
     packages: [FOREIGN.qemu],
     provide: () => installGuest("--platform", FOREIGN.name),
   },
+  java: packages(withProgram("default-jdk-headless", "javac")),
   "oci-tools": packages(withProgram("skopeo"), withProgram("umoci")),
   pip: packages(PYTHON, withFile("python3-pip-whl", "/usr/share/python-wheels")),
   "qemu-img": packages(withProgram("qemu-utils", "qemu-img")),

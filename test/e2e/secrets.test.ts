@@ -19,7 +19,7 @@ test("a sandbox uses a secret that no memory, disk, log or backup has", async ()
     "the rule #1 denies",
   );
   expect(await attempt("sandbox requests one")).toMatch(
-    /GET .* 200 .*api-key.*\n.*GET .* \/admin\/users +403 /,
+    /GET .* 200 .*api-key.* masked .*\n.*GET .* \/admin\/users +403 /,
   );
   const placeholder = await sh("echo $API_KEY | busybox tee /dev/shm/kept");
   await cli(daemon, "sandbox pause one");

@@ -199,6 +199,9 @@ export interface GuestTrust {
   /** Files that the image's own variables name, whose authorities stay trusted. */
   readonly bundleFiles: readonly string[];
   readonly extraFiles: readonly string[];
+  /** `JAVA_HOME`, and the folders of `PATH`. Guests that an earlier release has started lack them. */
+  readonly javaHomes?: readonly string[];
+  readonly programFolders?: readonly string[];
 }
 
 export interface GuestAccess {
@@ -217,7 +220,7 @@ export interface GuestAccess {
    */
   accept(port: number): Promise<GuestConnection>;
   readonly links: GuestLinks;
-  /** @param options.onDisk also in the system's files, for programs without the variables */
+  /** @param options.onDisk also in the files of the system and of Java, which need no variables */
   installTrust(trust: GuestTrust, options: { onDisk: boolean }): Promise<void>;
   /** Responds to FUSE requests from the volume at that path. @throws AppError driver_unsupported */
   exportVolume(path: string, isReadOnly: boolean): Promise<GuestConnection>;

@@ -5,6 +5,7 @@ import { type StoredEgress, toSecretVariable } from "./egress.ts";
 
 /** In the guest's memory, so that a build leaves nothing, and a read-only root is no obstacle. */
 export const TRUST_DIR = "/dev/.trust";
+export const JAVA_TRUST_STORE = `${TRUST_DIR}/cacerts`;
 
 /** Each replaces its programs' authorities, so the file also has those of the image. */
 const BUNDLE_VARIABLES = [
@@ -40,6 +41,18 @@ export function toGuestEgress(
       certificate,
       bundleFiles: readValues(BUNDLE_VARIABLES),
       extraFiles: readValues(EXTRA_VARIABLES),
+      javaHomes: readValues(["JAVA_HOME"]),
+      programFolders: readValues(["PATH"]).flatMap((path) => path.split(":")),
     },
   };
+}
+
+/**
+ * For a step of a build, which must leave Java's own stores as they are. Java prints a line about
+ * this variable, so sandboxes do without it. The step's own options come last, and win.
+ */
+export function withJavaTrustStore(env: readonly string[]): string[] {
+  const prefix = "JAVA_TOOL_OPTIONS=";
+  const own = env.findLast((one) => one.startsWith(prefix))?.slice(prefix.length) ?? "";
+  return [...env, `${prefix}-Djavax.net.ssl.trustStore=${JAVA_TRUST_STORE} ${own}`.trimEnd()];
 }

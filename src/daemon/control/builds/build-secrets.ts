@@ -6,6 +6,7 @@ import {
   type StoredEgress,
   toGuestEgress,
   toSecretVariable,
+  withJavaTrustStore,
 } from "../../../domain/index.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import type { BuildOwner } from "./build-disks.ts";
@@ -57,7 +58,7 @@ export class BuildSecrets {
     if (prepared.trust)
       await (await driver.guest(id)).installTrust(prepared.trust, { onDisk: false });
     // After a failure, the guest ends.
-    await run(prepared.env);
+    await run(prepared.trust ? withJavaTrustStore(prepared.env) : prepared.env);
     await apply(undefined);
   }
 }

@@ -47,6 +47,27 @@ export async function readEntry(connection: AgentConnection, path: string): Prom
   return { ...entry, name: posix.basename(path), path };
 }
 
+/** Undefined for a file that is missing or too large, and for anything but a file. */
+export async function readSmallFile(
+  connection: AgentConnection,
+  path: string,
+  maxBytes: number,
+): Promise<{ entry: GuestFile; bytes: Buffer } | undefined> {
+  const entry = await readEntry(connection, path).catch(() => undefined);
+  if (entry?.type !== "file") return undefined;
+  const parts: Buffer[] = [];
+  let size = 0;
+  const stream = connection.open(REQUEST.open, 0, 0, 0, 0, 0n, path);
+  for await (const { bytes } of stream.output()) {
+    if ((size += bytes.length) > maxBytes) {
+      stream.drop();
+      return undefined;
+    }
+    parts.push(Buffer.from(bytes));
+  }
+  return { entry, bytes: Buffer.concat(parts) };
+}
+
 /**
  * Writes a file of the daemon's own, whose folder exists.
  * @returns the guest's error number, 0 for none

@@ -3,41 +3,32 @@ import { rootCertificates } from "node:tls";
 import { type GuestTrust, TRUST_DIR } from "../../../domain/index.ts";
 import { AgentConnection } from "./agent-connection.ts";
 import { fileError } from "./errors.ts";
-import { readEntry, writeBytes } from "./file-work.ts";
-import { REQUEST } from "./frames.ts";
+import { readSmallFile, workOn, writeBytes } from "./file-work.ts";
 import { makeFolder } from "./guest-commands.ts";
+import { runTool } from "./guest-volumes.ts";
+import { extendJavaStores, writeJavaStore } from "./java-trust.ts";
 
+const ANCHOR = "templatecenter.crt";
+const DEBIAN_ANCHORS = "/usr/local/share/ca-certificates";
+const DEBIAN_LINK = "/etc/ssl/certs/templatecenter.pem";
 /** Of Debian and Alpine, Red Hat, and SUSE: each bundle with the folder from which it is made. */
 const SYSTEM_STORES = [
-  ["/etc/ssl/certs/ca-certificates.crt", "/usr/local/share/ca-certificates"],
+  ["/etc/ssl/certs/ca-certificates.crt", DEBIAN_ANCHORS],
   ["/etc/pki/tls/certs/ca-bundle.crt", "/etc/pki/ca-trust/source/anchors"],
   ["/etc/ssl/ca-bundle.pem", "/etc/pki/trust/anchors"],
 ] as const;
 const MAX_BUNDLE_BYTES = 4 * 1_048_576;
 
-/** Blank for a file that is missing, unreadable or too large. */
-async function readBundle(connection: AgentConnection, path: string): Promise<string> {
-  const entry = await readEntry(connection, path).catch(() => undefined);
-  if (entry?.type !== "file") return "";
-  const parts: Buffer[] = [];
-  let size = 0;
-  const stream = connection.open(REQUEST.open, 0, 0, 0, 0, 0n, path);
-  for await (const { bytes } of stream.output()) {
-    if ((size += bytes.length) > MAX_BUNDLE_BYTES) {
-      stream.drop();
-      return "";
-    }
-    parts.push(Buffer.from(bytes));
-  }
-  return Buffer.concat(parts).toString("latin1");
-}
+const readBundle = async (connection: AgentConnection, path: string): Promise<string> =>
+  (await readSmallFile(connection, path, MAX_BUNDLE_BYTES))?.bytes.toString("latin1") ?? "";
 
 /** @throws AppError file_failed, sandbox_unavailable */
 export async function installTrust(
   connection: AgentConnection,
-  { certificate, bundleFiles, extraFiles }: GuestTrust,
+  trust: GuestTrust,
   { onDisk } = { onDisk: true },
 ): Promise<void> {
+  const { certificate, bundleFiles, extraFiles } = trust;
   const read = (paths: readonly string[]) =>
     Promise.all(paths.map((path) => readBundle(connection, path)));
   const write = (path: string, texts: readonly string[]) =>
@@ -59,17 +50,28 @@ export async function installTrust(
     // An image without authorities may install them later, when the variables would hide them.
     "bundle.pem": [...(system.some(Boolean) ? system : rootCertificates), ...own, certificate],
     "apt.conf": [`Acquire::https::CaInfo "${TRUST_DIR}/bundle.pem";`],
+    "authority.pem": [certificate],
     "extra.pem": [...extra, certificate],
   };
   for (const [name, texts] of Object.entries(files)) {
     const error = await write(`${TRUST_DIR}/${name}`, texts);
     if (error !== 0) throw fileError(`${TRUST_DIR}/${name}`, error);
   }
+  if (!onDisk) return writeJavaStore(connection, trust, files["bundle.pem"].join("\n"));
   // These writes fail on a read-only root, where the variables have to do.
   for (const [index, [bundle, anchors]] of SYSTEM_STORES.entries()) {
     const present = system[index];
-    if (!onDisk || !present || present.includes(certificate)) continue;
+    if (!present || present.includes(certificate)) continue;
     await write(bundle, [present, certificate]);
-    await write(`${anchors}/templatecenter.crt`, [certificate]);
+    await write(`${anchors}/${ANCHOR}`, [certificate]);
   }
+  // Debian's packages may come later. They make the bundle from files, and Java's store from links.
+  if (!system.some(Boolean)) {
+    await workOn(connection, "f", DEBIAN_ANCHORS, { number: 0o755 });
+    await write(`${DEBIAN_ANCHORS}/${ANCHOR}`, [certificate]);
+  } else if (system[0])
+    await runTool(connection, "ln", "-sf", `${DEBIAN_ANCHORS}/${ANCHOR}`, DEBIAN_LINK).catch(
+      () => undefined,
+    );
+  await extendJavaStores(connection, trust);
 }
