@@ -110,8 +110,12 @@ export class DockerUser {
     return JSON.parse(text) as Row;
   }
 
-  async startApi(): Promise<void> {
-    this.#api = await this.start("docker-api --cpus 1 --memory 160m --socket", this.socket);
+  async startApi(...options: string[]): Promise<void> {
+    this.#api = await this.start(
+      "docker-api --cpus 1 --memory 160m --socket",
+      this.socket,
+      ...options,
+    );
     await this.#api.shows("export DOCKER_HOST=");
   }
 

@@ -2,7 +2,7 @@
 import { AppError } from "../../domain/core.ts";
 
 const NEW_FIELD =
-  /: \/(mounts|owner|purpose|default_network|if_unused|rules|delete_after_s|expire_after_s) is not a known field/;
+  /: \/(mounts|owner|purpose|default_network|if_unused|rules|delete_after_s|expire_after_s|step_network|step_rules) is not a known field/;
 const NEW_ROUTE =
   /^\/v1\/(sandboxes\/[^/]+\/egress\/\w+|secrets\/[^/]+\/sandboxes) does not exist$/;
 

@@ -2917,6 +2917,30 @@ export type BuildTemplateRequest = {
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
+  /** what the steps may reach */
+  step_network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | undefined;
+  /** HTTP rules of the steps */
+  step_rules?: ReadonlyArray<{
+    /** for the request log; default: its position */
+    name?: string | undefined;
+    action: "allow" | "deny";
+    /** default: all hosts */
+    host?: string | undefined;
+    scheme?: "http" | "https" | undefined;
+    methods?: ReadonlyArray<string> | undefined;
+    path?: string | undefined;
+    /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+    headers?: Record<string, string> | undefined;
+    /** removed from responses, as secrets are */
+    hidden_values?: ReadonlyArray<string> | undefined;
+  }> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
   /** only some nodes hold the image, and store only what the steps have changed; default: on_demand_builds of the node that gets the request */
   on_demand?: boolean | undefined;

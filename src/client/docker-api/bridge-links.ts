@@ -3,7 +3,9 @@
  * internal network of their project, which docker's clients do not see.
  */
 import type { JoinNetworkRequest } from "../../domain/index.ts";
+import { isRestrictive } from "../sandboxes/policy.ts";
 import type { ContainerConfig } from "./container-config.ts";
+import { assertMayJoin } from "./container-policy.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { LINKS_NETWORK, isOnBridge } from "./default-bridge.ts";
@@ -17,6 +19,7 @@ async function findTarget({ containers }: Engine, name: string) {
   const target = await containers.find(name);
   // After a 404, clients would pull the image.
   if (target === undefined) throw new DockerError(400, `could not get container for ${name}`);
+  containers.assertAllowed(target);
   if (isOnBridge(target.config)) return target;
   throw new DockerError(
     400,
@@ -42,6 +45,10 @@ export async function prepareBridgeLinks(engine: Engine, config: ContainerConfig
     await client
       .call("POST /v1/networks", { body: { name: LINKS_NETWORK, internal: true } })
       .catch(ignoreErrors("network_already_exists"));
+  if (isRestrictive(engine.policy)) {
+    const params = { name: LINKS_NETWORK };
+    await assertMayJoin(engine, await client.call("GET /v1/networks/{name}", { params }));
+  }
   // A second join would drop the member's own links.
   for (const { params } of targets.filter((target) => !isMember(target)))
     await client.call("PUT /v1/sandboxes/{id}/networks/{network}", {

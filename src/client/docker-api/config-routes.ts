@@ -11,6 +11,7 @@ import {
   isSet,
   unsupported,
 } from "./container-config.ts";
+import { assertMayBind } from "./container-policy.ts";
 import { type ContainerMount, inheritMounts, listMounts } from "./container-mounts.ts";
 import { checkClientDataSize, clientDataSchema, formatClientData } from "./client-data.ts";
 import { type Container, OWNER, toCreatedContainer } from "./containers.ts";
@@ -96,6 +97,7 @@ async function startSandbox(
   checkClientDataSize(planned, signatures.origin);
   const networks = await listStartNetworks(engine, config);
   const mounts = await resolveMounts(engine, given);
+  for (const { source } of mounts.binds) assertMayBind(engine, source);
   if (mounts.binds.length > 0)
     checkClientDataSize({ ...planned, binds: mounts.binds }, signatures.origin);
   const request = toSandboxRequest(given, image, mounts);

@@ -19,6 +19,7 @@ import { findByShortId, fromDockerId, toDockerId, toImageId } from "./ids.ts";
 import { readListedConfigs } from "./listed-configs.ts";
 import type { Signatures } from "./signatures.ts";
 import { changeSandbox, type SandboxAction } from "../sandboxes/lifecycle.ts";
+import { type SandboxPolicy, assertWithinPolicy } from "../sandboxes/policy.ts";
 import type { BodyOf } from "../api/route-types.ts";
 
 /** Other sandboxes stay hidden, so that removing all containers leaves them alone. */
@@ -88,10 +89,17 @@ export class Containers {
   readonly #client: Client;
   readonly #project: string | undefined;
   readonly #signatures: Signatures;
+  readonly #policy: SandboxPolicy;
   /** Docker's ids in the last list, by their short form. */
   #listedIds = new Map<string, string>();
 
-  constructor(client: Client, project: string | undefined, signatures: Signatures) {
+  constructor(
+    client: Client,
+    project: string | undefined,
+    signatures: Signatures,
+    policy: SandboxPolicy = {},
+  ) {
+    this.#policy = policy;
     this.#signatures = signatures;
     this.#client = client;
     this.#project = project;
@@ -196,16 +204,33 @@ export class Containers {
     return sandbox !== undefined && this.#isOwn(sandbox) ? this.#complete(sandbox) : undefined;
   }
 
+  /** An earlier or another docker-api may have allowed it more. @throws AppError forbidden */
+  assertAllowed({ name, sandbox }: Container): void {
+    assertWithinPolicy(
+      this.#policy,
+      sandbox,
+      `container ${name} can only be stopped or removed: it`,
+    );
+  }
+
+  /** For work in or with the container. @throws AppError forbidden; DockerError */
   async get(text: string): Promise<Container> {
+    const found = await this.getAny(text);
+    this.assertAllowed(found);
+    return found;
+  }
+
+  /** Also a container beyond the policy, to describe, stop or remove it. */
+  async getAny(text: string): Promise<Container> {
     const found = await this.find(text);
     if (found === undefined) throw new DockerError(404, `No such container: ${text}`);
     return found;
   }
 
-  /** Like `get`, but also describes a container whose node does not respond, as lists do. */
+  /** Like `getAny`, but also describes a container whose node does not respond, as lists do. */
   async getLastKnown(text: string): Promise<Container> {
     try {
-      return await this.get(text);
+      return await this.getAny(text);
     } catch (error) {
       if (!isAppError(error, "peer_unreachable")) throw error;
       const [found, another] = await this.list(

@@ -11,6 +11,7 @@ import { BuildProgress } from "../dockerfile/progress.ts";
 import type { ParentImage } from "../dockerfile/scope.ts";
 import { type TranslateOptions, translateDockerfile } from "../dockerfile/translate.ts";
 import { followLog } from "../api/job-lines.ts";
+import { allowsSecret, toPolicyNetwork, toPolicyRules } from "../sandboxes/policy.ts";
 import { supportsPublishing } from "../sandboxes/port-publisher.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError } from "./errors.ts";
@@ -65,8 +66,13 @@ export async function buildImage(
     print = () => undefined,
   }: ImageBuild,
 ): Promise<string> {
-  const { io, client, size } = engine;
-  const plan = translateDockerfile(text, { ...options, parents });
+  const { io, client, size, policy } = engine;
+  const secretChoice = {
+    // Unlike a container, a Dockerfile can name secrets, so it gets none by default.
+    allows: (name: string) => policy.secrets !== undefined && allowsSecret(policy, name),
+    advise: (name: string) => `start docker-api with --secret ${name} to allow the stored one`,
+  };
+  const plan = translateDockerfile(text, { ...options, parents, secretChoice });
   const stages = plan.stages.map((stage) => {
     const parent = parents.get(stage.image ?? "");
     return parent === undefined ? stage : { ...stage, image: undefined, template: parent.template };
@@ -85,6 +91,11 @@ export async function buildImage(
     stages: files.stages,
     cpu: size.cpus,
     memory: size.memory,
+    // Other builds run no program, and so also work with nodes of 0.3.0.
+    ...(files.stages.some(({ steps }) => steps.some(({ type }) => type === "run")) && {
+      step_network: toPolicyNetwork(policy),
+      step_rules: toPolicyRules(policy),
+    }),
     image_changes: dropsUdp ? otherChanges : plan.image_changes,
   });
   const { job_id: jobId } = await client.call("POST /v1/templates/build", { body });

@@ -25,8 +25,9 @@ const SIGKILL = 9;
 const WAIT_RETRY = { times: 60, pauseMs: 500 };
 
 /** @throws DockerError if the container would lack a port, a bind or a volume */
-function assertStartable({ signatures }: Engine, container: Container): void {
+function assertStartable({ containers, signatures }: Engine, container: Container): void {
   const { name, shares, sandbox } = container;
+  containers.assertAllowed(container);
   signatures.assertServable(container);
   if (shares.length > 0 && sandbox.mounts === undefined) {
     throw new DockerError(
@@ -180,7 +181,7 @@ async function wait(
   const deleted = condition === "removed";
   const seen = watch.findLastSeen(name);
   const begun = seen && (await beginWait(client, call, seen, deleted));
-  const container = begun?.container ?? (await containers.get(name));
+  const container = begun?.container ?? (await containers.getAny(name));
   let { sandbox } = container;
   const findEndTime = () => findMainEnd(sandbox)?.at ?? "none";
   const query = { after: findEndTime(), deleted };
@@ -228,7 +229,7 @@ export const lifecycleRoutes: EngineRoutes = {
     return isMainRunning(container.sandbox) ? call.send(304) : start(engine, container);
   },
   async "POST /containers/*/stop"(engine, call, name) {
-    const container = await engine.containers.get(name);
+    const container = await engine.containers.getAny(name);
     return toContainerState(container, engine.io.clock.now()).Running
       ? stop(engine, container, readStop(call))
       : call.send(304);
@@ -242,7 +243,7 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "POST /containers/*/kill"(engine, call, name) {
     const { signal = SIGKILL } = readStop(call);
-    const container = await engine.containers.get(name);
+    const container = await engine.containers.getAny(name);
     if (!toContainerState(container, engine.io.clock.now()).Running)
       throw new DockerError(
         409,
@@ -264,7 +265,7 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "DELETE /containers/*"({ io, containers, watch }, call, name) {
     if (call.flag("link")) throw unsupported("a link");
-    const container = await containers.get(name);
+    const container = await containers.getAny(name);
     const { Running, Status } = toContainerState(container, io.clock.now());
     if (Running && !call.flag("force"))
       throw new DockerError(

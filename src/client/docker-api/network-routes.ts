@@ -12,6 +12,7 @@ import {
 } from "../../domain/index.ts";
 import { prepareBridgeLinks } from "./bridge-links.ts";
 import { type ContainerConfig, endpointSchema, toJoinRequest } from "./container-config.ts";
+import { assertMayJoin } from "./container-policy.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
@@ -104,8 +105,9 @@ export async function listStartNetworks(engine: Engine, config: ContainerConfig)
       continue;
     }
     // After a 404, clients would pull the image.
-    const { name } = await getNetwork(engine, text, 400);
-    wanted.set(name, { name, ...request });
+    const network = await getNetwork(engine, text, 400);
+    await assertMayJoin(engine, network);
+    wanted.set(network.name, { name: network.name, ...request });
   }
   return wanted.size > 0 ? [...wanted.values()] : undefined;
 }
@@ -147,8 +149,10 @@ async function changeMember(
 ): Promise<void> {
   const { client, containers, watch } = engine;
   const { Container, EndpointConfig } = await call.json(connectSchema);
-  const { name } = await getNetwork(engine, text);
+  const network = await getNetwork(engine, text);
+  const { name } = network;
   const { sandbox, config, stored, name: own } = await containers.get(Container);
+  if (method === "PUT") await assertMayJoin(engine, network);
   if (config.HostConfig.NetworkMode === "none")
     throw new DockerError(400, "a container with the network none cannot be connected to networks");
   const isMember = stored.networks?.some((one) => one.name === name) === true;

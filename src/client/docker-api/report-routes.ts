@@ -21,7 +21,7 @@ async function stats(
   call: Exchange,
   text: string,
 ): Promise<void> {
-  const { id, name, params } = await containers.get(text);
+  const { id, name, params } = await containers.getAny(text);
   const measure = async () => await client.call("GET /v1/sandboxes/{id}/stats", { params });
   const first = await measure();
   const toCpu = ({ cpu_ms = 0, cpu_count, at }: SandboxStats) => ({

@@ -107,7 +107,7 @@ export async function serveEngine(
   const { io, client } = deps;
   const { project } = await client.call("GET /v1/caller");
   const signatures = new Signatures(io, path);
-  const containers = new Containers(client, project, signatures);
+  const containers = new Containers(client, project, signatures, deps.policy);
   const ports = new PublishedPorts(io, client, signatures, containers);
   const folders = new ServedFolders({ io, client, signatures });
   const events = new EngineEvents(io.clock);

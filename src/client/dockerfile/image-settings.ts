@@ -12,10 +12,18 @@ import type { BuildPlan, Findings } from "./plan.ts";
 import type { Scope } from "./scope.ts";
 import { parseExecForm, splitWords, type Escape } from "./words.ts";
 
+/** Limits the stored secrets that a Dockerfile gets. */
+export interface SecretChoice {
+  readonly allows: (name: string) => boolean;
+  /** Says how to allow a secret. */
+  readonly advise: (name: string) => string;
+}
+
 export interface InstructionContext {
   readonly scope: Scope;
   readonly findings: Findings;
   readonly escape: Escape;
+  readonly secretChoice?: SecretChoice | undefined;
 }
 
 /** Returns the argv of a command in exec or shell form. */

@@ -39,7 +39,7 @@ const OPTIONS: Readonly<Record<Mount["type"], readonly string[]>> = {
 function readMount(
   instruction: Instruction,
   given: string,
-  { scope, findings }: InstructionContext,
+  { scope, findings, secretChoice }: InstructionContext,
 ): Mount | undefined {
   const { line } = instruction;
   const refuse = (text: string) => findings.refuse(line, `RUN --mount=${given} ${text}`);
@@ -68,6 +68,14 @@ function readMount(
   if (type === "secret") {
     const id = options.get("id") ?? posix.basename(options.get("target") ?? "");
     if (id === "") refuse("needs the name of a secret, such as id=NPM_TOKEN");
+    if (id !== "" && secretChoice?.allows(id) === false) {
+      // As with docker, the step runs without the mount unless it is required.
+      const advice = secretChoice.advise(id);
+      if (/^(0|f|false)$/i.test(options.get("required") ?? "false"))
+        findings.note(line, `RUN gets no secret ${id}: ${advice}`);
+      else findings.refuse(line, `RUN requires the secret ${id}: ${advice}`);
+      return undefined;
+    }
     options.set("id", id);
     if (options.has("env") && !options.has("target")) return { type, target: "", options };
     if (!options.has("target")) options.set("target", `/run/secrets/${id}`);

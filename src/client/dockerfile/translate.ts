@@ -7,7 +7,7 @@ import {
   withoutVariables,
 } from "../../domain/core.ts";
 import { parseFlags } from "./flags.ts";
-import { findProbe } from "./image-settings.ts";
+import { type SecretChoice, findProbe } from "./image-settings.ts";
 import { readInstructions, type Instruction } from "./instructions.ts";
 import { removeCaches } from "./mounts.ts";
 import { Findings, type BuildPlan, type PlannedStage } from "./plan.ts";
@@ -28,6 +28,7 @@ export interface TranslateOptions {
   readonly parents?: ReadonlyMap<string, ParentImage>;
   /** The result is an image, which keeps HEALTHCHECK, ONBUILD and the like for its users. */
   readonly isImage?: boolean;
+  readonly secretChoice?: SecretChoice | undefined;
 }
 
 /** Usable without an ARG, and not reported as unused. */
@@ -259,6 +260,7 @@ class Translator {
       scope,
       findings: this.#findings,
       escape: this.#escape,
+      secretChoice: this.#options.secretChoice,
       values: {
         given: (name) => this.#options.buildArgs.get(name),
         global: (name) => this.#globals.args.get(name),

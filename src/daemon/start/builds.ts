@@ -55,7 +55,7 @@ export interface Work {
 }
 
 /** Guests in which steps run. */
-interface Guests extends Pick<Egress, "egress" | "buildEgress"> {
+interface Guests extends Pick<Egress, "egress" | "buildEgress" | "secretKeys"> {
   readonly driver: RuntimeDriver;
   readonly memory: GuestMemory;
 }
@@ -89,7 +89,7 @@ export async function openBuilds(state: State, runtime: Guests): Promise<Work> {
 }
 
 /** Creates what runs the steps of builds. */
-function openSteps(state: State, { driver, memory, egress, buildEgress }: Guests) {
+function openSteps(state: State, { driver, memory, egress, buildEgress, secretKeys }: Guests) {
   const { config, dirs } = state;
   const common = forModule(state, "steps");
   const limitBytes = config.build_cache_bytes;
@@ -106,6 +106,7 @@ function openSteps(state: State, { driver, memory, egress, buildEgress }: Guests
     cache: stepCache,
     egress,
     buildEgress,
+    secretKeys,
     archives: { list: listArchive, change: changeArchive, write: writeArchive },
     listPackages: listRootfsPackages,
     upload: (hash) => uploads.read(hash),

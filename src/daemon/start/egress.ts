@@ -44,13 +44,14 @@ export function createEgress(
   proxy?.serve({
     async findPolicy(guestId) {
       const { spec, info } = sandboxes.findRow(guestId) ?? {};
-      if (spec === undefined && !buildEgress.has(guestId)) return undefined;
-      const stored = spec?.egress ?? buildEgress.get(guestId);
+      const build = buildEgress.get(guestId);
+      if (spec === undefined && build === undefined) return undefined;
+      const stored = spec?.egress ?? build?.egress;
       const opened = stored && (await egress.open(stored, (info ?? stored).project));
       return {
         guestId,
         secrets: [],
-        network: spec && toGuestSpec(spec, isolateGuests).network,
+        network: spec ? toGuestSpec(spec, isolateGuests).network : build?.network,
         ...opened,
       };
     },

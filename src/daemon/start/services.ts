@@ -163,6 +163,7 @@ export function createControl(
     collection,
     cancelJob,
     inspectImage,
+    secretKeys: runtime.secretKeys,
     onDemandBuilds: config.on_demand_builds === "on",
     isAvailable: (artifact) => artifacts.isAvailable(artifact),
     checkReference: (reference) => checkReference(reference, policy),

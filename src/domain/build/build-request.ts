@@ -11,6 +11,8 @@ import {
   type CopyStep,
 } from "./build-steps.ts";
 import { httpProbeSchema } from "../guest/container.ts";
+import { secretUsesSchema } from "../guest/egress.ts";
+import { networkProblems } from "../guest/network-rules.ts";
 import { pickFields, withoutFields } from "../base/fields.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
@@ -153,6 +155,20 @@ export function withoutTimes(step: BuildStep): BuildStep {
   return rest;
 }
 
+export const restrictsSteps = (build: Pick<BuildTemplateRequest, "step_network" | "step_rules">) =>
+  (build.step_network ?? build.step_rules) !== undefined;
+
+function* restrictionProblems(request: BuildTemplateRequest): Generator<FieldProblem> {
+  if (!restrictsSteps(request)) return;
+  yield* networkProblems(request.step_network, "/step_network");
+  // The stored form of a restricted step has one more secret.
+  const isFull = (step: BuildStep) =>
+    step.type === "run" &&
+    !secretUsesSchema.safeParse([{ name: "a" }, ...(step.secrets ?? [])]).success;
+  if (listAllStages(request).some(({ steps }) => steps.some(isFull)))
+    yield { pointer: "/stages", detail: "may have 63 secrets in a restricted step" };
+}
+
 /** @throws AppError invalid_request naming every invalid field */
 export function assertBuild(request: BuildTemplateRequest): void {
   const { cpu, memory, tags = [], stages } = request;
@@ -179,7 +195,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
     if (request[field] === undefined) continue;
     problems.push({ pointer: `/${field}`, detail: "excludes as_image" });
   }
-  assertNoProblems([...problems, ...copiesProblems(request)]);
+  assertNoProblems([...problems, ...copiesProblems(request), ...restrictionProblems(request)]);
 }
 
 /**

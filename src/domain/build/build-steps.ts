@@ -6,7 +6,7 @@ import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
 import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { secretUsesSchema } from "../guest/egress.ts";
+import { egressRulesSchema, secretUsesSchema } from "../guest/egress.ts";
 import { healthCheckSchema } from "../guest/health-check.ts";
 import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
@@ -208,6 +208,8 @@ export const buildTemplateSchema = z.strictObject({
   memory: shortTextSchema.optional().describe("of the build and of sandboxes; 2000Mi by default"),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   cube_network_config: networkConfigSchema.optional(),
+  step_network: networkConfigSchema.optional().describe("what the steps may reach"),
+  step_rules: egressRulesSchema.shape.rules.describe("HTTP rules of the steps"),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
   ...storageRequestSchema.shape,
   on_demand: storageRequestSchema.shape.on_demand.describe(

@@ -19,6 +19,7 @@ export const FEATURES = [
   "mounts",
   "shared_parts",
   "secret_rules",
+  "step_restrictions",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */

@@ -258,3 +258,29 @@ describe("tpl build", () => {
     expect(JSON.parse(json.out)).toMatchObject({ status: "FAILED", error_message });
   });
 });
+
+describe("stored secrets in tpl build", () => {
+  const FOREIGN = `FROM node:22
+RUN --mount=type=secret,id=a,env=A --mount=type=secret,id=b,env=B true`;
+  const listSecrets = () =>
+    sent()
+      .at(-1)
+      ?.stages[0]?.steps.flatMap((step) => (step.type === "run" ? (step.secrets ?? []) : []))
+      .map(({ name }) => name);
+
+  it("warns, also with --quiet, about each secret that only the Dockerfile names", async () => {
+    const { err } = await build(FOREIGN, "--quiet --secret A");
+    expect(err).toMatch(/^warning: Dockerfile:2: RUN takes the stored secret b, .*--no-secrets/);
+    expect(err).not.toContain("secret a");
+    expect(listSecrets()).toContain("b");
+  });
+
+  it("with --no-secrets gives only those of --secret, and refuses a required mount", async () => {
+    const { err } = await build(FOREIGN, "--no-secrets --secret a");
+    expect(err).toContain("RUN gets no secret b: give --secret b");
+    expect(listSecrets()).toEqual(["a", "a"]);
+    const refused = await build(FOREIGN.replace("id=b", "id=b,required=true"), "--no-secrets");
+    expect(refused.err).toContain("Dockerfile:2: RUN requires the secret b");
+    expect(sent()).toHaveLength(1);
+  });
+});

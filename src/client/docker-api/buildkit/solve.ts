@@ -141,7 +141,7 @@ export async function solveDockerfile(
 
   const text = existsSync(dockerfile) ? await readTextFile(dockerfile, "the Dockerfile") : "";
   if (/--mount=\S*type=secret/.test(text))
-    print("note: --secret has no effect: the mounts use the secrets of the project");
+    print("note: docker's --secret has no effect: the mounts use those of docker-api --secret");
   for (const [, stage = ""] of text.matchAll(/^\s*FROM\s.*\sAS\s+(\S+)/gim)) {
     if (options.has(`context:${stage.toLowerCase()}`))
       throw unsupported(`a build context that replaces the stage ${stage}`);

@@ -48,6 +48,8 @@ export interface BuildFlags extends StorageFlags {
   readonly tag?: string[];
   readonly buildArg?: string[];
   readonly secret?: string[];
+  /** False with `--no-secrets`. */
+  readonly secrets: boolean;
   readonly target?: string;
   readonly platform?: string;
   readonly cache: boolean;
@@ -100,6 +102,7 @@ export async function runBuild(
     ),
   );
   printNotes(io, flags, prepared);
+  warnAboutSecrets(io, flags, [prepared, ...others]);
   const isFixed = platform !== undefined || others.length > 0 || dependsOnPlatform(dockerfile.text);
   const variants = others.map(
     ({ architecture, files, plan }) =>
@@ -215,6 +218,12 @@ async function readBuild(
     target: flags.target,
     buildArgs: buildArguments(io, flags.buildArg),
     architecture,
+    secretChoice: flags.secrets
+      ? undefined
+      : {
+          allows: (name: string) => namesSecret(flags, name),
+          advise: (name: string) => `give --secret ${name} to allow it`,
+        },
   };
   // A check also works without a daemon, or before the parent image is pushed.
   const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
@@ -230,6 +239,21 @@ function printNotes(io: CliIo, { quiet }: BuildFlags, { plan, files }: ReadBuild
   if (quiet === true) return;
   for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
   for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
+}
+
+const namesSecret = ({ secret = [] }: BuildFlags, name: string): boolean =>
+  secret.some((text) => parseSecretUse(text).name.toLowerCase() === name.toLowerCase());
+
+/** Also with `--quiet`: the Dockerfile may be somebody else's. */
+function warnAboutSecrets(io: CliIo, flags: BuildFlags, builds: readonly ReadBuild[]): void {
+  const uses = builds
+    .flatMap(({ plan }) => plan.stages.flatMap(({ steps }) => steps))
+    .flatMap((step) =>
+      step.type === "run" ? (step.secrets ?? []).map(({ name }) => ({ name, at: step.at })) : [],
+    )
+    .filter(({ name }) => !namesSecret(flags, name))
+    .map(({ name, at }) => `${at}: RUN takes the stored secret ${name}, which no --secret names`);
+  for (const use of new Set(uses)) io.err(`warning: ${plain(use)}; --no-secrets withholds it\n`);
 }
 
 function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {

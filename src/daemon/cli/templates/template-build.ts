@@ -21,6 +21,7 @@ export function registerBuild(group: Command, context: CliContext): void {
       "secret whose placeholder each RUN gets (repeat)",
       collect,
     )
+    .option("--no-secrets", "let RUN --mount take no stored secret that --secret does not name")
     .option("--build-arg <name=value>", "value of an ARG; NAME alone takes this shell's", collect)
     .option("--target <stage>", "build this stage (default: the last one)")
     .option("--no-cache", "do every step again, even if its result is cached")

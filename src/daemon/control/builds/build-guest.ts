@@ -66,7 +66,6 @@ export class BuildGuest {
     this.#id = id;
     this.access = access;
     this.secrets = new BuildSecrets(deps, id);
-    deps.buildEgress.set(id, undefined);
     this.#memory = memory;
     // A step that is running then loses its guest, and fails.
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });

@@ -1,4 +1,4 @@
-/** Gives a step of a build its secrets, only while it runs. */
+/** Gives a step of a build its secrets, only while it runs, and the build's HTTP rules. */
 import {
   type GuestSpec,
   type RuntimeDriver,
@@ -11,8 +11,11 @@ import {
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import type { BuildOwner } from "./build-disks.ts";
 
-/** By the id of each build's guest: what the proxy may add to its requests now. */
-export type BuildEgress = Map<string, StoredEgress | undefined>;
+/** By the id of each build's guest: what the proxy applies to its requests now. */
+export type BuildEgress = Map<
+  string,
+  Pick<GuestSpec, "network"> & { readonly egress: StoredEgress | undefined }
+>;
 
 export interface BuildSecretDeps {
   readonly driver: RuntimeDriver;
@@ -20,6 +23,8 @@ export interface BuildSecretDeps {
   readonly owner: BuildOwner;
   readonly egress: Pick<EgressPolicies, "plan" | "refresh">;
   readonly buildEgress: BuildEgress;
+  /** The HTTP rules of all steps. */
+  readonly stepRules: StoredEgress | undefined;
 }
 
 export class BuildSecrets {
@@ -31,6 +36,8 @@ export class BuildSecrets {
   constructor(deps: BuildSecretDeps, guestId: string) {
     this.#deps = deps;
     this.#guestId = guestId;
+    this.#earlier = deps.stepRules;
+    deps.buildEgress.set(guestId, { egress: deps.stepRules, network: deps.guest.network });
   }
 
   /** @param run gets the environment with the placeholders */
@@ -39,8 +46,8 @@ export class BuildSecrets {
     env: readonly string[],
     run: (env: readonly string[]) => Promise<void>,
   ): Promise<void> {
-    if (secrets.length === 0) return run(env);
-    const { driver, guest, owner, egress, buildEgress } = this.#deps;
+    const { driver, guest, owner, egress, buildEgress, stepRules } = this.#deps;
+    if (secrets.length === 0 && stepRules === undefined) return run(env);
     const id = this.#guestId;
     this.#earlier = await egress.plan(this.#earlier, { secrets: [...secrets] }, owner);
     const variables = secrets.map(toSecretVariable);
@@ -50,7 +57,7 @@ export class BuildSecrets {
     };
     const prepared = toGuestEgress(own, env);
     const apply = async (stored: StoredEgress | undefined) => {
-      buildEgress.set(id, stored);
+      buildEgress.set(id, { egress: stored, network: guest.network });
       await driver.setNetwork(id, { ...guest, redirectedPorts: stored?.ports });
       await egress.refresh(id);
     };
@@ -59,6 +66,6 @@ export class BuildSecrets {
       await (await driver.guest(id)).installTrust(prepared.trust, { onDisk: false });
     // After a failure, the guest ends.
     await run(prepared.trust ? withJavaTrustStore(prepared.env) : prepared.env);
-    await apply(undefined);
+    await apply(stepRules);
   }
 }

@@ -39,6 +39,8 @@ export interface StageDeps extends GuestDeps, StepLog {
   readonly upload: (hash: string) => Promise<AsyncIterable<Uint8Array>>;
   /** Runs every step again, ignoring the cache. */
   readonly force: boolean;
+  /** A command may have another result under other rules, so they are part of its key. */
+  readonly restrictionsKey: string | undefined;
 }
 
 export interface StageParent {
@@ -92,7 +94,9 @@ export class Stage {
     for (const step of input.steps) {
       const source = step.type === "copy" && step.stage !== undefined ? step.stage : undefined;
       const key = source === undefined ? undefined : input.getStage(source).key;
-      keys.push(keyAfter(keys.at(-1) ?? "", step, key));
+      keys.push(
+        keyAfter(keys.at(-1) ?? "", step, step.type === "run" ? deps.restrictionsKey : key),
+      );
       contexts.push(afterStep(contexts.at(-1) ?? initialStepContext(input.parent.image), step));
     }
     this.#keys = keys;

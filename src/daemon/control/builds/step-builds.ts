@@ -4,15 +4,18 @@ import {
   type Archives,
   type ArtifactRecord,
   type GuestSpec,
+  type HttpRule,
   type ImageConfig,
   type JobLogLine,
   type JobPhase,
   type JobRecord,
   KeyedLock,
   LIMITS,
+  type NetworkConfig,
   SCRATCH,
   type StoredArtifact,
   type StoredBuild,
+  type StoredEgress,
   architectureField,
   assertCapability,
   buildResources,
@@ -27,9 +30,12 @@ import {
   requireVariant,
   requiredCapability,
   toArtifactId,
+  toGuestNetwork,
   toGuestSpec,
   toMachineKey,
   toPartedImage,
+  toStepRulesPurpose,
+  unpackRestrictions,
 } from "../../../domain/index.ts";
 import { compactManifest } from "../../../formats/packs/compact-manifest.ts";
 import {
@@ -49,6 +55,7 @@ import { listDerivedPackages, type DerivedPackageDeps } from "../artifacts/deriv
 import { snapshotBytes } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import type { Quotas } from "../quotas/quotas.ts";
+import type { SecretKeys } from "../secrets/secret-keys.ts";
 import type { BuildOwner } from "./build-disks.ts";
 import type { GuestMemory } from "./build-guest.ts";
 import { Stage, type StageParent, type StageDeps } from "./stage.ts";
@@ -60,6 +67,7 @@ export interface StepBuildDeps
     Pick<DerivedPackageDeps, "listPackages">,
     Pick<StageDeps, "egress" | "buildEgress"> {
   readonly cache: StepCache;
+  readonly secretKeys: Pick<SecretKeys, "decrypt">;
   readonly archives: Archives;
   readonly upload: StageDeps["upload"];
   readonly quotas: Pick<Quotas, "within" | "limits" | "measureDisk">;
@@ -102,6 +110,14 @@ interface Parent {
   readonly image: ImageConfig;
 }
 
+/** What the steps may reach and ask. */
+interface Restrictions {
+  readonly network?: NetworkConfig | undefined;
+  readonly stepRules?: StoredEgress | undefined;
+  /** Absent without any. */
+  readonly key?: string;
+}
+
 type Fetch = (artifact: ArtifactRecord, signal: AbortSignal) => Promise<unknown>;
 
 /** Length of the hash that distinguishes builds on the same parent in lists. */
@@ -131,6 +147,7 @@ class StepBuild {
   readonly #build: StoredBuild;
   readonly #hooks: StepBuildHooks;
   readonly #guest: GuestSpec;
+  readonly #restrictions: Restrictions;
   /** Part of all keys, so that a project finds and replaces only its own results. */
   readonly #owner: readonly string[];
   readonly #job: BuildOwner;
@@ -142,7 +159,7 @@ class StepBuild {
 
   constructor(
     deps: StepBuildDeps,
-    build: StoredBuild,
+    { build, restrictions }: { build: StoredBuild; restrictions: Restrictions },
     hooks: StepBuildHooks,
     { job_id, project, architecture, request }: JobRecord,
   ) {
@@ -151,6 +168,7 @@ class StepBuild {
     this.#owner = project === undefined ? [] : [project];
     this.#deps = deps;
     this.#build = build;
+    this.#restrictions = restrictions;
     this.#hooks = hooks;
     const idle = { command: [], args: [], resources: buildResources(build) };
     this.#guest = toGuestSpec({ containers: [idle], architecture }, deps.isolateGuests);
@@ -188,9 +206,17 @@ class StepBuild {
   async #stage(index: number): Promise<Stage> {
     const { stages, force = false } = this.#build;
     const { steps = [], stage = "", at = "" } = stages[index] ?? {};
+    const { network, stepRules, key } = this.#restrictions;
     const deps: StageDeps = {
       ...this.#deps,
-      guest: this.#guest,
+      // The boot of a parent runs no program of its image, so all builds share its result.
+      guest: {
+        ...this.#guest,
+        ...(network && toGuestNetwork(network, this.#deps.isolateGuests)),
+        ...(stepRules && { redirectedPorts: stepRules.ports }),
+      },
+      stepRules,
+      restrictionsKey: key,
       owner: this.#job,
       usesBase: this.#isOnDemand,
       force,
@@ -442,11 +468,22 @@ function requireImageConfig({ artifact_id: id, image_config }: ArtifactRecord): 
   throw new AppError("internal", `the image configuration of ${id} is missing`);
 }
 
+/** @throws AppError as `EgressPolicies.plan` */
+async function openRestrictions(deps: StepBuildDeps, stored: StoredBuild, { project }: JobRecord) {
+  const { build, network, rules: encrypted } = unpackRestrictions(stored);
+  if ((network ?? encrypted) === undefined) return { build, restrictions: {} };
+  const text = encrypted && (await deps.secretKeys.decrypt(encrypted, toStepRulesPurpose(project)));
+  const rules = text === undefined ? undefined : (JSON.parse(text) as HttpRule[]);
+  if (network !== undefined) assertCapability(deps.driver, "networkRules");
+  const stepRules = rules && (await deps.egress.plan(undefined, { rules }, { project }));
+  return { build, restrictions: { network, stepRules, key: sha256([network, rules]) } };
+}
+
 export const createStepBuilds = (deps: StepBuildDeps): StepBuilds => ({
   async make(job, hooks) {
     const build = parseStoredBuild(job);
     if (build === undefined) throw new AppError("internal", `job ${job.job_id} has no steps`);
     assertCapability(deps.driver, requiredCapability(build));
-    return new StepBuild(deps, build, hooks, job).run(job);
+    return new StepBuild(deps, await openRestrictions(deps, build, job), hooks, job).run(job);
   },
 });

@@ -62,7 +62,7 @@ export interface CacheDeps extends NodeDeps<"random" | "log"> {
 export const sha256 = (value: unknown): string =>
   createHash("sha256").update(JSON.stringify(value)).digest("hex");
 
-/** @param source key of the stage whose files the step copies */
+/** @param source key of the stage whose files the step copies, or of the rules under which it runs */
 export function keyAfter(key: string, step: BuildStep, source?: string): string {
   const { at: _at, force: _force, partial: _partial, ...done } = withoutTimes(step);
   return sha256([key, sortKeys(done), source ?? ""]);

@@ -9,6 +9,7 @@ import {
   type JobRecord,
   type RegistryCredentials,
   type ReservedBuild,
+  type StoredBuild,
   type TemplateService,
   assertBuild,
   assertClusterCapability,
@@ -27,12 +28,16 @@ import {
   timestampNow,
   toImageRequest,
   packUdpPorts,
+  packRestrictions,
+  restrictsSteps,
+  toStepRulesPurpose,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { describeSource } from "../builds/step-builds.ts";
+import type { SecretKeys } from "../secrets/secret-keys.ts";
 import { toBuiltImage } from "./image-templates.ts";
 import { checkPlatform } from "./platforms.ts";
 import { type UnchangedBuildDeps, reuseImage, toBuildKey } from "./unchanged-builds.ts";
@@ -45,6 +50,7 @@ export interface BuildRequestDeps
     keepCredentials(jobId: string, credentials: RegistryCredentials): void;
   };
   readonly cancelJob: CancelJob;
+  readonly secretKeys: Pick<SecretKeys, "encrypt">;
   readonly jobDeadlineMs: number;
   /** The default of a request's `on_demand`. */
   readonly onDemandBuilds?: boolean;
@@ -58,6 +64,28 @@ function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps)
       ? stage
       : { ...stage, template: templates.get(stage.template).template_id },
   );
+}
+
+/** Any node may run the steps. @throws AppError upgrade_incomplete */
+async function withStoredRestrictions(
+  { nodes, secretKeys }: BuildRequestDeps,
+  build: StoredBuild,
+  project: string | undefined,
+): Promise<StoredBuild> {
+  if (!restrictsSteps(build)) return build;
+  const behind = nodes
+    .all()
+    .filter(({ features }) => features?.includes("step_restrictions") !== true)
+    .map(({ node_id }) => node_id);
+  if (behind.length > 0) {
+    const text = `0.3.0 cannot apply rules to the steps of a build: upgrade ${behind.join(", ")}`;
+    throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind } });
+  }
+  const { step_network: network, step_rules } = build;
+  const rules =
+    step_rules &&
+    (await secretKeys.encrypt(JSON.stringify(step_rules), toStepRulesPurpose(project)));
+  return packRestrictions(build, { network, rules });
 }
 
 function createJob(deps: BuildRequestDeps, context: CallContext, about: ReservedBuild): JobRecord {
@@ -135,7 +163,7 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
  * @param purpose of the template, if the request has `as_image`
  * @returns the job's id
  * @throws AppError invalid_request, invalid_image_reference, template_not_found, no_template_nodes,
- * driver_unsupported, job_not_found, job_not_active, no_quorum
+ * driver_unsupported, job_not_found, job_not_active, no_quorum, upgrade_incomplete
  */
 export async function submitBuild(
   deps: BuildRequestDeps,
@@ -168,9 +196,10 @@ export async function submitBuild(
   const image = normalizeFromImage(
     asImage ? toBuiltImage(wanted, deps.nodes.all(), madeFor) : wanted,
   );
+  const { project } = job ?? context.caller ?? {};
   const fields = {
     ...madeFor,
-    build: packUdpPorts(build),
+    build: packUdpPorts(await withStoredRestrictions(deps, build, project)),
     ...platform,
     request: image,
     source_image_ref: image.source_image_ref,
@@ -182,7 +211,6 @@ export async function submitBuild(
     const repeated = { ...createJob(deps, context, {}), ...fields };
     if (await reuseImage(deps, repeated, build)) return repeated.job_id;
   }
-  const { project } = job ?? context.caller ?? {};
   await deps.templateQuota.assertFits(
     toNewTemplate({ project, template_id: job?.template_id ?? context.requestId, request: image }),
   );
