@@ -125,6 +125,7 @@ export * from "./image/packages.ts";
 export * from "./image/registry-mirror.ts";
 export * from "./image/registry-wait.ts";
 export * from "./image/shared-parts.ts";
+export type { SecretKeyStatus } from "./maintenance/secret-key-findings.ts";
 export * from "./maintenance/attention.ts";
 export * from "./maintenance/collection.ts";
 export * from "./maintenance/compat-matrix.ts";

@@ -557,6 +557,8 @@ export interface Routes {
       query?: {
         /** files to include; irreplaceable: those that no registry's image can rebuild */
         files?: "none" | "irreplaceable" | "all" | undefined;
+        /** include the volumes of all nodes, with their snapshots */
+        volumes?: boolean | undefined;
       };
     };
   };
@@ -6426,6 +6428,16 @@ export type Restored = {
   snapshots: number;
   tags: number;
   tokens: number;
+  /** absent for a backup without volumes */
+  volumes?: number;
+  /** volumes that the backup has, and the cluster still lacks */
+  failed_volumes?: Array<{
+    /** [PROJECT/]NAME */
+    name: string;
+    /** its node at the time of the backup */
+    node_id: string;
+    reason: string;
+  }>;
   warnings: Array<string>;
 };
 

@@ -3,16 +3,18 @@ import { isDeepStrictEqual } from "node:util";
 import {
   AppError,
   BACKUP_FORMAT,
-  BACKUP_VERSION,
+  BACKUP_VERSIONS,
   errorText,
   timestampNow,
   type BackupFiles,
   type BackupHeader,
   type Backups,
   type Services,
+  type VolumeList,
 } from "../../domain/index.ts";
 import { Rebuilder } from "../control/backups/rebuild.ts";
-import type { BucketRestore } from "../control/backups/restore.ts";
+import type { BucketRestore, RestoreDeps } from "../control/backups/restore.ts";
+import { createVolumeExports } from "../control/backups/volume-exports.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
@@ -48,7 +50,16 @@ async function saveBucketKey({ bucket_url, bucket_key_file }: Config) {
   }
 }
 
-async function createHeader(state: State, files: BackupFiles): Promise<BackupHeader> {
+/** Asks no node, so that a backup without volumes waits for none. */
+const countVolumes = ({ volumes, inventory, members }: State): number =>
+  members.others().reduce((sum, id) => sum + inventory.volumes(id).length, volumes.list().length);
+
+/** @param volumes absent unless the backup is to have them */
+async function createHeader(
+  state: State,
+  files: BackupFiles,
+  volumes?: VolumeList,
+): Promise<BackupHeader> {
   const { key, warning } = await saveBucketKey(state.config);
   const unread = state.catalog.quarantinedRows().length;
   const doubts = [
@@ -58,33 +69,39 @@ async function createHeader(state: State, files: BackupFiles): Promise<BackupHea
   ];
   return {
     format: BACKUP_FORMAT,
-    version: BACKUP_VERSION,
+    version: volumes === undefined ? BACKUP_VERSIONS.plain : BACKUP_VERSIONS.withVolumes,
     created_at: timestampNow(state.clock),
     node_id: state.config.node_id,
     cluster_id: state.members.config()?.cluster_id ?? "",
     program: `templatecenter ${state.version}`,
     files,
+    cluster_volumes: volumes?.items.length ?? countVolumes(state),
     settings: changedSettings(state.config),
     ...(key !== undefined && { bucket_key: key }),
     warnings: [
       ...doubts.filter(Boolean).map((doubt) => `records may be missing: ${doubt}`),
       ...(warning === undefined ? [] : [warning]),
+      ...(volumes?.unanswered ?? []).map(
+        ({ node_id }) =>
+          `${node_id} does not respond, and may have volumes that no other node knows of`,
+      ),
     ],
   };
 }
 
-type BackupDeps = Pick<Runtime, "driver" | "replicas"> &
+type BackupDeps = Pick<
+  Runtime,
+  "driver" | "replicas" | "sandboxes" | "sandboxRpc" | "volumeService" | "checkpointFiles"
+> &
   Pick<Work, "files" | "artifacts"> & {
     readonly services: Pick<Services, "templates" | "bundles">;
     readonly bucket: BucketRestore | undefined;
     readonly usage: Usage["reports"];
   };
 
-export function openBackups(
-  state: State,
-  { services, driver, replicas, files, artifacts, bucket, usage }: BackupDeps,
-  opened: Closers,
-): Backups {
+export function openBackups(state: State, deps: BackupDeps, opened: Closers): Backups {
+  const { services, driver, replicas, files, artifacts, bucket, usage } = deps;
+  const { sandboxes, sandboxRpc, volumeService, checkpointFiles } = deps;
   const { config, clock, random } = state;
   const shared = forModule(state, "backup");
   const rebuilder = new Rebuilder({
@@ -101,12 +118,28 @@ export function openBackups(
     const keys = Object.keys(saved).filter((key) => !HOST_SPECIFIC_KEYS.test(key));
     return keys.filter((key) => !isDeepStrictEqual(saved[key], own[key]));
   };
+  const openVolume = createVolumeExports({ ...shared, driver, sandboxes, checkpointFiles });
+  const forVolumes: RestoreDeps["forVolumes"] = {
+    ...shared,
+    driver,
+    findVolume: (key) => volumeService.find(key),
+    claimVolume: (key, work) => sandboxRpc.claimVolume(key, work),
+  };
   let isRestoring = false;
   return {
     async *write(wanted, context) {
       const { captureRecords, writeBackup } = await import("../control/backups/write.ts");
+      // Before the records, which then have the project of each volume.
+      const listed = wanted.volumes ? await volumeService.list() : undefined;
       yield* writeBackup({
-        header: await createHeader(state, wanted),
+        header: await createHeader(state, wanted.files, listed),
+        volumes: listed && {
+          items: listed.items,
+          open: openVolume,
+          find: forVolumes.findVolume,
+          clock,
+          signal: context.signal,
+        },
         records: captureRecords(state.catalog),
         readUsage: (warnings) => usage.history(warnings),
         async open(id) {
@@ -121,7 +154,7 @@ export function openBackups(
       try {
         const { restoreBackup } = await import("../control/backups/restore.ts");
         const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing, bucket };
-        return await restoreBackup({ ...all, usage }, source, options);
+        return await restoreBackup({ ...all, usage, forVolumes }, source, options);
       } finally {
         isRestoring = false;
       }

@@ -310,6 +310,7 @@ export function createControl(
           rootfsOnly: config.driver === "rootfs",
         }),
       queues: () => state.queues.status(),
+      checkKeys: () => runtime.secretKeys.check(),
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };

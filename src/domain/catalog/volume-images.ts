@@ -31,6 +31,9 @@ export interface VolumeImages {
   /** Lists files with the image's present content. One raw file has a blank name. */
   export(path: string, options: ExportOptions): Promise<Pick<SandboxExport, "files" | "release">>;
   /** Creates an image from the verified files of an export, which must not change afterwards. */
-  import(path: string, files: readonly Pick<SandboxFile, "name" | "path">[]): Promise<void>;
+  import(
+    path: string,
+    files: readonly Pick<SandboxFile, "name" | "path" | "digest">[],
+  ): Promise<void>;
   listLayers(path: string): readonly StoredFile[];
 }

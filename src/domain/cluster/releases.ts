@@ -20,6 +20,7 @@ export const FEATURES = [
   "shared_parts",
   "secret_rules",
   "step_restrictions",
+  "volume_backups",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */

@@ -13,6 +13,7 @@ import {
   jobFinding,
   keptFinding,
 } from "../maintenance/findings.ts";
+import { secretKeyFindings } from "../maintenance/secret-key-findings.ts";
 import { workFindings } from "../maintenance/work-findings.ts";
 import type { Services } from "./services.ts";
 
@@ -33,6 +34,7 @@ export async function diagnose(
     findings.push(...clusterFindings(services.cluster.view()));
     const nodes = services.nodes.list();
     findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
+    findings.push(...secretKeyFindings((await services.status.checkKeys?.()) ?? []));
     findings.push(jobFinding(services.jobs.list().items, now));
     findings.push(...workFindings(services.status.queues?.() ?? []));
     findings.push(keptFinding(services.snapshots.list({ status: "FAILED", limit: 100 }).items));

@@ -1,4 +1,5 @@
 /** The summary of the node and its cluster. */
+import type { SecretKeyStatus } from "../maintenance/secret-key-findings.ts";
 import type { Overview } from "../records/responses.ts";
 import type { WorkQueueStatus } from "../maintenance/work-findings.ts";
 
@@ -6,6 +7,8 @@ export interface StatusService {
   overview(): Overview;
   /** The queues of this node's background work. */
   readonly queues?: () => readonly WorkQueueStatus[];
+  /** Checks the keys that encrypt the cluster's secrets. */
+  readonly checkKeys?: () => Promise<readonly SecretKeyStatus[]>;
   /**
    * Resolves when the overview, the cluster's view and the totals of compat include all changes.
    * With thousands of templates, their totals follow a change of a node over many turns. The wait

@@ -12,7 +12,8 @@ import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import { isInService } from "../records/template.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
-export const BACKUP_VERSION = 1;
+/** 0.3.0 reads a backup without volumes, and asks for a newer release for one with them. */
+export const BACKUP_VERSIONS = { plain: 1, withVolumes: 2 } as const;
 
 /** Kinds of records in a backup. docs/operate/recovery.md says why the others are left out. */
 export const BACKUP_KINDS = [
@@ -44,13 +45,15 @@ const count = z.number().int().nonnegative();
 
 export const backupHeaderSchema = z.object({
   format: z.literal(BACKUP_FORMAT),
-  version: z.literal(BACKUP_VERSION),
+  version: z.literal(Object.values(BACKUP_VERSIONS)),
   created_at: shortTextSchema,
   node_id: shortTextSchema,
   /** Blank for a node outside of a cluster. */
   cluster_id: shortTextSchema,
   program: shortTextSchema,
   files: z.enum(BACKUP_FILES),
+  /** The number of the cluster's volumes, whether or not the backup has them. Absent from 0.3.0. */
+  cluster_volumes: count.optional(),
   /** Keys of the node's configuration that differ from their defaults. */
   settings: z.record(
     z.string().regex(/^\w{1,64}$/),
@@ -66,20 +69,35 @@ export const backupHeaderSchema = z.object({
 });
 export type BackupHeader = z.infer<typeof backupHeaderSchema>;
 
+export const hasVolumes = ({ version }: BackupHeader): boolean =>
+  version === BACKUP_VERSIONS.withVolumes;
+
 const troubleSchema = z.object({ template_id: shortTextSchema, reason: z.string() });
 export type BackupTrouble = z.infer<typeof troubleSchema>;
 
-/**
- * The end of a backup: templates and snapshots whose files were requested but could not be
- * included.
- */
-export const backupEndSchema = z.object({ missing: z.array(troubleSchema) });
+const volumeTroubleSchema = z.object({
+  name: z.string().describe("[PROJECT/]NAME"),
+  node_id: z.string().describe("its node at the time of the backup"),
+  reason: z.string(),
+});
+export type VolumeTrouble = z.infer<typeof volumeTroubleSchema>;
+
+/** The end of a backup: what was requested, but could not be included. */
+export const backupEndSchema = z.object({
+  missing: z.array(troubleSchema),
+  missing_volumes: z.array(volumeTroubleSchema).optional(),
+});
 
 export const restoredSchema = z.object({
   templates: count.describe("templates that were added; the other numbers count likewise"),
   snapshots: count,
   tags: count,
   tokens: count,
+  volumes: count.optional().describe("absent for a backup without volumes"),
+  failed_volumes: z
+    .array(volumeTroubleSchema)
+    .optional()
+    .describe("volumes that the backup has, and the cluster still lacks"),
   warnings: z.array(z.string()),
 });
 export type Restored = z.infer<typeof restoredSchema>;
@@ -93,7 +111,10 @@ export type RestoreProgress = z.infer<typeof restoreProgressSchema>;
 
 export interface Backups {
   /** Streams a backup of the records as they are at one moment. Needs no quorum. */
-  write(files: BackupFiles, context: CallContext): AsyncIterableIterator<Uint8Array>;
+  write(
+    wanted: { readonly files: BackupFiles; readonly volumes: boolean },
+    context: CallContext,
+  ): AsyncIterableIterator<Uint8Array>;
   /**
    * Checks the whole backup, then adds what this cluster lacks. Replicas are made afterwards.
    * @throws AppError backup_invalid, node_has_templates, disk_space_low, too_many_requests,

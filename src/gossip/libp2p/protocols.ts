@@ -25,6 +25,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "storage",
   "uploads",
   "bundle",
+  "volume-export",
   "audit",
   "webhooks",
   "history",

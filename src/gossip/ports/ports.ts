@@ -93,6 +93,8 @@ export type Protocol =
   | "uploads"
   /** Exports that another node forwards, piece by piece. */
   | "bundle"
+  /** Volumes that another node writes into a backup. */
+  | "volume-export"
   /** Events that wait for webhooks on a node, and those that it has dropped. */
   | "webhooks"
   /** Audit trails, which stay on their nodes. */

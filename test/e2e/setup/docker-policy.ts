@@ -18,11 +18,8 @@ export async function usePolicyNode() {
     const authority = join(user.dir, "ca.pem");
     writeFileSync(authority, web.authority.certificate);
     // The first is the address for the proxy, and the second for guests.
-    const allowed = ["127.0.0.1", "10.0.2.2"].flatMap((host) => [
-      "--guest-network-allow",
-      `${host}:${web.port}`,
-    ]);
-    ({ daemon } = await startWebDaemon(allowed, {
+    const allowed = `127.0.0.1:${web.port},10.0.2.2:${web.port}`;
+    ({ daemon } = await startWebDaemon(["--guest-network-allow", allowed], {
       env: { TEMPLATECENTER_REGISTRY_CA_FILE: authority },
     }));
     await user.open(daemon);

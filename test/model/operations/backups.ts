@@ -24,9 +24,13 @@ export async function backUp({ cluster, model }: Runner, node: string): Promise<
 }
 
 /** Adds what the latest backup has and the cluster lacks. Snapshots go to the restoring node. */
-export async function restore({ cluster, model }: Runner, node: string): Promise<void> {
+export async function restore(
+  { cluster, model }: Runner,
+  node: string,
+  given?: Buffer,
+): Promise<void> {
   const api = cluster.api(node);
-  const body = await readFile(join(cluster.dir, "backup"));
+  const body = given ?? (await readFile(join(cluster.dir, "backup")));
   copySecretKeys(cluster.dir, cluster.daemon(node).dataDir);
   await api.send(RESTORE, { query: { merge: "true" }, body, type: "application/x-tar" });
   const readProgress = () => api.get<{ waiting: number; failed: unknown[] }>("/v1/restore");
@@ -70,10 +74,14 @@ export const BACKUP_OPERATIONS: Operation[] = [
       async run(runner) {
         const { cluster, model } = runner;
         await backUp(runner, node);
+        // Later restores use the backup without volumes.
+        const query = { files: "irreplaceable", volumes: "true" };
+        const withVolumes = Buffer.from(await cluster.api(node).download(BACKUP, { query }));
         await Promise.all(NODES.map((lost) => cluster.loseDisk(lost)));
-        Object.assign(model, { sandboxes: {}, volumes: {}, uploads: {}, sources: {} });
+        Object.assign(model, { sandboxes: {}, uploads: {}, sources: {} });
+        for (const volume of Object.values(model.volumes)) volume.node = node;
         await cluster.form();
-        await restore(runner, node);
+        await restore(runner, node, withVolumes);
       },
     }),
   },

@@ -4,7 +4,7 @@ import { open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { addAbortSignal, type Readable } from "node:stream";
 import { stringify } from "smol-toml";
-import { AppError, isIrreplaceable } from "../../../domain/index.ts";
+import { AppError, hasVolumes, isIrreplaceable } from "../../../domain/index.ts";
 import { syncFolder } from "../../../storage/durable.ts";
 import { readBackup, type Backup } from "../../control/backups/read.ts";
 import type { CliIo } from "../../../client/api/io.ts";
@@ -42,9 +42,10 @@ export async function saveBackup(io: CliIo, download: Download, file: string): P
     const backup = await readBackup(copied((bytes) => handle.writeFile(bytes)));
     await handle.sync();
     // The older file may have the last copy of what is missing now.
-    await rename(partial, backup.missing.length === 0 ? file : `${file}.incomplete`);
+    const isWhole = backup.missing.length + backup.missingVolumes.length === 0;
+    await rename(partial, isWhole ? file : `${file}.incomplete`);
     await syncFolder(dirname(file));
-    if (backup.missing.length > 0) io.err(`written to ${file}.incomplete instead of ${file}\n`);
+    if (!isWhole) io.err(`written to ${file}.incomplete instead of ${file}\n`);
     return backup;
   } catch (error) {
     throw writeFailure(file, error);
@@ -54,9 +55,26 @@ export async function saveBackup(io: CliIo, download: Download, file: string): P
   }
 }
 
+/** What a recovery needs besides this backup. */
+function listLeftOut({ header, records }: Backup) {
+  const encrypted = [...records.secret.values(), ...records.authority.values()];
+  const keys = new Set(encrypted.map((record) => `secret-keys/${record.encrypted.key_id}`));
+  // A backup of 0.3.0 does not say how many there were.
+  const volumes = hasVolumes(header) ? 0 : (header.cluster_volumes ?? null);
+  const notes = [...keys].map(
+    (file) => `no backup has the key of secrets: keep a copy of ${file} of the data folder apart`,
+  );
+  if (volumes === null) notes.push("the backup has no volumes");
+  else if (volumes > 0)
+    notes.push(
+      `the backup has no volumes, and the cluster has ${volumes}: \`backup --volumes\` includes them`,
+    );
+  return { left_out: { key_files: [...keys], volumes }, notes };
+}
+
 /** @throws AppError artifact_source_missing if the backup lacks requested files */
 export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: true }): void {
-  const { header, records, missing } = backup;
+  const { header, records, missing, missingVolumes } = backup;
   const { created_at, node_id, cluster_id, files } = header;
   const all = [...records.template.values()];
   const snapshots = all.filter(({ kind }) => kind === "snapshot").length;
@@ -70,6 +88,7 @@ export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: t
     tokens: records.token.size,
     files,
     usage_rows: backup.usage.rows,
+    ...(hasVolumes(header) && { volumes: backup.volumes.length }),
   };
   const warnings = [...header.warnings];
   const exposed = all.filter((one) => isIrreplaceable(one, records)).length;
@@ -78,13 +97,30 @@ export function showBackup(io: CliIo, backup: Backup, flags: { readonly json?: t
       `no registry can rebuild ${exposed} of the templates and snapshots: \`backup --irreplaceable\` saves their files`,
     );
   }
-  io.out(flags.json ? json({ ...summary, warnings, missing }) : lines(Object.entries(summary)));
+  const { left_out, notes } = listLeftOut(backup);
+  const whole = { ...summary, warnings, missing, missing_volumes: missingVolumes, left_out };
+  io.out(flags.json ? json(whole) : lines(Object.entries(summary)));
   io.err(lines(warnings.map((warning) => ["warning", warning])));
-  if (missing.length === 0) return;
+  io.err(lines(notes.map((note) => ["note", note])));
+  if (missing.length + missingVolumes.length === 0) return;
   io.err(lines(missing.map(({ template_id, reason }) => ["missing", `${template_id}: ${reason}`])));
+  io.err(
+    lines(
+      missingVolumes.map(({ name, node_id, reason }) => [
+        "missing",
+        `volume ${name} of ${node_id}: ${reason}`,
+      ]),
+    ),
+  );
+  const lacking = [
+    ...(missing.length > 0
+      ? [`the files of ${missing.length} of its templates and snapshots`]
+      : []),
+    ...(missingVolumes.length > 0 ? [`${missingVolumes.length} of the volumes`] : []),
+  ];
   throw new AppError(
     "artifact_source_missing",
-    `the backup can be restored, but lacks the files of ${missing.length} of its templates and snapshots`,
+    `the backup can be restored, but lacks ${lacking.join(", and ")}`,
   );
 }
 

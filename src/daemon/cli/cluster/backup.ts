@@ -13,7 +13,7 @@ import { json, lines, table } from "../kit/table.ts";
 const EXAMPLES = `
 Examples:
   templatecenter backup records.backup
-  templatecenter backup all.backup --artifacts
+  templatecenter backup all.backup --artifacts --volumes
   templatecenter restore all.backup --check
   templatecenter restore all.backup
 `;
@@ -25,6 +25,7 @@ const backupFile = () => import("./backup-file.ts");
 interface BackupFlags {
   artifacts?: true;
   irreplaceable?: true;
+  volumes?: true;
   json?: true;
 }
 
@@ -42,12 +43,15 @@ async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlag
   const { saveBackup, showBackup } = await backupFile();
   const files = flags.artifacts ? "all" : flags.irreplaceable ? "irreplaceable" : "none";
   // No time limit on silence: a snapshot's memory is hashed before it is sent.
-  const backup = await saveBackup(
-    io,
-    () =>
-      client.stream("POST /v1/backup", { query: { files }, signal: io.interrupted, silenceMs: 0 }),
-    file,
-  );
+  const query = { files, volumes: flags.volumes } as const;
+  const download = () =>
+    client
+      .stream("POST /v1/backup", { query, signal: io.interrupted, silenceMs: 0 })
+      .catch((error: unknown) => {
+        if (!flags.volumes || !isAppError(error, "invalid_request")) throw error;
+        throw new AppError(error.code, `${error.message}: if the daemon runs 0.3.0, upgrade it`);
+      });
+  const backup = await saveBackup(io, download, file);
   showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags);
 }
 
@@ -77,29 +81,37 @@ async function restore(context: CliContext, client: Client, file: string, flags:
     headers: { "content-type": "application/x-tar" },
     silenceMs: 0,
   });
-  const { warnings, ...counts } = done;
+  const { warnings, failed_volumes: volumes = [], ...counts } = done;
   if (!flags.json) io.out(lines(Object.entries(counts)));
   io.err(lines(warnings.map((warning) => ["warning", warning])));
   const progress = flags.detach ? undefined : await awaitReplicas(io, client);
   io.out(flags.json ? json({ ...done, ...progress }) : lines([["ready", progress?.ready]]));
   const rows = (progress?.failed ?? []).map(({ template_id, reason }) => [template_id, reason]);
-  if (rows.length === 0) return;
-  if (!flags.json) io.out(`\n${table(["FAILED", "REASON"], rows)}`);
-  const hint = "remove the causes, then run the command again with --merge";
-  throw new AppError(
-    "internal",
-    `the backup is restored, but ${rows.length} of its templates and snapshots cannot be used`,
-    { meta: { hint } },
-  );
+  const all = [...rows, ...volumes.map(({ name, reason }) => [`volume ${name}`, reason])];
+  if (all.length === 0) return;
+  if (!flags.json) io.out(`\n${table(["FAILED", "REASON"], all)}`);
+  const failures = [
+    ...(rows.length > 0 ? [`${rows.length} of its templates and snapshots cannot be used`] : []),
+    ...(volumes.length > 0 ? [`${volumes.length} of its volumes could not be created`] : []),
+  ];
+  const elsewhere =
+    volumes.length > 0 ? "; on another node, that puts the missing volumes there" : "";
+  const hint = `remove the causes, then run the command again with --merge${elsewhere}`;
+  throw new AppError("internal", `the backup is restored, but ${failures.join(", and ")}`, {
+    meta: { hint },
+  });
 }
 
 export function registerBackup(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("backup"))
-    .description("write the cluster's records and this node's settings to one file")
+    .description(
+      "write the cluster's records and this node's settings to one file, without the key of secrets",
+    )
     .argument("<file>", "the file, or - for standard output")
     .option("--irreplaceable", "include snapshots, and templates that no registry can rebuild")
     .option("--artifacts", "include the files of all templates and snapshots")
+    .option("--volumes", "include the volumes of all nodes, each as of one moment")
     .addHelpText("before", EXAMPLES)
     .action((file: string, flags: BackupFlags, command: Command) =>
       context.withClient(command, (client) => backUp(io, client, file, flags)),

@@ -5,10 +5,11 @@ import { gunzip } from "node:zlib";
 import { z } from "zod";
 import {
   AppError,
-  BACKUP_VERSION,
+  BACKUP_VERSIONS,
   backupEndSchema,
   backupHeaderSchema,
   emptyBackup,
+  hasVolumes,
   isAppError,
   parseBundleManifest,
   type BackupHeader,
@@ -17,6 +18,7 @@ import {
   type BundleFile,
   type BundleManifest,
   type ChunkManifest,
+  type VolumeTrouble,
 } from "../../../domain/index.ts";
 import { MANIFEST } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
@@ -34,8 +36,10 @@ import {
   parseJson,
   refusalReason,
 } from "./format.ts";
+import { type OnVolume, readVolume } from "./read-volume.ts";
 import { parseLine } from "./record-lines.ts";
 import { isUsageLine, parseUsageLine } from "./usage-lines.ts";
+import { type SavedVolume, VOLUME } from "./volume-format.ts";
 
 export interface Backup {
   readonly header: BackupHeader;
@@ -45,6 +49,8 @@ export interface Backup {
   /** Templates and snapshots with files. Others may share their root filesystems. */
   readonly manifests: readonly BundleManifest[];
   readonly missing: readonly BackupTrouble[];
+  readonly volumes: readonly SavedVolume[];
+  readonly missingVolumes: readonly VolumeTrouble[];
 }
 
 /**
@@ -67,10 +73,10 @@ async function readHeader(members: Members): Promise<BackupHeader> {
   }
   const value = parseJson(bytes.toString(), HEADER);
   const { version } = checked(z.object({ version: z.number() }), value, HEADER);
-  if (version <= BACKUP_VERSION) return checked(backupHeaderSchema, value, HEADER);
+  if (version <= BACKUP_VERSIONS.withVolumes) return checked(backupHeaderSchema, value, HEADER);
   throw new AppError(
     "backup_invalid",
-    `the backup has format ${version}, and this release reads ${BACKUP_VERSION}: install a newer one`,
+    `the backup has format ${version}, and this release reads ${BACKUP_VERSIONS.withVolumes}: install a newer one`,
   );
 }
 
@@ -96,14 +102,21 @@ export async function* readUsage({ usage }: Backup): AsyncGenerator<HourRow[]> {
   }
 }
 
-async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promise<Backup> {
+async function readMembers(
+  input: BundleInput,
+  sum: Hash,
+  onFile: OnFile,
+  onVolume: OnVolume,
+): Promise<Backup> {
   const members = new Members(input);
   const header = await readHeader(members);
   const records = emptyBackup();
   const usage = { rows: 0, members: [] as Buffer[] };
-  const next = () => members.next([RECORDS, MANIFEST, END], TEXT);
+  const last = hasVolumes(header) ? [VOLUME, END] : [END];
+  const next = () => members.next([RECORDS, MANIFEST, ...last], TEXT);
   let member = await next();
-  for (let total = 0; member.name === RECORDS; member = await next()) {
+  let total = 0;
+  for (; member.name === RECORDS; member = await next()) {
     const text = await decompress(member.bytes);
     total += text.length;
     if (total > RECORDS_BYTES) throw invalid(`its records exceed ${RECORDS_BYTES} bytes`);
@@ -117,7 +130,7 @@ async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promi
   }
   const manifests: BundleManifest[] = [];
   const digests = new Set<string>();
-  for (; member.name === MANIFEST; member = await members.next([MANIFEST, END], TEXT)) {
+  for (; member.name === MANIFEST; member = await members.next([MANIFEST, ...last], TEXT)) {
     const manifest = parseBundleManifest(member.bytes);
     for (const [index, file] of manifest.files.entries()) {
       if (index === 0 && digests.has(file.digest)) continue;
@@ -126,9 +139,20 @@ async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promi
     digests.add(manifest.artifact.digest);
     manifests.push(manifest);
   }
-  const { missing } = checked(backupEndSchema, parseJson(member.bytes.toString(), END), END);
+  const volumes: SavedVolume[] = [];
+  for (; member.name === VOLUME; member = await members.next(last, TEXT)) {
+    total += member.bytes.length;
+    if (total > RECORDS_BYTES) throw invalid(`its records exceed ${RECORDS_BYTES} bytes`);
+    const saved = await readVolume(input, member.bytes, onVolume);
+    if (saved !== undefined) volumes.push(saved);
+  }
+  const { missing, missing_volumes: missingVolumes = [] } = checked(
+    backupEndSchema,
+    parseJson(member.bytes.toString(), END),
+    END,
+  );
   await readEnd(input, BACKUP_SUM, sum);
-  return { header, records, usage, manifests, missing };
+  return { header, records, usage, manifests, missing, volumes, missingVolumes };
 }
 
 /**
@@ -138,11 +162,12 @@ async function readMembers(input: BundleInput, sum: Hash, onFile: OnFile): Promi
 export async function readBackup(
   source: AsyncIterable<Uint8Array>,
   onFile: OnFile = async () => NOWHERE,
+  onVolume: OnVolume = async () => async () => NOWHERE,
 ): Promise<Backup> {
   const sum = createHash("sha256");
   const input = new BundleInput(source, (bytes) => sum.update(bytes));
   try {
-    return await readMembers(input, sum, onFile);
+    return await readMembers(input, sum, onFile, onVolume);
   } catch (error) {
     if (!isAppError(error, "bundle_invalid")) throw error;
     throw invalid(refusalReason(error));

@@ -1,10 +1,11 @@
-/** Restores a backup: checks it, adds its records, usage and files, and has the replicas made. */
+/** Restores a backup: checks it, adds its records, usage, files and volumes, and has the replicas made. */
 import {
   AWAITS_RESTORE,
   AppError,
   BUCKET_FOLDER_RECORD,
   awaitsRestore,
   errorText,
+  hasVolumes,
   isAppError,
   isOutOfScope,
   needsRebuild,
@@ -19,6 +20,7 @@ import type { UsageReports } from "../usage/usage-reports.ts";
 import { readBackup, readUsage, type Backup } from "./read.ts";
 import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { restoreRecords, type RecordDeps } from "./restore-records.ts";
+import { RestoredVolumes, type RestoredVolumeDeps } from "./restore-volumes.ts";
 import type { Rebuilder } from "./rebuild.ts";
 
 /** Takes from the S3 bucket what the backup has no files of. */
@@ -32,6 +34,7 @@ export interface BucketRestore {
 }
 
 export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
+  readonly forVolumes: RestoredVolumeDeps;
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly rebuilder: Pick<Rebuilder, "begin">;
   readonly bucket: BucketRestore | undefined;
@@ -120,6 +123,7 @@ export async function restoreBackup(
 ): Promise<Restored> {
   const isInUse = deps.records.list("template").next().done !== true;
   const files = new RestoredFiles(deps);
+  const volumes = new RestoredVolumes(deps.forVolumes);
   async function* admitted(): AsyncGenerator<Uint8Array> {
     // Leaving the loop closes the source, which lets the sender read the error response.
     for await (const bytes of source) {
@@ -128,8 +132,13 @@ export async function restoreBackup(
     }
   }
   try {
-    const backup = await readBackup(admitted(), files.begin);
+    const backup = await readBackup(admitted(), files.begin, async (saved) => {
+      // Otherwise the last file's reservation would count against the volumes.
+      await files.finish();
+      return volumes.begin(saved);
+    });
     await files.finish();
+    await volumes.finish();
     const { warnings, ...counts } = await restoreRecords(deps, backup.records, isInUse);
     await deps.usage.restore(readUsage(backup));
     const lost = await findLost(deps, backup);
@@ -144,14 +153,17 @@ export async function restoreBackup(
     await deps.rebuilder.begin(inOrder(lost, backup));
     const folder = backup.records["bucket-folder"].get(BUCKET_FOLDER_RECORD);
     if (bucket && folder) warnings.push(...(await bucket.checkpoints(folder.id)));
+    const added = hasVolumes(backup.header) && (await volumes.install(backup.volumes, warnings));
+    for (const { name, node_id, reason } of backup.missingVolumes)
+      warnings.push(`the backup lacks the volume ${name} of ${node_id}: ${reason}`);
     const { created_at, node_id, settings } = backup.header;
     deps.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });
     const keys = deps.differing(settings).join(", ");
     const hint = "`templatecenter restore FILE --settings` prints them";
     if (keys !== "") warnings.push(`${node_id} had other settings (${keys}): ${hint}`);
-    return { ...counts, warnings };
+    return { ...counts, ...added, warnings };
   } finally {
-    await files.drop();
+    await files.drop().finally(() => volumes.drop());
   }
 }
 

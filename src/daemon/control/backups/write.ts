@@ -1,5 +1,5 @@
 /**
- * Writes a backup as a stream: records, usage, and the requested files. A record or file that a
+ * Writes a backup as a stream: records, usage, and the requested files and volumes. A record or file that a
  * restore would refuse is left out and named in the backup, so that the rest can be restored.
  */
 import { promisify } from "node:util";
@@ -10,7 +10,6 @@ import {
   CONFIG_ID,
   AppError,
   RECORD_KINDS,
-  encodeChunkManifest,
   errorText,
   isAppError,
   isInService,
@@ -23,13 +22,15 @@ import {
   type Catalog,
   type RecordKind,
   type RecordValues,
+  type VolumeTrouble,
 } from "../../../domain/index.ts";
 import type { Export } from "../bundles/exports.ts";
-import { MANIFEST, SIGNATURE, chunksName, segmentName, splitSegments } from "../bundles/format.ts";
+import { MANIFEST, SIGNATURE } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
-import { Members, readChunks } from "../bundles/read.ts";
+import { Members } from "../bundles/read.ts";
 import { member, withEnd } from "../bundles/write.ts";
 import type { HourRow } from "../usage/ledger.ts";
+import { copyFile } from "./copy-file.ts";
 import {
   BACKUP_SUM,
   BATCH_CHARACTERS,
@@ -43,6 +44,7 @@ import {
 } from "./format.ts";
 import { formatLine, isBackupKind } from "./record-lines.ts";
 import { USAGE_LINE_ROWS, formatUsageLine } from "./usage-lines.ts";
+import { type VolumeSource, writeVolumes } from "./write-volumes.ts";
 
 /** Records by stored kind and id. */
 type CapturedRecords = { readonly [K in RecordKind]: Map<string, RecordValues[K]> };
@@ -56,6 +58,8 @@ export interface BackupContent {
   readonly readUsage?: (warnings: string[]) => AsyncIterable<readonly HourRow[]>;
   /** Exports a template or snapshot from any node that has its files. */
   readonly open: (templateId: string) => Promise<Export>;
+  /** Absent unless they are requested. */
+  readonly volumes?: VolumeSource | undefined;
 }
 
 /**
@@ -145,10 +149,11 @@ async function requireRestorable(bundle: Export): Promise<Export> {
   }
 }
 
-/** Shortens the list if it exceeds the limit of a member. */
-function encodeEnd(missing: readonly BackupTrouble[]): Buffer {
-  const bytes = toJson({ missing });
-  return bytes.length <= TEXT_BYTES ? bytes : encodeEnd(missing.slice(0, missing.length / 2));
+/** Shortens the lists if they exceed the limit of a member. */
+function encodeEnd(missing: readonly BackupTrouble[], volumes: readonly VolumeTrouble[]): Buffer {
+  const bytes = toJson({ missing, missing_volumes: volumes.length === 0 ? undefined : volumes });
+  const halve = <T>(list: readonly T[]) => list.slice(0, Math.ceil(list.length / 2));
+  return bytes.length <= TEXT_BYTES ? bytes : encodeEnd(halve(missing), halve(volumes));
 }
 
 /** Copies a bundle's manifest and files as they are, but no root filesystem a second time. */
@@ -164,14 +169,7 @@ async function* copyFiles(
     await members.next([SIGNATURE], limits);
     for (const [index, file] of manifest.files.entries()) {
       const isNew = index > 0 || !written.has(file.digest);
-      const chunks = await readChunks(members, index, file);
-      if (isNew) yield* member(chunksName(index), encodeChunkManifest(chunks));
-      let at = 0;
-      for (const { sizeBytes } of splitSegments(chunks)) {
-        const names = [segmentName(index, at, "deflated"), segmentName(index, at++, "plain")];
-        const { name, bytes } = await members.next(names, { min: 1, max: sizeBytes });
-        if (isNew) yield* member(name, bytes);
-      }
+      for await (const bytes of copyFile(members, index, file)) if (isNew) yield bytes;
     }
     written.add(manifest.artifact.digest);
   } finally {
@@ -199,7 +197,9 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
       });
     if (bundle !== undefined) yield* copyFiles(bundle, written);
   }
-  yield* member(END, encodeEnd(missing));
+  const missingVolumes: VolumeTrouble[] = [];
+  if (content.volumes !== undefined) yield* writeVolumes(content.volumes, missingVolumes);
+  yield* member(END, encodeEnd(missing, missingVolumes));
 }
 
 /** @throws errors of a file that has begun; the bytes so far are then no valid backup */

@@ -65,9 +65,9 @@ async function openContent(
 }
 
 /** Closes the files when the reader finishes or gives up, even before its first byte. */
-function closing(
+export function closing(
   body: AsyncGenerator<Uint8Array>,
-  files: readonly BundleContent["file"][],
+  files: readonly Pick<BundleContent["file"], "close">[],
 ): AsyncIterableIterator<Uint8Array> {
   let closed: Promise<unknown> | undefined;
   const close = () => (closed ??= Promise.all(files.map((file) => file.close())));

@@ -70,7 +70,7 @@ async function readSegment(
   return bytes;
 }
 
-async function* contentMembers(
+export async function* contentMembers(
   index: number,
   content: BundleContent,
   signal: AbortSignal | undefined,

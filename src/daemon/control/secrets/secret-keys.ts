@@ -4,7 +4,13 @@
  */
 import { createCipheriv, createDecipheriv, createHash } from "node:crypto";
 import { z } from "zod";
-import { AppError, type Encrypted, KeyedLock, encryptedSchema } from "../../../domain/index.ts";
+import {
+  AppError,
+  type Encrypted,
+  KeyedLock,
+  type SecretKeyStatus,
+  encryptedSchema,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
@@ -105,6 +111,26 @@ export class SecretKeys {
 
   /** Whether every member responds that it lacks the key. */
   isLost = async (keyId: string): Promise<boolean> => (await this.#find(keyId)).isLost;
+
+  /** Reads the key file of each secret anew, and repairs one that only memory or others have. */
+  async check(): Promise<SecretKeyStatus[]> {
+    const used = [...this.#deps.records.list("secret")].map(({ encrypted }) => encrypted.key_id);
+    const checkKey = async (keyId: string): Promise<SecretKeyStatus["state"]> => {
+      const stored = await this.#deps.keyFiles.read(keyId);
+      if (toKeyId(stored?.trim() ?? "") === keyId) return "present";
+      const { key, isLost } = await this.#find(keyId);
+      if (key === undefined) return isLost ? "lost" : "unknown";
+      await this.#store(key);
+      return "rewritten";
+    };
+    return Promise.all(
+      [...new Set(used)].map(async (keyId) => ({
+        keyId,
+        count: used.filter((one) => one === keyId).length,
+        state: await checkKey(keyId),
+      })),
+    );
+  }
 
   #listUsed(): string[] {
     const { records } = this.#deps;

@@ -221,10 +221,7 @@ export class Volumes {
   ): Promise<StoredVolume> {
     const { clock } = this.#deps;
     const images = this.images;
-    if (this.#known.has(name) || this.#making.has(name) || this.#held.has(name)) {
-      throw new AppError("volume_already_exists", `this node has a volume ${name}`);
-    }
-    this.#making.add(name);
+    this.#reserveName(name);
     try {
       const created_at = timestampNow(clock);
       const record = {
@@ -246,6 +243,45 @@ export class Volumes {
     } finally {
       this.#making.delete(name);
     }
+  }
+
+  /**
+   * Creates a volume with its snapshots from the verified layers of a backup.
+   * @param layers of each image, in the order of `imageNames`
+   * @throws AppError volume_already_exists; Error if the layers are no disk with a file system
+   */
+  async createFromLayers(
+    volume: StoredVolume,
+    layers: readonly (readonly SandboxFile[])[],
+  ): Promise<void> {
+    const { images } = this;
+    const key = volumeKey(volume);
+    this.#reserveName(key);
+    try {
+      await this.#removeSnapshots(key);
+      await this.#writeRecord(volume);
+      // The volume exists from its own image on, so that image is the last.
+      for (const [index, name] of [...imageNames(volume).entries()].reverse()) {
+        await images.import(this.imagePath(name), layers[index] ?? []);
+        await images.check(this.imagePath(name));
+      }
+      // A volume may have grown since its last layer.
+      await images.grow(this.imagePath(key), volume.size_bytes);
+      this.#known.set(key, volume);
+    } catch (error) {
+      await this.discard(key).catch(() => undefined);
+      throw error;
+    } finally {
+      this.#making.delete(key);
+    }
+  }
+
+  /** @throws AppError volume_already_exists */
+  #reserveName(name: string): void {
+    if (this.#known.has(name) || this.#making.has(name) || this.#held.has(name)) {
+      throw new AppError("volume_already_exists", `this node has a volume ${name}`);
+    }
+    this.#making.add(name);
   }
 
   /** The caller holds the volume, as for the next three methods. */

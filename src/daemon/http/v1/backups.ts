@@ -32,12 +32,14 @@ const write = route(
         .enum(BACKUP_FILES)
         .optional()
         .describe("files to include; irreplaceable: those that no registry's image can rebuild"),
+      volumes: flag.optional().describe("include the volumes of all nodes, with their snapshots"),
     }),
     responses: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
   },
   (deps, c, { query }) => {
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const body = bodyStream(requireBackups(deps).write(query.files ?? "none", context), (err) => {
+    const wanted = { files: query.files ?? "none", volumes: query.volumes === true };
+    const body = bodyStream(requireBackups(deps).write(wanted, context), (err) => {
       deps.log.error("a backup was aborted", { request_id: context.requestId, err });
       c.env?.outgoing?.destroy();
     });

@@ -1,6 +1,7 @@
 /** Stores volumes and their snapshots as layered disks. */
 import { dirname } from "node:path";
 import {
+  DamagedFile,
   LAYERS_SUFFIX,
   allEnded,
   type ExportOptions,
@@ -19,6 +20,7 @@ import {
 } from "./disk-folder.ts";
 import { describeLayers, parseLayers } from "./disk-transfer.ts";
 import { FileReader } from "./file-reader.ts";
+import { layerName } from "./layer-file.ts";
 import { LayeredDisks, toSealedPart } from "./layered-disks.ts";
 import { readSuperblock } from "./superblock.ts";
 
@@ -107,6 +109,12 @@ export const createVolumeImages = (disks: LayeredDisks, fileSystem: FileSystem):
       return;
     }
     const files = await parseLayers(disks.deps, received);
+    // With another layer's hashes, a file would take that layer's place in the content store.
+    for (const { path: from, digest } of received) {
+      const found = files.find((file) => file.path === from);
+      if (found !== undefined && digest !== undefined && found.name !== layerName(digest))
+        throw new DamagedFile(from, "has the hashes of another file");
+    }
     const sizeBytes = await FileReader.withAll(disks.deps, files, Infinity, (readers) =>
       Math.max(0, ...readers.map((reader) => reader.sizeBytes)),
     );

@@ -1,0 +1,20 @@
+import { type BundleFile, encodeChunkManifest } from "../../../domain/index.ts";
+import { chunksName, segmentName, splitSegments } from "../bundles/format.ts";
+import { type Members, readChunks } from "../bundles/read.ts";
+import { member } from "../bundles/write.ts";
+
+/** Passes the members of an export's file on to a backup, without inflating them. */
+export async function* copyFile(
+  members: Members,
+  index: number,
+  file: BundleFile,
+): AsyncGenerator<Uint8Array> {
+  const chunks = await readChunks(members, index, file);
+  yield* member(chunksName(index), encodeChunkManifest(chunks));
+  let at = 0;
+  for (const { sizeBytes } of splitSegments(chunks)) {
+    const names = [segmentName(index, at, "deflated"), segmentName(index, at++, "plain")];
+    const { name, bytes } = await members.next(names, { min: 1, max: sizeBytes });
+    yield* member(name, bytes);
+  }
+}

@@ -1,0 +1,137 @@
+/** What backups say and keep when volumes, nodes, files or keys are missing or damaged. */
+import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
+import { expect, test } from "vitest";
+import { BACKUP_SUM, END, HEADER } from "../../src/daemon/control/backups/format.ts";
+import { member, withEnd } from "../../src/daemon/control/bundles/write.ts";
+import { HEADER as HEADER_VALUE } from "../support/backup.ts";
+import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
+import { cli } from "../support/web-cluster.ts";
+import { fresh, runWith, toFile, useVolumeBackups } from "./setup/volume-backups.ts";
+import { a, b, tryCli } from "./setup/volume-pair.ts";
+
+useVolumeBackups();
+
+const MIB = 1024 ** 2;
+const restore = (name: string, daemon = fresh) =>
+  tryCli(daemon, "restore", toFile(name), "--merge", "--detach");
+const listFiles = ({ dataDir }: TestDaemon) => readdirSync(join(dataDir, "volumes")).sort();
+const listNames = async (daemon: TestDaemon) =>
+  (await daemon.items("/v1/volumes")).map(({ name }) => name);
+
+test("a damaged or cut backup restores nothing, and a whole one counts in its project's quota", async () => {
+  await cli(a, "project create acme");
+  const created = await cli(a, "token create --role write --project acme --json");
+  const token = String((JSON.parse(created) as Row)["token"]);
+  const made = await fetch(`${b.url}/v1/volumes`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${token}`, "content-type": "application/json" },
+    body: JSON.stringify({ name: "a.b", size_bytes: 32 * MIB, copies: 2 }),
+  });
+  expect(made.status).toBe(201);
+  await cli(a, "project update acme --max-disk 16m");
+  await cli(a, "volume create notes --size 16MiB");
+  await runWith(a, "notes", "head -c 3000000 /dev/urandom > /data/large; echo old > /data/note");
+  const before = [a, b].map(listFiles);
+  await cli(a, `backup ${toFile("whole")} --volumes`);
+  await expect.poll(() => [a, b].map(listFiles)).toEqual(before);
+
+  const bytes = readFileSync(toFile("whole"));
+  writeFileSync(toFile("cut"), bytes.subarray(0, -2_000));
+  bytes[bytes.length - MIB]! ^= 1;
+  writeFileSync(toFile("changed"), bytes);
+  for (const name of ["cut", "changed"])
+    expect((await restore(name)).stderr).toContain("the file is damaged or not a backup");
+  expect(listFiles(fresh)).toEqual([]);
+
+  expect((await restore("whole")).stdout).toContain("volumes: 2\n");
+  expect(await cli(fresh, "volume info acme/a.b")).toMatch(/^project: acme$/m);
+  expect(await cli(fresh, "project quota acme")).toMatch(/max-disk +16\.0 MiB +32\.0 MiB/);
+});
+
+test("a restore changes no volume that exists, and brings back a deleted one", async () => {
+  await runWith(fresh, "notes", "echo new > /data/note");
+  expect((await restore("whole")).stderr).toContain("keep their present files: acme/a.b, notes");
+  await fresh.kill();
+  await fresh.start();
+  expect(await runWith(fresh, "notes", "cat /data/note")).toContain("new");
+
+  await cli(a, "volume delete acme/a.b");
+  expect((await restore("whole", a)).stdout).toContain("volumes: 1\n");
+  await cli(a, "volume copies acme/a.b 2");
+  await cli(a, "volume delete acme/a.b");
+});
+
+test("a volume that is too large for the format or names missing layers is refused", async () => {
+  const volume = { name: "huge", size_bytes: 16 * MIB, created_at: "" };
+  const layer = { digest: `sha256:${"0".repeat(64)}`, size_bytes: 2 ** 50, stored_bytes: 0 };
+  for (const [layers, where] of [
+    [[layer], "layers.0.size_bytes"],
+    [[], "images"],
+  ] as const) {
+    async function* members() {
+      const documents = {
+        [HEADER]: { ...HEADER_VALUE, version: 2 },
+        "volume.json": { node_id: "a", volume, layers, images: [[0]] },
+        [END]: { missing: [] },
+      };
+      for (const [name, value] of Object.entries(documents))
+        yield* member(name, Buffer.from(JSON.stringify(value)));
+    }
+    writeFileSync(toFile("huge"), await buffer(withEnd(members(), BACKUP_SUM)));
+    expect((await restore("huge")).stderr).toContain(`volume.json is invalid at "${where}"`);
+  }
+  expect(await listNames(fresh)).toEqual(["a.b", "notes"]);
+});
+
+test("backup names the key of secrets, and doctor repairs or reports its missing file", async () => {
+  writeFileSync(toFile("value"), "12345678");
+  await cli(fresh, `secret create key --host a.test --file ${toFile("value")}`);
+  const keys = join(fresh.dataDir, "secret-keys");
+  const [keyId] = readdirSync(keys);
+  const { stdout, stderr } = await tryCli(fresh, "backup", toFile("plain"), "--json");
+  expect(JSON.parse(stdout)).toMatchObject({
+    left_out: { key_files: [`secret-keys/${keyId}`], volumes: 2 },
+  });
+  expect(stderr).toContain(`keep a copy of secret-keys/${keyId}`);
+  const readFinding = async () =>
+    /^.*key of secrets.*$/m.exec((await tryCli(fresh, "doctor")).stdout)?.[0];
+  expect(await readFinding()).toMatch(/^ok/);
+  rmSync(keys, { recursive: true });
+  expect(await readFinding()).toMatch(/^warn .* written again/);
+  expect(readdirSync(keys)).toEqual([keyId]);
+  await fresh.kill();
+  rmSync(keys, { recursive: true });
+  await fresh.start();
+  expect(await readFinding()).toMatch(`no node has secret-keys/${keyId}, so 1 of the secrets`);
+  expect((await tryCli(fresh, "doctor")).code).toBe(1);
+});
+
+test("a backup names each volume that is damaged or whose node is down, and has the others", async () => {
+  await cli(a, "volume create sound --size 16MiB");
+  await cli(b, "volume create remote --size 16MiB");
+  await waitFor("the inventory", async () =>
+    (await tryCli(a, "backup", toFile("plain"))).stderr.includes("the cluster has 3"),
+  );
+  const dir = join(a.dataDir, "volumes/notes.ext4.layers");
+  const [largest = ""] = readdirSync(dir)
+    .filter((name) => name.endsWith(".layer"))
+    .map((name) => join(dir, name))
+    .filter((path) => readFileSync(path).length > 3_000_000);
+  const file = await open(largest, "r+");
+  await file.write("damage", 2_900_000).finally(() => file.close());
+  await b.kill();
+
+  const earlier = readFileSync(toFile("whole"));
+  const { code, stdout, stderr } = await tryCli(a, "backup", toFile("whole"), "--volumes");
+  expect(code, stderr).toBe(3);
+  expect(stdout).toContain("volumes: 1\n");
+  expect(stderr).toMatch(/missing: volume notes of \S+: chunk \d+ .* is damaged/);
+  expect(stderr).toContain("missing: volume remote of b: its node does not respond");
+  expect(readFileSync(toFile("whole")).equals(earlier)).toBe(true);
+  expect(existsSync(toFile("whole.incomplete"))).toBe(true);
+  expect((await restore("whole.incomplete")).stderr).toContain("lacks the volume remote of b");
+  expect(await listNames(fresh)).toEqual(["a.b", "notes", "sound"]);
+});
