@@ -12,6 +12,7 @@ import {
 } from "./build-steps.ts";
 import { httpProbeSchema } from "../guest/container.ts";
 import { secretUsesSchema } from "../guest/egress.ts";
+import { httpRuleProblems } from "../guest/http-rule-checks.ts";
 import { networkProblems } from "../guest/network-rules.ts";
 import { pickFields, withoutFields } from "../base/fields.ts";
 import type { FieldProblem } from "../base/errors.ts";
@@ -161,6 +162,7 @@ export const restrictsSteps = (build: Pick<BuildTemplateRequest, "step_network" 
 function* restrictionProblems(request: BuildTemplateRequest): Generator<FieldProblem> {
   if (!restrictsSteps(request)) return;
   yield* networkProblems(request.step_network, "/step_network");
+  yield* httpRuleProblems(request.step_rules, "/step_rules");
   // The stored form of a restricted step has one more secret.
   const isFull = (step: BuildStep) =>
     step.type === "run" &&
