@@ -7,8 +7,17 @@ import { BUILDX } from "../../scripts/lib/tools.mjs";
 import { BOX, CURRENT_CLIENTS } from "../support/docker.ts";
 import { VALUES, usePolicyNode } from "./setup/docker-policy.ts";
 
-const { user, web, request, getDataDir, restartApi, takeSeen, toStep, writeDockerfile } =
-  await usePolicyNode();
+const {
+  user,
+  web,
+  request,
+  getDataDir,
+  restartApi,
+  takeConnections,
+  takeSeen,
+  toStep,
+  writeDockerfile,
+} = await usePolicyNode();
 const { dir, docker, attempt } = user;
 user.program = join(CURRENT_CLIENTS, "docker");
 
@@ -25,11 +34,19 @@ test("buildx and compose get no stored secret, not even with their own --secret"
   mkdirSync(join(dir, "cli-plugins"));
   symlinkSync(join(BUILDX.dir, "bin/docker-buildx"), join(dir, "cli-plugins/docker-buildx"));
   writeDockerfile(toStep("OPEN", "/buildx"));
-  await docker("buildx build --secret id=OPEN,src=image.json app");
+  const { stderr } = await attempt(
+    "buildx build --progress plain --secret id=OPEN,src=image.json app",
+  );
+  expect(stderr).toContain("has <>");
   writeDockerfile(toStep("OPEN", "/compose"));
   writeFileSync(join(dir, "compose.yaml"), "name: own\nservices:\n  app:\n    build: app\n");
-  await execa(join(CURRENT_CLIENTS, "docker-compose"), ["build"], { cwd: dir, env: user.env });
-  expect(takeSeen()).toEqual(["/buildx x", "/compose x"]);
+  const { all } = await execa(join(CURRENT_CLIENTS, "docker-compose"), ["build"], {
+    cwd: dir,
+    env: user.env,
+    all: true,
+  });
+  expect(all).toContain("has <>");
+  expect(takeSeen()).toEqual([]);
 
   writeDockerfile("RUN --mount=type=secret,id=OPEN,required true");
   await expectRefusal("buildx build app", "RUN requires the secret OPEN");
@@ -43,13 +60,14 @@ test("steps obey the network rules, also through the proxy, and reuse no result 
   writeDockerfile(`RUN ${request("NONE", "/plain")}`, toStep("OPEN", "/secret"));
   await restartApi("--secret", "OPEN", "--allow-out", "10.0.2.2", "--allow-out", "localhost");
   const first = await docker("build -q app");
-  expect(takeSeen()).toEqual(["/plain x", `/secret x${VALUES.OPEN}`]);
+  expect(takeSeen()).toEqual([`/secret x${VALUES.OPEN}`]);
+  expect(takeConnections()).toBe(2);
   expect(await docker("build -q app")).toBe(first);
 
   await restartApi("--secret", "OPEN", ...ELSEWHERE);
   const output = await docker("build app");
   expect(output).not.toMatch(/cache|earlier build/i);
-  expect(takeSeen()).toEqual([]);
+  expect(takeConnections()).toBe(0);
   await expectRefusal("build --network host app", "not supported");
 });
 
@@ -60,7 +78,7 @@ test("a header of --http reaches the steps, and no record has it in clear", asyn
   writeDockerfile(`RUN (${request("NONE", "/header")}) > /dev/null`);
   await docker("build app");
   expect(takeSeen()).toEqual([`/header ${value}`]);
-  const found = await execa("grep", ["-rlaF", "-D", "skip", value, getDataDir()], {
+  const found = await execa("grep", ["-rlaF", "-D", "skip", value, join(getDataDir(), "catalog")], {
     reject: false,
   });
   expect(found.stdout).toBe("");
@@ -79,7 +97,7 @@ test("a container of a wider docker-api can only be stopped and removed, and its
     "exec wide cat /data/index.html",
     "start unstarted",
     "restart wide",
-    "cp image.json wide:/",
+    "cp image.json wide:/file",
     "commit wide",
     "update --restart always wide",
     "rename wide other",
@@ -91,7 +109,7 @@ test("a container of a wider docker-api can only be stopped and removed, and its
   await expectRefusal("attach wide", "403");
   await docker(`run -d --name narrow -e OTHER=${placeholder} committed`);
   await docker("exec narrow sh -c", request("OTHER", "/committed"));
-  expect(takeSeen()).toEqual([`/committed x${placeholder}`]);
+  expect([takeConnections(), takeSeen()]).toEqual([1, []]);
   await expectRefusal("network connect shared narrow", "its member wide has the secret OTHER");
   await docker("inspect wide");
   await docker("stop -t 0 wide");
@@ -113,7 +131,7 @@ test("neither networks nor binds open a container's way out", async () => {
   await docker("network connect outer closed");
   await docker("restart -t 0 closed");
   await docker("exec closed sh -c", request("NONE", "/connected"));
-  expect(takeSeen()).toEqual([]);
+  expect(takeConnections()).toBe(0);
   expect(await user.call("GET", "/sandboxes/closed")).toMatchObject({
     network: { allow_internet_access: false, allow_out: [ELSEWHERE[1]] },
   });

@@ -7,8 +7,8 @@ const { user, web, request, restartApi, takeSeen, toStep, writeDockerfile } = aw
 
 test("builds and containers get only the secrets that docker-api names, under its HTTP rules", async () => {
   writeDockerfile(toStep("OPEN", "/build"));
-  expect(await user.docker("build app")).toContain("start docker-api with --secret OPEN");
-  expect(takeSeen()).toEqual(["/build x"]);
+  expect(await user.docker("build app")).toMatch(/docker-api with --secret OPEN.*has <>/s);
+  expect(takeSeen()).toEqual([]);
 
   await restartApi("--secret", "OPEN", "--http", `deny ${web.host}/admin/*`);
   writeDockerfile(

@@ -19,7 +19,9 @@ const restore = (name: string, daemon = fresh) =>
   tryCli(daemon, "restore", toFile(name), "--merge", "--detach");
 const listFiles = ({ dataDir }: TestDaemon) => readdirSync(join(dataDir, "volumes")).sort();
 const listNames = async (daemon: TestDaemon) =>
-  (await daemon.items("/v1/volumes")).map(({ name }) => name);
+  (JSON.parse(await cli(daemon, "volume list --json")) as { items: Row[] }).items.map(
+    ({ name }) => name,
+  );
 
 test("a damaged or cut backup restores nothing, and a whole one counts in its project's quota", async () => {
   await cli(a, "project create acme");

@@ -6,7 +6,8 @@ import { a, b, cli, run, sh, tryCli } from "./setup/volume-pair.ts";
 useVolumeBackups();
 
 test("another node backs up a volume while a guest writes it, and a new node restores it", async () => {
-  await cli("volume", "create", "data", "--size", "32MiB", "--label", "team=red");
+  const volume = { name: "data", size_bytes: 32 * 1024 ** 2, labels: { team: "red" } };
+  expect((await a.request("POST", "/v1/volumes", volume)).status).toBe(201);
   await run("writer", "data:/data");
   await sh("writer", "echo first > /data/note");
   await cli("volume", "snapshot", "create", "data", "monday");
@@ -29,8 +30,7 @@ test("another node backs up a volume while a guest writes it, and a new node res
   const restored = await tryCli(fresh, "restore", toFile("whole"), "--merge", "--detach");
   expect(restored.stdout, restored.stderr).toContain("\nvolumes: 1\n");
   expect(await fresh.get("/v1/volumes/data")).toMatchObject({
-    size_bytes: 32 * 1024 ** 2,
-    labels: { team: "red" },
+    ...volume,
     snapshots: [{ name: "monday" }],
   });
   const isCounting = (file: string) => `awk '$0 != NR { exit 1 } END { exit !NR }' /data/${file}`;

@@ -14,6 +14,8 @@ export async function usePolicyNode() {
   const user = new DockerUser();
   const web = await openSecretServer();
   let daemon: TestDaemon;
+  let connections = 0;
+  web.server.on("connection", () => connections++);
   beforeAll(async () => {
     const authority = join(user.dir, "ca.pem");
     writeFileSync(authority, web.authority.certificate);
@@ -26,7 +28,10 @@ export async function usePolicyNode() {
     for (const [name, value] of Object.entries(VALUES))
       await user.call("POST", "/secrets", { name, value, hosts: [web.host] });
   });
-  beforeEach(() => void (web.seen.length = 0));
+  beforeEach(() => {
+    web.seen.length = 0;
+    connections = 0;
+  });
   afterAll(async () => {
     await user.close();
     await daemon.remove();
@@ -41,6 +46,12 @@ export async function usePolicyNode() {
     getDataDir: () => daemon.dataDir,
     /** Returns and forgets the requests that have arrived, each as its path and authorization. */
     takeSeen: () => web.seen.splice(0).map(({ url, headers }) => `${url} ${headers.authorization}`),
+    /** Without the proxy, busybox shares no cipher with the server, so only its connection arrives. */
+    takeConnections() {
+      const count = connections;
+      connections = 0;
+      return count;
+    },
     async restartApi(...options: string[]) {
       await user.killApi();
       await user.startApi(...options);
@@ -50,8 +61,8 @@ export async function usePolicyNode() {
       mkdirSync(join(user.dir, "app"), { recursive: true });
       writeFileSync(join(user.dir, "app/Dockerfile"), [`FROM ${BOX}`, ...lines].join("\n"));
     },
-    /** A step that mounts the secret, and sends it to the path. */
+    /** A step that mounts the secret, prints what it has got, and sends that to the path. */
     toStep: (name: string, path: string) =>
-      `RUN --mount=type=secret,id=${name},env=KEY ${request("KEY", path)}`,
+      `RUN --mount=type=secret,id=${name},env=KEY echo "has <$KEY>"; ${request("KEY", path)}`,
   };
 }
