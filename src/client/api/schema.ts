@@ -2936,7 +2936,9 @@ export type BuildTemplateRequest = {
     /** default: all hosts */
     host?: string | undefined;
     scheme?: "http" | "https" | undefined;
+    /** default: all methods */
     methods?: ReadonlyArray<string> | undefined;
+    /** * stands for any characters, also for /; default: all paths */
     path?: string | undefined;
     /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
     headers?: Record<string, string> | undefined;
