@@ -1,4 +1,4 @@
-/** The sandboxes of this node, by id, name, volume and project, and the runtime refs that follow from them. */
+/** The sandboxes of this node, their indexes, and the runtime refs that follow from them. */
 import {
   AppError,
   originSnapshotId,
