@@ -56,6 +56,17 @@ describe.each(["amd64", "arm64"])("with two processors of %s", (architecture) =>
       expect(await shell(on.driver, id, STATES)).toBe("T\nfrozen 1\n1\n950000\n");
   });
 
+  test("a program that keeps a processor at the top priority fails the fork, and nothing else", async () => {
+    await on.restore("original");
+    const start = `taskset 2 /bin/random-log ${LOGS}/top 99 ${QUIET} &`;
+    const wait = `echo $! > /tmp/pid; until [ -e ${LOGS}/top ]; do sleep 0.1; done`;
+    await shell(on.driver, "original", `${start} ${wait}`);
+    await expect(fork(on, "original", "copy")).rejects.toThrow("programs could not be held");
+    await shell(on.driver, "original", "kill -9 $(cat /tmp/pid)");
+    await fork(on, "original", "copy");
+    expectNoRepeats(await readLogs(on, "original", "copy"));
+  });
+
   test("programs wait for entropy that comes late, longer than the kernel lets them starve", async () => {
     const logs: RandomLog[] = [];
     for (const id of ["one", "two"]) {
@@ -95,7 +106,7 @@ describe("with one processor", () => {
 
   test("a checkpoint that is resumed twice repeats no value", async () => {
     await on.restore(sandboxId);
-    const checkpoint = await on.driver.moves!.checkpoint!(sandboxId, { signal });
+    const checkpoint = await on.driver.moves!.checkpoint(sandboxId, { signal });
     expectNoRepeats([await readLog(on, sandboxId), ...(await resumeTwice(checkpoint))]);
   });
 

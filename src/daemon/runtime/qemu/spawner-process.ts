@@ -126,7 +126,10 @@ export class SpawnerProcess {
     this.#clock = clock;
     this.#address = started.then(
       (address) => this.#connect(address),
-      (error: unknown) => void this.#end(`cannot be run: ${errorText(error)}`),
+      (error: unknown) => {
+        this.#end(`cannot be run: ${errorText(error)}`);
+        return undefined;
+      },
     );
   }
 

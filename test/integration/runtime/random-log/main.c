@@ -1,13 +1,18 @@
 /*
  * Appends lines to a file without ever sleeping: the time, and random bytes that were drawn after
  * it. Every second line comes from the vDSO, if the kernel has getrandom there (since Linux 6.11).
+ * The arguments are the file and, optionally, a real-time priority.
  */
 #include <fcntl.h>
+#include <sched.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/random.h>
+#include <sys/syscall.h>
 #include <time.h>
+#include <unistd.h>
 
 enum { PERIOD_NS = 500000 };
 
@@ -28,7 +33,8 @@ int main(int count, char **words) {
   if (from_vdso && !from_vdso(0, 0, 0, &needs, ~0UL)) {
     state = mmap(0, needs.size, needs.protection, needs.flags, -1, 0);
   }
-  int log = count == 2 ? open(words[1], O_WRONLY | O_CREAT | O_APPEND, 0644) : -1;
+  if (count > 2 && syscall(SYS_sched_setscheduler, 0, SCHED_FIFO, &(int){atoi(words[2])})) return 1;
+  int log = count > 1 ? open(words[1], O_WRONLY | O_CREAT | O_APPEND, 0644) : -1;
   for (long turn = 0; log >= 0; turn++) {
     long time = now_ns();
     uint64_t value;

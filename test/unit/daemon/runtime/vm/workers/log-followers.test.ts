@@ -28,7 +28,7 @@ async function followTwo() {
   const [log, ended] = [recordingLog(), new AbortController()];
   const followers = new LogFollowers(assignments, { clock: realClock, log, closing: ended.signal });
   for (const id of ["bad", "good"])
-    await followers.follow(id, ({ bytes }) => (received[id] += Buffer.from(bytes).toString()));
+    await followers.follow(id, ({ bytes }) => (received[id]! += Buffer.from(bytes).toString()));
   return { followers, texts, received, worker, log };
 }
 
