@@ -13,7 +13,6 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { EgressPolicies } from "./egress-policies.ts";
 
 const word = z.string().max(1_024);
 
@@ -30,7 +29,7 @@ export const secretUserProtocol = defineProtocol({
 });
 
 export interface SecretUserDeps extends NodeDeps<"nodeId" | "members" | "transport"> {
-  readonly egress: Pick<EgressPolicies, "listHeaderSecrets">;
+  readonly egress: { listHeaderSecrets(stored: StoredEgress): Promise<readonly string[]> };
   readonly listLocal: () => readonly SandboxInfo[];
   readonly findEgress: (sandboxId: string) => StoredEgress | undefined;
   readonly listCluster: (filter: SandboxFilter) => Promise<SandboxPage>;
