@@ -109,7 +109,8 @@ export const FORMATS = {
   },
   secrets: { read: (text) => readEach(text, parseSecretUse), expected: "" },
   secretRules: {
-    read: (text) => (findRulesProblem(text) === "" ? readEach(text, parseSecretRule) : undefined),
+    read: (text) =>
+      findRulesProblem(text) === "" ? readEach(text, (line) => parseSecretRule(line)) : undefined,
     expected: findRulesProblem,
   },
   /** For a checkbox that turns something off. */
