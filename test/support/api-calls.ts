@@ -238,6 +238,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   post("/v1/sandboxes/{id}/rollback", 200, { path: box, body: { snapshot_id: "$snapshot" } }),
   post("/v1/snapshots/{id}/nodes", 200, { path: { id: "$snapshot" }, body: { nodes: ["b"] } }),
   put("/v1/snapshots/{id}/copies", 200, { path: { id: "$snapshot" }, body: { copies: 2 } }),
+  post("/v1/snapshots/{id}/renew", 204, { path: { id: "$snapshot" } }),
   get("/v1/snapshots/{id}/export", 200, { path: { id: "$snapshot" } }),
   post("/v1/templates/commit", 200, {
     headers: wait,

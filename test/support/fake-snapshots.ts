@@ -107,7 +107,7 @@ export function fakeSnapshotReads(
 
 export function fakeSnapshotOperations(
   enter: (name: string, argument: unknown, context?: CallContext) => void,
-): Pick<SnapshotService, "create" | "rollback" | "deliver" | "setCopies" | "delete"> {
+): Pick<SnapshotService, "create" | "rollback" | "deliver" | "setCopies" | "renew" | "delete"> {
   return {
     async create(sandboxId, request, context) {
       enter("createSnapshot", { sandboxId, ...request }, context);
@@ -125,6 +125,9 @@ export function fakeSnapshotOperations(
     async setCopies(id, request, context) {
       enter("setSnapshotCopies", { id, ...request }, context);
       return { holders: ["node-a"], skipped: [] };
+    },
+    async renew(id) {
+      enter("renewSnapshot", { id });
     },
     async delete(id, request, context) {
       enter("deleteSnapshot", { id, ...request }, context);

@@ -205,6 +205,7 @@ const SANDBOXES = {
   "GET /v1/snapshots/{id}/nodes": hidden(),
   "PUT /v1/snapshots/{id}/copies": hidden(json({ copies: 1 })),
   "POST /v1/snapshots/{id}/nodes": hidden(json({ nodes: ["a"] })),
+  "POST /v1/snapshots/{id}/renew": hidden(),
   "GET /v1/snapshots/{id}/export": hidden(),
   "PUT /v1/snapshots/{id}/protection": hidden(json({ protected: true })),
   "DELETE /v1/snapshots/{id}": hidden(),

@@ -1677,6 +1677,15 @@ export interface Routes {
     };
     response: SnapshotCopies;
   };
+  /** Restart the time after which an unused snapshot expires */
+  "POST /v1/snapshots/{id}/renew": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: undefined;
+  };
   /** One operation on a snapshot */
   "GET /v1/snapshot-operations/{id}": {
     request: {

@@ -43,9 +43,13 @@ export const nextTimeoutAt = ({
 
 /** Returns when `delete_after_s` ends a sandbox that is paused or stopped. */
 export function findDeletionAt(info: SandboxInfo): string | undefined {
-  const { status, paused_at, end, delete_after_s } = info;
+  const { status, paused_at, end, delete_after_s, shutdown_pause, recovered } = info;
   const since = status === "PAUSED" ? paused_at : status === "STOPPED" ? end?.at : undefined;
-  return since === undefined ? undefined : endAfter(Date.parse(since), delete_after_s);
+  // A sandbox that its host's shutdown has paused is about to resume.
+  if (since === undefined || shutdown_pause !== undefined) return undefined;
+  // A recovered sandbox may have run after the pause that its checkpoint shows.
+  const sinceMs = Math.max(Date.parse(since), Date.parse(recovered?.at ?? since));
+  return endAfter(sinceMs, delete_after_s);
 }
 
 /** Returns when the node must next pause or delete the sandbox, apart from its idle timeout. */

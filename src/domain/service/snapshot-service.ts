@@ -80,6 +80,11 @@ export interface SnapshotService {
     context: CallContext,
   ): Promise<Omit<CopiesPlan, "targets">>;
   /**
+   * Restarts the time of the snapshot's `expire_after_s`, if it has one.
+   * @throws AppError snapshot_not_found, snapshot_deleting
+   */
+  renew(id: string): Promise<void>;
+  /**
    * @throws AppError snapshot_not_found, snapshot_in_use, template_protected,
    *   template_attempt_in_progress, request_id_conflict, peer_unreachable
    */

@@ -1,5 +1,11 @@
 /** Texts, filters and addresses of sandboxes. Pure. */
-import { SANDBOX_STATUSES, endText, findDeadline, nextTimeoutAt } from "../../domain/index.ts";
+import {
+  SANDBOX_STATUSES,
+  endText,
+  findDeadline,
+  findDeletionAt,
+  nextTimeoutAt,
+} from "../../domain/index.ts";
 import type { SandboxFilter, SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { absoluteTime, formatSize, formatDuration, parseTime } from "../frame/format.ts";
 import { sentence } from "./templates.ts";
@@ -23,6 +29,14 @@ export function endsIn(box: SandboxInfo, now: number): string {
   if (box.status !== "PAUSED") return "no end";
   if (box.timeout_s === undefined) return "paused";
   return `${formatDuration(box.timeout_s * 1_000)} after its resume`;
+}
+
+/** Says what `delete_after_s` means for the sandbox. */
+export function deletionText(box: SandboxInfo): string | undefined {
+  if (box.delete_after_s === undefined) return undefined;
+  const at = parseTime(findDeletionAt(box));
+  const rule = `when paused or stopped for ${formatDuration(box.delete_after_s * 1_000)}`;
+  return at === undefined ? rule : `${rule}: at ${absoluteTime(at)}`;
 }
 
 /** Summarises the sandbox's state, with the reason of its end. */

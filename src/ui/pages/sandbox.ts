@@ -32,6 +32,7 @@ import { portList, timeLeft } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import {
   cpuText,
+  deletionText,
   hasEnded,
   listedStatus,
   memoryText,
@@ -285,6 +286,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Started by", box.started_by],
         ["Start took", timingsText(box.timings)],
         ["Ends", hasEnded(box) ? undefined : timeLeft(box, now)],
+        ["Is deleted", deletionText(box)],
         ["Ended", box.end === undefined ? undefined : timeAgo(box.end.at, now)],
         [
           "Snapshots",

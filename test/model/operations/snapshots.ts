@@ -14,6 +14,7 @@ import {
   type Source,
 } from "../model.ts";
 import {
+  changeNothing,
   chooseObject,
   isSdkRoute,
   onSandbox,
@@ -53,12 +54,17 @@ const takeSnapshot = onSandbox<Row & { operation?: Row }>({
     const isCube = toDialect(route) === "cube";
     const memory = dice.below(10) > 0 || isCube;
     const mode = isSdkRoute(route) ? { memory } : { mode: memory ? "full" : "filesystem" };
+    const expiry = route.includes("/v1/") && { expire_after_s: 86_400 };
     return {
       detail: `to ${key}${memory ? "" : " without memory"}`,
       changes: [key],
       async send(api, cluster) {
         const name = { [isSdkRoute(route) ? "name" : "display_name"]: key };
-        const body = { ...name, ...(isCube ? { requestID: key, sandbox_id: id } : mode) };
+        const body = {
+          ...name,
+          ...expiry,
+          ...(isCube ? { requestID: key, sandbox_id: id } : mode),
+        };
         try {
           return await api.send(route, { params: [id], body });
         } catch (error) {
@@ -159,6 +165,15 @@ const copySnapshot = onSource({
   plan: () => ({ body: { copies: 2 }, apply: (snapshot) => (snapshot.copies = 2) }),
 });
 
+/** No sequence lasts as long as the expiry, so a renewal must change nothing that the model has. */
+const renewSnapshot = onSource({
+  name: "renew snapshot",
+  weight: 2,
+  routes: ["POST /v1/snapshots/{id}/renew"],
+  accepts: isSnapshot,
+  plan: () => ({ apply: changeNothing }),
+});
+
 const holdByExternalRef: Operation = {
   name: "hold a snapshot from another runtime",
   weight: 3,
@@ -190,5 +205,6 @@ export const SNAPSHOT_OPERATIONS = [
   deleteSnapshot,
   deliverSnapshot,
   copySnapshot,
+  renewSnapshot,
   holdByExternalRef,
 ];

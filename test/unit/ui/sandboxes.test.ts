@@ -1,6 +1,7 @@
 import { describe, expect, test } from "vitest";
 import {
   cleanPath,
+  deletionText,
   endsIn,
   modeText,
   parentPath,
@@ -56,6 +57,17 @@ describe("addresses of ports", () => {
     const open = { ...box, ports: { "80": { host: "0.0.0.0", port: 40_002 } } };
     expect(hrefFor({ url: "http://10.0.0.1:7330/ui/" }, open)).toBe("http://10.0.0.1:40002/");
   });
+});
+
+test("delete_after_s is shown as a rule, and with its time once that runs", () => {
+  expect(deletionText(aSandbox())).toBeUndefined();
+  const box = aSandbox({ delete_after_s: 600 });
+  const rule = "when paused or stopped for 10 min 00 s";
+  expect(deletionText(box)).toBe(rule);
+  const end = { reason: "exited" as const, exit_code: 0, at: "2026-01-02T02:00:00Z" };
+  expect(deletionText({ ...box, status: "STOPPED", end })).toBe(
+    `${rule}: at 2026-01-02 02:10:00 UTC`,
+  );
 });
 
 test("the sentence about a sandbox names its end, or the reason of it", () => {

@@ -11,6 +11,7 @@ import type { JobLog } from "../jobs/job-log.ts";
 import { submitCommit, type CommitDeps } from "./commit-request.ts";
 import { deliverSnapshot } from "./delivery-request.ts";
 import { ensureCopies, setCopies } from "./snapshot-copies.ts";
+import { renewSnapshot } from "./snapshot-expiry.ts";
 import { idOfSnapshot } from "./snapshot-names.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
 import { idOfSandbox } from "../sandboxes/locate.ts";
@@ -72,6 +73,7 @@ export function createSnapshotService(deps: SnapshotServiceDeps): SnapshotServic
       await setCopies(deps, id, copies);
       return copy(id, context);
     },
+    renew: async (reference) => renewSnapshot(deps, toId(reference)),
     delete: async (reference, request, context) =>
       operations.remove(toId(reference), request, context),
     async commit(request, context) {

@@ -31,6 +31,7 @@ export function projectSnapshots(scope: ProjectScope): Partial<SnapshotService> 
     },
     deliver: async (id, request, context) => snapshots.deliver(own(id), request, context),
     setCopies: async (id, ...rest) => snapshots.setCopies(own(id), ...rest),
+    renew: async (id) => snapshots.renew(own(id)),
     delete: async (id, request, context) =>
       snapshots.delete(own(id), request, context).catch(scope.withoutOtherUsers),
     async commit(request, context) {

@@ -175,6 +175,23 @@ const setCopies = route(
   },
 );
 
+const renew = route(
+  {
+    method: "post",
+    path: "/v1/snapshots/{id}/renew",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Restart the time after which an unused snapshot expires",
+    tag,
+    responses: { 204: { description: "its expire_after_s, if it has one, counts from now" } },
+  },
+  async ({ services }, c) => {
+    await services.snapshots.renew(param(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
 const remove = route(
   {
     method: "delete",
@@ -236,6 +253,7 @@ export const snapshotRoutes: readonly Route[] = [
   nodes,
   deliver,
   setCopies,
+  renew,
   remove,
   operation,
   tree,

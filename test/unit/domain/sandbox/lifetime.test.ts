@@ -50,6 +50,12 @@ test("a timeout may be as long as the lifetime, but not longer, and not endless"
   expect(() => assertTimeoutAllowed(sandbox, quota, null)).toThrow("no end");
 });
 
+const recoveredAt = (seconds: number) => ({
+  at: at(seconds),
+  checkpoint_at: at(0),
+  may_lack_work: true,
+});
+
 test.each<[Partial<SandboxInfo>, number | undefined]>([
   [{ status: "RUNNING" }, undefined],
   [{ status: "RUNNING", end_at: at(500) }, 500],
@@ -57,6 +63,9 @@ test.each<[Partial<SandboxInfo>, number | undefined]>([
   [{ status: "PAUSED", paused_at: at(10), paused_until: at(20) }, 20],
   [{ status: "PAUSED", paused_at: at(10), paused_until: at(90) }, 70],
   [{ status: "PAUSED", paused_at: at(10), delete_after_s: undefined }, undefined],
+  [{ status: "PAUSED", paused_at: at(10), shutdown_pause: {} }, undefined],
+  [{ status: "PAUSED", paused_at: at(10), recovered: recoveredAt(100) }, 160],
+  [{ status: "PAUSED", paused_at: at(10), recovered: recoveredAt(5) }, 70],
   [{ status: "STOPPED", end_at: at(20) }, 20],
   [{ status: "STOPPED", end_at: at(20), on_timeout: "pause" }, 65],
 ])("with delete_after_s of 60, the deadline of %j is %s", (fields, deadline) => {

@@ -3,6 +3,7 @@
  * meanwhile.
  */
 import { beforeEach, describe, expect, it } from "vitest";
+import { renewSnapshot } from "../../../../../src/daemon/control/snapshots/snapshot-expiry.ts";
 import type { RemoveOptions } from "../../../../../src/daemon/control/templates/deletions.ts";
 import { planAll } from "../../../../../src/daemon/control/templates/retention-plan.ts";
 import type { Records } from "../../../../../src/daemon/control/records/records.ts";
@@ -10,7 +11,12 @@ import {
   createRetention,
   type RetentionDeps,
 } from "../../../../../src/daemon/control/templates/retention.ts";
-import { AppError, type NodeFact, type TagRecord } from "../../../../../src/domain/index.ts";
+import {
+  AppError,
+  portableTemplate,
+  type NodeFact,
+  type TagRecord,
+} from "../../../../../src/domain/index.ts";
 import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { memoryRecords } from "../../../../support/records.ts";
 import {
@@ -367,5 +373,46 @@ describe("a template with an expiry of its own", () => {
     expect(await keptBy()).toEqual([""]);
     await records.update("tag", "prod", () => tag("tpl-1"));
     expect(await keptBy()).toEqual(["tag prod"]);
+  });
+});
+
+describe("a snapshot with an expiry", () => {
+  const renew = (id: string) => renewSnapshot({ records, clock }, id);
+  beforeEach(async () => {
+    nodes = [node("a")];
+    const at = new Date(clock.now()).toISOString();
+    const snapshot = { kind: "snapshot", retain: true, created_at: at, updated_at: at } as const;
+    await records.update("template", "snap-1", () => ({
+      ...templateValue("snap-1"),
+      ...snapshot,
+      expire_after_s: 3_600,
+    }));
+    await records.update("template", "snap-2", () => ({ ...templateValue("snap-2"), ...snapshot }));
+  });
+
+  it("counts from its renewal, also after its deletion was announced", async () => {
+    const one = retention();
+    await rounds(one, 63 * MINUTE_MS);
+    expect(findNotice("snap-1")).toBeDefined();
+    await renew("snap-1");
+    expect(findNotice("snap-1")).toBeUndefined();
+    await rounds(one, HOUR_MS);
+    expect(left()).toContain("snap-1");
+    await rounds(one, 10 * MINUTE_MS);
+    expect(left()).toEqual(["snap-2", "tpl-1", "tpl-2", "tpl-3"]);
+    await expect(renew("snap-1")).rejects.toMatchObject({ code: "snapshot_not_found" });
+  });
+
+  it("is the only record that a renewal changes", async () => {
+    const before = records.get("template", "snap-2");
+    clock.passed.ms += HOUR_MS;
+    await renew("snap-2");
+    expect(records.get("template", "snap-2")).toEqual(before);
+    await expect(renew("tpl-1")).rejects.toMatchObject({ code: "snapshot_not_found" });
+  });
+
+  it("does not expire in a bundle", () => {
+    const record = records.get("template", "snap-1")!;
+    expect(portableTemplate(record)).not.toHaveProperty("expire_after_s");
   });
 });
