@@ -106,6 +106,29 @@ test("the next server of a name takes over from a killed one", async () => {
   await call("delete_sandbox", box);
 });
 
+test("a running server keeps its snapshot, and a sandbox that somebody has paused", async () => {
+  const expiryMs = scaled(3_000);
+  const { client, call, sh } = await connect("--delete-after", `${Math.ceil(expiryMs / 1_000)}s`);
+  const box = await call("create_sandbox");
+  await sh(box, "echo saved >/dev/shm/note");
+  const { snapshot_id: image } = await call("snapshot_sandbox", box);
+  await daemon.request("POST", `${toPath(box)}/pause`, {});
+  await waitFor("a renewal after the first expiry", async () => {
+    await daemon.request("POST", "/v1/retention");
+    const { created_at, updated_at } = await daemon.get(`/v1/snapshots/${String(image)}`);
+    return Date.parse(String(updated_at)) - Date.parse(String(created_at)) > 2 * expiryMs;
+  });
+  await awaitStatus(box, "RUNNING");
+
+  // Only the request of a start gives a sandbox its end.
+  const { body: own } = await daemon.request("POST", "/v1/sandboxes", { template_id: image });
+  expect(own).not.toHaveProperty("delete_after_s");
+  await daemon.request("DELETE", toPath(own));
+  expect(await sh(await call("create_sandbox", { image }), "cat /dev/shm/note")).toBe("saved\n");
+  await client.close();
+  await waitFor("the deletions", async () => (await daemon.items("/v1/snapshots")).length === 0);
+});
+
 test("the daemon deletes what a killed server has not kept", async () => {
   const { transport, call, fork } = await connect("--pause-after", "3s", "--delete-after", "3s");
   const [box, kept] = [await call("create_sandbox"), await call("create_sandbox", { keep: true })];
@@ -127,6 +150,7 @@ test("the daemon deletes what a killed server has not kept", async () => {
 });
 
 test.each([
+  ["-v ./app", "such as ./app:/work"],
   ["-v data:/work", "write ./data"],
   ["-v ./no-such-folder:/work", "cannot be mounted"],
   ["-v .:/work -v .:/work/", "/work, which is taken"],

@@ -41,6 +41,9 @@ test("edits keep a file's bytes, mode, owner and links, also at once and on a fu
   await sh(box, "busybox mount -t tmpfs -o size=8k small /tmp; echo precious >/tmp/file");
   await expect(edit("/tmp/file", "precious", "x".repeat(20_000))).rejects.toThrow("as before");
   expect(await sh(box, "cat /tmp/file")).toBe("precious\n");
+  const whole = { ...box, path: "/tmp/file", content: "x".repeat(20_000) };
+  await expect(call("write_file", whole)).rejects.toThrow("as before");
+  expect(await sh(box, "cat /tmp/file")).toBe("precious\n");
 });
 
 test("paths begin where commands do, and a picture comes as a picture", async () => {

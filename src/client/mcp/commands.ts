@@ -1,5 +1,5 @@
 /** Runs an agent's commands, with bounded time and output, and remembers those in the background. */
-import { type Clock, isAppError } from "../../domain/index.ts";
+import { AppError, type Clock, isAppError } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { signalNumber } from "../sandboxes/signal-number.ts";
 import { GuestProcess } from "./guest-process.ts";
@@ -12,6 +12,7 @@ const SHELL = ["sh", "-c", 'command -v bash >/dev/null && exec bash -c "$0"; exe
 /** The shell's codes for a program that it cannot run, or cannot find. */
 const START_FAILURES = [126, 127];
 const MIN_START_WAIT_MS = 300;
+const MAX_START_WAIT_MS = 20_000;
 const SIGNAL_WAIT_MS = 5_000;
 /** Of all sandboxes. Beyond it, the oldest commands that have ended are forgotten. */
 const MAX_REMEMBERED = 1_000;
@@ -34,10 +35,16 @@ const reportLastLine =
         .at(-1) ?? "",
     );
 
-const describeState = ({ isFollowed, exitCode, output }: GuestProcess) => ({
-  running: isFollowed && exitCode === undefined,
-  exit_code: exitCode,
-  ...output,
+function describeOutput({ output, hasGap, failure }: GuestProcess) {
+  const gap = "the connection was lost for a while, and the output of that time is missing";
+  const warning = failure?.message ?? (hasGap ? gap : undefined);
+  return { ...output, ...(warning !== undefined && { warning }) };
+}
+
+const describeState = (process: GuestProcess) => ({
+  running: process.isFollowed && process.exitCode === undefined,
+  exit_code: process.exitCode,
+  ...describeOutput(process),
 });
 
 const toKey = ({ sandboxId, pid }: Pick<GuestProcess, "sandboxId" | "pid">) =>
@@ -48,7 +55,8 @@ export class AgentCommands {
   readonly #client: Client;
   readonly #resume: (sandboxId: string) => Promise<unknown>;
   readonly #background = new Map<string, GuestProcess>();
-  readonly #kills = new PendingWork();
+  /** The calls that kill their command when they are cancelled. */
+  readonly #calls = new PendingWork();
 
   constructor(clock: Clock, client: Client, resume: (sandboxId: string) => Promise<unknown>) {
     this.#clock = clock;
@@ -57,32 +65,17 @@ export class AgentCommands {
   }
 
   /** Kills the command at its timeout, and when the call is cancelled. */
-  async run(workspace: Workspace, wanted: AgentCommand & { timeout_s: number }, call: ToolCall) {
-    const process = await this.#start(workspace, wanted, call);
-    process.onOutput = reportLastLine(call);
-    await this.#wait(process, wanted.timeout_s * 1_000, call.signal);
-    if (process.failure !== undefined) throw process.failure;
-    const isKilled = process.exitCode === undefined && (await this.#kills.add(this.#kill(process)));
-    return { exit_code: process.exitCode, ...(isKilled && { timed_out: true }), ...process.output };
-  }
+  run = (workspace: Workspace, wanted: AgentCommand & { timeout_s: number }, call: ToolCall) =>
+    this.#calls.add(this.#run(workspace, wanted, call));
+
+  /** Kills the command when the call is cancelled, because the agent does not learn its id. */
+  startInBackground = (workspace: Workspace, wanted: AgentCommand, call: ToolCall) =>
+    this.#calls.add(this.#startInBackground(workspace, wanted, call));
 
   /** The commands of cancelled calls must not continue in a sandbox that is kept. */
-  finishKills = (): Promise<unknown> => this.#kills.settled();
-
-  async startInBackground(workspace: Workspace, wanted: AgentCommand, call: ToolCall) {
-    const process = await this.#start(workspace, wanted, call);
-    this.#remember(process);
-    // Only the shell learns that a program is missing. A second shell measures how long that takes.
-    const began = this.#clock.monotonic();
-    const measuring = this.#start(workspace, { ...wanted, command: "/dev/null" }, call);
-    await Promise.race([
-      process.ended,
-      measuring.then(({ ended }) => ended).catch(() => undefined),
-    ]);
-    const waitMs = Math.max(MIN_START_WAIT_MS, this.#clock.monotonic() - began);
-    await this.#wait(process, waitMs, call.signal);
-    const started = !START_FAILURES.includes(process.exitCode ?? 0);
-    return { started, process_id: process.pid, ...describeState(process) };
+  async close(): Promise<void> {
+    await this.#calls.settled();
+    for (const process of this.#background.values()) process.leave();
   }
 
   async readOutput(sandboxId: string, pid: number, waitS: number, call: ToolCall) {
@@ -117,10 +110,42 @@ export class AgentCommands {
     }
   }
 
+  async #run(workspace: Workspace, wanted: AgentCommand & { timeout_s: number }, call: ToolCall) {
+    const process = await this.#start(workspace, wanted, call);
+    process.onOutput = reportLastLine(call);
+    await this.#wait(process, wanted.timeout_s * 1_000, call.signal);
+    if (process.failure !== undefined) {
+      call.attach({ type: "text", text: `The output so far: ${JSON.stringify(process.output)}` });
+      throw process.failure;
+    }
+    const isKilled = process.exitCode === undefined && (await this.#kill(process));
+    const timeout = isKilled && { timed_out: true };
+    return { exit_code: process.exitCode, ...timeout, ...describeOutput(process) };
+  }
+
+  async #startInBackground(workspace: Workspace, wanted: AgentCommand, call: ToolCall) {
+    const process = await this.#start(workspace, wanted, call);
+    this.#remember(process);
+    // Only the shell learns that a program is missing. A second shell measures how long that takes.
+    const began = this.#clock.monotonic();
+    const measuring = this.#start(workspace, { ...wanted, command: "/dev/null" }, call);
+    const measured = measuring.then(({ ended }) => ended).catch(() => undefined);
+    const ended = Promise.race([process.ended, measured]);
+    await this.#wait({ ended }, MAX_START_WAIT_MS, call.signal);
+    const waitMs = Math.max(MIN_START_WAIT_MS, this.#clock.monotonic() - began);
+    await this.#wait(process, waitMs, call.signal);
+    if (call.signal.aborted && process.isFollowed) await this.#kill(process);
+    const started = !START_FAILURES.includes(process.exitCode ?? 0);
+    return { started, process_id: process.pid, ...describeState(process) };
+  }
+
   async #start(workspace: Workspace, { command, working_dir }: AgentCommand, call: ToolCall) {
     const folder = await workspace.findWorkingDir(working_dir);
     call.signal.throwIfAborted();
-    return new GuestProcess(this.#client, workspace.id).start([...SHELL, command], folder);
+    return new GuestProcess(this.#clock, this.#client, workspace.id).start(
+      [...SHELL, command],
+      folder,
+    );
   }
 
   #remember(process: GuestProcess): void {
@@ -135,10 +160,13 @@ export class AgentCommands {
   /** Also finds the running commands of earlier servers. @throws AppError not_found */
   async #find(sandboxId: string, pid: number): Promise<GuestProcess> {
     const known = this.#background.get(toKey({ sandboxId, pid }));
-    const process = known ?? new GuestProcess(this.#client, sandboxId, pid);
+    const process = known ?? new GuestProcess(this.#clock, this.#client, sandboxId, pid);
     await process.attach().catch((error: unknown) => {
-      // It has ended while nobody followed it.
-      if (known === undefined || !isAppError(error, "not_found")) throw error;
+      if (!isAppError(error, "not_found")) throw error;
+      // A known one has ended while nobody followed it.
+      if (known !== undefined) return;
+      const text = `process_id ${pid} names neither a running command nor one that this server has started with background`;
+      throw new AppError("not_found", text);
     });
     if (known === undefined) this.#remember(process);
     return process;
@@ -166,7 +194,11 @@ export class AgentCommands {
   }
 
   /** Resolves at the process's end, after the time, or at the signal. */
-  async #wait({ ended }: GuestProcess, ms: number, signal?: AbortSignal): Promise<void> {
+  async #wait(
+    { ended }: Pick<GuestProcess, "ended">,
+    ms: number,
+    signal?: AbortSignal,
+  ): Promise<void> {
     const over = new AbortController();
     const signals = AbortSignal.any([over.signal, signal ?? []].flat());
     await Promise.race([ended, this.#clock.sleep(ms, { signal: signals }).catch(() => undefined)]);

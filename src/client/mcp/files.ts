@@ -1,8 +1,14 @@
 /** Reads, writes and edits files for an agent. */
 import { isUtf8 } from "node:buffer";
+import { randomBytes } from "node:crypto";
+import { mkdir, writeFile } from "node:fs/promises";
+import { join, posix } from "node:path";
 import { Readable } from "node:stream";
-import { AppError, KeyedLock, errorText } from "../../domain/index.ts";
+import { AppError, KeyedLock, errorText, isAppError } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
+import type { CliIo } from "../api/io.ts";
+import { toStatePath } from "../api/state-folder.ts";
+import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
 import { PendingWork } from "./pending-work.ts";
 import { type Edit, applyEdit } from "./text-edit.ts";
 import type { ToolCall } from "./tool-call.ts";
@@ -45,19 +51,26 @@ function describePart(read: Buffer, offset: number, maxBytes: number, mayBeText:
   };
 }
 
+/** Sandboxes with the user's folders share one key, which is no sandbox's id. */
+const toLockKey = ({ id, hasWritableFolder }: Workspace): string => (hasWritableFolder ? "/" : id);
+
 export class AgentFiles {
+  readonly #io: CliIo;
   readonly #client: Client;
-  /** By sandbox, and not by path: agents send several edits at once, and a file has many paths. */
+  /** Not by path: agents send several edits at once, and a file has many paths. */
   readonly #lock = new KeyedLock();
   readonly #changes = new PendingWork();
 
-  constructor(client: Client) {
+  constructor(io: CliIo, client: Client) {
+    this.#io = io;
     this.#client = client;
   }
 
   async read(workspace: Workspace, wanted: { path: string; offset: number }, call: ToolCall) {
     const { offset } = wanted;
     const path = await workspace.resolve(wanted.path);
+    // A file that is being written is empty for a moment.
+    await this.#lock.run(toLockKey(workspace), () => Promise.resolve(), { signal: call.signal });
     const findType = (first: Buffer) => (offset === 0 ? findPictureType(first) : undefined);
     const read = await this.#download(workspace.id, path, call.signal, {
       offset,
@@ -77,7 +90,8 @@ export class AgentFiles {
   write(workspace: Workspace, path: string, bytes: Buffer, { signal }: ToolCall) {
     return this.#change(workspace, signal, async () => {
       const [resolved, user] = await Promise.all([workspace.resolve(path), workspace.findUser()]);
-      await this.#upload(workspace.id, resolved, bytes, user);
+      const original = await this.#readReplaced(workspace.id, resolved, signal);
+      await this.#replace(workspace, resolved, { bytes, original, user }, signal);
       return { size_bytes: bytes.length };
     });
   }
@@ -95,10 +109,7 @@ export class AgentFiles {
         throw new AppError("invalid_request", text);
       }
       const { bytes, count } = applyEdit(original, edit);
-      await this.#upload(id, path, bytes).catch(async (cause: unknown) => {
-        const outcome = await this.#restore(id, path, original);
-        throw new AppError("file_failed", `${errorText(cause)}; ${outcome}`);
-      });
+      await this.#replace(workspace, path, { bytes, original }, signal);
       return { replacements: count, size_bytes: bytes.length };
     });
   }
@@ -106,26 +117,84 @@ export class AgentFiles {
   /** Resolves when no file is half written. */
   finishChanges = (): Promise<unknown> => this.#changes.settled();
 
-  #change<T>({ id }: Workspace, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
-    return this.#changes.add(this.#lock.run(id, work, { signal }));
+  #change<T>(workspace: Workspace, signal: AbortSignal, work: () => Promise<T>): Promise<T> {
+    return this.#changes.add(this.#lock.run(toLockKey(workspace), work, { signal }));
   }
 
-  /** A write begins by emptying the file. On a full disk, the earlier content still fits. */
-  async #restore(id: string, path: string, original: Buffer): Promise<string> {
+  /** Returns undefined unless the path has a regular file that is small enough to write back. */
+  async #readReplaced(id: string, path: string, signal: AbortSignal): Promise<Buffer | undefined> {
     try {
-      const now = await this.#download(id, path, undefined, { findLimit: () => original.length });
+      const { type, size_bytes } = await this.#client.call("GET /v1/sandboxes/{id}/files/info", {
+        params: { id },
+        query: { path },
+        signal,
+      });
+      // The kernel's files have the size 0, and reading them may never end.
+      if (type !== "file" || size_bytes === 0 || size_bytes > MAX_EDITED_BYTES) return undefined;
+      const bytes = await this.#download(id, path, signal, { findLimit: () => MAX_EDITED_BYTES });
+      // The size of a link is not that of its target.
+      return bytes.length > MAX_EDITED_BYTES ? undefined : bytes;
+    } catch (error) {
+      if (isAppError(error, "file_not_found") || isAppError(error, "file_failed")) return undefined;
+      throw error;
+    }
+  }
+
+  /** A write begins by emptying the file, so a failure must bring the original back. */
+  async #replace(
+    workspace: Workspace,
+    path: string,
+    {
+      bytes,
+      original,
+      user,
+    }: { bytes: Buffer; original: Buffer | undefined; user?: string | undefined },
+    signal: AbortSignal,
+  ): Promise<void> {
+    signal.throwIfAborted();
+    try {
+      await this.#upload(workspace.id, path, bytes, user);
+    } catch (cause) {
+      if (original === undefined) throw cause;
+      const outcome = await this.#restore(workspace, path, original);
+      throw new AppError("file_failed", `${errorText(cause)}; ${outcome}`);
+    }
+  }
+
+  /** On a full disk, the earlier content still fits. */
+  async #restore({ id, hasWritableFolder }: Workspace, path: string, original: Buffer) {
+    try {
+      const findLimit = () => original.length;
+      const now = await this.#download(id, path, NEVER_ABORTED, { findLimit });
       if (!now.equals(original)) await this.#upload(id, path, original);
       return "the file is as before";
     } catch {
-      return "the file may be incomplete";
+      const copy = hasWritableFolder && (await this.#save(path, original).catch(() => undefined));
+      if (!copy) return "the file may be incomplete";
+      // The agent may have ended with the daemon.
+      this.#io.err(`warning: a write has failed; the file's earlier content is in ${copy}\n`);
+      return `the file may be incomplete, and its earlier content is in ${copy} on the user's machine`;
     }
+  }
+
+  /** The file may be the user's only copy. @returns the copy's path on this machine */
+  async #save(path: string, bytes: Buffer): Promise<string> {
+    const folder = toStatePath(this.#io, "mcp-originals");
+    await mkdir(folder, { recursive: true });
+    const name = posix
+      .basename(path)
+      .replaceAll(/[^\w.-]/g, "_")
+      .slice(-100);
+    const copy = join(folder, `${randomBytes(4).toString("hex")}-${name}`);
+    await writeFile(copy, bytes, { flag: "wx", mode: 0o600, flush: true });
+    return copy;
   }
 
   /** Stops reading when it has more than the limit, which may depend on the first bytes. */
   async #download(
     id: string,
     path: string,
-    signal: AbortSignal | undefined,
+    signal: AbortSignal,
     { offset = 0, findLimit }: { offset?: number; findLimit: (first: Buffer) => number },
   ): Promise<Buffer> {
     const parts: Buffer[] = [];

@@ -1,13 +1,26 @@
 /** Follows one process of a sandbox, and keeps its output and its exit code. */
-import { AppError, type ErrorCode, type ProcessEvent } from "../../domain/index.ts";
+import {
+  AppError,
+  type Clock,
+  type ErrorCode,
+  type ProcessEvent,
+  backoffMs,
+  isAppError,
+} from "../../domain/index.ts";
 import type { Client, StreamedResponse } from "../api/client.ts";
 import { readJsonLines } from "../api/json-lines.ts";
 import { SIGNALLED } from "../sandboxes/process-stream.ts";
 import { BoundedOutput } from "./bounded-output.ts";
 
 const PROBE_AFTER_MS = 10_000;
+const RETRY = { firstMs: 50, maxMs: 250 };
+/** Enough for a restart of the daemon, or a move of the sandbox. */
+const RECONNECT_MS = 120_000;
 
 type Events = StreamedResponse<ProcessEvent>;
+
+const mayPass = (error: unknown): boolean =>
+  !isAppError(error) || error.row.retryable || error.code === "daemon_unreachable";
 
 export class GuestProcess {
   readonly sandboxId: string;
@@ -17,15 +30,20 @@ export class GuestProcess {
   exitCode: number | undefined;
   /** Why the output has ended without an exit code. */
   failure: AppError | undefined;
+  /** The connection was lost for a while, and the output of that time with it. */
+  hasGap = false;
   isFollowed = false;
   /** Resolves when the process is no longer followed. */
   ended = Promise.resolve();
   onOutput: ((bytes: Buffer) => void) | undefined;
+  readonly #clock: Clock;
   readonly #client: Client;
+  readonly #leaving = new AbortController();
   #response: Events | undefined;
   #attaching: Promise<void> | undefined;
 
-  constructor(client: Client, sandboxId: string, pid = 0) {
+  constructor(clock: Clock, client: Client, sandboxId: string, pid = 0) {
+    this.#clock = clock;
     this.#client = client;
     this.sandboxId = sandboxId;
     this.pid = pid;
@@ -45,19 +63,18 @@ export class GuestProcess {
   /** Follows a running process from now on, unless it is followed. @throws AppError not_found */
   async attach(): Promise<void> {
     if (this.isFollowed || this.exitCode !== undefined) return;
-    const params = { id: this.sandboxId, pid: this.pid };
-    await (this.#attaching ??= this.#client
-      .stream("GET /v1/sandboxes/{id}/processes/{pid}/output", { params, silenceMs: 0 })
+    await (this.#attaching ??= this.#openOutput()
       .then((response) => this.#follow(response))
       .finally(() => (this.#attaching = undefined)));
   }
 
   /** Returns the same process in a fork, with the output so far. It is not followed yet. */
   copyTo(sandboxId: string): GuestProcess {
-    const copy = new GuestProcess(this.#client, sandboxId, this.pid);
+    const copy = new GuestProcess(this.#clock, this.#client, sandboxId, this.pid);
     copy.stdout = this.stdout.copy();
     copy.stderr = this.stderr.copy();
     copy.exitCode = this.exitCode;
+    copy.hasGap = this.hasGap;
     return copy;
   }
 
@@ -71,6 +88,7 @@ export class GuestProcess {
 
   /** The process continues. */
   leave(): void {
+    this.#leaving.abort();
     this.#response?.destroy();
   }
 
@@ -78,18 +96,23 @@ export class GuestProcess {
     return { stdout: this.stdout.toString(), stderr: this.stderr.toString() };
   }
 
+  #openOutput(): Promise<Events> {
+    return this.#client.stream("GET /v1/sandboxes/{id}/processes/{pid}/output", {
+      params: { id: this.sandboxId, pid: this.pid },
+      silenceMs: 0,
+      signal: this.#leaving.signal,
+    });
+  }
+
   /** Resolves with the first event. */
   #follow(response: Events): Promise<void> {
-    this.#response = response;
-    // A suspended machine misses the end of its connections.
-    response.socket.setKeepAlive(true, PROBE_AFTER_MS);
     this.failure = undefined;
     return new Promise((resolve, reject) => {
       const onStarted = () => {
         this.isFollowed = true;
         resolve();
       };
-      this.ended = this.#read(response, onStarted)
+      this.ended = this.#readToEnd(response, onStarted)
         .catch((cause: unknown) => {
           const text = `the connection to sandbox ${this.sandboxId} was lost`;
           this.failure =
@@ -102,7 +125,38 @@ export class GuestProcess {
     });
   }
 
+  /** The process outlives its connection, and only a reader gets its exit code. */
+  async #readToEnd(first: Events, onStarted: () => void): Promise<void> {
+    for (let response = first; ; response = await this.#reconnect()) {
+      try {
+        return await this.#read(response, onStarted);
+      } catch (error) {
+        if (!this.isFollowed || this.#leaving.signal.aborted || !mayPass(error)) throw error;
+        this.hasGap = true;
+      }
+    }
+  }
+
+  async #reconnect(): Promise<Events> {
+    const deadline = this.#clock.monotonic() + RECONNECT_MS;
+    for (let attempt = 1; ; attempt++) {
+      await this.#clock.sleep(backoffMs(RETRY, attempt), { signal: this.#leaving.signal });
+      try {
+        return await this.#openOutput();
+      } catch (error) {
+        if (isAppError(error, "not_found")) {
+          const text = `the command has ended while the connection to sandbox ${this.sandboxId} was lost, so its exit code is unknown`;
+          throw new AppError("sandbox_unavailable", text);
+        }
+        if (!mayPass(error) || this.#clock.monotonic() > deadline) throw error;
+      }
+    }
+  }
+
   async #read(response: Events, onStarted: () => void): Promise<void> {
+    this.#response = response;
+    // A suspended machine misses the end of its connections.
+    response.socket.setKeepAlive(true, PROBE_AFTER_MS);
     for await (const { started, exited, error, ...event } of readJsonLines<ProcessEvent>(
       response,
     )) {

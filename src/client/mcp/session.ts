@@ -1,6 +1,6 @@
 /** The sandboxes and snapshots of one MCP server, which end with it. */
 import { randomBytes } from "node:crypto";
-import { AppError, errorText, isAppError, parseSecretUse } from "../../domain/index.ts";
+import { AppError, errorText, isAppError, parseSecretUse, readOwner } from "../../domain/index.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import { toContainerRequest } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
@@ -17,6 +17,7 @@ import type { McpOptions } from "./options.ts";
 import { MCP_LABEL, type ServerIdentity, assertMayUse, chooseOwner, mayUse } from "./owners.ts";
 import { PendingWork } from "./pending-work.ts";
 import { SharedFolders } from "./shared-folders.ts";
+import { SnapshotRenewals } from "./snapshot-renewals.ts";
 import { SandboxTimeouts } from "./timeouts.ts";
 import type { ToolCall } from "./tool-call.ts";
 import { Workspace } from "./workspace.ts";
@@ -24,6 +25,8 @@ import { Workspace } from "./workspace.ts";
 const IMAGE_LABEL = "templatecenter.mcp.image";
 /** Keeps the labels short enough for the inventory. */
 const MAX_IMAGE_CHARACTERS = 512;
+const BOOT_NOTE =
+  "The sandbox had stopped, and was booted again. It has its disk, but none of its processes.";
 
 interface WantedSandbox {
   readonly image?: string | undefined;
@@ -47,6 +50,7 @@ export class McpSession {
   readonly #identity: ServerIdentity;
   readonly #folders: SharedFolders;
   readonly #timeouts: SandboxTimeouts;
+  readonly #renewals: SnapshotRenewals;
   /** The sandboxes that this server has started, by id. */
   readonly #sandboxes = new Map<string, { readonly isKept: boolean }>();
   readonly #workspaces = new Map<string, Workspace>();
@@ -68,24 +72,29 @@ export class McpSession {
       isNamed: options.name !== undefined,
     };
     this.commands = new AgentCommands(io.clock, client, (id) => this.open(id));
-    this.files = new AgentFiles(client);
+    this.files = new AgentFiles(io, client);
     this.ports = new ForwardedPorts(io, client);
     this.#folders = new SharedFolders(io, client, options.folders);
     this.#timeouts = new SandboxTimeouts(io.clock, client, options);
+    this.#renewals = new SnapshotRenewals(io.clock, client);
   }
 
   /**
-   * Makes a sandbox ready for work: resumes it, and serves its folders.
+   * Makes a sandbox ready for work: resumes or boots it, and serves its folders.
+   * @param call learns of a boot
    * @throws AppError sandbox_not_found, forbidden
    */
-  async open(idOrName: string): Promise<Workspace> {
+  async open(idOrName: string, call?: ToolCall): Promise<Workspace> {
     const sandbox = await this.#find(idOrName);
     const { sandbox_id: id } = sandbox;
     // An earlier server of this name may have been killed.
     if (!this.#isKept(sandbox)) this.#timeouts.add(id, false);
-    if ((await this.#timeouts.resume(sandbox)) === "RUNNING") await this.#folders.serve(sandbox);
+    if (await this.#timeouts.wake(sandbox)) await this.#folders.serve(sandbox);
+    if (call !== undefined && this.#timeouts.takeBoot(id))
+      call.attach({ type: "text", text: BOOT_NOTE });
     const workspace =
-      this.#workspaces.get(id) ?? new Workspace(this.#client, id, this.#folders.list(sandbox));
+      this.#workspaces.get(id) ??
+      new Workspace(this.#io.clock, this.#client, id, this.#folders.list(sandbox));
     this.#workspaces.set(id, workspace);
     return workspace;
   }
@@ -113,15 +122,20 @@ export class McpSession {
     const note = (text: string) => call.attach({ type: "text", text });
     try {
       const request = await this.#toRequest({ ...wanted, image, keep: isKept }, call);
-      const unserved = await this.#folders.listUnserved(request.template_id);
+      const snapshot = await this.#findSnapshot(request.template_id);
+      // An earlier server may have left it.
+      if (snapshot?.expire_after_s !== undefined)
+        this.#renewals.add(snapshot.snapshot_id, snapshot.expire_after_s, false);
+      const unserved = this.#folders.listUnserved(snapshot);
       call.signal.throwIfAborted();
       call.report("starting the sandbox");
       const start = (lifetime = {}) =>
         this.#patientClient.call("POST /v1/sandboxes", { body: { ...request, ...lifetime } });
-      const sandbox = await this.#track(async () =>
-        this.#add(await (isKept ? start() : this.#timeouts.start(start)), isKept),
-      );
-      await this.#prepare(sandbox, unserved);
+      const sandbox = await this.#track(async () => {
+        const started = this.#add(await (isKept ? start() : this.#timeouts.start(start)), isKept);
+        await this.#prepare(started, unserved, call.signal);
+        return started;
+      });
       if (sandbox.warning !== undefined) note(`Warning: ${sandbox.warning}`);
       if (unserved.length > 0)
         note(`The snapshot lacks the files of ${unserved.join(", ")}, which a host has shared.`);
@@ -134,8 +148,8 @@ export class McpSession {
   }
 
   /** The copies are kept if their original is. */
-  async fork(idOrName: string, count: number) {
-    const { id } = await this.open(idOrName);
+  async fork(idOrName: string, count: number, call: ToolCall) {
+    const id = await this.#openToCopy(idOrName, call);
     const followCommands = this.commands.prepareCopies(id);
     const isOriginalKept = this.#sandboxes.get(id)?.isKept;
     const { copies, errors } = await this.#track(async () => {
@@ -162,15 +176,19 @@ export class McpSession {
     };
   }
 
-  async snapshot(idOrName: string, keep = this.#options.keep) {
-    const { id } = await this.open(idOrName);
+  async snapshot(idOrName: string, call: ToolCall, keep = this.#options.keep) {
+    const id = await this.#openToCopy(idOrName, call);
+    const { deleteAfter } = this.#options;
     return this.#track(async () => {
       const { snapshot_id } = await this.#patientClient.call("POST /v1/sandboxes/{id}/snapshots", {
         params: { id },
         // For a server that is killed before it has deleted the snapshot.
-        body: keep ? {} : { expire_after_s: this.#options.deleteAfter },
+        body: keep ? {} : { expire_after_s: deleteAfter },
       });
-      if (!keep) this.#snapshots.add(snapshot_id);
+      if (!keep) {
+        this.#snapshots.add(snapshot_id);
+        this.#renewals.add(snapshot_id, deleteAfter);
+      }
       return { snapshot_id };
     });
   }
@@ -185,6 +203,7 @@ export class McpSession {
   /** Clients kill a server within seconds, so all deletions begin at once. */
   async close(): Promise<void> {
     this.#timeouts.close();
+    this.#renewals.close();
     await this.files.finishChanges();
     await Promise.allSettled([
       ...this.#deleteSandboxes(),
@@ -198,8 +217,22 @@ export class McpSession {
     // These were still being made, or were in use.
     await Promise.all(this.#deleteSandboxes().map((deletion) => deletion.catch(warn)));
     await Promise.all(this.#deleteSnapshots().map((deletion) => deletion.catch(warn)));
-    await this.commands.finishKills();
+    await this.commands.close();
     await this.#folders.close();
+  }
+
+  async #openToCopy(idOrName: string, call: ToolCall): Promise<string> {
+    const { id } = await this.open(idOrName, call);
+    // The copy would keep a half-written file.
+    await this.files.finishChanges();
+    call.signal.throwIfAborted();
+    return id;
+  }
+
+  async #findSnapshot(id: string) {
+    if (!id.startsWith("snap-")) return undefined;
+    const query = { include_request: true };
+    return this.#client.call("GET /v1/snapshots/{id}", { params: { id }, query });
   }
 
   async #find(idOrName: string) {
@@ -225,9 +258,11 @@ export class McpSession {
     return findPolicyExcess(this.#options.policy, sandbox);
   }
 
+  /** A node with 0.3.0 has no `delete_after_s`, and a driver that cannot pause no `on_timeout`. */
   #isKept = (sandbox: SandboxInfo): boolean =>
     this.#sandboxes.get(sandbox.sandbox_id)?.isKept ??
-    (sandbox.owner?.id !== this.#identity.id || sandbox.delete_after_s === undefined);
+    (readOwner(sandbox)?.id !== this.#identity.id ||
+      (sandbox.delete_after_s ?? sandbox.on_timeout) === undefined);
 
   async #toRequest(wanted: WantedSandbox & { image: string; keep: boolean }, call: ToolCall) {
     const { image, secrets = [] } = wanted;
@@ -256,13 +291,15 @@ export class McpSession {
     return sandbox;
   }
 
-  /** Deletes the new sandbox after a failure, because the agent does not learn its id. */
-  async #prepare(sandbox: SandboxInfo, unserved: readonly string[]): Promise<void> {
+  /** Deletes the new sandbox after a failure or a cancellation: the agent does not learn its id. */
+  async #prepare(sandbox: SandboxInfo, unserved: readonly string[], signal: AbortSignal) {
     try {
+      signal.throwIfAborted();
       // The daemon may have added something from the template.
       const excess = findPolicyExcess(this.#options.policy, sandbox);
       if (excess !== undefined) throw new AppError("forbidden", `the new sandbox ${excess}`);
       await this.#folders.serve(sandbox, unserved);
+      signal.throwIfAborted();
     } catch (error) {
       await this.#delete(sandbox.sandbox_id).catch(() => undefined);
       throw error;

@@ -6,6 +6,7 @@ import { hostname } from "node:os";
 import { AppError, type SandboxInfo, backoffMs } from "../../domain/index.ts";
 import { type Client, readBytes } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
+import type { Snapshot } from "../api/schema.ts";
 import { serveFolder } from "../folders/folder-link.ts";
 import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
 
@@ -73,12 +74,7 @@ export class SharedFolders {
     (labels[FOLDERS_LABEL] ?? this.#digest) !== this.#digest;
 
   /** Lists the paths at which a snapshot has folders that this server does not serve. */
-  async listUnserved(id: string): Promise<string[]> {
-    if (!id.startsWith("snap-")) return [];
-    const { create_request } = await this.#client.call("GET /v1/snapshots/{id}", {
-      params: { id },
-      query: { include_request: true },
-    });
+  listUnserved({ create_request }: Partial<Snapshot> = {}): string[] {
     return (create_request?.guest?.folders ?? [])
       .map(({ path }) => path)
       .filter((path) => !this.#folders.some((own) => own.path === path));

@@ -27,7 +27,8 @@ function findMatches(text: string, wanted: string, replacesAll: boolean): number
     if (starts.push(at) > 1 && !replacesAll)
       throw refusal("old_text occurs more than once: add text around it, or set replace_all");
   }
-  if (starts.length === 0) throw refusal("the file does not contain old_text");
+  if (starts.length === 0)
+    throw refusal("the file does not contain old_text, whose white space must match too");
   return starts;
 }
 

@@ -2,7 +2,7 @@
  * Renews the timeouts of a server's sandboxes. The daemon cannot tell a suspended server from a
  * killed one. So it pauses the sandboxes of both, and deletes them only much later.
  */
-import { type Clock, type SandboxInfo, isAppError } from "../../domain/index.ts";
+import { type Clock, type SandboxInfo, findDeletionAt, isAppError } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { StartRequest } from "../sandboxes/creation.ts";
 import { changeSandbox } from "../sandboxes/lifecycle.ts";
@@ -19,6 +19,10 @@ export class SandboxTimeouts {
   /** By sandbox id. The time of day, because the monotonic clock stops in a suspended machine. */
   readonly #renewedAt = new Map<string, number>();
   readonly #pending = new Set<string>();
+  /** By sandbox id. Calls that arrive together share one boot. */
+  readonly #boots = new Map<string, Promise<unknown>>();
+  /** Those of whose boot the agent has not heard yet. */
+  readonly #booted = new Set<string>();
   #timer: { cancel(): void } | undefined;
 
   constructor(clock: Clock, client: Client, options: McpOptions) {
@@ -57,15 +61,20 @@ export class SandboxTimeouts {
 
   remove(id: string): void {
     this.#renewedAt.delete(id);
+    this.#booted.delete(id);
   }
 
-  /** Resumes a paused sandbox, also one that the daemon is just pausing. */
-  async resume(sandbox: Pick<SandboxInfo, "sandbox_id" | "status">) {
+  /**
+   * Resumes a paused sandbox, also one that the daemon is just pausing, and boots a stopped one.
+   * @returns false if it stays stopped
+   */
+  async wake(sandbox: SandboxInfo): Promise<boolean> {
     const { sandbox_id: id } = sandbox;
-    const { status } = this.#isLate(id) ? await this.#extend(id).catch(() => sandbox) : sandbox;
-    if (status === "PAUSED") await changeSandbox(this.#client, id, "resume", {});
-    return status === "PAUSED" ? "RUNNING" : status;
+    return this.#run(this.#isLate(id) ? await this.#extend(id).catch(() => sandbox) : sandbox);
   }
+
+  /** Returns true once after this server has booted the sandbox. */
+  takeBoot = (id: string): boolean => this.#booted.delete(id);
 
   close(): void {
     this.#timer?.cancel();
@@ -83,17 +92,42 @@ export class SandboxTimeouts {
     });
   }
 
+  async #run({ sandbox_id: id, status, main }: SandboxInfo): Promise<boolean> {
+    if (status === "PAUSED") await changeSandbox(this.#client, id, "resume", {});
+    if (status !== "STOPPED") return true;
+    // A user's container would run its command again.
+    if (main !== undefined) return false;
+    const boot =
+      this.#boots.get(id) ??
+      changeSandbox(this.#client, id, "start", {})
+        .then(() => this.#booted.add(id))
+        .finally(() => this.#boots.delete(id));
+    this.#boots.set(id, boot);
+    await boot;
+    return true;
+  }
+
+  #isNearDeletion(sandbox: SandboxInfo): boolean {
+    const leftMs = Date.parse(findDeletionAt(sandbox) ?? "") - this.#clock.now();
+    return leftMs < ((sandbox.delete_after_s ?? 0) * 1_000) / 2;
+  }
+
   async #renew(id: string): Promise<void> {
     const sentAt = this.#clock.now();
-    const { status } = await this.#extend(id);
-    // Otherwise somebody has paused it on purpose.
-    if (status === "PAUSED" && this.#isLate(id))
-      await changeSandbox(this.#client, id, "resume", {});
+    const sandbox = await this.#extend(id).catch((error: unknown) => {
+      // A stopped sandbox takes no timeout, and a project may allow none that long.
+      if (!isAppError(error, "wrong_status") && !isAppError(error, "quota_exceeded")) throw error;
+      return this.#client.call("GET /v1/sandboxes/{id}", { params: { id } });
+    });
+    // Somebody may have paused or stopped it on purpose, but not in order to lose it.
+    if ((sandbox.status === "PAUSED" && this.#isLate(id)) || this.#isNearDeletion(sandbox))
+      await this.#run(sandbox);
     if (this.#renewedAt.has(id)) this.#renewedAt.set(id, sentAt);
   }
 
   #renewAll(): void {
-    const intervalMs = (this.#options.pauseAfter * 1_000) / RENEWALS_PER_TIMEOUT;
+    const { pauseAfter, deleteAfter } = this.#options;
+    const intervalMs = (Math.min(pauseAfter, deleteAfter) * 1_000) / RENEWALS_PER_TIMEOUT;
     // A suspended machine delays the timer, and its sandboxes stay paused until it fires.
     this.#timer = this.#clock.after(Math.min(intervalMs, 60_000), () => this.#renewAll());
     for (const id of this.#renewedAt.keys()) {

@@ -1,7 +1,8 @@
 /** Runs one call of a tool: reports its progress, and turns its result or error into MCP's form. */
 import type { CallToolResult, ContentBlock, ServerContext } from "@modelcontextprotocol/server";
-import { type Clock, errorText } from "../../domain/index.ts";
+import type { Clock } from "../../domain/index.ts";
 import { plain } from "../api/plain-text.ts";
+import { toToolError } from "./tool-errors.ts";
 
 const PROGRESS_MS = 2_000;
 
@@ -45,7 +46,7 @@ export async function runToolCall(
     const text = JSON.stringify(result);
     return { content: [{ type: "text", text }, ...attached], structuredContent: result };
   } catch (error) {
-    return { content: [{ type: "text", text: errorText(error) }, ...attached], isError: true };
+    return { content: [{ type: "text", text: toToolError(error) }, ...attached], isError: true };
   } finally {
     timer?.cancel();
   }

@@ -16,9 +16,13 @@ const path = z.string().describe("absolute, or relative to where commands start"
 const encoding = z.enum(["utf8", "base64"]).default("utf8");
 const keep = z.boolean().optional().describe("keep it after this server has ended");
 
+/** A single digit after the last group of four holds no byte. */
+const isBase64 = (text: string): boolean =>
+  /^[\w+/\s-]*={0,2}\s*$/.test(text) && text.replaceAll(/[\s=]/g, "").length % 4 !== 1;
+
 function decode(name: string, text: string, encoding: "utf8" | "base64"): Buffer {
   // Node.js would skip what it cannot decode, and write the rest.
-  if (encoding === "base64" && !/^[\w+/\s-]*={0,2}\s*$/.test(text))
+  if (encoding === "base64" && !isBase64(text))
     throw new AppError("invalid_request", `${name} is not base64`);
   return Buffer.from(text, encoding);
 }
@@ -71,7 +75,7 @@ export function registerTools(
 
   add(
     "run_command",
-    `Run a command with bash, or with sh if the image lacks bash. Of stdout and stderr, the middle beyond ${MAX_OUTPUT_BYTES} bytes is omitted.`,
+    `Run a command with bash, or with sh if the image lacks bash. Each call has a new shell, so cd and export do not last. Of stdout and stderr, the middle beyond ${MAX_OUTPUT_BYTES} bytes is omitted.`,
     {
       sandbox_id,
       command: z.string().min(1),
@@ -88,7 +92,7 @@ export function registerTools(
         .describe("for servers and long work: no timeout; returns a process_id for read_output"),
     },
     async (input, call) => {
-      const workspace = await session.open(input.sandbox_id);
+      const workspace = await session.open(input.sandbox_id, call);
       return input.background
         ? commands.startInBackground(workspace, input, call)
         : commands.run(workspace, input, call);
@@ -104,7 +108,7 @@ export function registerTools(
       wait_s: z.number().min(0).max(MAX_WAIT_S).default(0).describe("wait this long for its end"),
     },
     async (input, call) => {
-      const { id } = await session.open(input.sandbox_id);
+      const { id } = await session.open(input.sandbox_id, call);
       return commands.readOutput(id, input.process_id, input.wait_s, call);
     },
   );
@@ -113,15 +117,19 @@ export function registerTools(
     "stop_command",
     "Send a signal to a background command and its children, and wait briefly for its end.",
     { sandbox_id, process_id, signal: z.enum(["SIGTERM", "SIGINT", "SIGKILL"]).default("SIGTERM") },
-    async (input) =>
-      commands.stop((await session.open(input.sandbox_id)).id, input.process_id, input.signal),
+    async (input, call) =>
+      commands.stop(
+        (await session.open(input.sandbox_id, call)).id,
+        input.process_id,
+        input.signal,
+      ),
   );
 
   add(
     "read_file",
     `Read up to ${MAX_READ_BYTES} bytes of a file. If there are more, the result has next_offset. A PNG, JPEG, GIF or WebP file also comes whole, as a picture.`,
     { sandbox_id, path, offset: z.number().int().nonnegative().default(0) },
-    async (input, call) => files.read(await session.open(input.sandbox_id), input, call),
+    async (input, call) => files.read(await session.open(input.sandbox_id, call), input, call),
   );
 
   add(
@@ -130,7 +138,7 @@ export function registerTools(
     { sandbox_id, path, content: z.string(), encoding },
     async (input, call) => {
       const bytes = decode("content", input.content, input.encoding);
-      return files.write(await session.open(input.sandbox_id), input.path, bytes, call);
+      return files.write(await session.open(input.sandbox_id, call), input.path, bytes, call);
     },
   );
 
@@ -152,7 +160,7 @@ export function registerTools(
         isText: input.encoding === "utf8",
         replacesAll: input.replace_all,
       };
-      return files.edit(await session.open(input.sandbox_id), input.path, edit, call);
+      return files.edit(await session.open(input.sandbox_id, call), input.path, edit, call);
     },
   );
 
@@ -160,8 +168,8 @@ export function registerTools(
     "get_port_url",
     "Get a URL for a TCP port of the sandbox. It works on this machine, while this server runs.",
     { sandbox_id, port: z.number().int().min(1).max(65_535) },
-    async (input) => ({
-      url: await ports.forward((await session.open(input.sandbox_id)).id, input.port),
+    async (input, call) => ({
+      url: await ports.forward((await session.open(input.sandbox_id, call)).id, input.port),
     }),
   );
 
@@ -170,14 +178,14 @@ export function registerTools(
       "snapshot_sandbox",
       "Save the sandbox's memory and disk. create_sandbox takes the snapshot_id as its image.",
       { sandbox_id, keep },
-      (input) => session.snapshot(input.sandbox_id, input.keep),
+      (input, call) => session.snapshot(input.sandbox_id, call, input.keep),
     );
 
   add(
     "fork_sandbox",
     "Start copies of the sandbox, with its files and running processes. The user's own folders are shared, not copied.",
     { sandbox_id, count: z.number().int().min(1).max(MAX_FORKS).default(1) },
-    (input) => session.fork(input.sandbox_id, input.count),
+    (input, call) => session.fork(input.sandbox_id, input.count, call),
   );
 
   add("delete_sandbox", "Delete the sandbox with its files.", { sandbox_id }, async (input) => {

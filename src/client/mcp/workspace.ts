@@ -1,5 +1,5 @@
 /** The user and the folder with which a sandbox runs commands, so that its files agree with them. */
-import { isAppError } from "../../domain/index.ts";
+import { type Clock, isAppError } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { HostFolder } from "../folders/host-folder.ts";
 import { GuestProcess } from "./guest-process.ts";
@@ -11,19 +11,24 @@ while read -r key id rest; do case $key in Uid:|Gid:) echo $id;; esac; done </pr
 interface Defaults {
   readonly folder: string;
   readonly home: string;
-  /** UID:GID; undefined for root. */
+  /** UID:GID; undefined without a shell. */
   readonly user: string | undefined;
 }
 
 export class Workspace {
   readonly id: string;
+  /** Its paths may lead to files of the user, which other sandboxes write too. */
+  readonly hasWritableFolder: boolean;
+  readonly #clock: Clock;
   readonly #client: Client;
   readonly #sharedPath: string | undefined;
   #defaults: Promise<Defaults> | undefined;
 
-  constructor(client: Client, id: string, folders: readonly HostFolder[]) {
+  constructor(clock: Clock, client: Client, id: string, folders: readonly HostFolder[]) {
+    this.#clock = clock;
     this.#client = client;
     this.id = id;
+    this.hasWritableFolder = folders.some(({ read_only }) => read_only !== true);
     this.#sharedPath = folders.find(({ is_file }) => is_file !== true)?.path;
   }
 
@@ -55,7 +60,11 @@ export class Workspace {
   }
 
   async #readDefaults(): Promise<Defaults> {
-    const process = await new GuestProcess(this.#client, this.id).start(["sh", "-c", SCRIPT]);
+    const process = await new GuestProcess(this.#clock, this.#client, this.id).start([
+      "sh",
+      "-c",
+      SCRIPT,
+    ]);
     await process.ended;
     if (process.failure !== undefined) throw process.failure;
     return this.#parse(process.output.stdout);

@@ -24,6 +24,15 @@ function parseTime(text: string): number {
   throw new InvalidArgumentError("must be between a second and a year.");
 }
 
+/** The message of `volumeFlag` would offer volumes. */
+function folderFlag(text: string, before?: readonly Mount[]): Mount[] {
+  try {
+    return volumeFlag(text, before);
+  } catch {
+    throw new InvalidArgumentError("must be FOLDER:/PATH or FOLDER:/PATH:ro, such as ./app:/work.");
+  }
+}
+
 /** Creates no missing folder: an agent would work in it, and nobody would notice the mistake. */
 const toFolders = (mounts: readonly Mount[] = []): HostFolder[] =>
   mounts
@@ -49,7 +58,7 @@ export function registerMcp(program: Command, context: CliContext): void {
     .option(
       "-v, --volume <folder:path[:ro]>",
       "folder of this machine that each sandbox shares (repeat)",
-      volumeFlag,
+      folderFlag,
     )
     .option("--keep", "keep its sandboxes and snapshots when the server ends")
     .option(
