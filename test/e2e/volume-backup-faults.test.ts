@@ -3,11 +3,11 @@ import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from "no
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { BACKUP_SUM, END, HEADER } from "../../src/daemon/control/backups/format.ts";
 import { member, withEnd } from "../../src/daemon/control/bundles/write.ts";
 import { HEADER as HEADER_VALUE } from "../support/backup.ts";
-import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
+import { type Row, TestDaemon, waitFor } from "../support/daemon.ts";
 import { cli } from "../support/web-cluster.ts";
 import { fresh, runWith, toFile, useVolumeBackups } from "./setup/volume-backups.ts";
 import { a, b, tryCli } from "./setup/volume-pair.ts";
@@ -64,6 +64,17 @@ test("a restore changes no volume that exists, and brings back a deleted one", a
   expect((await restore("whole", a)).stdout).toContain("volumes: 1\n");
   await cli(a, "volume copies acme/a.b 2");
   await cli(a, "volume delete acme/a.b");
+});
+
+test("a node that cannot take the volumes names them, and restores the rest", async () => {
+  const plain = await TestDaemon.make("rootfs", ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  onTestFinished(() => plain.remove());
+  await plain.start();
+  const { code, stdout, stderr } = await restore("whole", plain);
+  expect(stdout).toMatch(/^volume acme\/a\.b +.*\n^volume notes /m);
+  expect(stderr).toContain("2 of its volumes could not be created");
+  expect(code).toBe(1);
+  expect(await cli(plain, "project list")).toContain("acme");
 });
 
 test("a volume that is too large for the format or names missing layers is refused", async () => {

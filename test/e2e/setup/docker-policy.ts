@@ -47,17 +47,17 @@ export async function usePolicyNode() {
     /** Returns and forgets the requests that have arrived, each as its path and authorization. */
     takeSeen: () => web.seen.splice(0).map(({ url, headers }) => `${url} ${headers.authorization}`),
     /** Without the proxy, busybox shares no cipher with the server, so only its connection arrives. */
-    takeConnections() {
+    takeConnections: () => {
       const count = connections;
       connections = 0;
       return count;
     },
-    async restartApi(...options: string[]) {
+    restartApi: async (...options: string[]) => {
       await user.killApi();
       await user.startApi(...options);
     },
     /** Writes `app/Dockerfile`. */
-    writeDockerfile(...lines: string[]) {
+    writeDockerfile: (...lines: string[]) => {
       mkdirSync(join(user.dir, "app"), { recursive: true });
       writeFileSync(join(user.dir, "app/Dockerfile"), [`FROM ${BOX}`, ...lines].join("\n"));
     },
