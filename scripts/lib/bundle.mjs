@@ -15,6 +15,7 @@ const source = `${root}src/`;
 const MAIN = "daemon/main.ts";
 /** Takes the place of MAIN in the output, and loads it. */
 const MAIN_LOADER = "daemon/host/code-cache/main.ts";
+const VM_WORKER = "daemon/runtime/qemu/worker-thread.ts";
 
 /** The executable, the disk server and the worker threads, which are started by path. */
 export const ENTRIES = [
@@ -23,7 +24,7 @@ export const ENTRIES = [
   "daemon/images/rootfs-thread.ts",
   "daemon/runtime/nbd/main.ts",
   "daemon/runtime/nbd/serving-thread.ts",
-  "daemon/runtime/qemu/worker-thread.ts",
+  VM_WORKER,
   "daemon/proxy/proxy-thread.ts",
   "daemon/packets/packet-thread.ts",
   "daemon/start/refs-thread.ts",
@@ -100,12 +101,12 @@ const BUILTIN = /^(?:let|\tconst) (node_\w+|childProcess) = (require\("node:[\w/
 
 /**
  * Loads each module of Node.js at its first use. A command uses few of those that its file imports,
- * and each costs up to a sixth of an empty program's time.
+ * and each costs up to a sixth of an empty program's time. In each VM worker, they cost memory.
  */
 const lazyBuiltins = {
   name: "lazy-builtins",
   renderChunk(code, chunk) {
-    if (!chunk.moduleIds.includes(source + MAIN)) return null;
+    if (![MAIN, VM_WORKER].some((entry) => chunk.moduleIds.includes(source + entry))) return null;
     for (const [declaration, name, load] of [...code.matchAll(BUILTIN)]) {
       const uses = new RegExp(`(?<![\\w$.])${name}\\.`, "g");
       const rest = code.replace(declaration, "").replaceAll(uses, "");

@@ -1,6 +1,5 @@
 /** Copies large files with as little extra disk space as the filesystem allows. */
 import { chown, link, rm, stat } from "node:fs/promises";
-import { execa } from "execa";
 import { commitFile } from "../../../storage/durable.ts";
 
 /**
@@ -8,6 +7,8 @@ import { commitFile } from "../../../storage/durable.ts";
  * @throws Error, or the signal's reason
  */
 export async function copySparse(from: string, to: string, signal?: AbortSignal): Promise<void> {
+  // A static import would take memory in each VM worker, and most never copy a file.
+  const { execa } = await import("execa");
   const options = signal === undefined ? {} : { cancelSignal: signal };
   await execa("cp", ["--reflink=auto", "--sparse=always", from, to], options);
 }
