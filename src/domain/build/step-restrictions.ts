@@ -43,8 +43,9 @@ export const packRestrictions = (build: StoredBuild, packed: StepRestrictions): 
 export function unpackRestrictions(stored: StoredBuild): StepRestrictions & { build: StoredBuild } {
   const packed = stored.image_digests?.[KEY];
   if (packed === undefined) return { build: stored };
-  const build = mapRunSteps(stored, ({ secrets: [_guard, ...secrets] = [], ...step }) =>
-    secrets.length === 0 ? step : { ...step, secrets },
-  );
+  const build = mapRunSteps(stored, ({ secrets: guarded = [], ...step }) => {
+    const secrets = guarded.slice(1);
+    return secrets.length === 0 ? step : { ...step, secrets };
+  });
   return { ...restrictionsSchema.parse(JSON.parse(packed)), build };
 }
