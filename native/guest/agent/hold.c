@@ -23,6 +23,7 @@ enum { MAX_STEP_MS = 100 };
 /* A program of the same priority may never leave its processor. */
 enum { START_LIMIT_S = 3 };
 #define THROTTLE "sys/kernel/sched_rt_runtime_us"
+#define THREAD_LIMIT "sys/kernel/threads-max"
 
 /* The holders share the agent's memory and descriptors. The agent only waits meanwhile. */
 enum { PREPARING, STARTING, HOLDING, OVER };
@@ -101,6 +102,24 @@ static int set_priority(int pid, int priority) {
   return syscall(SYS_sched_setscheduler, pid, priority ? SCHED_FIFO : SCHED_OTHER, &priority);
 }
 
+static int clone_holder(char *stack) {
+  return clone(run_holder, stack, CLONE_VM | CLONE_FILES | SIGCHLD, 0);
+}
+
+/* Like fork. A guest whose programs have used up its processes can still be saved. */
+static int start_holder(char *stack) {
+  int pid = clone_holder(stack);
+  if (pid >= 0 || errno != EAGAIN) return pid;
+  char limit[16];
+  read_at(proc_fd, THREAD_LIMIT, limit, sizeof limit);
+  write_at(proc_fd, THREAD_LIMIT, "1000000000");
+  pid = clone_holder(stack);
+  int error = errno;
+  write_at(proc_fd, THREAD_LIMIT, limit);
+  errno = error;
+  return pid;
+}
+
 /* The agent itself is never bound to a processor: its later children would miss processors that
  * come online afterwards. Returns an error number, or 0. */
 static int start_holders(const cpu_set_t *online, char *stacks, int *pids, int *count) {
@@ -110,7 +129,7 @@ static int start_holders(const cpu_set_t *online, char *stacks, int *pids, int *
     delay_fair_server(processor);
     cpu_set_t own = {0};
     CPU_SET(processor, &own);
-    int pid = clone(run_holder, stacks += STACK_BYTES, CLONE_VM | CLONE_FILES | SIGCHLD, 0);
+    int pid = start_holder(stacks += STACK_BYTES);
     if (pid > 0) pids[(*count)++] = pid;
     if (pid < 0 || sched_setaffinity(pid, sizeof own, &own) || set_priority(pid, TOP_PRIORITY)) {
       error = errno;
