@@ -47,6 +47,8 @@ export class RunningSandboxes {
   readonly #running = new Map<string, Running>();
   readonly #lock = new KeyedLock();
   readonly #adopting = new Map<string, Promise<Vm>>();
+  /** For each list that is reading the folders: the sandboxes that were deleted meanwhile. */
+  readonly #deletedDuringLists = new Set<Set<string>>();
   readonly #onAdopted: RunningDeps["onAdopted"];
   readonly #owns: RunningDeps["owns"];
 
@@ -83,6 +85,7 @@ export class RunningSandboxes {
     this.folders.forget(sandboxId);
     this.#running.get(sandboxId)?.adopted?.close();
     this.#running.delete(sandboxId);
+    for (const deleted of this.#deletedDuringLists) deleted.add(sandboxId);
     this.health.forget(sandboxId);
   }
 
@@ -91,10 +94,15 @@ export class RunningSandboxes {
    * @throws Error when it cannot be determined which processes are alive
    */
   async list(only?: string): Promise<readonly DriverSandbox[]> {
-    const living = await this.folders.living(only);
+    const deleted = new Set<string>();
+    this.#deletedDuringLists.add(deleted);
+    const living = await this.folders
+      .living(only)
+      .finally(() => this.#deletedDuringLists.delete(deleted));
     for (const { sandbox, process, record } of living) {
       const { sandboxId } = sandbox;
-      if (record === undefined) continue;
+      // An entry that outlived its sandbox would keep a new sandbox from taking the id.
+      if (record === undefined || deleted.has(sandboxId)) continue;
       this.#running.set(sandboxId, { ...this.#running.get(sandboxId), pid: process.pid });
     }
     await this.health.checkAll(living);

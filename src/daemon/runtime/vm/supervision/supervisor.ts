@@ -261,6 +261,8 @@ export class Supervisor {
     const record = await readVmRecord(dir);
     await onLog?.(await readCommandLog(dir));
     await rm(dir, { recursive: true, force: true });
+    // A list may have found the VM again before it had ended.
+    this.running.delete(sandboxId);
     if (record !== undefined) this.noteDiskChange(record.sandbox);
   };
 

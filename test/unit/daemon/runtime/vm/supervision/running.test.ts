@@ -73,3 +73,11 @@ test("a guest's response replaces a check, unless the guest was suspended", asyn
     expect(await checkedAfter(0)).toEqual(["sb-0"]);
   }
 });
+
+test("a list does not bring back a sandbox that was deleted while it read the folders", async () => {
+  const { sandboxes } = await createSandboxes(2);
+  const listing = sandboxes.list();
+  sandboxes.delete("sb-0");
+  await listing;
+  expect(sandboxes.known()).toEqual(["sb-1"]);
+});
