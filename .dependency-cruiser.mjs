@@ -19,7 +19,11 @@ export default {
       only(folder, DOMAIN.slice(0, index + 1), "the domain's folders have a fixed order"),
     ),
     only("storage", ["storage", "domain", "formats/packs"], "storage knows the domain and packs"),
-    only("gossip", ["gossip", "domain", "formats/packs"], "gossip knows the domain and packs"),
+    only(
+      "gossip",
+      ["gossip", "domain", "formats/packs", "system"],
+      "gossip knows the domain, packs and system",
+    ),
     {
       name: "libp2p-in-one-place",
       severity: "error",

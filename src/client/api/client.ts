@@ -6,6 +6,7 @@ import { readFileSync } from "node:fs";
 import {
   Agent,
   request,
+  type AgentOptions,
   type ClientRequest,
   type IncomingMessage,
   type RequestOptions,
@@ -14,6 +15,7 @@ import { join } from "node:path";
 import { pipeline } from "node:stream";
 import { AppError, errorText, parseBearerToken, isErrorCode } from "../../domain/core.ts";
 import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../system/data-folder.ts";
+import type { ConnectSignal } from "../../system/http-agent.ts";
 import { openSocketAddress } from "../../system/socket-address.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import type { CliIo } from "./io.ts";
@@ -59,6 +61,11 @@ interface Call extends CallOptions {
   /** The daemon has closed a connection that was kept for this request. */
   readonly needsNewConnection?: boolean;
 }
+
+type Send = (
+  options: RequestOptions & ConnectSignal,
+  onResponse: (response: IncomingMessage) => void,
+) => ClientRequest;
 
 /** A connection of an earlier request was closed, and the request can be sent again. */
 class ClosedConnection extends Error {}
@@ -131,6 +138,21 @@ export async function findTarget(
   return { origin: "http://localhost", socketPath, name: socketPath, dataDir };
 }
 
+const SOCKET_CLIENT = {
+  request: (...args: Parameters<Send>) => request(...args),
+  createAgent: (options: AgentOptions) => new Agent(options),
+};
+
+/** Commands that use the daemon's socket load nothing of this. */
+async function loadTcpClient({ origin }: Target): Promise<typeof SOCKET_CLIENT> {
+  const { protocol } = new URL(origin);
+  const { createAgent } = await import("../../system/http-agent.ts");
+  return {
+    request: protocol === "https:" ? (await import("node:https")).request : request,
+    createAgent: (options) => createAgent(protocol, CONNECT_MS, options),
+  };
+}
+
 /**
  * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
  * @param interrupted aborts each `call` that has no signal of its own
@@ -144,11 +166,10 @@ export function createClient(
   const agents: { single?: Agent; keeping?: Agent } = {};
   let closings = 0;
   const send = async (path: string, call: Call): Promise<IncomingMessage> => {
-    const isSecure = target.origin.startsWith("https:");
-    const http = isSecure ? await import("node:https") : { Agent, request };
+    const http = target.socketPath === undefined ? await loadTcpClient(target) : SOCKET_CLIENT;
     const agent = mayReuseConnection(target, call)
-      ? (agents.keeping ??= new http.Agent(KEEP))
-      : (agents.single ??= new http.Agent());
+      ? (agents.keeping ??= http.createAgent(KEEP))
+      : (agents.single ??= http.createAgent({}));
     const closingsBefore = closings;
     return exchange(http.request, requestOptions(target, path, call, agent), call).catch(
       (error: unknown) => {
@@ -272,12 +293,15 @@ function requestOptions(target: Target, path: string, call: Call, agent: Agent):
 }
 
 /** Sends one request. Resolves when the response headers have arrived. */
-async function exchange(send: typeof request, options: RequestOptions, call: Call) {
+async function exchange(send: Send, options: RequestOptions, call: Call) {
   const silenceMs = call.silenceMs ?? SILENCE_MS;
   const address =
     options.socketPath === undefined ? undefined : openSocketAddress(options.socketPath);
   return new Promise<IncomingMessage>((resolve, reject) => {
-    const sent = send({ ...options, socketPath: address?.path }, resolve);
+    const sent = send(
+      { ...options, socketPath: address?.path, connectSignal: call.signal },
+      resolve,
+    );
     // Errors after the response headers surface on the body stream.
     sent.on("error", (error: NodeJS.ErrnoException) => {
       const isClosed = sent.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "");
@@ -286,12 +310,6 @@ async function exchange(send: typeof request, options: RequestOptions, call: Cal
       reject(isClosed && mayRepeat ? new ClosedConnection(error.message, { cause: error }) : error);
     });
     if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
-    sent.once("socket", (socket) => {
-      if (!socket.connecting) return;
-      const late = () => sent.destroy(new Error(`no connection within ${CONNECT_MS / 1_000} s`));
-      const timer = setTimeout(late, CONNECT_MS);
-      socket.once("connect", () => clearTimeout(timer)).once("close", () => clearTimeout(timer));
-    });
     sent.setTimeout(silenceMs, () => sent.destroy(new Error(`no data for ${silenceMs / 1_000} s`)));
     if (call.stream !== undefined) {
       // The stream's first bytes may wait for the response.

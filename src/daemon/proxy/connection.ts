@@ -25,6 +25,7 @@ import { type Endpoint, awaitReady, startTls } from "./tunnels.ts";
 const GREETING_MS = 5_000;
 /** On a port with secrets or rules, the client may be slow, or have connected ahead of time. */
 const HTTP_GREETING_MS = 600_000;
+const GUEST_GONE = new Error("the connection was closed");
 
 export interface ConnectionDeps extends DialerDeps {
   readonly certificates: HostCertificates;
@@ -36,6 +37,7 @@ export class ProxyConnection {
   readonly #client: ProxyClient;
   readonly #guest: Socket;
   readonly #servers = new Set<Socket>();
+  readonly #closed = new AbortController();
 
   constructor(deps: ConnectionDeps, client: ProxyClient, guest: Socket) {
     this.#deps = deps;
@@ -43,6 +45,7 @@ export class ProxyConnection {
     this.#guest = guest;
     guest.once("close", () => {
       client.tunnels.delete(guest);
+      this.#closed.abort(GUEST_GONE);
       for (const server of this.#servers) server.destroy();
     });
   }
@@ -114,7 +117,7 @@ export class ProxyConnection {
   }
 
   #connect(server: AllowedServer, policy: RoutedPolicy): Promise<Socket> {
-    return this.#client.dialer.connect(server, policy, (socket) => {
+    return this.#client.dialer.connect(server, policy, this.#closed.signal, (socket) => {
       if (this.#guest.destroyed) socket.destroy();
       this.#servers.add(socket.once("close", () => this.#servers.delete(socket)));
     });

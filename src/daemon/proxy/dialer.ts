@@ -1,8 +1,7 @@
 /**
  * Connects to servers for one guest: directly, or through its own and its node's upstream proxy.
  */
-import type { LookupAddress } from "node:dns";
-import { connect, isIP, type Socket } from "node:net";
+import { isIP, type Socket } from "node:net";
 import type { SecureContext } from "node:tls";
 import {
   AppError,
@@ -12,9 +11,10 @@ import {
   type ProxyPolicy,
   type UpstreamProxy,
 } from "../../domain/index.ts";
+import { connectTcp } from "../../system/tcp.ts";
 import { createAddressCheck, isPublicAddress } from "./address-rules.ts";
 import type { NameCache } from "./name-cache.ts";
-import { type Endpoint, awaitReady, openTunnel, toProxyEndpoint } from "./tunnels.ts";
+import { CONNECT_MS, type Endpoint, openTunnel, toProxyEndpoint } from "./tunnels.ts";
 
 export interface DialerDeps {
   readonly clock: Clock;
@@ -54,10 +54,14 @@ export class Dialer {
     );
   }
 
-  /** @param onSocket gets the connection as it begins, so that the caller can end it */
+  /**
+   * @param signal ends the attempts to connect
+   * @param onSocket gets the connection before its tunnels are opened, so that the caller can end it
+   */
   async connect(
     server: AllowedServer,
     route: EgressRoute,
+    signal: AbortSignal,
     onSocket: (socket: Socket) => void,
   ): Promise<Socket> {
     const { node, proxy, network, isNarrowed } = route;
@@ -75,24 +79,10 @@ export class Dialer {
       const endpoint = toProxyEndpoint({ url: node.proxy });
       first = { ...endpoint, addresses: await this.#lookUp(endpoint.host) };
     }
-    const found: LookupAddress[] = first.addresses.map((address) => ({
-      address,
-      family: isIP(address),
-    }));
-    let socket = connect({
-      host: first.host,
-      port: first.port,
-      noDelay: true,
-      keepAlive: true,
-      allowHalfOpen: true,
-      autoSelectFamily: true,
-      autoSelectFamilyAttemptTimeout: 2_000,
-      // A second lookup could give an address that was not checked.
-      lookup: (_name, _options, done) => queueMicrotask(() => done(null, found)),
-    });
+    // Passes the addresses on, because a second lookup could give one that was not checked.
+    let socket = await connectTcp({ ...first, allowHalfOpen: true, timeoutMs: CONNECT_MS, signal });
     onSocket(socket);
     try {
-      await awaitReady(socket, "connect", this.#deps.clock);
       for (const [through, { host, port }] of tunnels)
         socket = await openTunnel(socket, through, { host, port }, this.#deps);
       return socket;

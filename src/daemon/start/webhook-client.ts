@@ -48,8 +48,7 @@ function describeFailure(error: unknown): PostResult {
     const advice = "its CA must be known to the system, or be in registry_ca_file";
     return { error: `the receiver's certificate is not trusted (${code}): ${advice}` };
   }
-  // The error for a name with several addresses has a code but no message.
-  return { error: `the request failed: ${errorText(error) || code}`.slice(0, ERROR_CHARACTERS) };
+  return { error: `the request failed: ${errorText(error)}`.slice(0, ERROR_CHARACTERS) };
 }
 
 export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {

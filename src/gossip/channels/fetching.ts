@@ -2,6 +2,7 @@
  * The requesting side of data channels, in their thread: verifies and writes chunks as they arrive.
  */
 import { connect, type TLSSocket } from "node:tls";
+import { lookUpAddresses } from "../../system/tcp.ts";
 import { inflateChunk, zlibCompressor } from "./compression.ts";
 import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead, type Frame } from "./frames.ts";
 import type { ChunkTable, Fetched, Invitation, Outcome } from "./messages.ts";
@@ -32,6 +33,11 @@ interface PendingRequest {
   readonly reject: (error: Error) => void;
 }
 
+const listMessages = (error: Error): string[] =>
+  error instanceof AggregateError
+    ? (error.errors as Error[]).flatMap(listMessages)
+    : [error.message];
+
 /** Connects to the first host that proves to know the key. @throws ChannelFault */
 async function dial(
   { hosts, port, id, key }: Invitation,
@@ -39,38 +45,41 @@ async function dial(
 ): Promise<TLSSocket> {
   const psk = Buffer.from(key, "hex");
   const sockets: TLSSocket[] = [];
-  const attempts = hosts.map(
-    (host) =>
-      new Promise<TLSSocket>((resolve, reject) => {
-        const options = {
-          host,
-          port,
-          ...TLS,
-          pskCallback: () => ({ psk, identity: id }),
-          // There are no certificates: only the node that issued the key can know it.
-          checkServerIdentity: () => undefined,
-          onread: {
-            buffer: Buffer.allocUnsafeSlow(READ_BYTES),
-            callback: (length: number, buffer: Uint8Array) =>
-              channel.read(buffer.subarray(0, length)),
-          },
-        };
-        // `onread` is passed on to the socket, which reads everything into one buffer.
-        const socket = connect(options);
-        sockets.push(socket);
-        socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error("no response")));
-        socket.once("secureConnect", () => resolve(socket));
-        socket.on("error", reject);
-        socket.once("close", () => reject(new Error("closed")));
-      }),
-  );
+  let isOver = false;
+  const attempt = (host: string) =>
+    new Promise<TLSSocket>((resolve, reject) => {
+      const options = {
+        host,
+        port,
+        ...TLS,
+        pskCallback: () => ({ psk, identity: id }),
+        // There are no certificates: only the node that issued the key can know it.
+        checkServerIdentity: () => undefined,
+        onread: {
+          buffer: Buffer.allocUnsafeSlow(READ_BYTES),
+          callback: (length: number, buffer: Uint8Array) =>
+            channel.read(buffer.subarray(0, length)),
+        },
+      };
+      // `onread` reads everything into one buffer. It needs a socket that TLS opens itself.
+      const socket = connect(options);
+      sockets.push(socket);
+      socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error("no response")));
+      socket.once("secureConnect", () => resolve(socket));
+      socket.on("error", reject);
+      socket.once("close", () => reject(new Error("closed")));
+    });
+  const attempts = hosts.map(async (host) => {
+    const addresses = await lookUpAddresses(host);
+    return Promise.any(isOver ? [] : addresses.map(attempt));
+  });
   try {
     const winner = await Promise.any(attempts);
+    isOver = true;
     for (const socket of sockets) if (socket !== winner) socket.destroy();
     return winner;
   } catch (cause) {
-    const causes = cause instanceof AggregateError ? (cause.errors as Error[]) : [];
-    const said = [...new Set(causes.map(({ message }) => message))].join("; ");
+    const said = [...new Set(listMessages(cause as Error))].join("; ");
     throw new ChannelFault(`no data channel to ${hosts.join(", ")} port ${port}: ${said}`, {
       cause,
     });

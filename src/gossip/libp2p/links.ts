@@ -14,6 +14,7 @@ import {
   type Log,
   type Random,
 } from "../../domain/index.ts";
+import { KEEP_ALIVE_MS, connectTcp } from "../../system/tcp.ts";
 import type { PeerId } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 
@@ -28,8 +29,6 @@ const DIAL_MS = { connect: 1_500, address: 6_000 } as const;
 const REDIAL_BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
 /** Head start of the node with the lower peer id, so that both do not dial at once. */
 const HEAD_START_MS = 3_000;
-/** Interval of TCP keep-alive, by which the kernel detects that a silent peer was rebooted. */
-const KEEP_ALIVE_MS = 60_000;
 /** A side that refuses the other closes the connection within this time. */
 const REFUSED_MS = 1_000;
 
@@ -39,17 +38,24 @@ export const DIALLING = {
   addressDialTimeout: DIAL_MS.address,
 } as const;
 
-/** Creates the TCP transport. Two members of a large cluster may be silent for many minutes. */
+function connectTo(address: Multiaddr, { signal }: { readonly signal: AbortSignal }) {
+  const [host, port] = address.getComponents();
+  const target = { host: host?.value ?? "", port: Number(port?.value) };
+  return connectTcp({ ...target, timeoutMs: DIAL_MS.connect, signal });
+}
+
+/**
+ * Creates the TCP transport. Two members of a large cluster may be silent for many minutes, so only
+ * keepalive detects that a peer was rebooted.
+ */
 export function tcpForMembers(): ReturnType<typeof tcp> {
-  const keepAlive = { keepAliveInitialDelay: KEEP_ALIVE_MS };
-  // `timeout` only limits connecting. Afterwards the limit for silence applies, which is off.
-  const dialOpts = { ...keepAlive, timeout: DIAL_MS.connect };
-  return tcp({
+  const create = tcp({
     inboundSocketInactivityTimeout: 0,
     outboundSocketInactivityTimeout: 0,
-    dialOpts,
-    listenOpts: keepAlive,
+    listenOpts: { keepAliveInitialDelay: KEEP_ALIVE_MS },
   });
+  // The transport has no option for opening its connections.
+  return (components) => Object.assign(create(components), { _connect: connectTo });
 }
 
 export const withoutPeer = (address: Multiaddr): string =>

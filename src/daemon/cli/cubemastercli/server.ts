@@ -1,6 +1,6 @@
 /** Chooses the node that a command of `cubemastercli` talks to. */
-import { connect } from "node:net";
 import { AppError } from "../../../domain/core.ts";
+import { connectTcp } from "../../../system/tcp.ts";
 import type { Addressed } from "./arguments.ts";
 
 const DEFAULT_PORT = "7330";
@@ -22,17 +22,15 @@ function parseServerUrl(address: string, port: string): URL {
 }
 
 /** Reports whether the address accepts TCP connections. */
-const listens = ({ hostname, port, protocol }: URL): Promise<boolean> =>
-  new Promise((resolve) => {
-    const host = hostname.replace(/^\[(.*)\]$/, "$1");
-    const socket = connect({ host, port: Number(port || (protocol === "https:" ? 443 : 80)) });
-    const end = (isThere: boolean) => {
-      socket.destroy();
-      resolve(isThere);
-    };
-    socket.setTimeout(CONNECT_MS, () => end(false));
-    socket.once("connect", () => end(true)).once("error", () => end(false));
-  });
+async function listens({ hostname, port, protocol }: URL): Promise<boolean> {
+  const socket = await connectTcp({
+    host: hostname.replace(/^\[(.*)\]$/, "$1"),
+    port: Number(port || (protocol === "https:" ? 443 : 80)),
+    timeoutMs: CONNECT_MS,
+  }).catch(() => undefined);
+  socket?.destroy();
+  return socket !== undefined;
+}
 
 function shuffled<T>(all: readonly T[]): T[] {
   const order = globalThis.crypto.getRandomValues(new Uint32Array(all.length));

@@ -1,11 +1,14 @@
 /** Reads templates and root filesystems from a CubeSandbox service (CubeMaster). */
 import { unescape } from "node:querystring";
+import { Agent, fetch as fetchWith, type Response } from "undici";
 import { z } from "zod";
 import { AppError, errorText } from "../../../domain/index.ts";
+import { createConnector } from "../../images/source/connector.ts";
 import { withTimeLimit } from "../../runtime/agent/time-limit.ts";
 
 /** CubeMaster's usual port. */
 const PORT = 8089;
+const CONNECT_MS = 10_000;
 const RESPONSE_TIMEOUT_MS = 60_000;
 const OK = 200;
 const NOT_FOUND = 130_404;
@@ -140,6 +143,7 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
     "accept-encoding": "identity",
     ...(authorization === undefined ? {} : { authorization }),
   };
+  const dispatcher = new Agent({ connect: createConnector({ timeout: CONNECT_MS }) });
   const wrongServiceError = (cause?: unknown): AppError =>
     new AppError("config_invalid", `${name} does not respond like CubeSandbox`, {
       cause,
@@ -154,7 +158,8 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
     const { signal, range } = options;
     const search = new URLSearchParams(query).toString();
     const url = `${name}/cube/${path}${search === "" ? "" : `?${search}`}`;
-    return fetch(url, { headers: range === undefined ? headers : { ...headers, range }, signal });
+    const sent = range === undefined ? headers : { ...headers, range };
+    return fetchWith(url, { headers: sent, signal, dispatcher });
   };
 
   /** Every response has status 200 and says in its body whether it is an error. */

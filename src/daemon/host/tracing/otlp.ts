@@ -3,8 +3,14 @@
  * itself. Import this file only when tracing is on.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
+import { readFile } from "node:fs/promises";
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, TraceFlags, trace } from "@opentelemetry/api";
-import { ExportResultCode, getNumberFromEnv, parseTraceParent } from "@opentelemetry/core";
+import {
+  ExportResultCode,
+  getNumberFromEnv,
+  getStringFromEnv,
+  parseTraceParent,
+} from "@opentelemetry/core";
 import { OTLPTraceExporter as JsonExporter } from "@opentelemetry/exporter-trace-otlp-http";
 import { OTLPTraceExporter as ProtobufExporter } from "@opentelemetry/exporter-trace-otlp-proto";
 import { detectResources, envDetector, resourceFromAttributes } from "@opentelemetry/resources";
@@ -15,6 +21,7 @@ import {
   type SpanExporter,
 } from "@opentelemetry/sdk-trace-base";
 import type { Clock, Log, SpanAttributes, Tracer } from "../../../domain/index.ts";
+import { createAgent } from "../../../system/http-agent.ts";
 import { within } from "../lifecycle.ts";
 import type { TraceTarget } from "./target.ts";
 
@@ -23,6 +30,7 @@ const NAME = "templatecenter";
 const BATCH_MS = 1_000;
 /** Longest time by which a collector can delay the daemon's exit. */
 const LAST_EXPORT_MS = 2_000;
+const CONNECT_MS = 10_000;
 
 interface OtlpDeps {
   readonly nodeId: string;
@@ -36,10 +44,30 @@ export interface OpenTracer extends Tracer {
   close(): Promise<void>;
 }
 
+/** The SDK reads the variables for certificates only for an agent of its own. */
+async function openAgent(protocol: string, log: Log) {
+  const [ca, cert, key] = await Promise.all(
+    ["CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"].map(async (name) => {
+      const path =
+        getStringFromEnv(`OTEL_EXPORTER_OTLP_TRACES_${name}`) ??
+        getStringFromEnv(`OTEL_EXPORTER_OTLP_${name}`);
+      if (path === undefined) return undefined;
+      return readFile(path).catch(() => {
+        log.warn("a certificate or key for the collector cannot be read", { path });
+        return undefined;
+      });
+    }),
+  );
+  return createAgent(protocol, CONNECT_MS, { keepAlive: true, ca, cert, key });
+}
+
 /** Creates an exporter that logs when the collector stops taking spans, and when it is back. */
 function createExporter({ url, protocol }: TraceTarget, log: Log): SpanExporter {
   const Exporter = protocol === "http/json" ? JsonExporter : ProtobufExporter;
-  const exporter = new Exporter({ url: url.href });
+  const exporter = new Exporter({
+    url: url.href,
+    httpAgentOptions: () => openAgent(url.protocol, log),
+  });
   const collector = url.origin;
   let isFailing = false;
   return {

@@ -4,6 +4,7 @@
  */
 import http, { type ClientRequest, type IncomingMessage } from "node:http";
 import https from "node:https";
+import { createAgent } from "../../../system/http-agent.ts";
 import type { HttpTimeouts, Transport, TransportOptions } from "./transport.ts";
 
 /** Unused connections are closed before the 5 s after which many servers do it. */
@@ -13,15 +14,16 @@ const late = (what: string, ms: number): Error =>
   Object.assign(new Error(`no ${what} within ${ms} ms`), { code: "ETIMEDOUT" });
 
 export function directTransport({ timeouts, tls, lookup }: TransportOptions): Transport {
-  const plain = new http.Agent({ ...KEEP, lookup });
-  const secure = new https.Agent({ ...KEEP, ...tls, lookup });
+  const plain = createAgent("http:", timeouts.connectMs, { ...KEEP, lookup });
+  const secure = createAgent("https:", timeouts.connectMs, { ...KEEP, ...tls, lookup });
   return {
     async request({ url, method, headers, body, signal }) {
       signal.throwIfAborted();
       const [client, agent] = url.protocol === "https:" ? [https, secure] : [http, plain];
       // The origin leaves out a login in the address, which Node.js would send.
       const path = `${url.pathname}${url.search}`;
-      const request = client.request(url.origin, { path, method, headers, agent });
+      const options = { path, method, headers, agent, connectSignal: signal };
+      const request = client.request(url.origin, options);
       const onAbort = () => request.destroy();
       signal.addEventListener("abort", onAbort);
       request.on("close", () => signal.removeEventListener("abort", onAbort));
@@ -48,11 +50,11 @@ async function awaitResponse(
     clearTimeout(timer);
     timer = setTimeout(() => request.destroy(late(what, ms)), ms);
   };
-  expect("connection", timeouts.connectMs);
   request.on("socket", (socket) => {
     const onConnected = () => expect("answer", timeouts.headersMs);
-    if (request.reusedSocket) onConnected();
-    else socket.once(request.protocol === "https:" ? "secureConnect" : "connect", onConnected);
+    if (request.reusedSocket || request.protocol !== "https:") return onConnected();
+    expect("connection", timeouts.connectMs);
+    socket.once("secureConnect", onConnected);
   });
   try {
     return await new Promise((resolve, reject) => {
