@@ -7,7 +7,13 @@ import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { DriverCapabilities } from "./capabilities.ts";
 import type { ComponentVersions } from "./compat.ts";
-import type { ChangeTarget, DriverDisks, DriverLayers, SaveSize } from "./driver-disks.ts";
+import type {
+  ChangeTarget,
+  DriverDisks,
+  DriverLayers,
+  SaveSize,
+  WithSpace,
+} from "./driver-disks.ts";
 import type { DriverMoves } from "./driver-moves.ts";
 import type { DriverVolumes } from "./driver-volumes.ts";
 import type { GuestAccess, GuestFiles, GuestTrust } from "./guest-access.ts";
@@ -280,6 +286,7 @@ export interface RuntimeDriver {
    * @param input.from leaves out the snapshot's memory, and with `image` also its written files;
    *   needs the capability `bootSnapshot`
    * @param options.onRefusal gets the messages about refused connections, instead of its log
+   * @param options.withSpace as in `restart`, for a start with `from`
    * @param options.onPoolKind called with the warm pool that can serve this start, if there is one.
    *   Without a call, the pool is that of the snapshot and guest
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
@@ -306,6 +313,7 @@ export interface RuntimeDriver {
     options?: {
       signal?: AbortSignal;
       awaitTurn?: AwaitTurn;
+      withSpace?: WithSpace | undefined;
       onPoolKind?: (kind: PoolKind | undefined) => void;
       onRefusal?: GuestLog;
     },
@@ -414,6 +422,7 @@ export interface RuntimeDriver {
    * Boots a sandbox that has ended from its disk, with its host ports if they are free. Resolves
    * when its command is ready and it has its volumes. Only drivers with `restart` have this.
    * @param input.isIdle leaves out the sandbox's command
+   * @param options.withSpace runs the steps that write much, such as a boot; most starts have none
    * @throws AppError sandbox_not_found when it has not ended; sandbox_unavailable when its disk
    *   cannot be used; restore_failed, and it stays stopped with its disk
    */
@@ -424,7 +433,7 @@ export interface RuntimeDriver {
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
     },
-    options?: { awaitTurn?: AwaitTurn; signal?: AbortSignal },
+    options?: { awaitTurn?: AwaitTurn; withSpace?: WithSpace | undefined; signal?: AbortSignal },
   ): Promise<DriverSandbox>;
   /**
    * Reads the disk of a sandbox that has ended, without changing it or mounting it on the host. The

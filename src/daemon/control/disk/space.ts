@@ -23,12 +23,21 @@ export interface Reservation {
   release(): void;
 }
 
+/**
+ * Writes that keep existing sandboxes and volumes usable, or lead to free space. They need only
+ * their bytes, however full the disk is in percent.
+ */
+const ESSENTIAL_WRITES = ["start", "save", "merge"] as const;
+
 /** Purpose of a reservation, for metrics and messages. */
-export type BigWrite = "build" | "fetch" | "snapshot" | "import" | "upload";
+export type BigWrite =
+  "build" | "fetch" | "snapshot" | "import" | "upload" | (typeof ESSENTIAL_WRITES)[number];
+
+const isEssential = (what?: BigWrite): boolean => ESSENTIAL_WRITES.some((one) => one === what);
 
 export interface Space {
   /**
-   * Reserves space for a build, a download, or a snapshot of a template's guest.
+   * Reserves the most that a write needs.
    * @throws AppError storage_not_writable, disk_space_low with `needed` and `available` bytes
    */
   reserve(bytes: number, what: BigWrite): Promise<Reservation>;
@@ -72,8 +81,9 @@ export async function withSpace<T>(
   space: Pick<Space, "reserve">,
   bytes: number,
   work: () => Promise<T>,
+  what: BigWrite = "snapshot",
 ): Promise<T> {
-  const reservation = await space.reserve(bytes, "snapshot");
+  const reservation = await space.reserve(bytes, what);
   return work().finally(() => reservation.release());
 }
 
@@ -92,10 +102,15 @@ export async function estimateSave(
 /** For a save that shares nothing. */
 export const toSaveSize = (bytes: number): SaveSize => ({ bytes, newBytes: bytes });
 
-const reservedBytes = ({ total_bytes }: NodeStorage, what?: BigWrite): number =>
-  what === "upload"
-    ? guestReserveBytes(total_bytes)
-    : Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));
+function reservedBytes({ total_bytes }: NodeStorage, what?: BigWrite): number {
+  // Only a running guest can delete its files.
+  if (what === "start") return 0;
+  if (what === "upload") return guestReserveBytes(total_bytes);
+  return Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));
+}
+
+const isAboveThreshold = (storage: NodeStorage, what?: BigWrite): boolean =>
+  storage.mode === "delete_only" && (!isEssential(what) || storage.write_error !== undefined);
 
 export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
   const held = new Set<{ left: number }>();
@@ -118,10 +133,9 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
     if (storage.mode === "delete_only" && !isDiskFull(storage)) return 0;
     const { thresholds } = meter;
     const total = storage.total_bytes;
-    const above =
-      storage.mode === "delete_only"
-        ? Math.max(1, total - storage.free_bytes - (total * thresholds.reject) / 100)
-        : 0;
+    const above = isAboveThreshold(storage, what)
+      ? Math.max(1, total - storage.free_bytes - (total * thresholds.reject) / 100)
+      : 0;
     return Math.ceil(Math.max(bytes - available(storage, what), above));
   };
   /** Measures the disk, after an attempt to free space if it is short. */
@@ -144,7 +158,7 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       // Runs synchronously from here, so that simultaneous requests are served one after the other.
       const free = available(storage, what);
       try {
-        assertGrowable(nodeId, storage);
+        if (isAboveThreshold(storage, what)) assertGrowable(nodeId, storage);
         if (storage.mode !== "unknown" && free < bytes) {
           throw new AppError(
             "disk_space_low",

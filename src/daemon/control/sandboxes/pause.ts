@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
   type SaveSize,
 } from "../../../domain/index.ts";
-import { estimateSave, toSaveSize } from "../disk/space.ts";
+import { estimateSave, toSaveSize, type BigWrite } from "../disk/space.ts";
 import type { SandboxContext } from "./context.ts";
 import { wakeSandbox } from "./resume.ts";
 import type { Sandbox } from "./sandbox.ts";
@@ -22,9 +22,10 @@ export async function withSaveSpace<T>(
   sandbox: Sandbox,
   save: () => Promise<T>,
   bytes?: number,
+  what: BigWrite = "save",
 ): Promise<T> {
   bytes ??= (await measureSave(context, sandbox)).newBytes;
-  const reservation = await context.space.reserve(bytes, "snapshot");
+  const reservation = await context.space.reserve(bytes, what);
   try {
     await context.beforeProcessEnds(sandbox.id);
     return await save();

@@ -5,6 +5,7 @@ import {
   type ResumedSandbox,
   type SandboxInfo,
   type StartSandboxRequest,
+  type WithSpace,
   assertCapability,
   assertNoDurableSharing,
   assertTimeoutAllowed,
@@ -17,12 +18,15 @@ import {
   unsupportedError,
   withoutUndefined,
 } from "../../../domain/index.ts";
-import { snapshotBytes } from "../disk/space.ts";
+import { withSpace } from "../disk/space.ts";
 import { beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
 import { withReservation } from "./memory-admission.ts";
 import type { Sandbox } from "./sandbox.ts";
 import { assignDisks } from "../volumes/assign-disks.ts";
+
+/** A new overlay, the VM's small files, and what a guest writes when it mounts its disk. */
+const START_BYTES = 2 * 1_048_576;
 
 function assertHostStays({ isHostStopping, nodeId }: SandboxContext): void {
   if (isHostStopping)
@@ -149,7 +153,7 @@ export async function bootStopped(
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
-  await admission.assertMayRestart(info);
+  await admission.assertMayRestart(sandbox, isIdle);
   const others = registry.listSharing(info);
   const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
   assertNoDurableSharing(info, others);
@@ -164,12 +168,12 @@ export async function bootStopped(
     if (info.mounts !== undefined) await sandbox.save();
     await durability.of(info)?.beforeRun(info);
     await beforeMounting(sandbox.info, context.volumes);
-    const diskBytes = (await sandbox.measureDisk()) ?? 0;
-    // The disk is copied, and the memory of the booted guest is saved beside it.
-    const disk = await space.reserve(diskBytes + snapshotBytes(guest), "snapshot");
+    const disk = await space.reserve(START_BYTES, "start");
     return await withReservation(admission.reserve(info), async () => {
       const awaitTurn = () => context.startSlots.take(info.project, signal);
-      const found = await restart({ sandboxId, guest, volumes, isIdle }, { signal, awaitTurn });
+      const reserve: WithSpace = (bytes, work) => withSpace(space, bytes, work, "start");
+      const options = { signal, awaitTurn, withSpace: reserve };
+      const found = await restart({ sandboxId, guest, volumes, isIdle }, options);
       return sandbox.record(
         { type: "run", found, timeoutS: timeout_s },
         { type: "update", fields: { ...request.fields(), stop_keeps: undefined } },

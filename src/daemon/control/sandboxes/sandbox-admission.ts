@@ -22,6 +22,8 @@ interface AdmissionDeps {
 const MIB = 1_048_576;
 /** Stopped sandboxes start until the disk limit is exceeded by both that limit and this much. */
 const MIN_RESTART_EXCESS_BYTES = 1_024 * MIB;
+/** Beyond that, a sandbox starts without its command, until it has grown by this much. */
+const MAX_IDLE_GROWTH_BYTES = 128 * MIB;
 
 /** The key under which memory use is learned. It has the size, because larger guests use more. */
 export const sizedOrigin = (info: SandboxInfo): string =>
@@ -29,6 +31,8 @@ export const sizedOrigin = (info: SandboxInfo): string =>
 
 export class SandboxAdmission {
   readonly #deps: AdmissionDeps;
+  /** The size of each sandbox at its first start far above the quota. */
+  readonly #sizesAboveQuota = new WeakMap<Sandbox, number>();
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
@@ -97,14 +101,23 @@ export class SandboxAdmission {
   /**
    * Call this before a stopped sandbox starts. Each start lets a guest write a little more above
    * its quota, so repeated starts need a limit.
+   * @param isIdle the sandbox starts without its command, as for deleting files
    * @throws AppError quota_exceeded
    */
-  async assertMayRestart({ project }: SandboxInfo): Promise<void> {
+  async assertMayRestart(sandbox: Sandbox, isIdle: boolean): Promise<void> {
     const { quotas } = this.#deps;
+    const { project } = sandbox.info;
     const limit = this.limits({ project }).max_disk_bytes ?? undefined;
     if (quotas === undefined || project === undefined || limit === undefined) return;
     const freeBytes = await quotas.measureFreeDisk(project);
-    if (-freeBytes <= Math.max(limit, MIN_RESTART_EXCESS_BYTES)) return;
+    if (-freeBytes <= Math.max(limit, MIN_RESTART_EXCESS_BYTES))
+      return void this.#sizesAboveQuota.delete(sandbox);
+    if (isIdle) {
+      const bytes = (await sandbox.measureDisk()) ?? 0;
+      const firstBytes = this.#sizesAboveQuota.get(sandbox) ?? bytes;
+      this.#sizesAboveQuota.set(sandbox, firstBytes);
+      if (bytes - firstBytes <= MAX_IDLE_GROWTH_BYTES) return;
+    }
     const used = sumAmounts([{ disk_bytes: limit - freeBytes }]);
     const quota = { max_disk_bytes: limit };
     const refusal = findRefusal({ project, quota, used, requested: { disk_bytes: 0 } });

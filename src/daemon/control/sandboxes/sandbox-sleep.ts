@@ -88,7 +88,8 @@ export class SandboxSleep implements Reclaimer {
       try {
         const { bytes, newBytes } = await measureSave(this.#context, sandbox);
         claim = await admission.claimPause(sandbox, bytes);
-        await withSaveSpace(this.#context, sandbox, save, newBytes);
+        // Nobody has asked for a sleep, so it does not take the last of the disk.
+        await withSaveSpace(this.#context, sandbox, save, newBytes, "snapshot");
         await sandbox.measureDisk();
       } catch (error) {
         // Without disk quota the sandbox stays awake for another idle period.

@@ -38,8 +38,9 @@ import {
   toMaxSize,
   traceIdField,
   withoutFields,
+  type WithSpace,
 } from "../../../domain/index.ts";
-import { snapshotBytes } from "../disk/space.ts";
+import { estimateSave, withSpace } from "../disk/space.ts";
 import { assertOnlyAnonymous } from "../volumes/anonymous-disks.ts";
 import { beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
@@ -247,15 +248,11 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       let kind: PoolKind | undefined = { snapshot, guest };
       const onPoolKind = (found: PoolKind | undefined) => (kind = found);
       const awaitTurn = () => context.startSlots.take(info.project, signal);
-      const restore = () => driver.restore(wanted, { signal, onPoolKind, awaitTurn });
-      // A boot copies the disk, and saves the memory of the booted guest beside it.
-      const disk =
-        from === "disk"
-          ? await context.space.reserve(snapshot.bytes + snapshotBytes(guest), "snapshot")
-          : undefined;
-      const started = await inSpan(context.tracer, "restore", restore).finally(() =>
-        disk?.release(),
-      );
+      const reserve: WithSpace | undefined =
+        from === "disk" ? (bytes, work) => withSpace(context.space, bytes, work) : undefined;
+      const restore = () =>
+        driver.restore(wanted, { signal, onPoolKind, awaitTurn, withSpace: reserve });
+      const started = await inSpan(context.tracer, "restore", restore);
       const totalMs = clock.monotonic() - began;
       context.onStarted(totalMs);
       if (isPooled && kind !== undefined) context.demand.note(kind.snapshot, kind.guest, began);
@@ -317,7 +314,7 @@ async function startCopies(
   const sandboxes = [first, ...more].map((copy) => claim(context, copy, spec));
   // The work begins after the admission, when each copy below has taken its lock.
   const forked = withReservation(admission.reserve(first, ...more), async () => {
-    const copies = [];
+    const copies: Parameters<typeof driver.fork>[0]["copies"][number][] = [];
     for (const sandbox of sandboxes) {
       const others = registry.listSharing(sandbox.info);
       const { assigned, disks } = assignDisks(sandbox.info, context.volumes, others);
@@ -328,7 +325,9 @@ async function startCopies(
       copies.push({ sandboxId: sandbox.id, dir: join(context.dir, sandbox.id), volumes: disks });
     }
     const guest = toGuestSpec(spec, context.isolateGuests);
-    return driver.fork({ sandboxId: original.id, copies, guest }, { signal });
+    const { newBytes } = await estimateSave(driver, original.id, guest);
+    const fork = () => driver.fork({ sandboxId: original.id, copies, guest }, { signal });
+    return withSpace(context.space, newBytes, fork, "save");
   });
   const results = await Promise.all(
     sandboxes.map((copy, index) =>

@@ -38,7 +38,7 @@ import {
   pickFields,
   withoutFields,
 } from "../../../domain/index.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import { estimateSave, snapshotBytes, type Space } from "../disk/space.ts";
 import {
   canPublishChanges,
   publishChanges,
@@ -120,9 +120,14 @@ export async function commitSandbox(
   const copiedBytes = isPacked ? 0 : (parentArtifact?.data_bytes ?? 0);
   const usesBase = startsFromBase({ ...storage, request: spec });
   await deps.templateQuota.assertFits({ ...template, usesBase, dataBytes: copiedBytes });
+  const guest = toGuestSpec(spec);
+  const save = await estimateSave(driver, sandboxId, guest);
+  // Chunks get a reservation of their own, and a template with memory has all of it in one file.
+  const savedBytes =
+    (isPacked ? save.newBytes : save.bytes) + (isDiskOnly(job) ? 0 : snapshotBytes(guest));
   const reservation = await deps.space.reserve(
     // The volumes' files pass through an overlay into the root filesystem, and are also exported.
-    copiedBytes + 3 * volumeBytes + snapshotBytes(toGuestSpec(spec)),
+    copiedBytes + 3 * volumeBytes + savedBytes,
     "snapshot",
   );
   const dir = join(deps.workDir, `commit-${id}`);

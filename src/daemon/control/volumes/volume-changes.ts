@@ -190,9 +190,8 @@ export function createVolumeChanges(
         change(reference, "rolled back", async (held, key) => {
           const image = findImage(held);
           assertUnused(sandboxes.listByVolume(key), key, "stop or delete that first");
-          await withSpace(space, await volumes.measureCopy(image), () =>
-            volumes.restore(key, image),
-          );
+          const restore = () => volumes.restore(key, image);
+          await withSpace(space, await volumes.measureCopy(image), restore, "save");
         }),
       );
     },

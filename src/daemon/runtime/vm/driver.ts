@@ -118,7 +118,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       }),
     restart: (input, options = {}) =>
       running.withFolderLock(input.sandboxId, vms.until(options.signal), (signal) =>
-        restartSandbox(vms, starts.bases, input, signal, options.awaitTurn),
+        restartSandbox(vms, starts.bases, input, signal, options),
       ),
     resize: (id, guest) =>
       vms.withLive(id, (live) =>

@@ -229,7 +229,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     const { driver, space } = this.#deps;
     if (driver.moves === undefined) throw unsupportedError(driver.name, "move");
     if (savedBytes === undefined) return driver.moves.export(id, options);
-    const reservation = await space.reserve(savedBytes, "snapshot");
+    const reservation = await space.reserve(savedBytes, "save");
     return driver.moves.checkpoint(id, options).finally(() => reservation.release());
   }
 }

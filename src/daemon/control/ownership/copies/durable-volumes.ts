@@ -173,7 +173,7 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
         takenAt: taken?.created_at ?? timestampNow(clock),
       };
       const copy = () => copyImage(this.#deps, before, running, scratch);
-      if (taken === undefined) await withSpace(space, await volumes.measureCopy(key), copy);
+      if (taken === undefined) await withSpace(space, await volumes.measureCopy(key), copy, "save");
     }
     // Nothing is awaited from here on, so the volume is still as it was found.
     volumes.assertNotHeld(key);

@@ -13,6 +13,7 @@ import {
   type DriverSnapshot,
   type GuestSpec,
   type RuntimeDriver,
+  type WithSpace,
   errorText,
   getArchitecture,
   isAppError,
@@ -34,6 +35,7 @@ import type { PreparedVm, WatchBoot } from "../hypervisor.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import { BaseSnapshots, findSizeClass } from "../starts/base-snapshots.ts";
+import { isSpaceRefusal, withBootSpace } from "../starts/boot-space.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import { completeStart } from "./complete-start.ts";
@@ -49,6 +51,7 @@ interface Restart extends Omit<Resume, "record"> {
   readonly bootDir: string;
   readonly isIdle: boolean;
   readonly awaitTurn: AwaitTurn | undefined;
+  readonly withSpace: WithSpace | undefined;
   readonly watchDisk: WatchBoot;
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
 }
@@ -72,7 +75,7 @@ export async function restartSandbox(
   bases: BaseSnapshots,
   input: Parameters<NonNullable<RuntimeDriver["restart"]>>[0],
   signal: AbortSignal,
-  awaitTurn?: AwaitTurn,
+  { awaitTurn, withSpace }: Parameters<NonNullable<RuntimeDriver["restart"]>>[1] = {},
 ): Promise<DriverSandbox> {
   const { sandboxId, guest, volumes = [], isIdle = false } = input;
   const { hypervisor, sandboxesDir } = vms.deps;
@@ -87,6 +90,7 @@ export async function restartSandbox(
       restartGuest({
         ...swap,
         awaitTurn,
+        withSpace,
         vms,
         bases,
         disk,
@@ -230,7 +234,7 @@ function toStartedGuest({ guest, disk, isIdle }: Restart): GuestSpec {
 }
 
 async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
-  const { deps, bases, disk, bootDir: dir, signal, watchDisk } = restart;
+  const { deps, bases, disk, bootDir: dir, signal, watchDisk, withSpace, isIdle } = restart;
   const { sandbox, origin } = disk.record;
   const architecture = getArchitecture(restart.guest);
   const assets = await deps.hypervisor.assets(architecture);
@@ -243,31 +247,37 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
   };
   const volumeCount = restart.volumes.length;
   const sizeClass = findSizeClass(toGuestSize(guest), maxSize ?? toGuestSize(guest), volumeCount);
+  const writes = { boots: { memoryMib: guest.memoryMib, isIdle }, disk: disk.location };
   const boot = () =>
-    bootTemplate({
-      ...deps,
-      ...image,
-      sandboxId: sandbox.sandboxId,
-      guest,
-      maxSize,
-      volumeCount,
-      assets,
-      signal,
-      onLog: ignore,
-      onStep: ignore,
-      watchDisk,
-    });
+    withBootSpace(withSpace, writes, () =>
+      bootTemplate({
+        ...deps,
+        ...image,
+        sandboxId: sandbox.sandboxId,
+        guest,
+        maxSize,
+        volumeCount,
+        assets,
+        signal,
+        onLog: ignore,
+        onStep: ignore,
+        watchDisk,
+      }),
+    );
   try {
     if (sizeClass === undefined) return await boot();
     return await bases
-      .link({ ...image, sizeClass, architecture, memoryMib: guest.memoryMib }, { signal })
+      .link(
+        { ...image, sizeClass, architecture, memoryMib: guest.memoryMib },
+        { signal, withSpace },
+      )
       .catch((error: unknown) => {
         if (!isAppError(error, "size_unavailable")) throw error;
         return boot();
       });
   } catch (cause) {
     signal.throwIfAborted();
-    throw toStartError(restart, cause);
+    throw isSpaceRefusal(cause) ? cause : toStartError(restart, cause);
   }
 }
 

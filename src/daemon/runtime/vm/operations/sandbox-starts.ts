@@ -111,7 +111,11 @@ export class SandboxStarts {
     const signal = this.#vms.until(options.signal);
     return this.#vms.work.during([dir, workFolder(dir)], async () => {
       try {
-        const snapshot = await replaceMemory(this.#vms, this.bases, input, { dir, signal });
+        const snapshot = await replaceMemory(this.#vms, this.bases, input, {
+          dir,
+          signal,
+          withSpace: options.withSpace,
+        });
         const sandbox = await this.#restore(
           { ...input, snapshot, sizing: undefined, newOptions: undefined },
           options,

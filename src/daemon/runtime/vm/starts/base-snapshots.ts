@@ -12,6 +12,7 @@ import {
   type DriverSnapshot,
   type GuestSize,
   type GuestSpec,
+  type WithSpace,
   MAX_GUEST_SIZE,
   MIN_GUEST_MEMORY_MIB,
   explainFailure,
@@ -44,6 +45,7 @@ import { countBlocks, maxSize, onlineSize } from "../guests/machine-size.ts";
 import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
 import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
+import { withBootSpace } from "./boot-space.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;
@@ -139,6 +141,12 @@ export interface ImageOnBase {
   readonly dir: string;
 }
 
+interface LinkOptions {
+  readonly signal: AbortSignal;
+  readonly onStep?: (step: string) => void;
+  readonly withSpace?: WithSpace | undefined;
+}
+
 /** What a base depends on, as it is now. */
 interface Current extends Pick<RestoreDeps, "launcher"> {
   readonly assets: GuestAssets;
@@ -211,7 +219,7 @@ export class BaseSnapshots {
    */
   async link(
     image: ImageOnBase,
-    { signal, onStep = ignore }: { signal: AbortSignal; onStep?: (step: string) => void },
+    { signal, onStep = ignore, withSpace }: LinkOptions,
   ): Promise<DriverSnapshot> {
     const { clock } = this.#deps;
     const began = clock.monotonic();
@@ -220,8 +228,15 @@ export class BaseSnapshots {
       const current = await untilAborted(this.#current(image.architecture), signal);
       assertKernelFits(current.assets.record, image.memoryMib);
       const sizeClass = fitKernel(image.sizeClass, current.assets);
-      const base = await untilAborted(this.#prepare(sizeClass, current, onStep), signal);
-      const bytes = await this.#publish(base, image, diskBytes, signal);
+      const dir = join(this.#deps.dir, toPrefix(sizeClass) + current.suffix);
+      const isMissing = withSpace !== undefined && !(await exists(dir));
+      const boots = { memoryMib: sizeClass.bootMib, isIdle: true };
+      const base = await withBootSpace(withSpace, isMissing ? { boots } : {}, () =>
+        untilAborted(this.#prepare(sizeClass, current, onStep), signal),
+      );
+      const bytes = await withBootSpace(withSpace, { disk: image.disk }, () =>
+        this.#publish(base, image, diskBytes, signal),
+      );
       const timings = { base_ms: roundTiming(clock.monotonic() - began) };
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
     };

@@ -2,6 +2,7 @@
 import {
   AppError,
   type DriverSnapshot,
+  type WithSpace,
   errorText,
   getArchitecture,
   isAppError,
@@ -16,6 +17,7 @@ import { roomToGrow } from "../guests/machine-size.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import { findSizeClass, type BaseSnapshots } from "./base-snapshots.ts";
+import { isSpaceRefusal, withBootSpace } from "./boot-space.ts";
 import type { RestoreInput } from "./restore.ts";
 
 const ignore = (): void => undefined;
@@ -29,7 +31,11 @@ export async function replaceMemory(
   vms: Supervisor,
   bases: BaseSnapshots,
   { sandboxId, snapshot, guest, sizing, isIdle, from, volumes = [] }: RestoreInput,
-  { dir, signal }: { readonly dir: string; readonly signal: AbortSignal },
+  {
+    dir,
+    signal,
+    withSpace,
+  }: { dir: string; signal: AbortSignal; withSpace?: WithSpace | undefined },
 ): Promise<DriverSnapshot> {
   const deps = await vms.restoreDeps();
   const architecture = getArchitecture(guest);
@@ -55,25 +61,29 @@ export async function replaceMemory(
     if (disk !== undefined) await deps.hypervisor.layeredDisks.check(disk);
     const savedCount = disk === undefined ? 0 : volumeBytes.length;
     if (volumes.length < savedCount) throw new Error(`the snapshot needs ${savedCount} volumes`);
-    const booted = await bootTemplate({
-      ...deps,
-      ...image,
-      sandboxId,
-      disk,
-      guest: isIdle === true ? toIdleGuest(guest) : guest,
-      maxSize,
-      volumes: toSavedVolumes(snapshot.dir, volumes.slice(0, savedCount)),
-      volumeCount: volumes.length,
-      assets,
-      signal,
-      onLog: ignore,
-      onStep: ignore,
-      watchDisk: vms.disks.watchBoot({ sandboxId }),
-    });
+    const writes = { boots: { memoryMib: guest.memoryMib, isIdle: isIdle === true }, disk };
+    const booted = await withBootSpace(withSpace, writes, () =>
+      bootTemplate({
+        ...deps,
+        ...image,
+        sandboxId,
+        disk,
+        guest: isIdle === true ? toIdleGuest(guest) : guest,
+        maxSize,
+        volumes: toSavedVolumes(snapshot.dir, volumes.slice(0, savedCount)),
+        volumeCount: volumes.length,
+        assets,
+        signal,
+        onLog: ignore,
+        onStep: ignore,
+        watchDisk: vms.disks.watchBoot({ sandboxId }),
+      }),
+    );
     const timings = { boot_ms: Math.round(deps.clock.monotonic() - began) };
     return { ...booted, ...snapshotIds(snapshot), timings };
   } catch (cause) {
     signal.throwIfAborted();
+    if (isSpaceRefusal(cause)) throw cause;
     const what = `sandbox ${sandboxId} could not be booted: ${errorText(cause)}`;
     throw new AppError("restore_failed", what, { meta: isAppError(cause) ? cause.meta : {} });
   }

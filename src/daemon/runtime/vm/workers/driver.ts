@@ -62,12 +62,12 @@ function routeStarts(
 ): Pick<Required<RuntimeDriver>, "restore" | "restart" | "fork"> {
   const { assignments, warm, followers } = pool;
   return {
-    restore(input, { signal, awaitTurn, onPoolKind, onRefusal } = {}) {
+    restore(input, { signal, awaitTurn, withSpace, onPoolKind, onRefusal } = {}) {
       const restore: SandboxWork<DriverSandbox> = async (remote, { worker }) => {
         const refusals = onRefusal && expose({ onRefusal });
         const onEnded = warm.noteStart(input, worker);
         const { sandbox, kind } = await withTurn(awaitTurn, (turn) =>
-          remote.restore(input, { signal, refusals, turn }),
+          remote.restore(input, { signal, refusals, turn, withSpace }),
         ).catch((error: unknown) => {
           onEnded(undefined);
           throw error;
@@ -78,9 +78,9 @@ function routeStarts(
       };
       return assignments.use(input.sandboxId, restore, () => warm.choose(input));
     },
-    restart: (input, { signal, awaitTurn } = {}) =>
+    restart: (input, { signal, awaitTurn, withSpace } = {}) =>
       useToRestart(assignments, input.sandboxId, (remote) =>
-        withTurn(awaitTurn, (turn) => remote.restart(input, { signal, turn })),
+        withTurn(awaitTurn, (turn) => remote.restart(input, { signal, turn, withSpace })),
       ),
     // The copies start in the original's worker, which has their snapshot's folder.
     fork: (input, options) =>

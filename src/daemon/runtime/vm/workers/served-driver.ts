@@ -7,6 +7,7 @@ import type {
   PoolKind,
   Random,
   RuntimeDriver,
+  WithSpace,
 } from "../../../../domain/index.ts";
 import type { ContentChange } from "../../../../storage/index.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
@@ -49,15 +50,17 @@ export interface StartOptions {
   readonly signal: AbortSignal | undefined;
   readonly turn: { readonly take: () => Promise<void>; readonly end: () => void } | undefined;
   readonly refusals?: Remote<{ onRefusal: GuestLog }> | undefined;
+  readonly withSpace?: WithSpace | undefined;
 }
 
-function toDriverOptions({ signal, turn, refusals }: StartOptions) {
+function toDriverOptions({ signal, turn, refusals, withSpace }: StartOptions) {
   let hasEnded = false;
   const endTurn = (): void => {
     if (!hasEnded) turn?.end();
     hasEnded = true;
   };
   return {
+    withSpace,
     ...(signal && { signal }),
     ...(turn && { awaitTurn: () => turn.take().then(() => endTurn) }),
     ...(refusals && { onRefusal: (line: string) => refusals.onRefusal.notify(line) }),

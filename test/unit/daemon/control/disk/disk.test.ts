@@ -160,6 +160,26 @@ describe("reserving space for big writes", () => {
     await expect(space.reserve(1, "fetch")).resolves.toBeDefined();
   });
 
+  test.each(["start", "save", "merge"] as const)(
+    "a %s needs only its bytes on a full disk, unless no file can be written",
+    async (what) => {
+      const { space, state } = spaceFor(disk(960 * MIB, 1_000 * MIB));
+      const requested: number[] = [];
+      space.onShort(async (bytes) => void requested.push(bytes));
+      (await space.reserve(30 * MIB, what)).release();
+      expect(requested).toEqual([]);
+      await expect(space.reserve(41 * MIB, what)).rejects.toMatchObject(LOW);
+      state.storage = refusingStorage(disk(10, 100), "EROFS", "read-only");
+      await expect(space.reserve(1, what)).rejects.toMatchObject({ code: "storage_not_writable" });
+    },
+  );
+
+  test("only a start may use the last hundredth of the disk", async () => {
+    const { space } = spaceFor(disk(995 * MIB, 1_000 * MIB));
+    await expect(space.reserve(2 * MIB, "save")).rejects.toMatchObject(LOW);
+    await expect(space.reserve(2 * MIB, "start")).resolves.toBeDefined();
+  });
+
   test("space is reclaimed when inodes are short, but not on a read-only disk", async () => {
     const { space, state } = spaceFor(refusingStorage(disk(10, 100), "ENOSPC", "no inodes"));
     const requested: number[] = [];
