@@ -34,7 +34,7 @@ export function createRoute(given: RouteOptions, proxies: Proxies | undefined): 
   const factory = (origin: string | URL, settings: object) =>
     proxyUrls.includes(origin as string) ? clientFactory(origin) : new Pool(origin, settings);
   // It takes no connector for a SOCKS proxy, whose addresses Node.js therefore tries in turn.
-  const proxyTls = { autoSelectFamilyAttemptTimeout: 2_000 };
+  const proxyTls: object = { autoSelectFamilyAttemptTimeout: 2_000 };
   // Many proxies allow tunnels to port 443 only.
   const tunnel = { requestTls, proxyTls, proxyTunnel: false, clientFactory, factory };
   const proxied = new EnvHttpProxyAgent({ ...options, ...tunnel, httpProxy, httpsProxy, noProxy });
