@@ -88,10 +88,15 @@ test("an open connection continues after a pause, and in every fork", async () =
     expect(await say(copy.sandbox_id, name)).toBe(`first\n${name}\n`);
     await own(`network rm --with-sandboxes ${name}`);
   }
-  const before = await own("ps -q");
-  await own("sandbox pause echo");
+  await own("network pause pair");
   expect(await refusal("network fork pair")).toContain("resume it first");
-  expect(await own("ps -q")).toBe(before);
+  const { length: running } = await user
+    .call("GET", "/sandboxes?status=RUNNING")
+    .then(({ items }) => items as unknown[]);
+  await cli(daemon, `project update acme --max-sandboxes ${running + 1}`);
+  expect(await refusal("network resume pair")).toMatch(/not resumed.*max_sandboxes.*as before/);
+  expect(await own("inspect -f {{.status}} echo talk")).toBe("PAUSED\nPAUSED\n");
+  await cli(daemon, "project update acme --max-sandboxes none");
   await own("network resume pair");
   expect(await say("talk", "last")).toBe("first\nlast\n");
   await own("network rm --with-sandboxes pair");

@@ -1345,7 +1345,7 @@ export interface Routes {
     };
     response: Network;
   };
-  /** Delete a network that has no sandboxes */
+  /** Delete a network that has no sandboxes, or with its sandboxes */
   "DELETE /v1/networks/{name}": {
     request: {
       params: {
@@ -1354,6 +1354,8 @@ export interface Routes {
       query?: {
         /** CLIENT or CLIENT:ID: sandboxes of this `owner` whose main command does not run lose the network */
         disconnect?: string | undefined;
+        /** first delete its sandboxes, with their disks */
+        with_sandboxes?: boolean | undefined;
       };
     };
     response: undefined;
@@ -4982,6 +4984,8 @@ export type Network = {
     [field: string]: unknown;
   }>;
   forked_from?: string;
+  /** of a fork: the original's members that were paused or stopped */
+  not_copied?: Array<string>;
   /** of a fork: NETWORK in the names NAME.NETWORK */
   domain?: string;
   created_at: string;

@@ -142,6 +142,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(async () => healthChecks.close());
   runtime.sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
   runtime.sandboxes.restoreMain = (id) => guests.restoreMain(id);
+  opened.push(core.environments.operations.start());
   const { nodes, inventory } = state;
   const relayDeps = {
     ...runtime,

@@ -33,6 +33,7 @@ import { onlyCopies } from "../control/replicas/only-copies.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
+import { locateOnBusyNodes } from "../control/sandboxes/locate.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSecretService } from "../control/secrets/secret-service.ts";
@@ -70,6 +71,7 @@ export interface Control {
   readonly packets: PacketSwitch;
   readonly volumeMounts: Mounts;
   readonly networkMembers: NetworkMembers;
+  readonly environments: Environments;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
   readonly usage: Usage;
@@ -228,6 +230,17 @@ export function createControl(
     refuseWhenDraining,
     bucket,
   });
+  const environments = new Environments({
+    ...forModule(state, "networks"),
+    networkMembers,
+    sandboxes,
+    sandboxRpc,
+    sandboxService: scheduling.sandboxes,
+    findNode: (id) =>
+      scheduling.durability.lostSandboxes.findNode(id, () =>
+        locateOnBusyNodes({ clock, nodes, sandboxes, sandboxRpc }, id),
+      ),
+  });
   const usage = createUsage(state, runtime, work);
   const history = createHistory(state, runtime, host, {
     nodes: nodeService,
@@ -263,16 +276,7 @@ export function createControl(
     snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, filterId }),
     sandboxes: scheduling.sandboxes,
     volumes: scheduling.volumes,
-    networks: createNetworkService({
-      ...state,
-      sandboxRpc,
-      networkMembers,
-      environments: new Environments({
-        ...state,
-        networkMembers,
-        sandboxService: scheduling.sandboxes,
-      }),
-    }),
+    networks: createNetworkService({ ...state, sandboxRpc, networkMembers, environments }),
     secrets: createSecretService({
       ...state,
       secretKeys: runtime.secretKeys,
@@ -327,6 +331,7 @@ export function createControl(
     packets,
     volumeMounts,
     networkMembers,
+    environments,
     moves,
     durability,
     awaitResponse,

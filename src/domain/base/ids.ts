@@ -2,7 +2,8 @@ import { AppError } from "./errors.ts";
 import type { Random } from "./effects.ts";
 import { rendezvousWeight } from "./rendezvous.ts";
 
-const hex24 = (random: Random): string => random.uuid().replaceAll("-", "").slice(0, 24);
+const hex24 = (random: Pick<Random, "uuid">): string =>
+  random.uuid().replaceAll("-", "").slice(0, 24);
 
 /** `tpl-` and 24 hex characters of a random UUID. */
 export const newTemplateId = (random: Random): string => `tpl-${hex24(random)}`;
@@ -16,7 +17,7 @@ const nodeMark = (nodeId: string): string =>
   (rendezvousWeight("sandbox", nodeId) % 16 ** MARK_LENGTH).toString(16).padStart(MARK_LENGTH, "0");
 
 /** `sb-` and 24 hex characters, of which the first 6 identify its node. */
-export const newSandboxId = (random: Random, nodeId: string): string =>
+export const newSandboxId = (random: Pick<Random, "uuid">, nodeId: string): string =>
   `sb-${nodeMark(nodeId)}${hex24(random).slice(MARK_LENGTH)}`;
 
 const OF_SANDBOX = /^sb-([0-9a-f]{6})[0-9a-f]{18}$/;

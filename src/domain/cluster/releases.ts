@@ -21,6 +21,7 @@ export const FEATURES = [
   "secret_rules",
   "step_restrictions",
   "volume_backups",
+  "network_operations",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */

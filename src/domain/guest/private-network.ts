@@ -164,12 +164,22 @@ export const networkRecordSchema = z.looseObject({
   owner: managingClientSchema.optional(),
   members: z.array(memberSchema).describe("newest first"),
   forked_from: z.string().optional(),
+  not_copied: z
+    .array(z.string())
+    .optional()
+    .describe("of a fork: the original's members that were paused or stopped"),
   domain: z.string().optional().describe("of a fork: NETWORK in the names NAME.NETWORK"),
   created_at: z.string(),
   created_by: z.string(),
   token_id: z.string().optional(),
 });
 export type NetworkRecord = z.infer<typeof networkRecordSchema>;
+
+/** Nodes note their unfinished operations in the record. Neither clients nor restores get them. */
+export function withoutOperations(network: NetworkRecord): NetworkRecord {
+  const { operations, ...rest } = network;
+  return operations === undefined ? network : rest;
+}
 
 /** A sandbox's place in a network. */
 export const membershipSchema = z.object({
@@ -270,7 +280,8 @@ export function addMember(
     );
   }
   const next = { ...network, members: [withoutUndefined({ ...wanted, address }), ...others] };
-  if (others.length >= MAX_MEMBERS || JSON.stringify(next).length > MAX_RECORD_CHARACTERS)
+  const characters = JSON.stringify(withoutOperations(next)).length;
+  if (others.length >= MAX_MEMBERS || characters > MAX_RECORD_CHARACTERS)
     throw refusal(`is full, with ${others.length} sandboxes`);
   return next;
 }

@@ -14,10 +14,16 @@ export interface NetworkService {
   /** @throws AppError network_already_exists, quota_exceeded, no_quorum */
   create(request: CreateNetworkRequest, context: CallContext): Promise<NetworkRecord>;
   /**
-   * @param disconnect `CLIENT` or `CLIENT:ID`, whose sandboxes count only while their command runs
+   * @param options.disconnect `CLIENT` or `CLIENT:ID`, whose sandboxes count only while their
+   *   command runs
+   * @param options.withSandboxes first deletes the members. Once begun, this ends by itself.
    * @throws AppError network_not_found, network_in_use
    */
-  delete(name: string, context: CallContext, disconnect?: string): Promise<void>;
+  delete(
+    name: string,
+    context: CallContext,
+    options?: { disconnect?: string | undefined; withSandboxes?: boolean | undefined },
+  ): Promise<void>;
   /**
    * Adds a sandbox of this node to a network of its project.
    * @throws AppError network_not_found, network_conflict, driver_unsupported
@@ -29,9 +35,12 @@ export interface NetworkService {
     context: CallContext,
   ): Promise<NetworkRecord>;
   leave(sandbox: string, name: string): Promise<void>;
-  /** Like the next two, this covers the networks that members connect it to. It may be repeated. */
+  /**
+   * Like the next two, this covers the networks that members connect it to, and is undone after a
+   * failure. It may be repeated.
+   */
   pause(name: string, context: CallContext): Promise<void>;
   resume(name: string, context: CallContext): Promise<void>;
-  /** Nothing remains of a failure. @returns the new networks */
+  /** Copies the running members. @returns the new networks */
   fork(name: string, count: number, context: CallContext): Promise<NetworkRecord[]>;
 }

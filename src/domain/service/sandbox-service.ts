@@ -106,7 +106,7 @@ export interface SandboxService {
    */
   fork(
     id: string,
-    request: ForkSandboxRequest,
+    request: ForkSandboxRequest & { readonly ids?: readonly string[] | undefined },
     context: CallContext,
   ): Promise<readonly ForkedSandbox[]>;
   /**

@@ -1,11 +1,12 @@
 /** `network`: private networks between sandboxes. */
 import type { Command } from "commander";
-import { qualifiedName } from "../../../domain/core.ts";
+import { isAppError, qualifiedName } from "../../../domain/core.ts";
 import type { NetworkRecord } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
+import type { Client } from "../../../client/api/client.ts";
 import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
 import { parseLink } from "../../../client/sandboxes/link.ts";
 
@@ -45,6 +46,7 @@ const networkText = (one: NetworkRecord): string =>
     ["mtu", one.mtu],
     ["internal", one.internal],
     ["forked_from", one.forked_from],
+    ["not_copied", one.not_copied?.join(", ")],
     ["created_at", one.created_at],
   ]) +
   table(
@@ -68,6 +70,20 @@ const networkTable = (items: readonly NetworkRecord[]): string =>
       one.created_at,
     ]),
   );
+
+async function deleteWithSandboxes(client: Client, name: string): Promise<void> {
+  const call = { params: { name }, silenceMs: 0 };
+  try {
+    await client.call("DELETE /v1/networks/{name}", { ...call, query: { with_sandboxes: true } });
+  } catch (error) {
+    // A node with 0.3.0 refuses the parameter.
+    if (!isAppError(error, "invalid_request") || !error.message.includes("/with_sandboxes"))
+      throw error;
+    const { members } = await client.call("GET /v1/networks/{name}", call);
+    for (const { sandbox_id } of members) await deleteSandbox(client, sandbox_id, true);
+    await client.call("DELETE /v1/networks/{name}", call);
+  }
+}
 
 export function registerNetworks(program: Command, context: CliContext): void {
   const { io } = context;
@@ -126,11 +142,8 @@ export function registerNetworks(program: Command, context: CliContext): void {
     .action((names: string[], flags: { withSandboxes?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {
-          const { members = [] } = flags.withSandboxes
-            ? await client.call("GET /v1/networks/{name}", { params: { name } })
-            : {};
-          for (const { sandbox_id } of members) await deleteSandbox(client, sandbox_id, true);
-          await client.call("DELETE /v1/networks/{name}", { params: { name } });
+          if (flags.withSandboxes) await deleteWithSandboxes(client, name);
+          else await client.call("DELETE /v1/networks/{name}", { params: { name }, silenceMs: 0 });
           io.out(`network deleted: ${name}\n`);
         }
       }),
@@ -209,5 +222,8 @@ function registerEnvironment(group: Command, context: CliContext): void {
         }),
       );
       context.io.out(flags.json ? json(made) : made.items.map(nameLine).join(""));
+      const missing = [...new Set(made.items.flatMap(({ not_copied }) => not_copied ?? []))];
+      if (missing.length > 0)
+        context.io.err(`warning: not running, and so not copied: ${missing.join(", ")}\n`);
     });
 }

@@ -11,6 +11,7 @@ import {
   restoredTemplate,
   restoredToken,
   webhookView,
+  withoutOperations,
   listCarriedIds,
   type BackupKind,
   type BackupRecords,
@@ -84,7 +85,7 @@ export async function restoreRecords(
   const tokens = await restoreTokens(deps, saved, isInUse);
   await writeAll(deps, "project", [...saved.project], ifMissing());
   // The members stay for durable sandboxes that return. The others are removed later.
-  await writeAll(deps, "network", [...saved.network], ifMissing());
+  await writeAll(deps, "network", [...saved.network], ifMissing(withoutOperations));
   await writeAll(deps, "authority", [...saved.authority], ifMissing());
   const secrets = await writeAll(deps, "secret", [...saved.secret], ifMissing());
   const nodes = deps.nodes.all();

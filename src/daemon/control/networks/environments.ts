@@ -1,55 +1,50 @@
-/** Pauses, resumes and forks all sandboxes of connected networks. */
-import { z } from "zod";
+/** Pauses, resumes, forks and deletes all sandboxes of a network, or none of them. */
 import {
   AppError,
-  type ForkedSandbox,
+  type CallContext,
   type NetworkMember,
   type NetworkRecord,
-  type SandboxService,
-  errorText,
-  isErrorCode,
-  toErrorCode,
+  type SandboxInfo,
+  assertMayWorkIn,
+  networkKey,
+  timestampNow,
+  withoutUndefined,
 } from "../../../domain/index.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import { defineProtocol } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import { NetworkMembers, describeMember } from "./network-members.ts";
+import { describeForks, listCopyIds } from "./fork-records.ts";
+import {
+  type MemberRequestDeps,
+  MemberRequests,
+  listFailures,
+  toAppError,
+} from "./member-requests.ts";
+import { type HoldDeps, whileHeld } from "./network-holds.ts";
+import {
+  type Attempt,
+  type Failure,
+  type Operation,
+  type PendingDeps,
+  PendingOperations,
+  type Target,
+  listOperations,
+} from "./pending-operations.ts";
+import { assertNoForkLeft, describeFailure, describeState, settle } from "./settlement.ts";
 
-/** A hold ends after this time if the node that forks has died. */
-const HOLD_MS = 30_000;
+export type EnvironmentDeps = PendingDeps & MemberRequestDeps & HoldDeps;
 
-const operationSchema = z.object({
-  operation: z.enum(["pause", "resume", "fork", "delete"]),
-  sandbox_id: z.string().max(256),
-  created_at: z.string().max(64),
-  count: z.number().int().min(1).max(100).optional(),
-});
-type MemberOperation = z.infer<typeof operationSchema>;
-
-/** A protocol of its own: a stream serves only so many requests at once, and these take long. */
-export const environmentProtocol = defineProtocol({
-  id: "environment",
-  subject: "a request for a member of a network",
-  methods: {
-    run: {
-      request: operationSchema,
-      response: z.looseObject({
-        copies: z.array(
-          z.object({ sandbox_id: z.string(), created_at: z.string(), node_id: z.string() }),
-        ),
-        error: z.object({ code: z.string(), detail: z.string() }).optional(),
-      }),
-      timeoutMs: 10 * 60_000,
-    },
-  },
-});
-
-export interface EnvironmentDeps extends NodeDeps<"clock" | "random" | "members" | "transport"> {
-  readonly sandboxService: Pick<SandboxService, "get" | "pause" | "resume" | "fork" | "delete">;
-  readonly networkMembers: Pick<NetworkMembers, "rpc">;
+/** The networks of one operation. */
+export interface Environment {
+  /** The name in the request. */
+  readonly name: string;
+  /** The key of the network whose record keeps the operation. */
+  readonly key: string;
+  /** Called when it is the operation's turn. */
+  read(): Promise<NetworkRecord[]>;
 }
 
-type Located = Pick<NetworkMember, "sandbox_id" | "created_at" | "node_id" | "name">;
+type Kind = Operation["kind"];
+
+const DONE = { pause: "paused", resume: "resumed", fork: "forked", delete: "deleted" };
+const UNCHANGED = "its members are as before";
 
 const listMembers = (networks: readonly NetworkRecord[]): NetworkMember[] => [
   ...new Map(
@@ -57,131 +52,198 @@ const listMembers = (networks: readonly NetworkRecord[]): NetworkMember[] => [
   ).values(),
 ];
 
-async function runHere(
-  { sandboxService: sandboxes }: EnvironmentDeps,
-  { operation, sandbox_id: id, created_at, count }: MemberOperation,
-): Promise<readonly ForkedSandbox[]> {
-  const { status, ...info } = sandboxes.get(id, { all: true });
-  if (info.created_at !== created_at || status === "DELETED") return [];
-  const context = { requestId: id, actor: "network" };
-  if (operation === "delete") await sandboxes.delete(id, context);
-  if (operation === "pause" && status === "RUNNING") await sandboxes.pause(id, {}, context);
-  if (operation === "resume" && status === "PAUSED") await sandboxes.resume(id, {}, context);
-  return operation === "fork" && status !== "STOPPED" ? sandboxes.fork(id, { count }, context) : [];
+const toTarget = ({ sandbox_id, created_at, node_id, name }: Target): Target =>
+  withoutUndefined({ sandbox_id, created_at, node_id, name });
+
+const isRunning = ({ status }: SandboxInfo): boolean =>
+  status === "RUNNING" || status === "STARTING";
+
+function toError(kind: Kind, name: string, failure: Failure, state: string): AppError {
+  const what = `network ${name} was not ${DONE[kind]}: ${describeFailure(failure)}; ${state}`;
+  return new AppError(failure.error.code, what, { meta: failure.error.meta });
 }
 
 export class Environments {
+  readonly operations: PendingOperations;
   readonly #deps: EnvironmentDeps;
-  readonly #rpc;
+  readonly #requests: MemberRequests;
 
   constructor(deps: EnvironmentDeps) {
+    const requests = new MemberRequests(deps);
     this.#deps = deps;
-    const run = async (request: MemberOperation) => {
-      const results = await runHere(deps, request).catch((error: unknown): ForkedSandbox[] => [
-        { error: { code: toErrorCode(error), detail: errorText(error) } },
-      ]);
-      return {
-        copies: results.flatMap(({ sandbox }) => (sandbox ? describeMember(sandbox) : [])),
-        error: results.find(({ error }) => error)?.error,
-      };
-    };
-    serveRpc(deps.transport, environmentProtocol, { run });
-    this.#rpc = createRpcClient(deps, environmentProtocol, { run });
+    this.#requests = requests;
+    this.operations = new PendingOperations(deps, (key, operation) =>
+      settle({ ...deps, requests }, key, operation),
+    );
   }
 
   /** Members get no response from those that are paused a moment earlier, and send again later. */
-  async change(operation: "pause" | "resume", networks: readonly NetworkRecord[]): Promise<void> {
-    const { error } = await this.#runAll(operation, listMembers(networks));
-    if (error !== undefined) throw error;
+  async change(kind: "pause" | "resume", environment: Environment, { actor }: CallContext) {
+    const { name } = environment;
+    await this.#run(kind, environment, async ({ found, begin }) => {
+      const changed = found.filter((one) =>
+        kind === "pause" ? isRunning(one) : one.status === "PAUSED",
+      );
+      const attempt = await begin({ actor, members: changed.map(toTarget) });
+      if (attempt === undefined) return undefined;
+      const order = { operation: kind, operation_id: attempt.operation.operation_id };
+      const failures = await listFailures(
+        (kind === "pause" ? found : changed).map(toTarget),
+        (member) => this.#requests.change(member, order),
+      );
+      // A durable member that only lacks its copy is paused.
+      const failure = failures.find(({ error }) => error.code !== "not_durable");
+      await this.#end(attempt, name, failure);
+      const [uncopied] = failures;
+      if (uncopied === undefined) return true;
+      const what = `all members of network ${name} are paused: ${describeFailure(uncopied)}`;
+      const hint = "the node keeps trying; repeat the pause to wait for the copy";
+      throw new AppError("not_durable", what, { meta: { hint } });
+    });
   }
 
   /**
    * No packet is delivered from before the first snapshot until after the last. So no copy has
    * received what the sender's copy has not sent, and TCP repeats what was dropped.
-   * @param connect gets the copies of each member; they are deleted if it fails
+   * @param add stores a new network
    */
-  async fork<T>(
+  fork(
+    environment: Environment,
+    count: number,
+    { actor, caller }: CallContext,
+    add: (network: NetworkRecord) => Promise<NetworkRecord>,
+  ): Promise<NetworkRecord[]> {
+    const { name } = environment;
+    return this.#run("fork", environment, async ({ networks, found, begin }) => {
+      const members = found.filter(isRunning).map(toTarget);
+      if (members.length === 0 && found.some(({ status }) => status === "PAUSED")) {
+        const what = `network ${name} has no running member to copy: resume it first`;
+        throw new AppError("wrong_status", what);
+      }
+      const plan = { count, names: networks.map((one) => one.name), copies: [] };
+      const attempt = await begin({ actor, members, fork: plan });
+      if (attempt === undefined) return undefined;
+      const { operation_id: operationId } = attempt.operation;
+      const copies = new Map<string, Target[]>();
+      const made: NetworkRecord[] = [];
+      const copyAndConnect = async (): Promise<Failure | undefined> => {
+        const failure = await this.#copy(attempt.operation, networks, count, copies);
+        if (failure !== undefined) return failure;
+        const created_at = timestampNow(this.#deps.clock);
+        const creation = { created_at, created_by: actor, token_id: caller?.token_id };
+        for (const network of describeForks(networks, { operationId, count, copies, creation }))
+          made.push(await add(network));
+        return undefined;
+      };
+      const failure = await copyAndConnect().catch((error: unknown) => ({
+        error: toAppError(error),
+      }));
+      const unexpected = members.flatMap((member) => {
+        const ids = listCopyIds(operationId, member, count);
+        return copies.get(member.sandbox_id)?.filter((one) => !ids.includes(one.sandbox_id)) ?? [];
+      });
+      await this.#end(attempt, name, failure, { fork: { ...plan, copies: unexpected } });
+      return made;
+    });
+  }
+
+  /** Deletes the members of one network, and then that network. */
+  async delete(environment: Environment, { actor, caller }: CallContext): Promise<void> {
+    await this.#run("delete", environment, async ({ networks, found, begin }) => {
+      for (const one of networks) assertNoForkLeft(listOperations(one), one.name);
+      if (caller !== undefined) for (const info of found) assertMayWorkIn(caller, info);
+      const located = new Map(found.map((info) => [info.sandbox_id, info.node_id]));
+      // Also those that are gone, which the record may still have at the end.
+      const members = listMembers(networks).map((one) =>
+        toTarget({ ...one, node_id: located.get(one.sandbox_id) ?? one.node_id }),
+      );
+      const settled = await (await begin({ actor, members }))?.settle();
+      if (settled === undefined) return undefined;
+      const [failure] = settled.failures;
+      if (failure === undefined) return true;
+      throw toError("delete", environment.name, failure, describeState("delete", settled));
+    });
+  }
+
+  /**
+   * Begins nothing unless every member can be reached.
+   * @param work as in `PendingOperations.whenIdle`
+   */
+  #run<T>(
+    kind: Kind,
+    environment: Environment,
+    work: (turn: {
+      networks: readonly NetworkRecord[];
+      found: readonly SandboxInfo[];
+      begin: (plan: Pick<Operation, "actor" | "members" | "fork">) => Promise<Attempt | undefined>;
+    }) => Promise<T | undefined>,
+  ): Promise<T> {
+    const { key, name } = environment;
+    return this.operations.whenIdle(key, async () => {
+      const networks = await environment.read();
+      const keeper = networks.find((one) => networkKey(one) === key);
+      if (keeper === undefined) {
+        const error = new AppError("network_conflict", "its connections have just changed");
+        throw toError(kind, name, { error }, UNCHANGED);
+      }
+      const { found, failures } = await this.#requests.inspect(
+        listMembers(networks),
+        keeper.project,
+      );
+      if (failures[0] !== undefined) throw toError(kind, name, failures[0], UNCHANGED);
+      return work({
+        networks,
+        found,
+        begin: (plan) =>
+          this.operations.begin(keeper, { ...plan, kind }).catch((error: unknown) => {
+            throw toError(kind, name, { error: toAppError(error) }, UNCHANGED);
+          }),
+      });
+    });
+  }
+
+  /** Commits the operation, or after a failure undoes it and throws. */
+  async #end(
+    attempt: Attempt,
+    name: string,
+    failure: Failure | undefined,
+    fields?: Pick<Operation, "fork">,
+  ): Promise<void> {
+    const { kind } = attempt.operation;
+    const commit = () =>
+      attempt.commit().catch((cause: unknown) => {
+        const { code, message } = toAppError(cause);
+        const what = `network ${name} is ${DONE[kind]}, but that is undone unless it was recorded`;
+        throw new AppError(code, `${what}: ${message}`);
+      });
+    if (failure === undefined && (await commit())) return;
+    const settled = await attempt.settle(fields);
+    const lost = new AppError("peer_unreachable", `${this.#deps.nodeId} was cut off meanwhile`);
+    const state = settled ? describeState(kind, settled) : "another node puts its members back";
+    throw toError(kind, name, failure ?? { error: lost }, state);
+  }
+
+  /** @param copies gets the copies of each member, also after a failure */
+  async #copy(
+    { operation_id, members }: Operation,
     networks: readonly NetworkRecord[],
     count: number,
-    connect: (copies: ReadonlyMap<string, Located[]>) => Promise<T>,
-  ): Promise<T> {
-    const members = listMembers(networks);
-    const release = await this.#hold(networks, new Set(members.map(({ node_id }) => node_id)));
-    const { copies, error } = await this.#runAll("fork", members, count);
-    try {
-      const wasHeld = await release();
-      if (error !== undefined) throw error;
-      if (!wasHeld)
-        throw new AppError(
-          "peer_unreachable",
-          "a node was restarted or cut off during the fork: try again",
-        );
-      return await connect(copies);
-    } catch (cause) {
-      await this.#runAll("delete", [...copies.values()].flat());
-      throw cause;
-    }
-  }
-
-  /** @returns the function that ends the hold, and says whether it had no gap */
-  async #hold(networks: readonly NetworkRecord[], nodeIds: ReadonlySet<string>) {
-    const { clock, random, networkMembers } = this.#deps;
-    const request = {
-      hold_id: random.uuid(),
-      network_ids: networks.map(({ network_id }) => network_id),
+    copies: Map<string, Target[]>,
+  ): Promise<Failure | undefined> {
+    const hold = {
+      id: operation_id,
+      nodeIds: members.map(({ node_id }) => node_id),
+      networkIds: networks.map(({ network_id }) => network_id),
     };
-    const send = (ms: number) =>
-      Promise.all(
-        [...nodeIds].map((id) => networkMembers.rpc.call(id, "hold", { ...request, ms })),
-      );
-    const renew = (ms: number) =>
-      send(ms).then(
-        (all) => all.every(({ was_held }) => was_held),
-        () => false,
-      );
-    await send(HOLD_MS).catch(async (error: unknown) => {
-      await renew(0);
-      throw error;
-    });
-    const ended = new AbortController();
-    const keep = async (): Promise<boolean> => {
-      for (let isWhole = true; ; isWhole = (await renew(HOLD_MS)) && isWhole) {
-        await clock.sleep(HOLD_MS / 6, { signal: ended.signal }).catch(() => undefined);
-        if (ended.signal.aborted) return (await renew(0)) && isWhole;
-      }
-    };
-    const kept = keep();
-    return () => {
-      ended.abort();
-      return kept;
-    };
-  }
-
-  /** Waits for all, also after an error. */
-  async #runAll(
-    operation: MemberOperation["operation"],
-    members: readonly Located[],
-    count?: number,
-  ) {
-    const copies = new Map<string, Located[]>();
-    const errors = await Promise.all(
-      members.map(async ({ node_id, sandbox_id, created_at, name = sandbox_id }) => {
-        const { copies: own, error } = await this.#rpc
-          .call(node_id, "run", { operation, sandbox_id, created_at, count })
-          .catch((cause: unknown) => ({
-            copies: [],
-            error: { code: toErrorCode(cause), detail: errorText(cause) },
-          }));
-        copies.set(sandbox_id, own);
-        return (
-          error &&
-          new AppError(
-            isErrorCode(error.code) ? error.code : "internal",
-            `${name}: ${error.detail}`,
-          )
-        );
+    const { result: failures, wasHeld } = await whileHeld(this.#deps, hold, () =>
+      // A member that has moved is not followed, because its new node may not hold its packets.
+      listFailures(members, async (member) => {
+        const made = await this.#requests.run(member, { operation: "fork", operation_id, count });
+        copies.set(member.sandbox_id, made.copies);
+        if (made.error !== undefined) throw made.error;
       }),
     );
-    return { copies, error: errors.find((one) => one !== undefined) };
+    if (failures.length > 0 || wasHeld) return failures[0];
+    return { error: new AppError("peer_unreachable", "a node was restarted or cut off meanwhile") };
   }
 }

@@ -8,19 +8,17 @@ import {
   assertWithinSubnet,
   chooseSubnet,
   findEnvironment,
-  listMemberNames,
-  listServedNames,
+  isAppError,
   networkKey,
-  pickFields,
   splitName,
   timestampNow,
-  usesNameServer,
+  withoutOperations,
   withoutUndefined,
   completeOwner,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
-import { Environments } from "./environments.ts";
+import type { Environment, Environments } from "./environments.ts";
 import {
   NetworkMembers,
   assertMayUseNetwork,
@@ -28,6 +26,8 @@ import {
   networkNotFound,
 } from "./network-members.ts";
 import { assertNetworkUnused } from "./network-use.ts";
+import { listOperations } from "./pending-operations.ts";
+import { assertNoForkLeft } from "./settlement.ts";
 
 /** Every node holds all records, so a project without a quota has this limit. */
 const MAX_NETWORKS = 2_048;
@@ -86,72 +86,80 @@ async function add({ records }: NetworkServiceDeps, wanted: NetworkRecord): Prom
   throw new AppError("network_already_exists", `network ${wanted.name} already exists`);
 }
 
-async function readEnvironment(deps: NetworkServiceDeps, key: string, context: CallContext) {
-  const first = await readNetwork(deps, key);
-  const known = findEnvironment(first, listOwn(deps, first.project));
-  for (const one of known) await deps.networkMembers.removeMissing(networkKey(one));
-  const networks = await Promise.all(known.map((one) => readNetwork(deps, networkKey(one))));
+/** All requests for connected networks choose the same record, and so take turns. */
+async function locateEnvironment(
+  deps: NetworkServiceDeps,
+  key: string,
+  context: CallContext,
+): Promise<Environment> {
+  const listConnected = async () => {
+    const first = await readNetwork(deps, key);
+    assertMayUseNetwork(context, first);
+    return findEnvironment(first, listOwn(deps, first.project)).map(networkKey);
+  };
+  const keys = await listConnected();
+  return {
+    name: splitName(key).name,
+    key: keys.toSorted()[0] ?? key,
+    read: async () => readAll(deps, await listConnected(), context),
+  };
+}
+
+async function readAll(deps: NetworkServiceDeps, keys: readonly string[], context: CallContext) {
+  for (const key of keys) await deps.networkMembers.removeMissing(key);
+  const networks = await Promise.all(keys.map((key) => readNetwork(deps, key)));
   for (const network of networks) assertMayUseNetwork(context, network);
   return networks;
 }
 
 async function fork(deps: NetworkServiceDeps, key: string, count: number, context: CallContext) {
-  const { environments, networkMembers, records, random } = deps;
-  const networks = await readEnvironment(deps, key, context);
-  assertFits(deps, splitName(key).project, count * networks.length);
-  return environments.fork(networks, count, async (copies) => {
-    const wanted = Array.from({ length: count }, () => random.uuid().slice(0, 8)).flatMap(
-      (suffix, index) =>
-        networks.map((network) => ({
-          ...network,
-          ...describeNew(deps, context),
-          name: `${network.name.slice(0, 119)}-${suffix}`,
-          // Compose would take a copy with its labels for the original.
-          labels: {},
-          owner: undefined,
-          forked_from: network.name,
-          domain: network.domain ?? network.name,
-          members: network.members.flatMap((member) => {
-            const copy = copies.get(member.sandbox_id)?.[index];
-            return copy === undefined
-              ? []
-              : {
-                  ...copy,
-                  ...pickFields(member, ["address", "interface"]),
-                  ...(member.links && {
-                    // A link may name its target by the id, which the target's copy lacks.
-                    links: member.links.map(({ name, alias }) => ({
-                      name: copies.get(name)?.[index]?.sandbox_id ?? name,
-                      alias,
-                    })),
-                  }),
-                  aliases: (usesNameServer(member) ? listServedNames : listMemberNames)(member),
-                };
-          }),
-        })),
-    );
-    const made: NetworkRecord[] = [];
-    try {
-      for (const network of wanted) made.push(await add(deps, network));
-    } catch (error) {
-      await Promise.allSettled(
-        made.map((one) => records.update("network", networkKey(one), () => null)),
-      );
-      throw error;
-    }
-    await Promise.all(made.map((one) => networkMembers.announce(one)));
-    return made;
+  const environment = await locateEnvironment(deps, key, context);
+  const read = async () => {
+    const networks = await environment.read();
+    assertFits(deps, splitName(key).project, count * networks.length);
+    return networks;
+  };
+  const made = await deps.environments.fork({ ...environment, read }, count, context, (network) =>
+    add(deps, network),
+  );
+  await Promise.all(made.map((one) => deps.networkMembers.announce(one)));
+  return made;
+}
+
+async function deleteUnused(
+  deps: NetworkServiceDeps,
+  before: NetworkRecord,
+  context: CallContext,
+  owner: string | undefined,
+): Promise<void> {
+  const { records, networkMembers, environments } = deps;
+  const key = networkKey(before);
+  // An interrupted operation may have left sandboxes to delete.
+  if (listOperations(before).length > 0)
+    await environments.operations.whenIdle(key, () => Promise.resolve(true));
+  await networkMembers.removeMissing(key);
+  const removable =
+    owner === undefined || before.members.length === 0
+      ? []
+      : (await deps.sandboxRpc.list({ owner, project: before.project })).items;
+  // A single write, so that a refusal disconnects nobody.
+  await records.update("network", key, (network) => {
+    if (network === undefined) return undefined;
+    assertNetworkUnused(network, removable, context);
+    assertNoForkLeft(listOperations(network), network.name);
+    return null;
   });
+  if (removable.length > 0) await networkMembers.announce(before);
 }
 
 export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
   const { records, networkMembers, environments } = deps;
   const creations = new KeyedLock();
   const change = (operation: "pause" | "resume") => async (key: string, context: CallContext) =>
-    environments.change(operation, await readEnvironment(deps, key, context));
+    environments.change(operation, await locateEnvironment(deps, key, context), context);
   return {
-    list: () => [...records.list("network")],
-    get: (key) => readNetwork(deps, key),
+    list: () => [...records.list("network")].map(withoutOperations),
+    get: (key) => readNetwork(deps, key).then(withoutOperations),
     create: (request, context) =>
       creations.run(context.caller?.project ?? "", async () => {
         const { name, subnet, internal = false, labels = {}, owner, ...options } = request;
@@ -169,22 +177,19 @@ export function createNetworkService(deps: NetworkServiceDeps): NetworkService {
           members: [],
         });
       }),
-    async delete(key, context, owner) {
+    async delete(key, context, { disconnect, withSandboxes = false } = {}) {
       const before = await readNetwork(deps, key);
       assertMayUseNetwork(context, before);
-      await networkMembers.removeMissing(key);
-      const removable =
-        owner === undefined || before.members.length === 0
-          ? []
-          : (await deps.sandboxRpc.list({ owner, project: before.project })).items;
-      // A single write, so that a refusal disconnects nobody.
-      await records.update("network", key, (network) => {
-        if (network !== undefined) assertNetworkUnused(network, removable, context);
-        return network && null;
-      });
-      if (removable.length > 0) await networkMembers.announce(before);
+      if (!withSandboxes) return deleteUnused(deps, before, context, disconnect);
+      const read = () => readAll(deps, [key], context);
+      await environments
+        .delete({ name: before.name, key, read }, context)
+        .catch((error: unknown) => {
+          // An earlier deletion has been completed meanwhile.
+          if (!isAppError(error, "network_not_found")) throw error;
+        });
     },
-    join: networkMembers.join,
+    join: (...input) => networkMembers.join(...input).then(withoutOperations),
     leave: networkMembers.leave,
     pause: change("pause"),
     resume: change("resume"),

@@ -73,6 +73,9 @@ export interface RunInput {
   readonly signal?: AbortSignal;
 }
 
+/** A network's fork chooses the ids of the copies. */
+type ForkOrder = ForkSandboxRequest & { readonly ids?: readonly string[] | undefined };
+
 /** Fields that a sandbox takes from its start request as they are. */
 const REQUEST_FIELDS = [
   ...([
@@ -271,7 +274,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
 export async function forkSandbox(
   context: SandboxContext,
   original: Sandbox,
-  request: ForkSandboxRequest,
+  request: ForkOrder,
   signal: AbortSignal,
 ): Promise<ForkedSandbox[]> {
   const { hooks } = context.volumes;
@@ -287,7 +290,7 @@ export async function forkSandbox(
 async function startCopies(
   context: SandboxContext,
   original: Sandbox,
-  request: ForkSandboxRequest & { readonly mounts: readonly SandboxMount[][] },
+  request: ForkOrder & { readonly mounts: readonly SandboxMount[][] },
   signal: AbortSignal,
 ): Promise<ForkedSandbox[]> {
   const { driver, admission, registry } = context;
@@ -298,7 +301,7 @@ async function startCopies(
   assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
   const describe = (index: number): SandboxInfo => ({
     ...withoutFields(info, ...UNCOPIED_FIELDS),
-    ...describeNew(context),
+    ...describeNew(context, request.ids?.[index]),
     // No client is attached to a copy.
     delete_when: info.delete_when && "stopped",
     forked_from: original.id,

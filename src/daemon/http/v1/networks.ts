@@ -9,7 +9,7 @@ import {
   ownerFilterSchema,
 } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
-import { param, route, type Route } from "../kit/route.ts";
+import { flag, param, route, type Route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
@@ -74,16 +74,19 @@ const remove = route(
     path: "/v1/networks/{name}",
     role: "use",
     ...local,
-    summary: "Delete a network that has no sandboxes",
+    summary: "Delete a network that has no sandboxes, or with its sandboxes",
     query: z.strictObject({
       disconnect: ownerFilterSchema.describe(
         "CLIENT or CLIENT:ID: sandboxes of this `owner` whose main command does not run lose the network",
       ),
+      with_sandboxes: flag.optional().describe("first delete its sandboxes, with their disks"),
     }),
     responses: { 204: { description: "deleted" } },
   },
-  ({ services }, c, { query }) =>
-    services.networks.delete(param(c, "name"), callContext(c), query.disconnect).then(done),
+  ({ services }, c, { query: { disconnect, with_sandboxes: withSandboxes } }) =>
+    services.networks
+      .delete(param(c, "name"), callContext(c), { disconnect, withSandboxes })
+      .then(done),
 );
 
 const change = (operation: "pause" | "resume", verb: string) =>
