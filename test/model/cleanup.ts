@@ -15,12 +15,15 @@ import { deleteNetwork } from "./operations/networks.ts";
 import { deleteSandbox, resumeSandbox } from "./operations/sandboxes.ts";
 import { deleteSecret } from "./operations/secrets.ts";
 import { deleteSnapshot } from "./operations/snapshots.ts";
+import { recover } from "./operations/space.ts";
 import { deleteTemplate, toggleProtection } from "./operations/templates.ts";
 import { deleteUpload } from "./operations/uploads.ts";
 import { deleteVolume } from "./operations/volumes.ts";
 import { deleteWebhook } from "./operations/webhooks.ts";
 
 export async function deleteEverything(runner: Runner): Promise<void> {
+  await runner.perform(recover);
+  await runner.cluster.limits.lift();
   const { sandboxes, sources, volumes, uploads, webhooks } = runner.model;
   // The sandbox with a shared volume's disk goes first, because it may be paused.
   const byDisk = Object.values(sandboxes).sort(
@@ -75,8 +78,7 @@ const KEPT: Readonly<Record<string, RegExp>> = {
 const TABLES: readonly LocalTableName[] = ["sandbox", "driver-snapshot", "setting"];
 
 /** Reads a copy of the catalog, because the daemon has the lock of the original. */
-async function readRows(dataDir: string): Promise<string[]> {
-  const dir = `${dataDir}-catalog`;
+async function readRows(dataDir: string, dir: string): Promise<string[]> {
   await rm(dir, { recursive: true, force: true });
   await cp(join(dataDir, "catalog"), dir, { recursive: true });
   const catalog = await openCatalog({ dir, log: recordedLog(), clock: realClock });
@@ -95,10 +97,10 @@ async function readRows(dataDir: string): Promise<string[]> {
 }
 
 /** Lists the files, processes and rows of all nodes, without those that are kept on purpose. */
-export async function readRemains({ daemons, buildBases }: Cluster): Promise<string[]> {
+export async function readRemains({ daemons, dir, buildBases }: Cluster): Promise<string[]> {
   const remains: string[] = [];
   for (const [node, { dataDir }] of daemons) {
-    const found = await readRows(dataDir);
+    const found = await readRows(dataDir, join(dir, "catalog"));
     const entries = await readdir(dataDir, { recursive: true, withFileTypes: true });
     const files = entries
       .filter((entry) => !entry.isDirectory())

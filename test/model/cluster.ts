@@ -3,17 +3,21 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
+import { STORAGE_THRESHOLDS } from "../../src/domain/index.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
 import { type SecretServer, openSecretServer } from "../support/secret-server.ts";
 import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
 import { Client, type Api } from "./client.ts";
 import { awaitAgreement } from "./finding.ts";
+import { LIFTED_QUOTA_BYTES, Limits, makeDisks } from "./limits.ts";
 import { NODES, OPERATOR, PROJECTS } from "./model.ts";
 
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
-/** No sequence reaches this limit, but with a limit every write of a project is accounted for. */
-const MAX_DISK_BYTES = 2 ** 40;
+const { warn, reject, deleteOnly } = STORAGE_THRESHOLDS;
+const FLAGS = [
+  ...["--p2p-listen", "/ip4/127.0.0.1/tcp/0"],
+  ...["--storage-thresholds", [warn, reject, deleteOnly].join()],
+];
 
 interface ClusterView {
   readonly quorum: { available: boolean; changing: boolean; alive: string[] };
@@ -25,14 +29,21 @@ export class Cluster {
   static architecture = HOST_ARCHITECTURE;
   readonly client = new Client();
   readonly daemons = new Map<string, TestDaemon>();
-  /** Has the data folders, the images and the latest backup. */
+  /** Has the images and the latest backup. */
   readonly dir: string;
+  readonly limits: Limits;
   readonly receiver: Receiver;
   readonly secretServer: SecretServer;
   /** Ids and digests of the base images of builds, which the nodes keep for later builds. */
   readonly buildBases: string[] = [];
 
-  private constructor(dir: string, receiver: Receiver, secretServer: SecretServer) {
+  private constructor(
+    dir: string,
+    receiver: Receiver,
+    secretServer: SecretServer,
+    disks: Limits["disks"],
+  ) {
+    this.limits = new Limits(disks, (node) => this.api(node));
     this.secretServer = secretServer;
     this.dir = dir;
     this.receiver = receiver;
@@ -43,6 +54,7 @@ export class Cluster {
       await mkdtemp(join(tmpdir(), "tc-model-")),
       await startReceiver(),
       await openSecretServer(),
+      await makeDisks(),
     );
     await mkdir(cluster.imagesDir);
     const env = {
@@ -55,7 +67,7 @@ export class Cluster {
       cluster.secretServer.authority.certificate,
     );
     for (const node of NODES) {
-      const dataDir = join(cluster.dir, node);
+      const dataDir = join(cluster.limits.disks.get(node)!.path, node);
       // Warm pools on all nodes would take much of the processors.
       const pool = node === NODES[0] ? ["--sandbox-pool-size", "auto"] : [];
       // The other nodes have the host's default, which is one worker on up to 15 cores.
@@ -95,7 +107,7 @@ export class Cluster {
   async addProjects(): Promise<void> {
     for (const name of PROJECTS) {
       const allowed = { image_paths: [this.imagesDir], private_addresses: ["127.0.0.1"] };
-      const body = { name, max_disk_bytes: MAX_DISK_BYTES, ...allowed };
+      const body = { name, max_disk_bytes: LIFTED_QUOTA_BYTES, ...allowed };
       await this.api(NODES[0]).send("POST /v1/projects", { body });
       await this.issueToken(name, NODES[0]);
     }
@@ -147,6 +159,7 @@ export class Cluster {
     await Promise.all(NODES.map((node) => this.powerOff(node)));
     await this.client.close();
     this.receiver.close();
+    await this.limits.remove();
     await rm(this.dir, { recursive: true, force: true });
   }
 }

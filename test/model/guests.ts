@@ -37,7 +37,7 @@ export async function* startProcess(
   for await (const line of createInterface({ input })) yield JSON.parse(line) as ProcessEvent;
 }
 
-const decode = ({ stdout, stderr }: ProcessEvent): string =>
+export const decode = ({ stdout, stderr }: ProcessEvent): string =>
   Buffer.from(stdout ?? stderr ?? "", "base64").toString();
 
 /** @returns the output @throws Finding unless the process ends by `signal`, or else with 0 */

@@ -22,6 +22,7 @@ import {
   type Owned,
   type Tag,
 } from "./model.ts";
+import { estimateUse, MIB } from "./space.ts";
 
 interface Quota {
   readonly limits: Record<string, number | null>;
@@ -221,7 +222,13 @@ function compareQuota({ caller, quota, volumes }: Lists, model: Model): string[]
     [`"${part} count for the disk"`]: [disk[part] !== 0, disk[part] === 0 ? mustBe : mayBe],
   });
   const isPaused = ({ status }: { status: string }) => status === "PAUSED";
+  const bounds = Object.entries(estimateUse(model, caller)).map(([part, { least, most }]) => {
+    const mib = (disk[part] ?? 0) / MIB;
+    const expected = least <= mib && mib <= most ? mib : `${least} to ${most}`;
+    return [`"MiB of ${part}"`, [mib, expected]] as const;
+  });
   return compareFields("quota", {
+    ...Object.fromEntries(bounds),
     max_sandboxes: [limits["max_sandboxes"] ?? undefined, model.projects[caller]?.maxSandboxes],
     max_memory_mib: [limits["max_memory_mib"] ?? undefined, model.projects[caller]?.maxMemoryMib],
     sandboxes: [used["sandboxes"], running.length],

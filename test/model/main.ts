@@ -10,6 +10,7 @@ import { hideExtraCertificates } from "../support/npm.ts";
 import { Cluster } from "./cluster.ts";
 import type { Finding } from "./finding.ts";
 import { StepGenerator } from "./generator.ts";
+import { createCounts, EFFECTS } from "./limits.ts";
 import { GROUPS, MODELLED_ROUTES } from "./operations/all.ts";
 import { runSequence, type RecordedStep } from "./sequence.ts";
 import { shorten } from "./shorten.ts";
@@ -22,6 +23,7 @@ const USAGE = `npm run test:model -- [options]: random operations on three daemo
   --steps N      the length of a sequence (default: 300)
   --only A,B     only the operations of these files, such as starts,sandboxes,volumes
   --platform P   amd64 or arm64: the guests, which are emulated if the host differs
+  --reach N      fail without N refusals, stopped guests and recoveries for disks and for quotas
   --shorten N    begin attempts to shorten a failed sequence for N minutes (default: 10)
   --replay FILE  run the steps that a failed run has stored`;
 
@@ -34,6 +36,7 @@ function readOptions() {
         seed: text(randomInt(1_000_000)),
         steps: text(300),
         shorten: text(10),
+        reach: text(0),
         only: { type: "string", default: Object.keys(GROUPS).join() },
         sequences: { type: "string" },
         replay: { type: "string" },
@@ -58,6 +61,7 @@ function readOptions() {
       length: read("steps", 1),
       operations: values.only.split(",").flatMap(findGroup),
       shortenMinutes: read("shorten", 0),
+      leastEffects: read("reach", 0),
       stored: values.replay === undefined ? undefined : readSteps(values.replay),
     };
   } catch (error) {
@@ -115,6 +119,8 @@ async function report(finding: Finding, failed: readonly RecordedStep[]): Promis
 
 const hasTime = startTimer(options.minutes);
 const missed = new Set(MODELLED_ROUTES);
+const total = createCounts();
+const LIMITS = ["disk", "quota"] as const;
 let passed = 0;
 const continues = () => (options.sequences === undefined ? hasTime() : passed < options.sequences);
 do {
@@ -122,13 +128,16 @@ do {
   const generator = new StepGenerator(seed, options.operations);
   const name = options.stored ? "replay" : `sequence-${seed}`;
   console.log(`${name}: its history goes to ${join(dir, name)}`);
-  const { steps, reached, finding } = await (options.stored
+  const { steps, reached, counts, finding } = await (options.stored
     ? replay(options.stored, name)
     : runSequence(
         (model, index) =>
           index < options.length && continues() ? generator.next(model) : undefined,
         join(dir, name),
       ));
+  for (const limit of LIMITS) {
+    for (const effect of EFFECTS) total[limit][effect] += counts[limit][effect];
+  }
   if (finding !== undefined) {
     await report(finding, steps);
     console.log(`model: ${passed} passed, 1 failed`);
@@ -143,5 +152,17 @@ do {
 const count = MODELLED_ROUTES.length;
 console.log(`${count - missed.size} of the model's ${count} routes have succeeded`);
 if (missed.size > 0 && missed.size < count / 4) console.log(`missed: ${[...missed].join(", ")}`);
+for (const limit of LIMITS) {
+  console.log(
+    `${limit}: ${EFFECTS.map((effect) => `${total[limit][effect]} ${effect}`).join(", ")}`,
+  );
+}
+const isMissed = (limit: (typeof LIMITS)[number]) =>
+  EFFECTS.some((effect) => effect !== "waits" && total[limit][effect] < options.leastEffects);
+if (LIMITS.some(isMissed)) {
+  console.log(`FAILED: each limit needs ${options.leastEffects} refusals, stops and recoveries`);
+  console.log(`model: ${passed} passed, 1 failed`);
+  process.exit(1);
+}
 console.log(`model: ${passed} passed, 0 failed`);
 process.exit(0);

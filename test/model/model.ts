@@ -33,7 +33,21 @@ export interface Container {
   readonly logBytes: number;
 }
 
-export interface GuestState {
+export interface LargeFile {
+  readonly name: string;
+  /** What the guest has synced. A stopped writer may have written more. */
+  readonly mib: number;
+  readonly unconfirmedMib?: number;
+  /** A deleted file may still take space. A file is unknown until its folder is read again. */
+  readonly state: "present" | "deleted" | "unknown";
+}
+
+/** A disk or a volume, or a snapshot of one. */
+export interface Holder {
+  largeFiles?: readonly LargeFile[];
+}
+
+export interface GuestState extends Holder {
   /** After a commit, or a start from a snapshot without memory, the container may not run. */
   container?: Container | "unknown";
   memory: Checksums;
@@ -64,6 +78,10 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   deniedNetwork?: string;
   /** It has an HTTP rule that names the secret of its project, and perhaps a denial before that. */
   usesSecret?: "allowed" | "denied";
+  /** Its latest pause has saved no memory. */
+  isWithoutMemory?: boolean;
+  /** The size of the deleted files whose space has come back. Its checkpoint may have them. */
+  freedMib?: number;
   /** In the private network of its project. */
   address?: string;
 }
@@ -90,13 +108,13 @@ export interface Source extends Owned, GuestState, StartDefaults {
 }
 
 /** The key and the id are the name with its project. */
-export interface Volume extends Owned {
+export interface Volume extends Owned, Holder {
   name: string;
   node: string;
   bytes: number;
   copies: number;
   content: Checksums;
-  snapshots: Record<string, { content: Checksums; bytes: number }>;
+  snapshots: Record<string, Holder & { content: Checksums; bytes: number }>;
 }
 
 export interface Tag extends Owned {
@@ -158,12 +176,19 @@ export function remove(table: Record<string, unknown>, key: string): void {
   Reflect.deleteProperty(table, key);
 }
 
-export const copyGuestState = ({ memory, disk, memoryMib, container }: GuestState): GuestState => ({
-  container,
-  memory: [...memory],
-  disk: [...disk],
-  memoryMib,
+export const copyGuestState = (guest: GuestState): GuestState => ({
+  container: guest.container,
+  memory: [...guest.memory],
+  disk: [...guest.disk],
+  memoryMib: guest.memoryMib,
+  largeFiles: guest.largeFiles,
 });
+
+export const listHolders = ({ sandboxes, sources, volumes }: Model): Holder[] => [
+  ...Object.values(sandboxes),
+  ...Object.values(sources),
+  ...Object.values(volumes).flatMap((volume) => [volume, ...Object.values(volume.snapshots)]),
+];
 
 export const isVisible = (caller: string, object: Owned & { isShared?: boolean }): boolean =>
   caller === OPERATOR || caller === object.project || object.isShared === true;

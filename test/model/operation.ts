@@ -4,6 +4,7 @@ import type { Dice } from "../support/dice.ts";
 import type { Api, RequestParts } from "./client.ts";
 import type { Cluster } from "./cluster.ts";
 import { isVisible, OPERATOR, OWNERS, type Model, type Objects, type Tables } from "./model.ts";
+import type { Need } from "./space.ts";
 
 export interface Context {
   readonly model: Model;
@@ -31,6 +32,9 @@ export interface Action<Result = unknown> {
   /** Keys of other objects that the action changes, or only needs. */
   readonly changes?: readonly (string | undefined)[];
   readonly uses?: readonly (string | undefined)[];
+  readonly need?: Need;
+  /** While the need may not be met: reads what the cluster was free to decide for that reason. */
+  readonly follow?: (api: Api, model: Model) => Promise<void>;
   send(api: Api, cluster: Cluster): Promise<Result>;
   refusals(model: Model): Refusals;
   apply(model: Model, result: Result): void;
@@ -41,7 +45,16 @@ export interface Runner {
   readonly cluster: Cluster;
   /** Each action replaces the model, so keep no part of it across `perform`. */
   readonly model: Model;
+  /** If space or quota is refused, it lifts the limits and repeats the operation. */
   perform(operation: Operation, subject?: string): Promise<void>;
+  /** Like `perform`, but the operation may be refused, or may not apply to the subject. */
+  attempt(operation: Operation, subject: string): Promise<void>;
+  /** If the work gets a refusal that its need justifies, it lifts the limits and repeats it. */
+  withRoom<T>(need: Need, work: () => Promise<T>): Promise<T>;
+  /** Like `awaitAgreement`, for work in the background that may wait until the limits are lifted. */
+  awaitWithRoom(need: Need, kind: string, compare: () => Promise<string[]>): Promise<void>;
+  /** Reports whether a limit may keep work from its need. */
+  isShort(need: Need): boolean;
   check(): Promise<void>;
 }
 
@@ -76,7 +89,8 @@ export const isSdkRoute = (route: string): boolean => /^\w+ \/(e2b|cubeapi)\//.t
 export const sdkRoutes = (method: string, path: string): string[] =>
   ["/e2b", "/cubeapi"].map((base) => `${method} ${base}${path}`);
 
-interface ObjectAction<Item, Result> extends RequestParts, Pick<Action, "changes" | "uses"> {
+interface ObjectAction<Item, Result>
+  extends RequestParts, Pick<Action, "changes" | "uses" | "need" | "follow"> {
   readonly detail?: string;
   /** By default the route is sent with `params`, which default to the object's id. */
   send?(api: Api, cluster: Cluster): Promise<Result>;
@@ -131,6 +145,8 @@ export const operationsOn =
         detail: action.detail ?? JSON.stringify(action.body),
         changes: [...(action.changes ?? []), held?.volume],
         uses: [...(action.uses ?? []), held?.source],
+        need: action.need,
+        follow: action.follow,
         send: (api, cluster) =>
           action.send?.(api, cluster) ?? api.send<Result>(route, { params: [id], ...action }),
         refusals(now) {

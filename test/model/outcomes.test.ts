@@ -4,6 +4,8 @@ import { createModel } from "./model.ts";
 import type { Action } from "./operation.ts";
 import { explainOutcomes, type Outcome } from "./outcomes.ts";
 
+const ROOMY = { totalMib: 2_000, freeMib: { a: 1_000, b: 1_000, c: 1_000 }, quotaMib: {} };
+
 function create(name: string, code?: string): Outcome {
   const action: Action = {
     caller: "",
@@ -15,7 +17,7 @@ function create(name: string, code?: string): Outcome {
   const error = code === undefined ? undefined : new RequestError("POST", code, "refused");
   return { name: `create ${name}`, action, error };
 }
-const explain = (...outcomes: Outcome[]) => explainOutcomes(createModel(), outcomes);
+const explain = (...outcomes: Outcome[]) => explainOutcomes(createModel(), outcomes, ROOMY);
 
 it("accepts only the response that the model predicts", () => {
   expect(explain(create("new"))).toMatchObject([{ projects: { new: {} } }]);

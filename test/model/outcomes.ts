@@ -1,8 +1,9 @@
 /** Decides whether the responses to one or two simultaneous actions fit the model. */
 import type { RequestError } from "./client.ts";
 import { Finding } from "./finding.ts";
-import type { Checksums, Model } from "./model.ts";
+import type { Checksums, Holder, LargeFile, Model } from "./model.ts";
 import type { Action } from "./operation.ts";
+import { findLimit, mustRefuse, objectToRefusal, type Room } from "./space.ts";
 
 export interface Outcome {
   readonly name: string;
@@ -52,15 +53,27 @@ const areOneDeletion = (one: Outcome, other: Outcome): boolean =>
   one.action.subject === other.action.subject &&
   one.action.caller === other.action.caller;
 
-function applyInOrder(before: Model, outcomes: readonly Outcome[], mayConflict: boolean) {
+function applyInOrder(
+  before: Model,
+  outcomes: readonly Outcome[],
+  mayConflict: boolean,
+  room: Room,
+) {
   const alsoAllowed = mayConflict ? BUSY_CODES : [];
   const model = structuredClone(before);
+  const neededMib = outcomes.reduce((sum, { action }) => sum + (action.need?.mib ?? 0), 0);
   for (const { name, action, result, error } of outcomes) {
+    const { need } = action;
     const refusals = listRefusals(action, model);
-    // The change is made, but the other action has interrupted its copy to another node.
-    const isDone = error === undefined || (mayConflict && error.code === "not_durable");
+    const lacksRoom = error !== undefined && findLimit(error.message) !== undefined;
+    const besideMib = neededMib - (need?.mib ?? 0);
+    const objection = lacksRoom && objectToRefusal(error, need, model, room, besideMib);
+    if (objection) return new Finding(`refusal of "${name}"`, `${objection}, but ${error.message}`);
+    // The change is made, but the other action or a limit has prevented its copy to another node.
+    const isDone = !error || ((mayConflict || lacksRoom) && error.code === "not_durable");
+    if (mustRefuse(need, model, room)) refusals.push("quota_exceeded");
     if (isDone && refusals.length === 0) action.apply(model, result);
-    else if (error === undefined || ![...refusals, ...alsoAllowed].includes(error.code)) {
+    else if (!error || !(lacksRoom || [...refusals, ...alsoAllowed].includes(error.code))) {
       const expected = `expected ${refusals.join(" or ") || "a success"}`;
       const detail = `${expected}, got ${error?.message ?? "a success"}`;
       return new Finding(`response to "${name}"`, detail);
@@ -73,12 +86,12 @@ function applyInOrder(before: Model, outcomes: readonly Outcome[], mayConflict: 
  * Returns the model after each order of the actions that explains their responses.
  * @throws Finding if no order does
  */
-export function explainOutcomes(before: Model, outcomes: readonly Outcome[]): Model[] {
+export function explainOutcomes(before: Model, outcomes: readonly Outcome[], room: Room): Model[] {
   const [first, second] = outcomes;
   const orders = second === undefined ? [outcomes] : [outcomes, outcomes.toReversed()];
   if (first && second && areOneDeletion(first, second)) orders.push([first]);
   const mayConflict = !!first && !!second && areRelated(first.action, second.action);
-  const results = orders.map((order) => applyInOrder(before, order, mayConflict));
+  const results = orders.map((order) => applyInOrder(before, order, mayConflict, room));
   const findings = results.filter((result) => result instanceof Finding);
   if (findings.length < orders.length) {
     return results.filter((result): result is Model => !(result instanceof Finding));
@@ -91,19 +104,33 @@ const unite = (one: Checksums, other: Checksums = []): Checksums => [
   ...new Set([...one, ...other]),
 ];
 
+function uniteFiles(holder: Holder, other: Holder = holder): void {
+  const all = [...(holder.largeFiles ?? []), ...(other.largeFiles ?? [])];
+  const isInBoth = ({ name, state }: LargeFile) =>
+    all.filter((file) => file.name === name && file.state === state).length === 2;
+  const united = all.map((file): LargeFile =>
+    isInBoth(file) ? file : { ...file, state: "unknown" },
+  );
+  if (all.length > 0)
+    holder.largeFiles = [...new Map(united.map((file) => [file.name, file])).values()];
+}
+
 /** Lets `model` also accept the file contents of `other`, which no list can tell from `model`. */
 export function acceptContents(model: Model, other: Model): Model {
   for (const table of ["sandboxes", "sources"] as const) {
     for (const guest of Object.values<Model[typeof table][string]>(model[table])) {
       guest.memory = unite(guest.memory, other[table][guest.key]?.memory);
       guest.disk = unite(guest.disk, other[table][guest.key]?.disk);
+      uniteFiles(guest, other[table][guest.key]);
     }
   }
   for (const volume of Object.values(model.volumes)) {
     const { content, snapshots } = other.volumes[volume.key] ?? {};
     volume.content = unite(volume.content, content);
+    uniteFiles(volume, other.volumes[volume.key]);
     for (const [name, snapshot] of Object.entries(volume.snapshots)) {
       snapshot.content = unite(snapshot.content, snapshots?.[name]?.content);
+      uniteFiles(snapshot, snapshots?.[name]);
     }
   }
   return model;

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { Cluster } from "./cluster.ts";
 import { Finding } from "./finding.ts";
 import { deleteEverything, readRemains, awaitNoRemains } from "./cleanup.ts";
+import type { Counts } from "./limits.ts";
 import type { Model } from "./model.ts";
 import { createFirstTemplate } from "./operations/template-builds.ts";
 import { listChanged, listInvolved } from "./outcomes.ts";
@@ -20,6 +21,7 @@ export interface RecordedStep extends Step {
 export interface SequenceResult {
   readonly steps: readonly RecordedStep[];
   readonly reached: ReadonlySet<string>;
+  readonly counts: Counts;
   readonly finding?: Finding;
 }
 
@@ -48,7 +50,11 @@ export async function runSequence(
     appendFileSync(join(dir, "history.log"), `${new Date().toISOString()} ${line}\n`);
   const cluster = await Cluster.create();
   const runner = new StepRunner(cluster, log);
-  const result = { steps: [] as RecordedStep[], reached: cluster.client.reached };
+  const result = {
+    steps: [] as RecordedStep[],
+    reached: cluster.client.reached,
+    counts: cluster.limits.counts,
+  };
   const close = async () => {
     for (const [node, { output }] of cluster.daemons) {
       writeFileSync(join(dir, `${node}.log`), output);
@@ -80,6 +86,7 @@ export async function runSequence(
     const stack = error instanceof Error ? error.stack : undefined;
     const finding = error instanceof Finding ? error : new Finding("error", String(stack ?? error));
     log(finding.message);
+    log(`room: ${JSON.stringify(cluster.limits.room)}`);
     writeFileSync(join(dir, "model.json"), JSON.stringify(runner.model, null, 2));
     return { ...result, finding };
   } finally {

@@ -6,8 +6,20 @@ import type { Cluster } from "./cluster.ts";
 import { checkContainer } from "./containers.ts";
 import { awaitAgreement, Finding } from "./finding.ts";
 import { checkContents, startLoad } from "./guests.ts";
+import { checkLargeFiles, listPlaces } from "./large-files.ts";
 import { compareLists, readLists } from "./lists.ts";
-import { createModel, fallsAsleep, isRunning, NODES, OPERATOR, PROJECTS } from "./model.ts";
+import {
+  createModel,
+  fallsAsleep,
+  findVolumeUser,
+  isRunning,
+  listUsing,
+  SHARED_VOLUME,
+  type Model,
+  NODES,
+  OPERATOR,
+  PROJECTS,
+} from "./model.ts";
 import { checkNetworks } from "./networks.ts";
 import type { Action, Operation, Runner } from "./operation.ts";
 import {
@@ -19,11 +31,22 @@ import {
   type Outcome,
 } from "./outcomes.ts";
 import { checkSecrets } from "./secrets.ts";
+import { findLimit, listShortages, needs, objectToRefusal, type Need } from "./space.ts";
 import { describeCall, isAction, planCall, type Planned, type Step } from "./steps.ts";
 
 const PROGRAMMING_ERROR = /^.*a programming error.*$/m;
 /** The load of an emulated guest takes a whole core. */
 const MAX_LOADS = 2;
+/** How long work in the background meets the limits, before they are lifted for it. */
+const PATIENCE_MS = 5_000;
+/** Differences that remain while a replica or a checkpoint waits for space. */
+const AWAITS_COPY =
+  /nodes without a replica|template or snapshot .*: (copies|status is \["PARTIALLY)|"checkpoints count for the disk" is false/;
+
+const listCopyNeeds = (model: Model): Need[] => [
+  ...Object.values(model.sources).map((source) => needs.template(undefined, source)),
+  ...Object.values(model.sandboxes).flatMap((one) => (one.isDurable ? needs.save(one, model) : [])),
+];
 
 export class StepRunner implements Runner {
   readonly cluster: Cluster;
@@ -38,7 +61,9 @@ export class StepRunner implements Runner {
     this.#log = log;
   }
 
-  async run(calls: readonly Planned[], step: Omit<Step, "calls">): Promise<void> {
+  async run(calls: readonly Planned[], step: Omit<Step, "calls">): Promise<Outcome[]> {
+    const { limits } = this.cluster;
+    limits.beginStep();
     for (const { plan, node } of calls) {
       if (!("run" in plan)) continue;
       // A procedure may wait for sandboxes to fall asleep, which a load would prevent.
@@ -59,15 +84,88 @@ export class StepRunner implements Runner {
     const outcomes = await this.#withLoad(step.hasLoad ? changed : [], sendAll);
     if (step.kill !== undefined) await this.#followTakeovers(step.kill, changed);
     const isDisturbed = step.kill !== undefined || calls.length > 1;
-    await this.check(explainOutcomes(this.model, outcomes), changed, isDisturbed);
+    const models = explainOutcomes(this.model, outcomes, limits.room);
+    for (const { action, error } of outcomes) {
+      const limit = findLimit(error?.message ?? "");
+      if (limit !== undefined) limits.counts[limit].refusals++;
+      if (action.need === undefined || !this.isShort(action.need)) continue;
+      for (const model of models) await action.follow?.(this.cluster.api(NODES[0]), model);
+    }
+    await this.check(models, changed, isDisturbed);
+    return outcomes;
   }
 
-  async perform({ name, routes: [route = ""] }: Operation, subject?: string): Promise<void> {
+  async perform(operation: Operation, subject?: string): Promise<void> {
+    const outcomes = await this.#runByOwner(operation, subject);
+    if (outcomes === undefined) throw new Error(`"${operation.name}" does not apply to ${subject}`);
+    if (!outcomes.some(({ error }) => findLimit(error?.message ?? ""))) return;
+    await this.#lift();
+    const [{ error } = {}] = (await this.#runByOwner(operation, subject)) ?? [];
+    if (error !== undefined && findLimit(error.message)) throw error;
+  }
+
+  async attempt(operation: Operation, subject: string): Promise<void> {
+    await this.#runByOwner(operation, subject);
+  }
+
+  isShort(need: Need): boolean {
+    return listShortages(need, this.model, this.cluster.limits.room).length > 0;
+  }
+
+  async withRoom<T>(need: Need, work: () => Promise<T>): Promise<T> {
+    const { limits } = this.cluster;
+    try {
+      return await work();
+    } catch (error) {
+      const limit = isRequestError(error) && findLimit(error.message);
+      if (!limit) throw error;
+      this.#log(`  ${error.message}`);
+      const objection = objectToRefusal(error, need, this.model, limits.room);
+      if (objection) throw new Finding("refusal", `${objection}, but ${error.message}`);
+      limits.counts[limit].refusals++;
+      await this.#lift();
+      return work();
+    }
+  }
+
+  awaitWithRoom(need: Need, kind: string, compare: () => Promise<string[]>): Promise<void> {
+    return this.#awaitWithRoom(() => [need], kind, compare);
+  }
+
+  /** @param listNeeds says what the work that would end these differences needs */
+  async #awaitWithRoom(
+    listNeeds: (differences: readonly string[]) => Need[],
+    kind: string,
+    compare: () => Promise<string[]>,
+  ): Promise<void> {
+    const { limits } = this.cluster;
+    let liftAtMs = performance.now() + PATIENCE_MS;
+    await awaitAgreement(kind, async () => {
+      const differences = await compare();
+      if (differences.length === 0 || performance.now() < liftAtMs) return differences;
+      const [limit] = listNeeds(differences).flatMap((need) =>
+        listShortages(need, this.model, limits.room),
+      );
+      if (limit === undefined) return differences;
+      this.#log(`  waits for ${limit}: ${differences[0]?.slice(0, 300)}`);
+      limits.counts[limit].waits++;
+      liftAtMs = Infinity;
+      await this.#lift();
+      return differences;
+    });
+  }
+
+  #lift(): Promise<void> {
+    this.#log("  lift the limits");
+    return this.cluster.limits.lift();
+  }
+
+  async #runByOwner({ name, routes: [route = ""] }: Operation, subject?: string) {
     const call = { operation: name, route, subject, seed: this.#dice.below(2 ** 32) };
     const planned = planCall(this.model, call, true);
-    if (planned === undefined) throw new Error(`"${name}" does not apply to ${subject}`);
+    if (planned === undefined) return undefined;
     this.#log(`  ${describeCall(planned)}`);
-    await this.run([planned], { hasLoad: false, delayMs: 0 });
+    return this.run([planned], { hasLoad: false, delayMs: 0 });
   }
 
   /**
@@ -84,7 +182,9 @@ export class StepRunner implements Runner {
       ...NODES.map((node) => ({ node, caller: OPERATOR })),
       ...PROJECTS.map((caller) => ({ node: this.#dice.pick(NODES), caller })),
     ];
-    await awaitAgreement("lists", async () => {
+    const listNeeds = (differences: readonly string[]) =>
+      differences.every((text) => AWAITS_COPY.test(text)) ? models.flatMap(listCopyNeeds) : [];
+    await this.#awaitWithRoom(listNeeds, "lists", async () => {
       const lists = await Promise.all(
         views.map(({ node, caller }) => readLists(this.cluster.api(node, caller), caller)),
       );
@@ -97,11 +197,16 @@ export class StepRunner implements Runner {
       if (matching.length > 0) this.model = matching.reduce(acceptContents);
       return differences.sort((one, other) => one.length - other.length)[0] ?? [];
     });
+    // A volume's users wait for its temporary guest, which may need a boot.
+    const isUnheld = !findVolumeUser(this.model, SHARED_VOLUME);
+    const awaitsGuest = isUnheld && listUsing(this.model, SHARED_VOLUME).length > 0;
+    if (awaitsGuest && this.isShort(needs.template(undefined))) await this.#lift();
     const reads = Object.values(this.model.sandboxes)
       .filter((one) => isRunning(one) && (!fallsAsleep(one) || changed.includes(one.key)))
       .map(async (one) => {
         const api = this.#anyApi(one.project);
         await checkContents(api, one, this.model);
+        for (const place of listPlaces(one, this.model)) await checkLargeFiles(api, one, place);
         await checkContainer(api, one, isDisturbed);
       });
     await Promise.all(reads);

@@ -1,5 +1,6 @@
 /** A file system of a few MiB on a loop device, for a daemon that is to run out of disk space. */
 import { execFileSync, spawnSync } from "node:child_process";
+import { statSync, truncateSync } from "node:fs";
 import { mkdir, mkdtemp, open, rm, statfs, truncate } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -46,6 +47,17 @@ export class SmallDisk {
     } finally {
       await file.close();
     }
+  }
+
+  get fillerBytes(): number {
+    return statSync(join(this.path, "filler"), { throwIfNoEntry: false })?.size ?? 0;
+  }
+
+  /** Changes the size of the file that fills the disk, without freeing its space in between. */
+  resizeFiller(bytes: number): void {
+    const path = join(this.path, "filler");
+    if (bytes > this.fillerBytes) run("fallocate", "-l", `${bytes}`, path);
+    else if (bytes < this.fillerBytes) truncateSync(path, bytes);
   }
 
   async free(): Promise<void> {

@@ -10,6 +10,7 @@ import { PROJECT_OPERATIONS } from "./projects.ts";
 import { SANDBOX_OPERATIONS } from "./sandboxes.ts";
 import { SECRET_OPERATIONS } from "./secrets.ts";
 import { SNAPSHOT_OPERATIONS } from "./snapshots.ts";
+import { SPACE_OPERATIONS } from "./space.ts";
 import { START_OPERATIONS } from "./starts.ts";
 import { TAG_OPERATIONS } from "./tags.ts";
 import { BUILD_OPERATIONS } from "./template-builds.ts";
@@ -30,6 +31,7 @@ export const GROUPS: Readonly<Record<string, readonly Operation[]>> = {
   sandboxes: SANDBOX_OPERATIONS,
   secrets: SECRET_OPERATIONS,
   snapshots: SNAPSHOT_OPERATIONS,
+  space: SPACE_OPERATIONS,
   starts: START_OPERATIONS,
   tags: TAG_OPERATIONS,
   "template-builds": BUILD_OPERATIONS,

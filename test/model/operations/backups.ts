@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { awaitAgreement, Finding } from "../finding.ts";
 import { NODES } from "../model.ts";
 import type { Operation, Runner } from "../operation.ts";
+import { needs } from "../space.ts";
 
 const BACKUP = "POST /v1/backup";
 const RESTORE = "POST /v1/restore";
@@ -15,8 +16,13 @@ function copySecretKeys(fromDir: string, toDir: string): void {
   if (existsSync(from)) cpSync(from, join(toDir, "secret-keys"), { recursive: true, force: false });
 }
 
-export async function backUp({ cluster, model }: Runner, node: string): Promise<void> {
-  const bytes = await cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" } });
+export async function backUp(runner: Runner, node: string): Promise<void> {
+  const { cluster, model } = runner;
+  // Each disk is written to one temporary file.
+  const need = needs.all(Object.values(model.sources).map((one) => needs.template(undefined, one)));
+  const bytes = await runner.withRoom(need, () =>
+    cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" } }),
+  );
   await writeFile(join(cluster.dir, "backup"), bytes);
   for (const { dataDir } of cluster.daemons.values()) copySecretKeys(dataDir, cluster.dir);
   const { sources, tags, webhooks, networks, secrets } = model;
@@ -29,6 +35,7 @@ export async function restore(
   node: string,
   given?: Buffer,
 ): Promise<void> {
+  await cluster.limits.lift();
   const api = cluster.api(node);
   const body = given ?? (await readFile(join(cluster.dir, "backup")));
   copySecretKeys(cluster.dir, cluster.daemon(node).dataDir);
@@ -73,6 +80,7 @@ export const BACKUP_OPERATIONS: Operation[] = [
     plan: ({ node }) => ({
       async run(runner) {
         const { cluster, model } = runner;
+        await cluster.limits.lift();
         await backUp(runner, node);
         // Later restores use the backup without volumes.
         const query = { files: "irreplaceable", volumes: "true" };

@@ -10,6 +10,7 @@ import {
   type Sandbox,
 } from "../model.ts";
 import { chooseObject, type Operation } from "../operation.ts";
+import { needs } from "../space.ts";
 
 function mayBoot(sandbox: Sandbox, model: Model): boolean {
   const { status, project, memoryMib, volume } = sandbox;
@@ -31,15 +32,14 @@ const lease: Operation = {
     if (sandbox === undefined) return undefined;
     return {
       subject: sandbox.key,
-      async run({ cluster }) {
-        const api = cluster.api(node, sandbox.project);
-        const body = new PassThrough();
-        // The request's head leaves with the first byte.
-        body.write("\n");
-        const response = await api.open(route, {
-          params: [sandbox.id],
-          body,
-          type: "application/octet-stream",
+      async run(runner) {
+        const api = runner.cluster.api(node, sandbox.project);
+        const { body, response } = await runner.withRoom(needs.start(sandbox, model), async () => {
+          const body = new PassThrough();
+          // The request's head leaves with the first byte.
+          body.write("\n");
+          const parts = { params: [sandbox.id], body, type: "application/octet-stream" };
+          return { body, response: await api.open(route, parts) };
         });
         await checkContents(api, sandbox, model).finally(() => body.end());
         await response.text();

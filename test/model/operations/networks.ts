@@ -15,6 +15,7 @@ import {
 } from "../model.ts";
 import { NETWORK, awaitPing, listMembers, toAlias } from "../networks.ts";
 import { type Operation, changeNothing, onSandbox } from "../operation.ts";
+import { needs } from "../space.ts";
 
 const CREATE = "POST /v1/networks";
 const DELETE = "DELETE /v1/networks/{name}";
@@ -44,7 +45,11 @@ const onNetwork = (
     if (project === undefined) return undefined;
     return {
       subject: project,
-      run: (runner) => work(runner.cluster.api(node, project), runner.model, project, route),
+      run: (runner) =>
+        runner.withRoom(
+          needs.all(listMembers(model, project).map((one) => needs.save(one, model))),
+          () => work(runner.cluster.api(node, project), runner.model, project, route),
+        ),
     };
   },
 });

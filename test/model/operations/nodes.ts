@@ -1,9 +1,11 @@
 /** What happens to one node: a killed daemon, a reboot, maintenance, and the loss of its disk. */
 import type { NodeContents, SandboxInfo, VolumeInfo } from "../../../src/domain/index.ts";
+import { waitFor } from "../../support/daemon.ts";
 import { shutDown } from "../../support/host.ts";
-import { expectRefusal } from "../client.ts";
+import { expectRefusal, RequestError } from "../client.ts";
 import { awaitAgreement, Finding } from "../finding.ts";
 import {
+  EMPTY,
   fallsAsleep,
   findVolumeUser,
   isRunning,
@@ -17,10 +19,12 @@ import {
   type Volume,
 } from "../model.ts";
 import type { Operation, Runner } from "../operation.ts";
+import { findLimit, needs } from "../space.ts";
 import { backUp, restore } from "./backups.ts";
 import {
   awaitSandbox,
   awaitSleep,
+  compareSandbox,
   deleteSandbox,
   pauseSandbox,
   resumeSandbox,
@@ -28,6 +32,7 @@ import {
 import { toHash } from "./uploads.ts";
 import { copyVolume } from "./volumes.ts";
 
+const MAX_DRAIN_MS = 240_000;
 const DRAIN = "POST /v1/nodes/{id}/drain";
 const REMOVE = "DELETE /v1/nodes/{id}";
 const LEAVE = "POST /v1/cluster/leave";
@@ -56,9 +61,9 @@ const listOn = <Item extends Sandbox | Volume>(table: Record<string, Item>, node
   Object.values(table).filter((object) => object.node === node);
 
 /** A sleeping sandbox survives its host, so the model has to know whether it sleeps. */
-async function awaitSleepers({ cluster, model }: Runner, node: string): Promise<void> {
-  for (const sandbox of listOn(model.sandboxes, node).filter(fallsAsleep)) {
-    await awaitSleep(cluster.api(node), sandbox);
+async function awaitSleepers(runner: Runner, node: string): Promise<void> {
+  for (const sandbox of listOn(runner.model.sandboxes, node).filter(fallsAsleep)) {
+    await awaitSleep(runner, node, sandbox);
   }
 }
 
@@ -71,11 +76,41 @@ const cutPower: Work = async (runner, node) => {
     if (sandbox.restarts) sandbox.status = "RUNNING";
   }
   await runner.cluster.restart(node);
+  await awaitRestarts(runner, node);
 };
 
-const reboot: Work = async ({ cluster }, node) => {
+/** A restart policy boots a guest, which may have to wait for space. */
+async function awaitRestarts(runner: Runner, node: string): Promise<void> {
+  const api = runner.cluster.api(node);
+  for (const sandbox of listOn(runner.model.sandboxes, node)) {
+    if (!sandbox.restarts || !isRunning(sandbox)) continue;
+    const runs = compareSandbox(api, sandbox, ({ status }) => status === "RUNNING");
+    await runner.awaitWithRoom(needs.start(sandbox, runner.model), "restart", runs);
+  }
+}
+
+/** Without space or quota for its memory, a sandbox keeps only its disk, and says so. */
+const reboot: Work = async (runner, node) => {
+  const { cluster, model } = runner;
+  const api = cluster.api(node);
+  const running = listOn(model.sandboxes, node).filter(isRunning);
+  const saves = needs.all(running.map((one) => needs.save(one, model)));
   await shutDown(cluster.daemon(node));
   await cluster.restart(node);
+  for (const sandbox of running) {
+    if (!runner.isShort({ ...saves, nodes: [node], project: sandbox.project })) continue;
+    if (sandbox.restarts) {
+      sandbox.memory = [...sandbox.memory, EMPTY];
+      continue;
+    }
+    await awaitSandbox(api, sandbox, "reboot", (one) => one.shutdown_pause === undefined);
+    const listed = await api.get<SandboxInfo>("/v1/sandboxes/{id}", sandbox.id);
+    const limit = findLimit(listed.restart_error ?? "");
+    if (limit === undefined) continue;
+    Object.assign(sandbox, { status: "PAUSED", memory: [EMPTY], isWithoutMemory: true });
+    cluster.limits.counts[limit].refusals++;
+  }
+  await awaitRestarts(runner, node);
 };
 
 /** Waits until the node's sandboxes and volumes are on other nodes, which the cluster chooses. */
@@ -111,13 +146,22 @@ const emptyNode: Work = async (runner, node, member) => {
     .flatMap((key) => listNeeding(model, key))
     .filter((sandbox) => sandbox.node === node);
   const api = runner.cluster.api(member);
-  await api.send(DRAIN, { params: [node], body: { move: true } });
-  await followObjects(runner, node, member);
-  await awaitAgreement("drain", async () => {
-    const { evacuation } = await api.get<NodeContents>("/v1/nodes/{id}/contents", node);
-    const isDone = evacuation?.is_active === false && evacuation.failed.length === 0;
-    return isDone ? [] : [JSON.stringify({ evacuation })];
+  const need = needs.all([
+    ...listOn(model.sandboxes, node).map((one) => needs.transfer(one, NODES)),
+    ...listOn(model.volumes, node).map((one) => needs.volume(one, { nodes: NODES })),
+    ...Object.values(model.sources).flatMap((one) =>
+      one.kind === "snapshot" ? needs.transfer(one, NODES) : [],
+    ),
+  ]);
+  await runner.withRoom(need, async () => {
+    await api.send(DRAIN, { params: [node], body: { move: true } });
+    const read = async () =>
+      (await api.get<NodeContents>("/v1/nodes/{id}/contents", node)).evacuation;
+    await waitFor("the drain", async () => (await read())?.is_active === false, MAX_DRAIN_MS);
+    const [failed] = (await read())?.failed ?? [];
+    if (failed !== undefined) throw new RequestError(DRAIN, failed.code, failed.reason);
   });
+  await followObjects(runner, node, member);
   const apart = needing.find((one) => one.node !== model.volumes[one.volume ?? ""]?.node);
   if (apart) throw new Finding("drain", `${apart.key} is not on the node of ${apart.volume}`);
 };
@@ -146,6 +190,7 @@ const drain: Work = async (runner, node, member) => {
 const leaveAndJoin: Work = async (runner, node, member) => {
   const { cluster } = runner;
   await emptyNode(runner, node, member);
+  await cluster.limits.lift();
   await cluster.api(node).send(LEAVE);
   forgetReplicas(runner, node);
   await awaitAgreement("leave", async () =>
@@ -176,6 +221,7 @@ async function prepareLoss(runner: Runner, node: string): Promise<void> {
 
 /** Follows docs/operate/recovery.md and docs/operate/durable.md. */
 const loseDisk: Work = async (runner, node, member) => {
+  await runner.cluster.limits.lift();
   await prepareLoss(runner, node);
   await forgetUploads(runner, node);
   await backUp(runner, member);

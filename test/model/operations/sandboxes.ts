@@ -27,7 +27,10 @@ import {
   toDialect,
   type Operation,
   type Refusals,
+  type Runner,
 } from "../operation.ts";
+import { needs } from "../space.ts";
+import { followVolume } from "./volumes.ts";
 
 /** Longer than any sequence. */
 export const LONG_TIMEOUT_S = 80_000;
@@ -72,11 +75,13 @@ const definePause = (name: string, weight: number, memory: boolean) =>
     routes: ["POST /v1/sandboxes/{id}/pause", ...sdkRoutes("POST", "/sandboxes/{id}/pause")],
     isRepeatable: true,
     prefers: isRunning,
-    plan: (_sandbox, { route }) => ({
+    plan: (paused, { route, model }) => ({
+      need: needs.save(paused, model),
       body: isSdkRoute(route) ? { memory } : { mode: memory ? "full" : "filesystem" },
       refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
       apply(sandbox) {
         sandbox.status = "PAUSED";
+        sandbox.isWithoutMemory = !memory;
         if (!memory) sandbox.memory = [EMPTY];
       },
     }),
@@ -92,7 +97,8 @@ const defineResume = (name: string, weight: number, boot: boolean, routes: strin
     routes,
     isRepeatable: true,
     prefers: ({ status }) => status === "PAUSED",
-    plan: (_sandbox, { route }) => ({
+    plan: (paused, { route }) => ({
+      need: boot || paused.isWithoutMemory ? needs.boot(paused) : undefined,
       body: isSdkRoute(route) ? { timeout: LONG_TIMEOUT_S } : { boot },
       refusals: (sandbox, model) => [
         ...refuseStopped(sandbox, route),
@@ -113,7 +119,7 @@ export const resumeSandbox = defineResume("resume", 40, false, [
   ...sdkRoutes("POST", "/sandboxes/{id}/connect"),
 ]);
 
-const stopSandbox = onSandbox({
+export const stopSandbox = onSandbox({
   name: "stop",
   weight: 10,
   routes: ["POST /v1/sandboxes/{id}/stop"],
@@ -126,7 +132,7 @@ const stopSandbox = onSandbox({
   }),
 });
 
-const startSandbox = onSandbox({
+export const startSandbox = onSandbox({
   name: "start",
   weight: 15,
   routes: ["POST /v1/sandboxes/{id}/start"],
@@ -137,8 +143,10 @@ const startSandbox = onSandbox({
     isSharing(sandbox)
       ? reachesVolume(model, sandbox)
       : !sandbox.volume || !!findLocalVolume(sandbox, model) || !refuseOverQuota(sandbox, model),
-  plan: () => ({
+  plan: (stopped, { model: before }) => ({
     body: { timeout_s: LONG_TIMEOUT_S },
+    need: needs.start(stopped, before),
+    follow: (api, model) => followVolume(api, model, stopped.volume),
     refusals: (sandbox, model) => [
       sandbox.status !== "STOPPED" && "wrong_status",
       refuseOverQuota(sandbox, model),
@@ -166,9 +174,11 @@ const defineMove = (name: string, weight: number, shares: boolean) =>
     isExclusive: shares,
     accepts: (sandbox) => isSharing(sandbox) === shares,
     caller: "operator",
-    plan({ node: from }, { dice }) {
-      const node = dice.pick(NODES.filter((other) => other !== from))!;
+    plan(moved, { dice, model: before }) {
+      const node = dice.pick(NODES.filter((other) => other !== moved.node))!;
       return {
+        need: needs.transfer(moved, [moved.node, node], before.volumes[moved.volume ?? ""]),
+        follow: shares ? (api, model) => followVolume(api, model, moved.volume) : undefined,
         body: { node },
         apply(sandbox, model) {
           const volume = findLocalVolume(sandbox, model);
@@ -258,36 +268,42 @@ const timeOut: Operation = {
     const { key, id, project, pausesAtTimeout } = sandbox;
     return {
       subject: key,
-      async run({ cluster, model }) {
+      async run(runner) {
+        const { cluster, model } = runner;
         const api = cluster.api(context.node, project);
         // A sandbox's first timeout applies again after each resume.
         for (const timeout_s of [LONG_TIMEOUT_S, 1]) {
           await api.send(SET_TIMEOUT, { params: [id], body: { timeout_s } });
         }
-        if (pausesAtTimeout) Object.assign(sandbox, { status: "PAUSED", timeout: "fixed" });
-        else remove(model.sandboxes, key);
+        if (!pausesAtTimeout) return remove(model.sandboxes, key);
+        const isPaused = compareSandbox(api, sandbox, ({ status }) => status === "PAUSED");
+        await runner.awaitWithRoom(needs.save(sandbox, model), "pause at the timeout", isPaused);
+        Object.assign(sandbox, { status: "PAUSED", timeout: "fixed", isWithoutMemory: false });
       },
     };
   },
 };
 
-export const awaitSandbox = (
-  api: Api,
-  { id }: Sandbox,
-  what: string,
-  isReached: (listed: SandboxInfo) => boolean,
-): Promise<void> =>
-  awaitAgreement(what, async () => {
+type Condition = (listed: SandboxInfo) => boolean;
+
+export const compareSandbox =
+  (api: Api, { id }: Sandbox, isReached: Condition) =>
+  async (): Promise<string[]> => {
     const listed = await api.get<SandboxInfo>("/v1/sandboxes/{id}", id);
     return isReached(listed) ? [] : [JSON.stringify(listed)];
-  });
+  };
 
-export async function awaitSleep(api: Api, sandbox: Sandbox): Promise<void> {
+export const awaitSandbox = (api: Api, sandbox: Sandbox, what: string, isReached: Condition) =>
+  awaitAgreement(what, compareSandbox(api, sandbox, isReached));
+
+export async function awaitSleep(runner: Runner, node: string, sandbox: Sandbox): Promise<void> {
+  const api = runner.cluster.api(node);
   const isAsleep = ({ asleep_since }: SandboxInfo) => asleep_since !== undefined;
   // A pause or a snapshot may have kept the load of an earlier step.
   if (!isAsleep(await api.get<SandboxInfo>("/v1/sandboxes/{id}", sandbox.id)))
     await endLoad(api, sandbox.id);
-  await awaitSandbox(api, sandbox, "sleep", isAsleep);
+  const need = needs.save(sandbox, runner.model);
+  await runner.awaitWithRoom(need, "sleep", compareSandbox(api, sandbox, isAsleep));
 }
 
 const fallAsleep: Operation = {
@@ -297,7 +313,7 @@ const fallAsleep: Operation = {
   plan(context) {
     const idle = chooseObject(context, Object.values(context.model.sandboxes).filter(fallsAsleep));
     if (idle === undefined) return undefined;
-    return { subject: idle.key, run: ({ cluster }) => awaitSleep(cluster.api(context.node), idle) };
+    return { subject: idle.key, run: (runner) => awaitSleep(runner, context.node, idle) };
   },
 };
 

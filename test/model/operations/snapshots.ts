@@ -24,6 +24,7 @@ import {
   type Operation,
 } from "../operation.ts";
 import { refuseUnlessCopyable } from "./sandboxes.ts";
+import { estimateDisk, needs } from "../space.ts";
 
 const MAX_SNAPSHOTS = 4;
 
@@ -50,7 +51,8 @@ const takeSnapshot = onSandbox<Row & { operation?: Row }>({
   ],
   accepts: (_sandbox, { model }) => listSnapshots(model).length < MAX_SNAPSHOTS,
   prefers: (sandbox) => isRunning(sandbox) && sandbox.volume === undefined,
-  plan({ id }, { route, dice, node, newKey: key }) {
+  plan(origin, { route, dice, node, newKey: key }) {
+    const { id } = origin;
     const isCube = toDialect(route) === "cube";
     const memory = dice.below(10) > 0 || isCube;
     const mode = isSdkRoute(route) ? { memory } : { mode: memory ? "full" : "filesystem" };
@@ -58,6 +60,7 @@ const takeSnapshot = onSandbox<Row & { operation?: Row }>({
     return {
       detail: `to ${key}${memory ? "" : " without memory"}`,
       changes: [key],
+      need: needs.copy(origin),
       async send(api, cluster) {
         const name = { [isSdkRoute(route) ? "name" : "display_name"]: key };
         const body = {
@@ -105,7 +108,7 @@ const rollBack = onSandbox({
   caller: "owner",
   prefers: (sandbox, model) =>
     isRunning(sandbox) && listSnapshots(model).some(({ origin }) => origin === sandbox.key),
-  plan({ id, key, project }, { model, route, dice, newKey }) {
+  plan({ id, key, project, node }, { model, route, dice, newKey }) {
     const visible = listSnapshots(model).filter((one) => one.project === project);
     const snapshot = dice.pick(visible.filter(({ origin }) => origin === key)) ?? visible[0];
     if (snapshot === undefined) return undefined;
@@ -113,6 +116,7 @@ const rollBack = onSandbox({
     return {
       detail: `to ${snapshot.key}`,
       changes: [snapshot.key],
+      need: needs.transfer(snapshot, [node]),
       body: isSdkRoute(route) ? { snapshotID: snapshot.id } : { snapshot_id: snapshot.id, ...cube },
       refusals: (sandbox, now) => [
         ...refuseUnlessCopyable(sandbox, route),
@@ -120,8 +124,9 @@ const rollBack = onSandbox({
         snapshot.origin !== key && "snapshot_foreign",
       ],
       apply(sandbox) {
-        const { memory, disk } = copyGuestState(snapshot);
-        Object.assign(sandbox, { memory, disk, source: snapshot.key });
+        const { memory, disk, largeFiles = sandbox.largeFiles && [] } = copyGuestState(snapshot);
+        sandbox.freedMib = (sandbox.freedMib ?? 0) + estimateDisk(sandbox);
+        Object.assign(sandbox, { memory, disk, largeFiles, source: snapshot.key });
       },
     };
   },
@@ -151,9 +156,13 @@ const deliverSnapshot = onSource({
   weight: 4,
   routes: ["POST /v1/snapshots/{id}/nodes"],
   accepts: isSnapshot,
-  plan(_snapshot, { dice }) {
+  plan(snapshot, { dice }) {
     const node = dice.pick(NODES);
-    return { body: { nodes: [node] }, apply: ({ nodes }) => nodes.push(node) };
+    return {
+      body: { nodes: [node] },
+      need: needs.transfer(snapshot, [node]),
+      apply: ({ nodes }) => nodes.push(node),
+    };
   },
 });
 
@@ -162,7 +171,11 @@ const copySnapshot = onSource({
   weight: 3,
   routes: ["PUT /v1/snapshots/{id}/copies"],
   accepts: isSnapshot,
-  plan: () => ({ body: { copies: 2 }, apply: (snapshot) => (snapshot.copies = 2) }),
+  plan: (copied) => ({
+    body: { copies: 2 },
+    need: needs.transfer(copied, NODES),
+    apply: (snapshot) => (snapshot.copies = 2),
+  }),
 });
 
 /** No sequence lasts as long as the expiry, so a renewal must change nothing that the model has. */

@@ -32,7 +32,9 @@ import {
   type Context,
   type Operation,
 } from "../operation.ts";
+import { needs } from "../space.ts";
 import { LONG_TIMEOUT_S, refuseUnlessCopyable } from "./sandboxes.ts";
+import { followVolume } from "./volumes.ts";
 
 const MAX_SANDBOXES = 6;
 /** A limit of their own, because among the others two would rarely run at the same time. */
@@ -54,10 +56,14 @@ interface Started {
 }
 
 /** Reads the new sandboxes from /v1, because the responses of other APIs name no node. */
-function readStarted(api: Api, route: string, results: readonly Started[]) {
+async function readStarted(api: Api, route: string, results: readonly Started[]) {
   const { error } = results.find((result) => result.error) ?? {};
-  if (error) throw new RequestError(route, error.error_code ?? error.code, JSON.stringify(results));
   const ids = results.flatMap(({ sandbox }) => sandbox?.sandbox_id ?? sandbox?.sandboxID ?? []);
+  if (error) {
+    // The space may suffice for only one sandbox of a batch, which the model has as one action.
+    for (const id of ids) await api.send("DELETE /v1/sandboxes/{id}", { params: [id as string] });
+    throw new RequestError(route, error.error_code ?? error.code, JSON.stringify(results));
+  }
   return Promise.all(ids.map((id) => api.get<SandboxInfo>("/v1/sandboxes/{id}", id as string)));
 }
 
@@ -129,6 +135,19 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
     detail: `${keys.join()} from ${source.key} ${JSON.stringify({ ...options, container, volume: volume?.key })}`,
     changes: [...keys, volume?.key, options.name && `name ${qualify(caller, options.name)}`],
     uses: [source.key],
+    need: {
+      nodes: options.node && !volume ? [options.node] : NODES,
+      mib: options.boot || source.isOnDemand || volume ? needs.transfer(source, [], volume).mib : 0,
+      project: caller,
+      isNew: true,
+    },
+    async follow(api, now) {
+      const started = now.sandboxes[newKey];
+      // A shared volume's node is only preferred.
+      if (shares && started && !options.node)
+        started.node = (await api.get<SandboxInfo>("/v1/sandboxes/{id}", started.id)).node_id;
+      await followVolume(api, now, volume?.key);
+    },
     async send(api) {
       const text = String(await api.download(route, { body })).trim();
       const results =
@@ -209,14 +228,15 @@ const forkSandbox = onSandbox<SandboxInfo[]>({
   routes: ["POST /v1/sandboxes/{id}/fork", "POST /e2b/sandboxes/{id}/fork"],
   accepts: (_sandbox, { model }) => hasRoom(model),
   prefers: (sandbox) => isRunning(sandbox) && sandbox.volume === undefined,
-  plan({ id }, { route, newKey }) {
+  plan(origin, { route, newKey }) {
     const body = { [isSdkRoute(route) ? "timeout" : "timeout_s"]: LONG_TIMEOUT_S };
     return {
       detail: `to ${newKey}`,
       changes: [newKey],
+      need: needs.copy(origin),
       async send(api) {
         const forks = await api.send<Started[] | { items: Started[] }>(route, {
-          params: [id],
+          params: [origin.id],
           body,
         });
         return readStarted(api, route, "items" in forks ? forks.items : forks);

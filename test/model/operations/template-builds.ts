@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { assembleDemoImage } from "../../../scripts/lib/demo-image.mjs";
 import type { TemplateInfo } from "../../../src/domain/index.ts";
 import { isActive, waitFor, type Job, type Row } from "../../support/daemon.ts";
-import { RequestError, type Api } from "../client.ts";
+import { isRequestError, RequestError, type Api } from "../client.ts";
 import { Cluster } from "../cluster.ts";
 import { Finding } from "../finding.ts";
 import { FILES, toChecksum } from "../guests.ts";
@@ -29,6 +29,7 @@ import {
   type Context,
   type Operation,
 } from "../operation.ts";
+import { findLimit, needs } from "../space.ts";
 import { refuseUnlessCopyable } from "./sandboxes.ts";
 import { isTemplate } from "./templates.ts";
 import { onUpload, toHash, UPLOADED_FILE } from "./uploads.ts";
@@ -38,7 +39,8 @@ const MAX_JOB_MS = 300_000;
 const FROM_IMAGE = "POST /v1/templates/from-image";
 const RESOURCES = { cpu: "1000m", mem: "128Mi" };
 const PROBE = { port: 8080, path: "/health" };
-const DISK = { writable_layer_size: "64Mi" };
+/** A guest reaches the limits of its node and project before the end of its own disk. */
+const DISK = { writable_layer_size: "1Gi" };
 
 const hasRoom = ({ sources }: Model): boolean =>
   Object.values(sources).filter(isTemplate).length < MAX_TEMPLATES;
@@ -59,7 +61,9 @@ const awaitJobEnd = (api: Api, id: string): Promise<Job> =>
 
 /** The template of a failed job stays listed until its user deletes it. */
 const deleteFailed = (api: Api, id: string) =>
-  api.send("DELETE /v1/templates/{id}", { params: [id] });
+  api.send("DELETE /v1/templates/{id}", { params: [id] }).catch((error: unknown) => {
+    if (!isRequestError(error, "template_not_found")) throw error;
+  });
 
 /** Waits for the job that a response of any API names. @returns the id of the job's template */
 async function finishJob(api: Api, response: Row): Promise<string> {
@@ -68,7 +72,7 @@ async function finishJob(api: Api, response: Row): Promise<string> {
   if (id === "") return String(template_id);
   const job = await awaitJobEnd(api, id);
   if (job.status === "READY") return job.template_id;
-  if (job["operation"] === "COMMIT") await deleteFailed(api, job.template_id);
+  if (job["operation"] !== "REDO") await deleteFailed(api, job.template_id);
   throw new RequestError("the job", String(job.error_code), JSON.stringify(job));
 }
 
@@ -92,7 +96,14 @@ function addTemplate(model: Model, template: NewTemplate): void {
 
 function toImageRequest(route: string, image: string, name: string, isOnDemand: boolean) {
   if (isSdkRoute(route)) {
-    return { image, name, writableLayerSize: "64Mi", probePort: 8080, cpu: 1_000, memory: 128 };
+    return {
+      image,
+      name,
+      writableLayerSize: DISK.writable_layer_size,
+      probePort: 8080,
+      cpu: 1_000,
+      memory: 128,
+    };
   }
   const request = { source_image_ref: image, ...DISK };
   const unprobed = { ...request, container_overrides: { resources: RESOURCES } };
@@ -111,6 +122,7 @@ function planFromImage(context: Context, caller: string, isOnDemand: boolean): A
     caller,
     detail: `${key} from the ${text}`,
     changes: [key],
+    need: needs.template(caller),
     async send(api, cluster) {
       const body = toImageRequest(route, await writeImage(cluster, key, text), key, isOnDemand);
       return finishJob(api, await api.send(route, { body }));
@@ -152,6 +164,7 @@ const convertImage: Operation = {
     const disk = [toChecksum(`${key}\n`)];
     return {
       caller: project,
+      need: needs.template(project),
       detail: key,
       changes: [key],
       async send(api, cluster) {
@@ -171,8 +184,10 @@ const nameImage: Operation = {
   routes: ["PUT /v1/images", "DELETE /v1/images"],
   plan({ model, dice, newKey: key }): Action | undefined {
     if (!hasRoom(model)) return undefined;
+    const caller = dice.pick(OWNERS);
     return {
-      caller: dice.pick(OWNERS),
+      caller,
+      need: needs.template(caller),
       detail: key,
       changes: [key],
       async send(api, cluster) {
@@ -196,6 +211,7 @@ const buildFromSteps = onUpload<string>({
   isExclusive: true,
   accepts: (_upload, { model }) => hasRoom(model),
   plan: (upload, { route, node, newKey: key }) => ({
+    need: needs.template(upload.project),
     detail: `to ${key}`,
     changes: [key],
     async send(api, cluster) {
@@ -223,17 +239,19 @@ const createFromArtifact = onSource<string>({
   caller: "owner",
   isExclusive: true,
   accepts: (source, { model }) => isTemplate(source) && hasRoom(model),
-  plan: ({ id: parent }, { route, newKey: key }) => ({
+  plan: (parent, { route, newKey: key }) => ({
+    need: needs.template(parent.project, parent),
     detail: `to ${key}`,
     changes: [key],
     async send(api) {
-      const { artifact_id: image } = await api.get<TemplateInfo>("/v1/templates/{id}", parent);
+      const { artifact_id: image } = await api.get<TemplateInfo>("/v1/templates/{id}", parent.id);
       const command = ["/bin/sleep", "1000000"];
       const containers = [{ image: { image }, command, resources: RESOURCES }];
       const body = { containers, ...(toDialect(route) === "cube" && { requestID: key }) };
       return String((await api.send(route, { body }))["template_id"]);
     },
-    apply: ({ project, disk }, model, id) => addTemplate(model, { key, id, project, disk }),
+    apply: ({ project, disk, largeFiles }, model, id) =>
+      addTemplate(model, { key, id, project, disk, largeFiles }),
   }),
 });
 
@@ -243,13 +261,14 @@ const commitSandbox = onSandbox<string>({
   routes: ["POST /v1/templates/commit", "POST /cube/sandbox/commit"],
   accepts: (_sandbox, { model }) => hasRoom(model),
   prefers: (sandbox) => isRunning(sandbox) && sandbox.volume === undefined,
-  plan: ({ id: sandbox_id }, { route, newKey: key }) => ({
+  plan: (origin, { route, newKey: key }) => ({
+    need: needs.template(origin.project, origin),
     detail: `to ${key}`,
     changes: [key],
     async send(api) {
       const isCube = toDialect(route) === "cube";
       const names = isCube ? { requestID: key, name: key } : { display_name: key };
-      return finishJob(api, await api.send(route, { body: { sandbox_id, ...names } }));
+      return finishJob(api, await api.send(route, { body: { sandbox_id: origin.id, ...names } }));
     },
     refusals: (sandbox) => refuseUnlessCopyable(sandbox, route),
     apply(sandbox, model, id) {
@@ -271,8 +290,10 @@ const redoTemplate = onSource({
     ...sdkRoutes("POST", "/templates/{id}/builds/{build}"),
   ],
   accepts: isTemplate,
-  plan: ({ id }, { route, newKey }) => ({
+  plan: (template, { route, newKey }) => ({
+    need: needs.template(template.project, template),
     async send(api) {
+      const { id } = template;
       const body = toDialect(route) === "cube" ? { requestID: newKey, template_id: id } : {};
       return finishJob(api, await api.send(route, { params: [id, newKey], body }));
     },
@@ -287,15 +308,18 @@ const exportAndImport = onSource<string>({
   caller: "operator",
   isExclusive: true,
   accepts: ({ needsSize }, { model }) => !needsSize && hasRoom(model),
-  plan: ({ id, kind }, { route, node, newKey: key }) => ({
+  plan: (exported, { route, node, newKey: key }) => ({
+    need: needs.template(undefined, exported),
     detail: `to ${key}`,
     changes: [key],
     async send(api) {
+      const { id, kind } = exported;
       const body = await api.download(`GET /v1/${kind}s/{id}/export`, { params: [id] });
       const query = { new_id: "true", display_name: key };
       return finishJob(api, await api.send(route, { query, body, type: "application/x-tar" }));
     },
     apply(source, model, newId) {
+      const { kind } = source;
       const snapshot = { kind, origin: source.origin, isShared: false, nodes: [node], copies: 1 };
       const own = { key, id: newId, project: OPERATOR, label: source.label };
       const byKind = kind === "snapshot" ? snapshot : { name: key };
@@ -308,18 +332,21 @@ const cancelBuild: Operation = {
   name: "cancel a build",
   weight: 2,
   routes: ["POST /v1/jobs/{id}/cancel"],
-  plan: ({ route, dice, newKey }): Action => ({
-    caller: dice.pick(OWNERS),
+  plan: ({ route, dice, newKey }, caller = dice.pick(OWNERS)): Action => ({
+    caller,
+    need: needs.template(caller),
     async send(api, cluster) {
-      // Nothing listens at this port, so the job cannot end before it is cancelled.
+      // Nothing listens at this port, so only a limit can end the job before it is cancelled.
       const container_overrides = { resources: RESOURCES, probe: { port: 9 } };
       const source_image_ref = await writeImage(cluster, newKey, "first image");
       const body = { source_image_ref, ...DISK, exposed_ports: [9], container_overrides };
       const { job_id, template_id } = await api.send<Job>(FROM_IMAGE, { body });
-      await api.send(route, { params: [job_id] });
+      const refusal = await api.send(route, { params: [job_id] }).then(() => "", String);
       const job = await awaitJobEnd(api, job_id);
-      if (job.error_code !== "job_cancelled") throw new Finding("cancel", JSON.stringify(job));
       await deleteFailed(api, template_id);
+      const text = `${refusal} ${JSON.stringify(job)}`;
+      if (findLimit(text)) throw new RequestError("the job", String(job.error_code), text);
+      if (refusal !== "" || job.error_code !== "job_cancelled") throw new Finding("cancel", text);
     },
     refusals: () => [],
     apply: changeNothing,

@@ -3,8 +3,9 @@ import { createHash } from "node:crypto";
 import { makeTar } from "../../../scripts/lib/oci-layout.mjs";
 import { toUploadName } from "../../../src/daemon/http/e2b/build-request.ts";
 import { toChecksum } from "../guests.ts";
-import { OWNERS, qualify, remove, type Upload } from "../model.ts";
+import { NODES, OWNERS, qualify, remove, type Upload } from "../model.ts";
 import { isSdkRoute, operationsOn, type Action, type Operation } from "../operation.ts";
+import { SMALL_FILES_MIB } from "../space.ts";
 
 const MAX_UPLOADS = 3;
 export const UPLOADED_FILE = "file";
@@ -23,6 +24,7 @@ const upload: Operation = {
       caller: project,
       detail: key,
       changes: [key],
+      need: { nodes: NODES, mib: 3 * SMALL_FILES_MIB, isOptional: true, project },
       async send(api) {
         const body = await makeTar([{ path: UPLOADED_FILE, type: "file", content: key }]);
         const archive = { body, type: "application/x-tar" };

@@ -1,4 +1,6 @@
 /** Operations on volumes and their snapshots. All projects use the same few names. */
+import type { VolumeInfo } from "../../../src/domain/index.ts";
+import { isRequestError, type Api } from "../client.ts";
 import {
   EMPTY,
   findVolumeUser,
@@ -14,6 +16,7 @@ import {
   type Volume,
 } from "../model.ts";
 import { isSdkRoute, onVolume, sdkRoutes, type Action, type Operation } from "../operation.ts";
+import { estimateVolume, MIB, needs, SMALL_FILES_MIB } from "../space.ts";
 
 const MAX_VOLUMES = 4;
 const NAMES = ["data", "cache"] as const;
@@ -33,10 +36,22 @@ const refuseWithout = ({ snapshots }: Volume, name: string) =>
 
 function addVolume(
   model: Model,
-  volume: Pick<Volume, "project" | "name" | "node" | "bytes" | "content">,
+  volume: Pick<Volume, "project" | "name" | "node" | "bytes" | "content" | "largeFiles">,
 ): void {
   const key = qualify(volume.project, volume.name);
   model.volumes[key] = { ...volume, key, id: key, copies: 1, snapshots: {} };
+}
+
+const readVolume = (api: Api, key: string): Promise<VolumeInfo | undefined> =>
+  api.get<VolumeInfo>("/v1/volumes/{name}", key).catch((error: unknown) => {
+    if (isRequestError(error, "volume_not_found")) return undefined;
+    throw error;
+  });
+
+/** A full node leaves a new volume to another node, and a refused start may have fetched one. */
+export async function followVolume(api: Api, model: Model, key = ""): Promise<void> {
+  const volume = model.volumes[key];
+  if (volume !== undefined) volume.node = (await readVolume(api, key))?.node_id ?? volume.node;
 }
 
 const createVolume: Operation = {
@@ -56,6 +71,20 @@ const createVolume: Operation = {
     return {
       caller: project,
       subject: key,
+      need: {
+        nodes: [node],
+        mib: (size_bytes ?? 0) / MIB + SMALL_FILES_MIB,
+        isOptional: true,
+        project,
+        isNew: true,
+      },
+      async follow(api, now) {
+        await followVolume(api, now, key);
+        // Under a quota, a volume without a size gets a part of what is free.
+        const volume = key in model.volumes ? undefined : now.volumes[key];
+        if (volume?.bytes === DEFAULT_BYTES && project !== OPERATOR)
+          volume.bytes = Math.min(bytes, (await readVolume(api, key))?.size_bytes ?? bytes);
+      },
       send: (api) => api.send(route, { body: { name, size_bytes } }),
       refusals: ({ volumes }) => [key in volumes && "volume_already_exists"],
       apply: (now) => addVolume(now, { project, name, node, bytes, content: [EMPTY] }),
@@ -70,12 +99,19 @@ const cloneVolume = onVolume({
   caller: "owner",
   isRepeatable: true,
   accepts: (volume, { model }) => hasSnapshots(volume) && hasRoom(model),
-  plan({ project, name: parent, snapshots }, { dice }) {
+  plan(volume, { dice }) {
+    const { project, name: parent, snapshots } = volume;
     const snapshot = dice.pick(Object.keys(snapshots))!;
     const name = NAMES.find((other) => other !== parent)!;
     return {
       body: { name, from: `${parent}:${snapshot}` },
       changes: [qualify(project, name)],
+      need: needs.volume(volume, {
+        mib: estimateVolume(volume) + snapshots[snapshot]!.bytes / MIB,
+        isOptional: true,
+        project,
+        isNew: true,
+      }),
       refusals: (volume, { volumes }) => [
         refuseWithout(volume, snapshot),
         qualify(project, name) in volumes && "volume_already_exists",
@@ -115,7 +151,8 @@ const growVolume = onVolume({
   weight: 4,
   routes: ["POST /v1/volumes/{name}/resize"],
   isRepeatable: true,
-  plan: ({ bytes }) => ({
+  plan: ({ bytes, node, project }) => ({
+    need: { nodes: [node], mib: BYTES / MIB, isOptional: true, project },
     body: { size_bytes: bytes + BYTES },
     apply: (volume) => (volume.bytes = bytes + BYTES),
   }),
@@ -128,9 +165,10 @@ const moveVolume = onVolume({
   caller: "operator",
   isRepeatable: true,
   prefers: isFree,
-  plan({ node: from }, { dice }) {
-    const node = dice.pick(NODES.filter((other) => other !== from))!;
+  plan(moved, { dice }) {
+    const node = dice.pick(NODES.filter((other) => other !== moved.node))!;
     return {
+      need: needs.volume(moved, { nodes: [moved.node, node], isOptional: true }),
       body: { node },
       refusals: (volume, model) => [refuseInUse(volume, model)],
       apply: (volume) => (volume.node = node),
@@ -144,7 +182,11 @@ const defineCopies = (name: string, weight: number, copies: number) =>
     weight,
     routes: ["PUT /v1/volumes/{name}/copies"],
     isRepeatable: true,
-    plan: () => ({ body: { copies }, apply: (volume) => (volume.copies = copies) }),
+    plan: (copied) => ({
+      body: { copies },
+      need: copies > 1 ? needs.volume({ ...copied, copies }) : undefined,
+      apply: (volume) => (volume.copies = copies),
+    }),
   });
 export const copyVolume = defineCopies("keep volume copies", 6, 2);
 
@@ -153,12 +195,14 @@ const snapshotVolume = onVolume({
   weight: 10,
   routes: ["POST /v1/volumes/{name}/snapshots"],
   isRepeatable: true,
-  plan(_volume, { dice }) {
+  plan(volume, { dice }) {
     const name = dice.pick(SNAPSHOT_NAMES);
     return {
+      need: needs.volume(volume, { project: volume.project, isNew: true }),
       body: { name },
       refusals: ({ snapshots }) => [name in snapshots && "volume_already_exists"],
-      apply: ({ snapshots, content, bytes }) => (snapshots[name] = { content, bytes }),
+      apply: ({ snapshots, content, bytes, largeFiles }) =>
+        (snapshots[name] = { content, bytes, largeFiles }),
     };
   },
 });
@@ -186,15 +230,19 @@ const rollBackVolume = onVolume({
   routes: ["POST /v1/volumes/{name}/rollback"],
   isRepeatable: true,
   prefers: (volume, model) => hasSnapshots(volume) && isFree(volume, model),
-  plan({ snapshots }, { dice }) {
-    const snapshot = dice.pick(Object.keys(snapshots)) ?? SNAPSHOT_NAMES[0];
+  plan(before, { dice }) {
+    const snapshot = dice.pick(Object.keys(before.snapshots)) ?? SNAPSHOT_NAMES[0];
     return {
+      need: needs.volume(before),
       body: { snapshot },
       refusals: (volume, model) => [
         refuseWithout(volume, snapshot),
         listUsing(model, volume.key).length > 0 && "volume_in_use",
       ],
-      apply: (volume) => (volume.content = volume.snapshots[snapshot]!.content),
+      apply(volume) {
+        const { content, largeFiles = volume.largeFiles && [] } = volume.snapshots[snapshot]!;
+        Object.assign(volume, { content, largeFiles });
+      },
     };
   },
 });
