@@ -23,7 +23,7 @@ import { deleteWebhook } from "./operations/webhooks.ts";
 
 export async function deleteEverything(runner: Runner): Promise<void> {
   await runner.perform(recover);
-  await runner.cluster.limits.lift();
+  await runner.cluster.limits.makeRoom();
   const { sandboxes, sources, volumes, uploads, webhooks } = runner.model;
   // The sandbox with a shared volume's disk goes first, because it may be paused.
   const byDisk = Object.values(sandboxes).sort(

@@ -3,6 +3,7 @@ import { Dice } from "../support/dice.ts";
 import { NODES, type Model } from "./model.ts";
 import type { Operation } from "./operation.ts";
 import { areRelated } from "./outcomes.ts";
+import type { Need } from "./space.ts";
 import { isAction, mayOverlap, planCall, type Planned, type Step } from "./steps.ts";
 
 const MAX_DRAWS = 500;
@@ -20,12 +21,16 @@ export class StepGenerator {
     this.#weighted = operations.flatMap((one) => Array.from({ length: one.weight }, () => one));
   }
 
-  next(model: Model): Step {
+  /** @param isShort reports whether a limit may keep a request from its need */
+  next(model: Model, isShort: (need: Need) => boolean): Step {
     const dice = this.#dice.fork();
     // By their weights alone, the rare routes would need hours.
     const isNew = (planned: Planned) => !this.#used.has(toVariant(planned));
-    const first =
-      (dice.below(3) === 0 && this.#draw(model, dice, isNew)) || this.#draw(model, dice);
+    // Most operations need no space, or need it elsewhere.
+    const meetsLimit = (planned: Planned) =>
+      isAction(planned) && planned.plan.need !== undefined && isShort(planned.plan.need);
+    const preferred = dice.pick([isNew, meetsLimit, undefined]);
+    const first = this.#draw(model, dice.fork(), preferred) ?? this.#draw(model, dice);
     if (first === undefined) throw new Error("none of the operations has anything to work on");
     this.#used.add(toVariant(first));
     const delayMs = dice.pick([0, 0, 10, 30, 100, 300]);

@@ -12,7 +12,7 @@ const DISK_BYTES = 2_048 * MIB;
 export const LIFTED_QUOTA_BYTES = 2 ** 40;
 const SAMPLE_MS = 50;
 /** Nodes judge each other by their facts, which may be this old. */
-const FACT_AGE_MS = 15_000;
+const FACT_AGE_MS = 25_000;
 
 /** How a limit can show: as an error, as a stopped guest, as work that waits, or by its end. */
 export const EFFECTS = ["refusals", "stopped guests", "waits", "recoveries"] as const;
@@ -95,22 +95,21 @@ export class Limits {
     });
   }
 
-  /** Removes the fillers and the quotas, and waits until all nodes know that. */
+  /** Removes the fillers and the quotas. */
   async lift(): Promise<void> {
-    const shrunk = NODES.filter((node) => this.measure(node).fillerMib > 0);
-    for (const node of shrunk) this.setFiller(node, 0);
+    for (const node of NODES) this.setFiller(node, 0);
     for (const project of Object.keys(this.#quotaMib)) await this.setQuota(project, undefined);
-    if (shrunk.length === 0) return;
+  }
+
+  /** Like `lift`, and waits until no node has a reason to refuse work for another node. */
+  async makeRoom(): Promise<void> {
+    await this.lift();
+    const isStale = ({ node_id, storage }: NodeFact) =>
+      storage.free_bytes / MIB < this.measure(node_id).freeMib / 2;
     await awaitAgreement("free space in the facts", async () => {
-      const lists = await Promise.all(
-        NODES.map((one) => this.#api(one).list<NodeFact>("/v1/nodes")),
-      );
-      return lists
-        .flat()
-        .filter(
-          ({ node_id, storage }) => storage.free_bytes / MIB < this.measure(node_id).freeMib / 2,
-        )
-        .map(({ node_id, storage }) => `${node_id} has ${JSON.stringify(storage)}`);
+      const lists = NODES.map((node) => this.#api(node).list<NodeFact>("/v1/nodes"));
+      const stale = (await Promise.all(lists)).flat().filter(isStale);
+      return stale.map(({ node_id, storage }) => `${node_id} has ${JSON.stringify(storage)}`);
     });
     this.#samples = [];
   }

@@ -95,7 +95,7 @@ hideExtraCertificates();
 Cluster.architecture = options.architecture;
 
 const replay = (steps: readonly Step[], name: string) =>
-  runSequence((_model, index) => steps[index], join(dir, name));
+  runSequence((_runner, index) => steps[index], join(dir, name));
 
 async function report(finding: Finding, failed: readonly RecordedStep[]): Promise<void> {
   const file = join(dir, "steps.json");
@@ -131,8 +131,10 @@ do {
   const { steps, reached, counts, finding } = await (options.stored
     ? replay(options.stored, name)
     : runSequence(
-        (model, index) =>
-          index < options.length && continues() ? generator.next(model) : undefined,
+        (runner, index) =>
+          index < options.length && continues()
+            ? generator.next(runner.model, (need) => runner.isShort(need))
+            : undefined,
         join(dir, name),
       ));
   for (const limit of LIMITS) {

@@ -5,7 +5,7 @@ import { Cluster } from "./cluster.ts";
 import { Finding } from "./finding.ts";
 import { deleteEverything, readRemains, awaitNoRemains } from "./cleanup.ts";
 import type { Counts } from "./limits.ts";
-import type { Model } from "./model.ts";
+import type { Runner } from "./operation.ts";
 import { createFirstTemplate } from "./operations/template-builds.ts";
 import { listChanged, listInvolved } from "./outcomes.ts";
 import { StepRunner } from "./step-runner.ts";
@@ -42,7 +42,7 @@ function record(step: Step, calls: readonly Planned[]): RecordedStep {
  * @param dir gets the history and the daemons' logs
  */
 export async function runSequence(
-  nextStep: (model: Model, index: number) => Step | undefined,
+  nextStep: (runner: Runner, index: number) => Step | undefined,
   dir: string,
 ): Promise<SequenceResult> {
   mkdirSync(dir, { recursive: true });
@@ -70,7 +70,7 @@ export async function runSequence(
     await runner.check();
     const atStart = await readRemains(cluster);
     await runner.perform(createFirstTemplate);
-    for (let index = 0, step; (step = nextStep(runner.model, index)); index++) {
+    for (let index = 0, step; (step = nextStep(runner, index)); index++) {
       const [first, second] = step.calls.flatMap((call) => planCall(runner.model, call) ?? []);
       if (first === undefined) continue;
       const calls = second && mayOverlap(first, second) ? [first, second] : [first];

@@ -157,7 +157,7 @@ export class StepRunner implements Runner {
 
   #lift(): Promise<void> {
     this.#log("  lift the limits");
-    return this.cluster.limits.lift();
+    return this.cluster.limits.makeRoom();
   }
 
   async #runByOwner({ name, routes: [route = ""] }: Operation, subject?: string) {

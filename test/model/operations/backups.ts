@@ -35,7 +35,7 @@ export async function restore(
   node: string,
   given?: Buffer,
 ): Promise<void> {
-  await cluster.limits.lift();
+  await cluster.limits.makeRoom();
   const api = cluster.api(node);
   const body = given ?? (await readFile(join(cluster.dir, "backup")));
   copySecretKeys(cluster.dir, cluster.daemon(node).dataDir);
@@ -80,7 +80,7 @@ export const BACKUP_OPERATIONS: Operation[] = [
     plan: ({ node }) => ({
       async run(runner) {
         const { cluster, model } = runner;
-        await cluster.limits.lift();
+        await cluster.limits.makeRoom();
         await backUp(runner, node);
         // Later restores use the backup without volumes.
         const query = { files: "irreplaceable", volumes: "true" };

@@ -190,7 +190,7 @@ const drain: Work = async (runner, node, member) => {
 const leaveAndJoin: Work = async (runner, node, member) => {
   const { cluster } = runner;
   await emptyNode(runner, node, member);
-  await cluster.limits.lift();
+  await cluster.limits.makeRoom();
   await cluster.api(node).send(LEAVE);
   forgetReplicas(runner, node);
   await awaitAgreement("leave", async () =>
@@ -221,7 +221,7 @@ async function prepareLoss(runner: Runner, node: string): Promise<void> {
 
 /** Follows docs/operate/recovery.md and docs/operate/durable.md. */
 const loseDisk: Work = async (runner, node, member) => {
-  await runner.cluster.limits.lift();
+  await runner.cluster.limits.makeRoom();
   await prepareLoss(runner, node);
   await forgetUploads(runner, node);
   await backUp(runner, member);
