@@ -133,7 +133,7 @@ export function createMetrics(version: string, node: string): Metrics {
   });
   const refused = new Counter({
     name: `${PREFIX}storage_refused_total`,
-    help: "Builds, fetches and snapshots refused for lack of space on this node's disk",
+    help: "Builds, fetches, snapshots and other writes refused for lack of space on this node's disk",
     labelNames: ["what"],
     registers,
   });

@@ -1,9 +1,9 @@
 /** Starts the work on stored content: collection, merges and repairs. */
 import { isAbsolute } from "node:path";
-import { findConcurrency, volumeKey, type HashOptions } from "../../domain/index.ts";
+import { findConcurrency, hasProcess, volumeKey, type HashOptions } from "../../domain/index.ts";
 import { usableCores } from "../host/effects/own-limits.ts";
 import { ContentScrub } from "../control/content/content-scrub.ts";
-import { startMerges } from "../control/content/merges.ts";
+import { Merges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
 import { Moves } from "../control/ownership/moves/moves.ts";
 import { stopAll } from "../control/work/work-queues.ts";
@@ -35,7 +35,25 @@ export function startContentWork(
     const findProject = (key: string) =>
       isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
     const concurrency = findConcurrency(usableCores()).merges;
-    queues.push(startMerges({ ...state, concurrency, layers, list, findProject, isMoving }));
+    const merges = new Merges({
+      ...forModule(state, "merges"),
+      concurrency,
+      layers,
+      list,
+      findProject,
+      isMoving,
+      describe(key) {
+        const volume = isAbsolute(key) ? volumes.findByPath(key) : undefined;
+        return volume === undefined ? `sandbox ${key}` : `volume ${volumeKey(volume)}`;
+      },
+      // Only the disks of running sandboxes are measured again and again.
+      async onCompacted(key) {
+        const info = sandboxes.findRow(key)?.info;
+        if (info !== undefined && !hasProcess(info)) await sandboxes.measureDisk(info);
+      },
+    });
+    state.reclaimable.freeDeletedData = () => merges.freeAll();
+    queues.push(merges.queue.start());
   }
   return {
     scrubContent: (options: HashOptions) => scrub.round(options),

@@ -76,6 +76,7 @@ export function createDisk(
       await dropReleased();
       await trimBuildCache();
       await dropSpareCopies({ ...state, cleanup });
+      await state.reclaimable.freeDeletedData?.();
       await collector.collect({ isUrgent: true });
       await state.chunkServices?.chunks.trimCache();
       // The collector's own queue reports a failure.

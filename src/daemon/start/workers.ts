@@ -13,6 +13,7 @@ import { RESYNC_MS, RETRY, type WorkQueue } from "../control/work/work-queue.ts"
 import { startRemovedNodes } from "../control/cluster/removed-nodes.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
 import { lostImageWork } from "../control/templates/lost-images.ts";
+import { keepRestartBases } from "../control/sandboxes/restart-bases.ts";
 import { dropForgottenTags } from "../control/templates/tags.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";
@@ -57,6 +58,7 @@ export async function startWorkers(
   awaitAtStop(startGc(forModule(shared, "gc")));
   const { scrubContent, ...contentWork } = startContentWork(state, runtime, { durability, moves });
   awaitAtStop(contentWork);
+  if (driver.keepRestartBase) leaveAtStop(keepRestartBases({ ...shared, driver, sandboxes }));
   awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
   opened.push(startPackWork(state), announceCluster(state));
   if (control.followStates) awaitAtStop(control.followStates());

@@ -48,6 +48,23 @@ export interface DriverDisks {
 /** Runs work that writes that many bytes. @throws AppError disk_space_low, storage_not_writable */
 export type WithSpace = <T>(bytes: number, work: () => Promise<T>) => Promise<T>;
 
+/** Calls a `WithSpace` of another thread. The work's result and its error stay in this one. */
+export async function runWithSpace<T>(
+  withSpace: WithSpace,
+  bytes: number,
+  work: () => Promise<T>,
+): Promise<T> {
+  let working: Promise<T> | undefined;
+  await withSpace(bytes, async () => void (await Promise.allSettled([(working = work())])));
+  return working as Promise<T>;
+}
+
+/** A nearly full disk needs the small merges that keep its chains short, so these reserve none. */
+export const SMALL_MERGE_BYTES = 16 * 1024 ** 2;
+
+/** How little of a layer's data must be deleted for its space to be freed. */
+export type FreeingEffort = "none" | "usual" | "raised" | "full";
+
 /**
  * Looks after the layers of disks. A key is the id of a sandbox, or the path of a volume's image.
  */
@@ -55,13 +72,20 @@ export interface DriverLayers {
   /** Sets the listener for disks that may need `compact`. */
   onChange(listener: (key: string) => void): void;
   /**
-   * Seals what no guest writes any more, and makes the merges that are worth their cost.
+   * Seals what no guest writes any more, frees the space of deleted data, and makes the merges
+   * that are worth their cost.
    * @param options.sealsDiscards also frees what a running guest has discarded since its last save
    * @returns whether to call again later, because a guest may still discard data of its layers
+   * @throws AppError disk_space_low, which says what waits, after all work that needs less space
    */
   compact(
     key: string,
-    options: { sealsDiscards?: boolean; withSpace: WithSpace; signal: AbortSignal },
+    options: {
+      effort?: FreeingEffort;
+      sealsDiscards?: boolean;
+      withSpace: WithSpace;
+      signal: AbortSignal;
+    },
   ): Promise<boolean>;
   /** Lists the immutable files of all sandboxes, snapshots and templates. */
   listLeases(): AsyncIterable<LeasedFile>;

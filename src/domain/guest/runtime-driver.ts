@@ -650,6 +650,15 @@ export interface RuntimeDriver {
     guest: GuestSpec,
     options: { signal: AbortSignal; beforeBoot: () => Promise<unknown> },
   ): Promise<PoolKind>;
+  /**
+   * Makes the base snapshot that `restart` would need for a sandbox in any state, unless the host
+   * has it, and keeps it for an hour.
+   * @throws AppError as `prepareBase` and `withSpace`
+   */
+  keepRestartBase?(
+    input: { sandboxId: string; guest: GuestSpec; volumeCount: number },
+    options: { signal: AbortSignal; withSpace: WithSpace },
+  ): Promise<void>;
   /** Ends helpers and warm VMs. With `keepSandboxes` the sandboxes keep running. */
   close(options: { keepSandboxes: boolean }): Promise<void>;
 }

@@ -1,4 +1,5 @@
 /** A daemon with real guests on a disk of 1 GiB, and projects with disk quotas. */
+import { statfs } from "node:fs/promises";
 import { afterAll, beforeAll, expect } from "vitest";
 import type { QuotaStatus, SandboxInfo } from "../../../src/domain/index.ts";
 import { addCustomer, callsWith, type Call } from "../../support/customers.ts";
@@ -12,10 +13,10 @@ export let daemon: TestDaemon;
 export let admin: Call;
 
 /** Registers this setup's hooks in the calling test file. */
-export function useSmallDiskNode(): void {
+export function useSmallDiskNode(flags: string[] = []): void {
   beforeAll(async () => {
     disk = await SmallDisk.make(1_024 * MIB);
-    ({ daemon } = await startWebDaemon([], { dataDir: disk.path }));
+    ({ daemon } = await startWebDaemon(flags, { dataDir: disk.path }));
     const made = await daemon.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
     admin = callsWith([daemon], String(made.body["token"]));
   });
@@ -47,4 +48,26 @@ export async function customer(name: string, maxDiskMib: number) {
   const quota = async () =>
     (await made.call(0, "GET", `/v1/projects/${name}/quota`)).body as QuotaStatus;
   return { ...made, start, run, quota };
+}
+
+/** Writes a file that has no zeros, and no two equal clusters. */
+export const writeData = (path: string, mib: number) =>
+  `busybox head -c ${MIB - 7} /dev/urandom >/dev/shm/seed; ` +
+  `cat $(busybox yes /dev/shm/seed | busybox head -n ${mib}) >${path}; busybox sync`;
+
+/** Runs a script that must succeed. @returns its output */
+export async function succeed(id: string, script: string): Promise<string> {
+  const { code, stdout, stderr } = await exec(id, script);
+  expect(code, stderr).toBe(0);
+  return stdout;
+}
+
+/** Reads the files from the disk, not from the guest's cache. */
+export const checksum = (id: string, paths: string) =>
+  succeed(id, `echo 3 >/proc/sys/vm/drop_caches; busybox md5sum ${paths}`);
+
+export async function measureFreeMib(): Promise<number> {
+  disk.sync();
+  const { bavail, bsize } = await statfs(disk.path);
+  return (bavail * bsize) / MIB;
 }

@@ -8,7 +8,8 @@ import {
   type DiskLocation,
 } from "../../../src/daemon/runtime/disk/disk-folder.ts";
 import { toSealedPart } from "../../../src/daemon/runtime/disk/layered-disks.ts";
-import { measureUse, planMerge } from "../../../src/daemon/runtime/disk/merge-plan.ts";
+import { measureUse } from "../../../src/daemon/runtime/disk/layer-use.ts";
+import { planMerge } from "../../../src/daemon/runtime/disk/merge-plan.ts";
 import { volumeDisk } from "../../../src/daemon/runtime/disk/volume-images.ts";
 import { vmDisk } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { diskIo } from "../../support/disks.ts";

@@ -8,10 +8,13 @@ import {
   truncateSync,
   writeFileSync,
 } from "node:fs";
+import { open } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { measureFiles } from "../../../src/daemon/runtime/disk/disk-folder.ts";
-import { damageText, listDiskFiles } from "../../support/disks.ts";
+import { readSalt } from "../../../src/daemon/runtime/disk/layer-file.ts";
+import { snapshotDisk } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
+import { createDisks, damageText, listDiskFiles } from "../../support/disks.ts";
 import { shareGuests, shell } from "./guests.ts";
 import { scaled } from "../../support/time-scale.ts";
 
@@ -53,7 +56,10 @@ test("a snapshot, a fork and a pause keep the file that the guest has written, u
     await on.compact("one");
     expect(measureFiles(files("one"))).toBeLessThan(5 * MIB);
   }, scaled(60_000));
-  expect(await on.content.collect()).toBeGreaterThan(12 * MIB);
+  await on.content.collect();
+  expect(
+    measureFiles(on.content.list().filter(({ path }) => statSync(path).ino === ino)),
+  ).toBeLessThan(MIB * 2);
   const opened = readdirSync(`/proc/${pid}/fd`).map((fd) => readlinkSync(`/proc/${pid}/fd/${fd}`));
   expect(opened.filter((path) => path.includes("/disk/")).sort()).toEqual(
     files("one")
@@ -82,6 +88,35 @@ test("a guest gets an error for a changed layer, and a layer that is cut short i
   writeFileSync(path, intact);
   await on.driver.resume({ sandboxId: "two", guest });
   expect(await read()).toMatch(/records out\n(.*\n)*0\n$/);
+});
+
+test("a guest reads on, and resumes, after a daemon has died within a trim", async () => {
+  await on.restore("three");
+  await sh("three", "yes KEPT | head -c 300000 > /kept; sync");
+  await on.driver.removeSnapshot(await on.take("three", "third"));
+  await sh("three", "date > /time; sync");
+  await on.driver.removeSnapshot(await on.take("three", "fourth"));
+  const interruptTrim = async (dir: string) => {
+    const layer = files("three").findLast(({ path }) => readFileSync(path).includes("KEPT\n"))!;
+    const file = await open(layer.path);
+    const name = `overlays/${await readSalt(file).finally(() => file.close())}`;
+    await createDisks().disks.update(snapshotDisk(dir), (disk) => ({
+      ...disk,
+      files: disk.files.map((one) =>
+        one.name === layer.name ? { ...one, kind: "overlay", name } : one,
+      ),
+    }));
+  };
+  const read = () => uncached("three", "grep -c KEPT /kept");
+  await interruptTrim(on.sandboxDir("three"));
+  expect(await read()).toBe("60000\n");
+  await on.driver.pause({ sandboxId: "three" });
+  await interruptTrim(join(on.sandboxDir("three"), "paused"));
+  await on.driver.resume({ sandboxId: "three", guest });
+  expect(await read()).toBe("60000\n");
+  await on.compact("three");
+  expect(files("three").filter(({ kind }) => kind === "overlay")).toHaveLength(1);
+  expect(await read()).toBe("60000\n");
 });
 
 test("a merge that meets a half deleted sandbox has nothing to do", async () => {

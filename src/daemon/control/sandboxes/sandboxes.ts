@@ -458,6 +458,8 @@ export class Sandboxes {
 
   /** Also knows the sandboxes that are not listed yet. */
   findProject = (id: string): string | undefined => this.#registry.get(id)?.info.project;
+  /** The last measurement. */
+  findDiskBytes = (id: string): number | undefined => this.#registry.get(id)?.diskBytes;
   findRow = (id: string) => this.#registry.get(id)?.row;
 
   /** Measures the files that only this sandbox has; 0 if its driver cannot. */

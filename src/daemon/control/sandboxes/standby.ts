@@ -8,7 +8,7 @@ const CHECK_MS = 60_000;
 /** Memory that the guest of a base may have written. */
 const BASE_BYTES = 256 * 1_048_576;
 /** `doctor` reports these causes by itself. */
-const KNOWN_CAUSES = [
+export const KNOWN_CAUSES = [
   "size_unavailable",
   "guest_assets_missing",
   "driver_unavailable",

@@ -81,6 +81,12 @@ export const toLayerEntry = (path: string, { digest, manifest }: FileManifest): 
   bytes: manifest.sizeBytes,
 });
 
+export const toNames = (files: readonly DiskEntry[]): string[] => files.map(({ name }) => name);
+
+/** Returns the position at which files with these names follow each other, or -1. */
+export const findAdjacent = (files: readonly DiskEntry[], names: readonly string[]): number =>
+  files.findIndex((_, start) => names.every((name, at) => files[start + at]?.name === name));
+
 export const listLayers = ({ files }: Pick<Disk, "files">): StoredFile[] =>
   files.filter(isLayer).map(({ path, name }) => ({ path, digest: parseLayerName(name) }));
 

@@ -32,6 +32,7 @@ export class FileReader {
   readonly #file: FileHandle;
   /** The places of the second-level tables. */
   #tables: number[] = [];
+  #firstTable = ABSENT;
   /** Present for a raw file. */
   #extents: (() => Promise<readonly Extent[]>) | undefined;
   /** Present for a layer. */
@@ -102,6 +103,7 @@ export class FileReader {
     const place = this.#parsePlace(header, 40);
     if (place < 0 || (await this.#file.stat()).size <= place * CLUSTER)
       throw new DamagedFile(this.path, "is cut short");
+    this.#firstTable = place;
     const first = await this.read(place);
     this.#tables = Array.from({ length }, (_, index) => this.#parsePlace(first, index * 8));
   }
@@ -137,6 +139,10 @@ export class FileReader {
     });
   }
 
+  /** Lists the places of the header, and of the tables that lead to the clusters. */
+  listTablePlaces = (): number[] =>
+    [0, this.#firstTable, ...this.#tables].filter((place) => place >= 0);
+
   /** Returns the place of the last table or cluster, or `ABSENT` if nothing was written. */
   async findLastPlace(): Promise<number> {
     let last = Math.max(ABSENT, ...this.#tables);
@@ -169,10 +175,10 @@ export class FileReader {
     return { bytes, hashes };
   }
 
-  /** Undefined unless the file is a layer. */
-  async readRecordedHashes(place: number, count: number): Promise<Buffer | undefined> {
+  /** Without arguments, those of all chunks. Undefined unless the file is a layer. */
+  async readRecordedHashes(place = 0, count?: number): Promise<Buffer | undefined> {
     if (this.#chunks === undefined) return undefined;
-    return readHashes(this.#file, this.#chunks, place, count);
+    return readHashes(this.#file, this.#chunks, place, count ?? this.#chunks);
   }
 
   #read = (place: number, count: number): Promise<Buffer> =>

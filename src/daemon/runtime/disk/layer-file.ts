@@ -49,6 +49,10 @@ export class DamagedLayer extends DamagedFile {
 export const layerName = (digest: string): string => digestToHex(digest) + LAYER_SUFFIX;
 export const parseLayerName = (path: string): string => `sha256:${basename(path, LAYER_SUFFIX)}`;
 
+/** Reports whether a chunk has only zeros, by hashes in the form of a manifest. */
+export const isHole = (hashes: Uint8Array, place: number): boolean =>
+  HOLE.compare(hashes, place * CHUNK_HASH_BYTES, (place + 1) * CHUNK_HASH_BYTES) === 0;
+
 const toFooter = (salt: string): Buffer => Buffer.concat([Buffer.from(MARK + salt)], FOOTER_BYTES);
 
 /** Reads zeros beyond the end of the file, which may end within its last cluster. */
@@ -79,6 +83,12 @@ export async function countLayerChunks(file: FileHandle, salt = ""): Promise<num
   if (!Number.isInteger(chunks)) return undefined;
   const footer = await readAt(file, size - FOOTER_BYTES, FOOTER_BYTES);
   return footer.toString("latin1").startsWith(MARK + salt) ? chunks : undefined;
+}
+
+/** Undefined for a salt that this program cannot have chosen. */
+export async function readSalt(file: FileHandle): Promise<string | undefined> {
+  const footer = await readAt(file, (await file.stat()).size - FOOTER_BYTES, FOOTER_BYTES);
+  return /^([0-9a-f]{20,})\0*$/.exec(footer.toString("latin1", MARK.length))?.[1];
 }
 
 /** Reads the recorded hashes of some of a layer's chunks, in the form of a manifest. */

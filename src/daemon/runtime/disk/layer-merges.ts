@@ -2,20 +2,29 @@
 import { hash } from "node:crypto";
 import { link } from "node:fs/promises";
 import { join } from "node:path";
-import type { WithSpace } from "../../../domain/index.ts";
+import type { FreeingEffort } from "../../../domain/index.ts";
 import {
   createDiskFolder,
+  findAdjacent,
   isLayer,
   isOverlay,
   toLayerEntry,
+  toNames,
   type Disk,
   type DiskEntry,
   type DiskLocation,
 } from "./disk-folder.ts";
 import { parseLayerName } from "./layer-file.ts";
+import { measureUse } from "./layer-use.ts";
 import { LayeredDisks, type DiskDeps } from "./layered-disks.ts";
 import { mergeToLayer } from "./merge-files.ts";
-import { MIN_FREED_BYTES, isWorthRewriting, measureUse, planMerge } from "./merge-plan.ts";
+import {
+  findLeastFreedBytes,
+  isWorthTrimming,
+  planMerge,
+  type MergePlan,
+  type PlanOptions,
+} from "./merge-plan.ts";
 
 export interface PreparedMerge {
   /** The names of the layers that it replaces. */
@@ -25,14 +34,13 @@ export interface PreparedMerge {
   readonly result: DiskEntry;
 }
 
-export interface MergeOptions {
+export interface MergeOptions extends PlanOptions {
   /** A new folder on the disk's file system, which the caller removes after `commitMerge`. */
   readonly scratchDir: string;
-  readonly withSpace: WithSpace;
+  /** Runs the work that writes the result. */
+  readonly withSpace: <T>(plan: MergePlan, work: () => Promise<T>) => Promise<T>;
   readonly signal: AbortSignal;
 }
-
-const toNames = (files: readonly DiskEntry[]): string[] => files.map(({ name }) => name);
 
 /** Equal layers give an equal result, on every node. */
 export const deriveSalt = (files: readonly DiskEntry[]): string =>
@@ -47,16 +55,44 @@ function findMergeable({ deps }: LayeredDisks, { files }: Disk): DiskEntry[] {
   return end < 0 ? rest : rest.slice(0, end);
 }
 
-export const hasLargeLayer = ({ files }: Disk): boolean =>
-  files.some(({ bytes = 0 }) => bytes > MIN_FREED_BYTES);
+/** Lists the layers that are large enough to have data that is worth freeing. */
+export const listLargeLayers = ({ files }: Disk, effort: FreeingEffort): DiskEntry[] =>
+  files.filter(({ bytes = 0 }) => bytes > findLeastFreedBytes(effort));
 
-/** Reports whether sealing the overlay of a running guest would let a merge free space. */
-export function hasDiscardedMuch(disks: LayeredDisks, location: DiskLocation): Promise<boolean> {
+/** Reports whether sealing the overlay of a running guest would let a trim free space. */
+export function hasDiscardedMuch(
+  disks: LayeredDisks,
+  location: DiskLocation,
+  effort: FreeingEffort,
+): Promise<boolean> {
   return disks.read(location, async (disk) => {
-    const files = [...disk.files.filter(isOverlay), ...findMergeable(disks, disk)];
+    const [overlays, layers] = [disk.files.filter(isOverlay), findMergeable(disks, disk)];
+    const measure = (files: readonly DiskEntry[]) =>
+      measureUse(disks.deps, { ...disk, files }, { countsOverwrites: effort === "full" });
+    const uses = (await measure([...overlays, ...layers])).slice(overlays.length);
+    if (!uses.some((use) => isWorthTrimming(use, effort))) return false;
+    // A layer whose rewriting waits for space is no reason to add another.
+    const sealed = await measure(layers);
+    return uses.some(
+      (use, at) =>
+        isWorthTrimming(use, effort) && use.visibleBytes < (sealed[at]?.visibleBytes ?? 0),
+    );
+  });
+}
 
-    const uses = await measureUse(disks.deps, { ...disk, files });
-    return uses.some((use) => !use.isShared && isWorthRewriting(use));
+/** Lists the layers that are worth trimming, each after the layers above it, from the bottom. */
+export function listTrims(
+  disks: LayeredDisks,
+  location: DiskLocation,
+  effort: FreeingEffort,
+): Promise<DiskEntry[][]> {
+  return disks.read(location, async (disk) => {
+    const files = findMergeable(disks, disk);
+    if (listLargeLayers({ ...disk, files: files.slice(1) }, effort).length === 0) return [];
+    // A trim renames its layer, which the layers above it do not depend on.
+    return (await measureUse(disks.deps, { ...disk, files }))
+      .flatMap((use, at) => (isWorthTrimming(use, effort) ? [files.slice(0, at + 1)] : []))
+      .reverse();
   });
 }
 
@@ -67,12 +103,14 @@ export function hasDiscardedMuch(disks: LayeredDisks, location: DiskLocation): P
 export async function prepareMerge(
   disks: LayeredDisks,
   location: DiskLocation,
-  { scratchDir, withSpace, signal }: MergeOptions,
+  { scratchDir, withSpace, signal, ...options }: MergeOptions,
 ): Promise<PreparedMerge | undefined> {
   const plan = await disks.read(location, async (disk) => {
     const [files, { sizeBytes }] = [findMergeable(disks, disk), disk];
     const found =
-      files.length < 2 ? undefined : planMerge(await measureUse(disks.deps, { sizeBytes, files }));
+      files.length < 2
+        ? undefined
+        : planMerge(await measureUse(disks.deps, { sizeBytes, files }), options);
     if (found !== undefined) await createDiskFolder(scratchDir, { sizeBytes, files });
     return found;
   });
@@ -85,7 +123,7 @@ export async function prepareMerge(
     } as const;
     const path = join(scratchDir, "merged");
     const input = { files, sizeBytes, mask, salt: deriveSalt(files), signal };
-    const layer = await withSpace(plan.bytes, () => mergeToLayer(disks.deps, input, path));
+    const layer = await withSpace(plan, () => mergeToLayer(disks.deps, input, path));
     const stored = await leaseIntact(disks.deps, layer.digest, join(scratchDir, "stored"), signal);
     const isInherited = files.every((file) => file.isInherited === true);
     return {
@@ -119,8 +157,8 @@ export async function commitMerge(
 ): Promise<void> {
   const needed = [...above, ...replaced];
   await disks.update(location, ({ sizeBytes, files }) => {
-    const start = files.findIndex(({ name }) => name === needed[0]);
-    if (needed.some((name, at) => files[start + at]?.name !== name)) return undefined;
+    const start = findAdjacent(files, needed);
+    if (start < 0) return undefined;
     return { sizeBytes, files: files.toSpliced(start + above.length, replaced.length, result) };
   });
 }

@@ -3,6 +3,7 @@
  * the disk's lock, and removes no file while a reader may still open it. Hashing and copying happen
  * outside of that lock, so that they delay no start.
  */
+import assert from "node:assert/strict";
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
@@ -165,7 +166,7 @@ export class LayeredDisks {
   /** Changes the disk in one durable step. `change` returns undefined to leave it as it is. */
   update(
     location: DiskLocation,
-    change: (disk: Disk) => Disk | undefined | Promise<Disk>,
+    change: (disk: Disk) => Disk | undefined | Promise<Disk | undefined>,
   ): Promise<Disk> {
     return this.#withLock(location.dir, async () =>
       this.#commit(location, await change(readDisk(location))),
@@ -270,6 +271,14 @@ export class LayeredDisks {
       return readDisk(location);
     });
     const closed = files.slice(Number(isWritten));
+    await this.#sealFiles(location, { sizeBytes, files: closed }, { signal, keepsFlatFiles });
+  }
+
+  async #sealFiles(
+    location: DiskLocation,
+    { sizeBytes, files: closed }: Disk,
+    { signal, keepsFlatFiles = false }: SealOptions,
+  ) {
     /** By name: what takes a file's place. */
     const results = new Map<string, DiskEntry[]>();
     for (const file of closed.filter(isOverlay)) {
@@ -302,17 +311,52 @@ export class LayeredDisks {
     }
   }
 
+  /** Runs work while no thread seals the disk, or the overlay with that name in any folder. */
+  withoutSealing<T>(
+    { dir }: DiskLocation,
+    name: string,
+    work: () => Promise<T>,
+    signal?: AbortSignal,
+  ): Promise<T> {
+    const { locks } = this.deps;
+    return locks.run(KEY.seal(dir), () => locks.run(KEY.seal(name), work, signal), signal);
+  }
+
+  /** Like `read`, for the disk as of its last `seal`. Awaits or completes the trim of a layer. */
+  async readSealed<T>(location: DiskLocation, work: (disk: Disk) => Promise<T>): Promise<T> {
+    for (;;) {
+      const done = await this.read(location, async (disk) =>
+        listTrimmed(disk).length > 0 ? undefined : { result: await work(toSealedPart(disk)) },
+      );
+      if (done !== undefined) return done.result;
+      await this.deps.locks.run(KEY.seal(location.dir), async () => {
+        const disk = readDisk(location);
+        await this.#sealFiles(location, { ...disk, files: listTrimmed(disk) }, {});
+      });
+    }
+  }
+
   /** Gives `to` the disk's content as of its last `seal`, in one durable step. Copies no data. */
   async copySealed(from: DiskLocation, to: DiskLocation): Promise<void> {
-    await this.read(from, (disk) => this.replace(to, toSealedPart(disk)));
+    await this.readSealed(from, (disk) => this.replace(to, disk));
   }
 }
 
-/** Returns a disk that was just sealed, without the overlays that have been put on it since. */
-export const toSealedPart = ({ sizeBytes, files }: Disk): Disk => ({
-  sizeBytes,
-  files: files.filter(isLayer).map((file) => ({ ...file, isInherited: undefined })),
-});
+/** Lists the overlays below a layer. They are layers whose trim has begun. */
+function listTrimmed({ files }: Disk): DiskEntry[] {
+  const top = files.findIndex(isLayer);
+  return top < 0 ? [] : files.slice(top).filter(isOverlay);
+}
+
+/**
+ * Returns a disk that was just sealed, without the overlays that have been put on it since. The
+ * caller holds the lock of the disk's sandbox, which a trim needs too; others use `readSealed`.
+ */
+export function toSealedPart(disk: Disk): Disk {
+  assert(listTrimmed(disk).length === 0, "a layer of the disk is being trimmed");
+  const files = disk.files.filter(isLayer).map((file) => ({ ...file, isInherited: undefined }));
+  return { sizeBytes: disk.sizeBytes, files };
+}
 
 /** A power cut may leave anything in the file. */
 function parseWriter(text: string) {

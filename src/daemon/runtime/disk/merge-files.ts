@@ -14,7 +14,7 @@ import {
   type ClusterTable,
   type DiskFile,
 } from "./file-reader.ts";
-import { finishLayer, type DiskIo } from "./layer-file.ts";
+import { finishLayer, isHole, type DiskIo } from "./layer-file.ts";
 import { CLUSTER, L2_ENTRIES, emptyOverlay } from "./qcow2.ts";
 
 /** Number of clusters covered by one block of 16-bit refcounts. */
@@ -94,9 +94,16 @@ class LayerWriter {
   /** @returns the offset of the clusters */
   async #append(bytes: Buffer, hashes?: Uint8Array): Promise<bigint> {
     const offset = this.#next * CLUSTER;
-    this.#next += bytes.length / CLUSTER;
-    this.#hashes.push(hashes ?? (await this.#io.hashChunks(bytes, CLUSTER)));
-    await writeExactly(this.#file, bytes, offset);
+    const count = bytes.length / CLUSTER;
+    this.#next += count;
+    hashes ??= await this.#io.hashChunks(bytes, CLUSTER);
+    this.#hashes.push(hashes);
+    // The holes of a trimmed layer stay holes.
+    for (let start = 0, end = 0; start < count; start = ++end) {
+      while (end < count && !isHole(hashes, end)) end++;
+      const data = bytes.subarray(start * CLUSTER, end * CLUSTER);
+      await writeExactly(this.#file, data, offset + start * CLUSTER);
+    }
     return BigInt(offset);
   }
 

@@ -21,7 +21,7 @@ import {
 import { describeLayers, parseLayers } from "./disk-transfer.ts";
 import { FileReader } from "./file-reader.ts";
 import { layerName } from "./layer-file.ts";
-import { LayeredDisks, toSealedPart } from "./layered-disks.ts";
+import { LayeredDisks } from "./layered-disks.ts";
 import { readSuperblock } from "./superblock.ts";
 
 interface FileSystem {
@@ -47,9 +47,7 @@ async function exportImage(disks: LayeredDisks, path: string, { signal }: Export
   try {
     if (readDisk(source).isFlat === true) return await linkOrCopy(path, scratch).then(() => raw);
     await disks.seal(source, { signal });
-    const sealed = await disks.read(source, (disk) =>
-      createDiskFolder(copy.dir, toSealedPart(disk)),
-    );
+    const sealed = await disks.readSealed(source, (disk) => createDiskFolder(copy.dir, disk));
     return { files: describeLayers(sealed), release };
   } catch (error) {
     await release();

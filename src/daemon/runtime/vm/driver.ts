@@ -24,7 +24,7 @@ import { createLiveVolumes } from "./operations/live-volumes.ts";
 import { createVmMoves } from "./operations/moves.ts";
 import { pauseDisk, pauseGuest, pauseSandbox } from "./operations/pause.ts";
 import { resizeWithLimits } from "./operations/resize.ts";
-import { restartSandbox } from "./operations/restart.ts";
+import { keepRestartBase, restartSandbox } from "./operations/restart.ts";
 import { resumeSandbox } from "./operations/resume.ts";
 import { rollBack } from "./operations/rollback.ts";
 import { SleepingSandboxes } from "./operations/sleep.ts";
@@ -93,6 +93,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     tryLoad: (snapshot) => tryLoad(vms, snapshot),
     warm: starts.warm,
     prepareBase: starts.prepareBase,
+    keepRestartBase: (input, options) => keepRestartBase(vms, starts.bases, input, options),
     snapshotSandbox: (input, options) => snapshotSandbox(vms, input, options),
     snapshotDisk: (input, options) => snapshotSandboxDisk(vms, starts.bases, input, options),
     rollback: (input, options) => rollBack(vms, input, options),

@@ -33,6 +33,8 @@ import { findOwnSandbox } from "./own-subjects.ts";
 
 /** Other nodes that hold a sandbox's checkpoint. */
 const COPIES = 1;
+/** A resting sandbox whose disk has shrunk by this much is saved again, which frees its quota. */
+const MIN_FREED_BYTES = 8 * 1_048_576;
 
 /**
  * The checkpoint of a stopped sandbox with volumes is never current, because other sandboxes may
@@ -154,7 +156,9 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
     if (!hasProcess(info)) {
       const isOutdated =
         mark?.is_current !== staysCurrent(subject) || !this.#copies.hasRows(subject);
-      return isOutdated || needsRepair();
+      const diskBytes = this.#deps.sandboxes.findDiskBytes(info.sandbox_id) ?? Infinity;
+      const hasShrunk = (mark?.size_bytes ?? 0) - diskBytes >= MIN_FREED_BYTES;
+      return isOutdated || hasShrunk || needsRepair();
     }
 
     const ageMs = clock.now() - Date.parse(mark?.taken_at ?? info.created_at);
@@ -198,8 +202,7 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
         throw error;
       },
     );
-    const diskBytes = isRunning ? undefined : bytes;
-    const order = { subject, exported, takenAt, diskBytes, signal, copies: COPIES };
+    const order = { subject, exported, takenAt, diskBytes: bytes, signal, copies: COPIES };
     const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
     // After the save, the quota counts the checkpoint by its owner record instead of the claim.
     const saved = saving.finally(() => claim.done()).finally(() => exported.release());

@@ -20,7 +20,7 @@ export interface MovesDeps
     NodeDeps<"random" | "transport" | "members" | "nodes"> {
   readonly sandboxes: Pick<
     Sandboxes,
-    "handOver" | "gate" | "list" | "listByVolume" | "recover" | "measureDisk"
+    "handOver" | "gate" | "list" | "listByVolume" | "recover" | "measureDisk" | "findDiskBytes"
   >;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume" | "findVolumes" | "sandboxes">;

@@ -1,11 +1,16 @@
 /**
- * Seals and merges the layers of sandboxes and volumes in the background. A merge is written
+ * Seals, trims and merges the layers of sandboxes and volumes in the background. A merge is written
  * without the sandbox's lock, and takes it only to put the result in place.
  */
 import { statSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { dirname, isAbsolute, join } from "node:path";
-import { AppError, noneIfMissing, type DriverLayers } from "../../../../domain/index.ts";
+import {
+  AppError,
+  noneIfMissing,
+  type DriverLayers,
+  type FreeingEffort,
+} from "../../../../domain/index.ts";
 import { isAlive } from "../../../host/process-id.ts";
 import {
   OVERLAYS,
@@ -17,10 +22,14 @@ import {
 import {
   commitMerge,
   hasDiscardedMuch,
-  hasLargeLayer,
+  listLargeLayers,
+  listTrims,
   prepareMerge,
 } from "../../disk/layer-merges.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
+import type { MergePlan } from "../../disk/merge-plan.ts";
+import { MergeSpace, ignoreRefusal } from "../../disk/merge-space.ts";
+import { trimLayer } from "../../disk/trim-layer.ts";
 import { scratchImage, volumeDisk } from "../../disk/volume-images.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { findSandboxDisk, findVmProcesses, readVmRecord, vmDisk } from "../folders/vm-folder.ts";
@@ -94,12 +103,19 @@ function toVolumeTarget(vms: Supervisor, path: string, signal: AbortSignal): Tar
   };
 }
 
+const describeMerge = ({ start, end, freesSpace }: MergePlan): string =>
+  freesSpace ? "the copy of a layer without its deleted data" : `a merge of ${end - start} layers`;
+
 /** One call of `DriverLayers.compact`. */
 class Compaction {
   readonly #vms: Supervisor;
   readonly #disks: LayeredDisks;
   readonly #target: Target;
   readonly #options: Options;
+  readonly #effort: FreeingEffort;
+  readonly #space: MergeSpace;
+  /** The names of the layers that need no further trim, or allow none. */
+  readonly #trimmed = new Set<string>();
   #isWritten = false;
 
   constructor(vms: Supervisor, key: string, options: Options) {
@@ -108,22 +124,39 @@ class Compaction {
     this.#disks = vms.deps.hypervisor.layeredDisks;
     this.#target = (isAbsolute(key) ? toVolumeTarget : toSandboxTarget)(vms, key, signal);
     this.#options = { ...options, signal };
+    this.#effort = options.effort ?? "usual";
+    this.#space = new MergeSpace(options.withSpace);
   }
 
   async run(): Promise<boolean> {
+    const mayDiscard = await this.#compact();
+    this.#space.assertNoneWaits();
+    return mayDiscard;
+  }
+
+  async #compact(): Promise<boolean> {
+    const effort = this.#effort;
     let { sealsDiscards = false } = this.#options;
     for (let found; (found = await this.#find()) !== undefined;) {
       const { location, inode } = found;
       try {
         if (await this.#isUnsaved(location)) return false;
         await this.#seal();
-        if (await this.#merge(location)) continue;
-        if (!this.#isWritten || !hasLargeLayer(readDisk(location))) return false;
-        if (!sealsDiscards || !(await hasDiscardedMuch(this.#disks, location))) return true;
+        const mayDiscard =
+          this.#isWritten && listLargeLayers(readDisk(location), effort).length > 0;
+        // Comes before the merges, which would copy the discarded data.
+        if (
+          mayDiscard &&
+          sealsDiscards &&
+          (await hasDiscardedMuch(this.#disks, location, effort))
+        ) {
+          await this.#target.change(
+            async (disk, _, live) => live && sealWritten(live, disk, { keepsFlatFiles: true }),
+          );
+        }
         sealsDiscards = false;
-        await this.#target.change(
-          async (disk, _, live) => live && sealWritten(live, disk, { keepsFlatFiles: true }),
-        );
+        await this.#trim(location);
+        if (!(await this.#merge(location))) return mayDiscard;
       } catch (error) {
         // A pause, resume or deletion may have taken the folder away.
         if ((await this.#find())?.inode === inode) throw error;
@@ -142,8 +175,12 @@ class Compaction {
 
   /** Most running sandboxes were never saved, and their VMs need not be asked. */
   async #isUnsaved(location: DiskLocation): Promise<boolean> {
-    const { files } = readDisk(location);
-    if (files.slice(1).some(({ isInherited }) => !isInherited)) return false;
+    const disk = readDisk(location);
+    if (disk.files.slice(1).some((file) => !file.isInherited || isOverlay(file))) return false;
+    // A fork is left alone with the layers of an original that was deleted.
+    const { content } = this.#disks.deps;
+    const large = listLargeLayers(disk, this.#effort);
+    if (large.some(({ path }) => content.countLeases(statSync(path)) === 1)) return false;
     // A save that failed may have left a second overlay.
     const overlays = (await readdir(join(location.dir, OVERLAYS)).catch(noneIfMissing)) ?? [];
     if (overlays.length > 1) return false;
@@ -166,20 +203,41 @@ class Compaction {
       // The raw file of a volume keeps its space, whatever the layers above it replace. While it is
       // the topmost file, a VM of an earlier release may be writing to it.
       const bytes = measureFiles(files.slice(1).filter(({ kind }) => kind === "raw"));
-      if (!isWritten && bytes > 0)
-        await this.#options.withSpace(bytes, () => disks.seal(disk, { signal }));
+      if (isWritten || bytes === 0 || bytes > this.#space.maxBytes) return;
+      const what = "the conversion of an earlier release's file";
+      await this.#space.run(what, bytes, () => disks.seal(disk, { signal })).catch(ignoreRefusal);
     });
   }
 
-  /** @returns whether there was a merge to make */
+  async #trim(location: DiskLocation): Promise<void> {
+    for (const layers of await listTrims(this.#disks, location, this.#effort)) {
+      const { name = "" } = layers.at(-1) ?? {};
+      if (this.#trimmed.has(name)) continue;
+      await this.#target.change(async (disk, signal, live) => {
+        this.#trimmed.add((await trimLayer(this.#disks, disk, layers, signal)) ?? name);
+        await live?.vm.drives.settle(disk);
+      });
+    }
+  }
+
+  /** @returns whether there was a merge to make, even if it lacks space */
   #merge(location: DiskLocation): Promise<boolean> {
     const [disks, scratchDir] = [this.#disks, this.#target.scratch()];
     return this.#vms.work.during([scratchDir], async () => {
       try {
-        const merge = await prepareMerge(disks, location, { ...this.#options, scratchDir });
+        const merge = await prepareMerge(disks, location, {
+          scratchDir,
+          signal: this.#options.signal,
+          effort: this.#effort,
+          maxBytes: this.#space.maxBytes,
+          withSpace: (plan, work) => this.#space.run(describeMerge(plan), plan.bytes, work),
+        });
         if (merge !== undefined)
           await this.#target.change((disk) => commitMerge(disks, disk, merge));
         return merge !== undefined;
+      } catch (error) {
+        ignoreRefusal(error);
+        return true;
       } finally {
         await rm(scratchDir, { recursive: true, force: true });
         disks.deps.content.noteRelease();

@@ -69,6 +69,7 @@ async function listState(dir: string): Promise<SandboxFile[]> {
 /** Runs work with a temporary folder, and with a list of temporary copies of volumes. */
 async function withScratch(
   vms: Supervisor,
+  id: string,
   work: (dir: string, images: Map<string, string>) => Promise<Omit<SandboxExport, "release">>,
 ): Promise<SandboxExport> {
   const {
@@ -85,6 +86,8 @@ async function withScratch(
       ...[...images.values()].map((path) => layeredDisks.remove(volumeDisk(path))),
     ]);
     layeredDisks.deps.content.noteRelease();
+    // The layers were shared meanwhile, and so were neither trimmed nor merged.
+    for (const key of [id, ...images.keys()]) vms.onDiskChange(key);
   };
   try {
     return { ...(await work(dir, images)), images, release };
@@ -119,7 +122,7 @@ export const exportRunning = (
   purpose: "preview" | "checkpoint",
   options: ExportOptions,
 ): Promise<SandboxExport> =>
-  withScratch(vms, async (dir, images) => {
+  withScratch(vms, id, async (dir, images) => {
     const { hypervisor } = vms.deps;
     const save = async (live: LiveSandbox) => {
       await hypervisor.launcher();
@@ -143,7 +146,7 @@ export const exportResting = (
   id: string,
   options: ExportOptions,
 ): Promise<SandboxExport> =>
-  withScratch(vms, async (dir) => {
+  withScratch(vms, id, async (dir) => {
     const { hypervisor } = vms.deps;
     const { format, layeredDisks: disks } = hypervisor;
     const own = vms.running.folder(id);

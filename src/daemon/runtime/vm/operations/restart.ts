@@ -27,7 +27,7 @@ import { describeEnd, idles } from "../../agent/guest-start.ts";
 import { hasMounts, mountVolumes } from "../../agent/guest-volumes.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopped-disk.ts";
-import type { VmRecord } from "../folders/vm-folder.ts";
+import { readVmRecord, type VmRecord } from "../folders/vm-folder.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
 import { repairVolumes } from "../guests/volumes.ts";
@@ -108,6 +108,23 @@ export async function restartSandbox(
     vms.noteDiskChange(sandbox);
     return sandbox;
   });
+}
+
+function findRestartClass(guest: GuestSpec, { origin }: VmRecord, volumeCount: number) {
+  const size = toGuestSize({ ...guest, memoryMib: onlineSize(origin).memoryMib });
+  return findSizeClass(size, roomToGrow(origin) ?? size, volumeCount);
+}
+
+export async function keepRestartBase(
+  vms: Supervisor,
+  bases: BaseSnapshots,
+  ...[{ sandboxId, guest, volumeCount }, options]: Parameters<
+    NonNullable<RuntimeDriver["keepRestartBase"]>
+  >
+): Promise<void> {
+  const record = await readVmRecord(vms.running.folder(sandboxId));
+  const sizeClass = record && findRestartClass(guest, record, volumeCount);
+  if (sizeClass !== undefined) await bases.keep(sizeClass, getArchitecture(guest), options);
 }
 
 async function restartGuest(restart: Restart): Promise<Replacement> {
@@ -246,7 +263,7 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
     dir,
   };
   const volumeCount = restart.volumes.length;
-  const sizeClass = findSizeClass(toGuestSize(guest), maxSize ?? toGuestSize(guest), volumeCount);
+  const sizeClass = findRestartClass(guest, disk.record, volumeCount);
   const writes = { boots: { memoryMib: guest.memoryMib, isIdle }, disk: disk.location };
   const boot = () =>
     withBootSpace(withSpace, writes, () =>

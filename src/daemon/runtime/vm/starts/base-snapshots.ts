@@ -4,7 +4,7 @@
  * own. Snapshots and sandboxes hold hard links to a base's files, so removing a base harms none.
  */
 import { hash } from "node:crypto";
-import { link, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { chmod, link, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import {
   AppError,
@@ -227,13 +227,7 @@ export class BaseSnapshots {
       const diskBytes = await readDiskSize(image.rootfsPath);
       const current = await untilAborted(this.#current(image.architecture), signal);
       assertKernelFits(current.assets.record, image.memoryMib);
-      const sizeClass = fitKernel(image.sizeClass, current.assets);
-      const dir = join(this.#deps.dir, toPrefix(sizeClass) + current.suffix);
-      const isMissing = withSpace !== undefined && !(await exists(dir));
-      const boots = { memoryMib: sizeClass.bootMib, isIdle: true };
-      const base = await withBootSpace(withSpace, isMissing ? { boots } : {}, () =>
-        untilAborted(this.#prepare(sizeClass, current, onStep), signal),
-      );
+      const base = await this.#provide(image.sizeClass, current, { signal, onStep, withSpace });
       const bytes = await withBootSpace(withSpace, { disk: image.disk }, () =>
         this.#publish(base, image, diskBytes, signal),
       );
@@ -241,6 +235,31 @@ export class BaseSnapshots {
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
     };
     return this.#use(link).finally(() => this.#schedule());
+  }
+
+  /** Boots a base if this host lacks it, and keeps it as if it was just used. @throws as `link` */
+  keep(sizeClass: SizeClass, architecture: string, options: LinkOptions): Promise<void> {
+    const keep = async () => {
+      const { dir } = await this.#provide(sizeClass, await this.#current(architecture), options);
+      const path = join(dir, MEMORY_FILES.full);
+      // This sets the time that `#removeUnused` reads, and not the one by which digests are cached.
+      await chmod(path, (await stat(path)).mode);
+    };
+    return this.#use(keep).finally(() => this.#schedule());
+  }
+
+  async #provide(
+    wanted: SizeClass,
+    current: Current,
+    { signal, onStep = ignore, withSpace }: LinkOptions,
+  ): Promise<DriverSnapshot> {
+    const sizeClass = fitKernel(wanted, current.assets);
+    const dir = join(this.#deps.dir, toPrefix(sizeClass) + current.suffix);
+    const isMissing = withSpace !== undefined && !(await exists(dir));
+    const boots = { memoryMib: sizeClass.bootMib, isIdle: true };
+    return withBootSpace(withSpace, isMissing ? { boots } : {}, () =>
+      untilAborted(this.#prepare(sizeClass, current, onStep), signal),
+    );
   }
 
   /** @returns the bytes that only the new snapshot takes */

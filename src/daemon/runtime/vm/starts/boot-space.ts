@@ -1,10 +1,10 @@
 /** Reserves disk space for the steps of a start that write much. Most starts have no such step. */
-import { isAppError, type WithSpace } from "../../../../domain/index.ts";
+import { AppError, isAppError, runWithSpace, type WithSpace } from "../../../../domain/index.ts";
 import { isFlatFile, measureFiles, readDisk, type DiskLocation } from "../../disk/disk-folder.ts";
 
 const MIB = 1_048_576;
 /** The most that a kernel writes without programs, besides the tables for its pages. */
-const IDLE_MIB = 256;
+const IDLE_MIB = 128;
 const PAGE_TABLES_SHARE = 1 / 32;
 
 interface BootWrites {
@@ -26,10 +26,14 @@ export async function withBootSpace<T>(
   const copied = disk === undefined ? [] : readDisk(disk).files.filter(isFlatFile);
   const bytes = (isIdle ? Math.min(memoryMib, idleMib) : memoryMib) * MIB + measureFiles(copied);
   if (bytes === 0) return work();
-  // The result stays in this thread, and the error keeps its class.
-  let working: Promise<T> | undefined;
-  await withSpace(bytes, async () => void (await Promise.allSettled([(working = work())])));
-  return working as Promise<T>;
+  return runWithSpace(withSpace, bytes, work).catch((error: unknown) => {
+    if (!isAppError(error, "disk_space_low")) throw error;
+    const why = boots
+      ? "the memory of a guest that must boot first"
+      : "the copy of an earlier release's disk";
+    const hint = `the space is for ${why}; \`templatecenter storage\` names what could be deleted`;
+    throw new AppError(error.code, error.message, { meta: { hint, ...error.meta } });
+  });
 }
 
 export const isSpaceRefusal = (error: unknown): boolean =>

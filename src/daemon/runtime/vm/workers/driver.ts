@@ -224,6 +224,7 @@ export function createWorkerDriver(
     importSnapshot: (...args) => pool.useAny(({ driver }) => driver.importSnapshot(...args)),
     tryLoad: (...args) => pool.useAny(({ driver }) => driver.tryLoad(...args)),
     prepareBase: (...args) => pool.useAny(({ driver }) => driver.prepareBase(...args)),
+    keepRestartBase: (...args) => pool.useAny(({ driver }) => driver.keepRestartBase(...args)),
     warm: pool.warm.warm,
 
     ...routeStarts(pool),

@@ -1,0 +1,152 @@
+/** What nearly full disks and exceeded quotas still allow, and what deleting files gives back. */
+import { join } from "node:path";
+import { afterEach, expect, test, vi } from "vitest";
+import { measureFiles, readDisk } from "../../src/daemon/runtime/disk/disk-folder.ts";
+import { volumeDisk } from "../../src/daemon/runtime/disk/volume-images.ts";
+import { operate, refusedBy } from "../support/customers.ts";
+import { waitFor, type Row } from "../support/daemon.ts";
+import { guestDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
+import {
+  MIB,
+  admin,
+  checksum,
+  customer,
+  daemon,
+  disk,
+  get,
+  measureFreeMib,
+  succeed,
+  useSmallDiskNode,
+  writeData,
+} from "./setup/small-disk-node.ts";
+
+const SLOW = { timeout: scaled(120_000), interval: 500 };
+vi.setConfig({ testTimeout: scaled(300_000) });
+
+useSmallDiskNode(["--storage-thresholds", "1,85,95"]);
+afterEach(() => disk.free());
+
+const listVolumeFiles = (name: string) =>
+  readDisk(volumeDisk(join(disk.path, "volumes", `${name}.ext4`))).files;
+const remove = (id: string, path: string) => succeed(id, `busybox rm ${path}; busybox sync`);
+
+test("a restart policy and a pause need only their own bytes of a full disk", async () => {
+  await operate(daemon, "sandbox run web --name always --restart always");
+  await succeed("always", writeData("/keep", 45));
+  const sum = await checksum("always", "/keep");
+  // Above its first threshold, the node boots the base snapshot that a start will need.
+  await daemon.stop();
+  await daemon.start();
+  await expect.poll(() => daemon.output, SLOW).toContain("a base snapshot was made");
+  await disk.fill(40 * MIB);
+  expect(await operate(daemon, "storage --refresh")).toContain("delete_only");
+  await daemon.cli(["exec", "always", "busybox", "poweroff", "-f"]);
+  await expect
+    .poll(() => get("always"), SLOW)
+    .toMatchObject({ status: "RUNNING", restart_count: 1 });
+  await operate(daemon, "sandbox pause always");
+  await operate(daemon, "sandbox resume always");
+  expect(await checksum("always", "/keep")).toBe(sum);
+  await operate(daemon, "rm -f always");
+});
+
+test("files that are deleted just before a stop no longer count in the quota", async () => {
+  const { run, start, quota, limit } = await customer("acme", 100);
+  const id = await run();
+  await succeed(id, `${writeData("/keep", 36)}; ${writeData("/junk", 7)}`);
+  await operate(daemon, `stop -t 0 ${id}`);
+  await limit({ max_disk_bytes: 41 * MIB });
+  await operate(daemon, `sandbox start --idle ${id}`);
+  expect(await start()).toMatchObject(refusedBy("max_disk_bytes"));
+  await succeed(id, "busybox rm /junk");
+  await operate(daemon, `stop -t 0 ${id}`);
+  expect((await quota()).used.disk_bytes).toBeGreaterThan(41 * MIB);
+  await operate(daemon, "gc");
+  expect((await quota()).used.disk_bytes).toBeLessThan(41 * MIB);
+  await operate(daemon, `rm -f ${id} ${await run()}`);
+});
+
+test("far above its quota, a sandbox still starts without its command", async () => {
+  const { run, call, limit } = await customer("lowered", 4_096);
+  const id = await run();
+  await call(0, "POST", "/v1/volumes", { name: "large", size_bytes: 2_048 * MIB });
+  await operate(daemon, `stop -t 0 ${id}`);
+  await limit({ max_disk_bytes: 10 * MIB });
+  const start = (body: Row) => call(0, "POST", `/v1/sandboxes/${id}/start`, body);
+  expect(await start({})).toMatchObject(refusedBy("max_disk_bytes"));
+  expect(await start({ idle: true })).toMatchObject({ status: 200 });
+  await operate(daemon, `rm -f ${id}`);
+});
+
+test("a merge that lacks space is reported, and leaves the smaller ones to go on", async () => {
+  await operate(daemon, "volume create data");
+  await operate(daemon, "sandbox run web --name writer -v data:/data");
+  await succeed("writer", `${writeData("/data/keep", 20)}; ${writeData("/data/junk", 70)}`);
+  const sum = await checksum("writer", "/data/keep");
+  // The snapshot shares the layer, so only a copy can leave out what is deleted.
+  await admin(0, "POST", "/v1/volumes/data/snapshots", { name: "before" });
+  await disk.fill(24 * MIB);
+  await remove("writer", "/data/junk");
+  for (let round = 0; round < 6; round++) {
+    await operate(daemon, "stop -t 0 writer");
+    await operate(daemon, "start writer");
+  }
+  const waits = /volume data: the copy of a layer .* waits for 2\d\.\d MiB of free space/;
+  await expect.poll(async () => (await daemon.cli(["doctor"])).stdout, SLOW).toMatch(waits);
+  expect(daemon.output).toMatch(waits);
+  await expect.poll(() => listVolumeFiles("data").length, SLOW).toBeLessThan(7);
+
+  const before = await measureFreeMib();
+  await admin(0, "DELETE", "/v1/volumes/data/snapshots/before");
+  await operate(daemon, "gc");
+  expect(await measureFreeMib()).toBeGreaterThan(before + 65);
+  expect(measureFiles(listVolumeFiles("data"))).toBeLessThan(30 * MIB);
+  expect((await daemon.cli(["doctor"])).stdout).not.toMatch(waits);
+  expect(await checksum("writer", "/data/keep")).toBe(sum);
+  await operate(daemon, "rm -f writer");
+  await operate(daemon, "volume delete data");
+});
+
+test("a volume goes on sharing the layers of its snapshots", async () => {
+  await operate(daemon, "volume create steps");
+  await operate(daemon, "sandbox run web --name steps -v steps:/data");
+  for (const step of [1, 2, 3, 4, 5]) {
+    await succeed("steps", writeData(`/data/${step}`, 4));
+    await admin(0, "POST", "/v1/volumes/steps/snapshots", { name: `step${step}` });
+  }
+  await operate(daemon, "rm -f steps");
+  await operate(daemon, "gc");
+  const large = listVolumeFiles("steps").filter((file) => measureFiles([file]) > 4 * MIB);
+  expect(large).toHaveLength(5);
+});
+
+test("the checkpoint of a paused sandbox shrinks with its disk", async () => {
+  const { run, quota } = await customer("durable", 400);
+  const member = await guestDaemon(["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  try {
+    await member.start();
+    const { token } = (await admin(0, "POST", "/v1/cluster/join-tokens", {})).body;
+    await member.request("POST", "/v1/cluster/join", { token });
+    await waitFor("two healthy nodes", async () => {
+      const { body } = await admin(0, "GET", "/v1/nodes").catch(() => ({ body: { items: [] } }));
+      return (body["items"] as Row[] | undefined)?.filter(({ healthy }) => healthy).length === 2;
+    });
+    const id = await run({ node: "a", durable: true });
+    await succeed(id, `${writeData("/keep", 4)}; ${writeData("/junk", 30)}`);
+    const sum = await checksum(id, "/keep");
+    await operate(daemon, `stop -t 0 ${id}`);
+    const measure = async () => (await quota()).disk.checkpoints / MIB;
+    await expect.poll(measure, SLOW).toBeGreaterThan(30);
+    await operate(daemon, `start ${id}`);
+    await remove(id, "/junk");
+    await operate(daemon, `sandbox pause --no-memory ${id}`);
+    await expect.poll(measure, SLOW).toBeLessThan(10);
+    await operate(daemon, `sandbox move ${id} b`);
+    await operate(daemon, `sandbox resume ${id}`);
+    expect(await checksum(id, "/keep")).toBe(sum);
+    await operate(daemon, `rm -f ${id}`);
+  } finally {
+    await member.remove();
+  }
+});
