@@ -1,5 +1,7 @@
 /** An MCP server whose calls overlap or are cancelled, and whose sandbox stops or moves. */
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { type Socket, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -135,6 +137,65 @@ test("a write that the daemon's death interrupts leaves a copy of the user's fil
   await daemon.start();
   const [, copy = message] = /earlier content is in (\S+)/.exec(message) ?? [];
   expect(readFileSync(copy, "utf8")).toBe("precious");
+  expect(await call("read_file", { ...box, path: "/work/note" })).toMatchObject({
+    content: "precious",
+  });
+});
+
+test.each([
+  ["is undone by the next server", undefined, "as before that write"],
+  ["leaves a later change of the user alone", "by hand", "it was changed since"],
+])("a write that the server's death interrupts %s", async (_, change, text) => {
+  writeFileSync(join(dir, "note"), "precious");
+  const first = await connect(...VOLUME);
+  const old = await first.call("create_sandbox");
+  const input = { ...old, path: "/work/note", content: "x".repeat(4e6) };
+  const writing = first.call("write_file", input).catch(() => "interrupted");
+  await expect.poll(readNote, { interval: 1, timeout: scaled(60_000) }).not.toBe("precious");
+  process.kill(first.transport.pid!, "SIGKILL");
+  expect(await writing).toBe("interrupted");
+  await daemon.request("DELETE", toPath(old));
+  if (change !== undefined) writeFileSync(join(dir, "note"), change);
+
+  const { call, callTool } = await connect(...VOLUME);
+  const read = { ...(await call("create_sandbox")), path: "/work/note" };
+  const result = JSON.stringify(await callTool("read_file", read));
+  expect(result).toContain(text);
+  expect(readNote()).toBe(change ?? "precious");
+  const [, copy] = /earlier content is in (\S+)/.exec(result) ?? [];
+  expect(copy && readFileSync(copy, "utf8")).toBe(change && "precious");
+  expect(JSON.stringify(await callTool("read_file", read))).not.toContain("interrupted");
+});
+
+test("a file that cannot be read is not replaced", async () => {
+  const { call, sh } = await connect();
+  const box = await call("create_sandbox");
+  // Not even root can read this file, and a write would be accepted.
+  const path = "/sys/bus/virtio/uevent";
+  await sh(box, `echo change >${path}`);
+  await expect(call("write_file", { ...box, path, content: "change" })).rejects.toThrow(
+    "was not written: it cannot be read",
+  );
+});
+
+test.each([
+  ["closes each connection", (socket: Socket) => socket.destroy()],
+  ["says something else", (socket: Socket) => socket.end("hello")],
+])("a call fails while a process that %s has the folders' socket", async (_, respond) => {
+  const first = await connect(...VOLUME);
+  const box = await first.call("create_sandbox", { keep: true });
+  await first.client.close();
+  const name = `templatecenter-mcp-${String(box["sandbox_id"])}`;
+  const holder = createServer(respond);
+  onTestFinished(() => void holder.close());
+  await once(holder.listen(`\0${name}`), "listening");
+  const { call } = await connect(...VOLUME);
+  const write = () => call("write_file", { ...box, path: "/work/note", content: name });
+  await expect(write()).rejects.toThrow(`has the socket @${name}`);
+  holder.close();
+  await write();
+  expect(readNote()).toBe(name);
+  await call("delete_sandbox", box);
 });
 
 test("a sandbox keeps its folder, its command and its end on another node", async () => {

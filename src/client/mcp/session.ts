@@ -81,7 +81,7 @@ export class McpSession {
 
   /**
    * Makes a sandbox ready for work: resumes or boots it, and serves its folders.
-   * @param call learns of a boot
+   * @param call learns of a boot, and of repaired files
    * @throws AppError sandbox_not_found, forbidden
    */
   async open(idOrName: string, call?: ToolCall): Promise<Workspace> {
@@ -96,6 +96,7 @@ export class McpSession {
       this.#workspaces.get(id) ??
       new Workspace(this.#io.clock, this.#client, id, this.#folders.list(sandbox));
     this.#workspaces.set(id, workspace);
+    if (call !== undefined) await this.files.repair(workspace, call);
     return workspace;
   }
 

@@ -1,7 +1,6 @@
 /** Serves the folders of `mcp -v` to each sandbox that was started with them. */
 import { createHash } from "node:crypto";
-import { once, setMaxListeners } from "node:events";
-import { createServer } from "node:net";
+import { setMaxListeners } from "node:events";
 import { hostname } from "node:os";
 import { AppError, type SandboxInfo, backoffMs } from "../../domain/index.ts";
 import { type Client, readBytes } from "../api/client.ts";
@@ -9,10 +8,13 @@ import type { CliIo } from "../api/io.ts";
 import type { Snapshot } from "../api/schema.ts";
 import { serveFolder } from "../folders/folder-link.ts";
 import { type HostFolder, toGuestFolder } from "../folders/host-folder.ts";
+import { askHolder, claimFolders, heldError } from "./folder-claims.ts";
 
 /** Tells which folders of which machine a sandbox has, without naming them. Forks inherit it. */
 const FOLDERS_LABEL = "templatecenter.mcp.folders";
 const MOUNT_MS = 60_000;
+/** A holder that is silent so often has not just ended. */
+const MAX_SILENCES = 5;
 const RETRY = { firstMs: 20, maxMs: 500 };
 
 type Sandbox = Pick<
@@ -26,18 +28,6 @@ interface Service {
   ended: Promise<unknown>;
   isMounted: boolean;
   failure?: Error;
-}
-
-/** Two servers that serve one mount would keep displacing each other. Undefined if one does. */
-async function claim(sandboxId: string) {
-  const lock = createServer((socket) => socket.destroy());
-  try {
-    await once(lock.listen(`\0templatecenter-mcp-${sandboxId}`), "listening");
-    return lock;
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") return undefined;
-    throw error;
-  }
 }
 
 export class SharedFolders {
@@ -89,23 +79,27 @@ export class SharedFolders {
   async serve(sandbox: Sandbox, unserved: readonly string[] = []): Promise<void> {
     if (this.list(sandbox).length === 0) return;
     const { sandbox_id: id } = sandbox;
-    const opening = this.#services.get(id) ?? this.#open(sandbox);
-    this.#services.set(id, opening);
-    const service = await opening;
-    // The next call takes over if the other server has ended by then.
-    if (service === undefined) return void this.#services.delete(id);
     const { clock } = this.#io;
     const deadline = clock.monotonic() + MOUNT_MS;
-    for (let attempt = 1; clock.monotonic() < deadline; attempt++) {
-      if (service.failure !== undefined) {
+    const isMounted = async () => (await this.#countMounts(id, unserved)) >= this.#folders.length;
+    for (let [attempt, silences] = [1, 0]; clock.monotonic() < deadline; attempt++) {
+      const opening = this.#services.get(id) ?? this.#open(sandbox);
+      this.#services.set(id, opening);
+      const service = await opening;
+      if (service === undefined) {
+        // The next attempt takes over if the other server has ended by then.
+        if (this.#services.get(id) === opening) this.#services.delete(id);
+        const state = await askHolder(sandbox);
+        if (state === "serving" && (await isMounted())) return;
+        if (state === "silent" && ++silences === MAX_SILENCES) throw heldError(sandbox);
+      } else if (service.failure !== undefined) {
         await this.release(id);
         throw service.failure;
-      }
-      if (service.connected.size === this.#folders.length) {
-        service.isMounted ||= (await this.#countMounts(id, unserved)) >= this.#folders.length;
+      } else if (service.connected.size === this.#folders.length) {
+        service.isMounted ||= await isMounted();
         if (service.isMounted) return;
       }
-      await clock.sleep(backoffMs(RETRY, attempt), { signal: service.stop.signal });
+      await clock.sleep(backoffMs(RETRY, attempt), { signal: service?.stop.signal });
     }
     const paths = this.#folders.map(({ path }) => path).join(", ");
     throw new AppError("sandbox_unavailable", `sandbox ${id} has not mounted ${paths}`);
@@ -124,11 +118,11 @@ export class SharedFolders {
   }
 
   async #open(sandbox: Sandbox): Promise<Service | undefined> {
-    const lock = await claim(sandbox.sandbox_id);
+    const connected = new Set<string>();
+    const lock = await claimFolders(sandbox, () => connected.size === this.#folders.length);
     if (lock === undefined) return undefined;
     const stop = new AbortController();
     setMaxListeners(0, stop.signal);
-    const connected = new Set<string>();
     const service: Service = { stop, connected, ended: Promise.resolve(), isMounted: false };
     const link = {
       io: this.#io,

@@ -1,4 +1,5 @@
 /** The user and the folder with which a sandbox runs commands, so that its files agree with them. */
+import { posix } from "node:path";
 import { type Clock, isAppError } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { HostFolder } from "../folders/host-folder.ts";
@@ -19,6 +20,7 @@ export class Workspace {
   readonly id: string;
   /** Its paths may lead to files of the user, which other sandboxes write too. */
   readonly hasWritableFolder: boolean;
+  readonly #folders: readonly HostFolder[];
   readonly #clock: Clock;
   readonly #client: Client;
   readonly #sharedPath: string | undefined;
@@ -28,8 +30,17 @@ export class Workspace {
     this.#clock = clock;
     this.#client = client;
     this.id = id;
+    this.#folders = folders;
     this.hasWritableFolder = folders.some(({ read_only }) => read_only !== true);
     this.#sharedPath = folders.find(({ is_file }) => is_file !== true)?.path;
+  }
+
+  /** Returns the innermost of the user's folders that has the path, if no link leads elsewhere. */
+  findFolder(path: string): Pick<HostFolder, "source" | "path"> | undefined {
+    const [found] = this.#folders
+      .filter((one) => `${posix.normalize(path)}/`.startsWith(`${one.path}/`))
+      .toSorted((a, b) => b.path.length - a.path.length);
+    return found && !found.read_only ? { source: found.source, path: found.path } : undefined;
   }
 
   async findUser(): Promise<string | undefined> {
