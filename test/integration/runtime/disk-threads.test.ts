@@ -113,7 +113,7 @@ async function attachVm() {
     const reply = await take(16 + length);
     expect(reply.subarray(16).equals(IMAGE.subarray(offset, offset + length))).toBe(true);
   };
-  return { guest, socket, served, expectRead };
+  return { guest, socket, served, take, expectRead };
 }
 
 /** The last of them is served by the second thread. */
@@ -150,6 +150,23 @@ test("guests that read the whole disk in sequence get each byte, in requests of 
   });
   await Promise.all(reads);
   expect(listNeeds()).toEqual([]);
+});
+
+test("a VM that sends many requests before it reads gets each reply whole", async () => {
+  const { socket, take, expectRead } = await attachVm();
+  const length = 4 * CHUNK;
+  const offsetOf = (cookie: number) => (cookie % 4) * CHUNK + cookie;
+  await expectRead(0, 8 * CHUNK);
+  const cookies = Array.from({ length: 100 }, (_, cookie) => cookie);
+  socket.write(Buffer.concat(cookies.map((one) => request(0, one, offsetOf(one), length))));
+  const answered = new Set<number>();
+  while (answered.size < cookies.length) {
+    const reply = await take(16 + length);
+    const cookie = Number(reply.readBigUInt64BE(8));
+    const offset = offsetOf(cookie);
+    expect(reply.subarray(16).equals(IMAGE.subarray(offset, offset + length))).toBe(true);
+    answered.add(cookie);
+  }
 });
 
 test("a damaged record among its neighbours is requested, and the read waits for it", async () => {
