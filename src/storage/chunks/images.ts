@@ -30,6 +30,8 @@ const startListSchema = z.array(z.int().nonnegative()).max(MAX_START_CHUNKS);
 export class ChunkImages implements ChunkImageStore {
   readonly #dir: string;
   readonly #lock = new KeyedLock();
+  /** Each guest offers its start list, and only an artifact's first one is kept. */
+  readonly #withStartList = new Set<string>();
 
   constructor(dir: string) {
     this.#dir = dir;
@@ -69,19 +71,23 @@ export class ChunkImages implements ChunkImageStore {
       return startListSchema.parse(JSON.parse(text));
     } catch {
       // The next start records another list.
+      this.#withStartList.delete(digest);
       return undefined;
     }
   }
 
   keepStartList(digest: string, indexes: readonly number[]): Promise<void> {
     return this.#lock.run(digest, async () => {
-      if ((await this.readStartList(digest)) !== undefined) return;
-      await this.#replace(this.#path(digest, START_LIST), JSON.stringify(indexes), "none");
+      if (this.#withStartList.has(digest)) return;
+      if ((await this.readStartList(digest)) === undefined)
+        await this.#replace(this.#path(digest, START_LIST), JSON.stringify(indexes), "none");
+      this.#withStartList.add(digest);
     });
   }
 
   remove(digest: string): Promise<void> {
     return this.#lock.run(digest, async () => {
+      this.#withStartList.delete(digest);
       // First, so that a crash leaves no artifact that counts as prepared without its manifest.
       await rm(this.#path(digest, ARTIFACT_ID), { force: true });
       await rm(imageFolder(this.#dir, digest), { recursive: true, force: true });

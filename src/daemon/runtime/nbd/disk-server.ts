@@ -4,15 +4,18 @@
  */
 import { spawn } from "node:child_process";
 import { once, setMaxListeners } from "node:events";
-import { open, readFile, readdir, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { closeSync, open as openFile } from "node:fs";
+import { open, readFile, readdir } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import type { Duplex } from "node:stream";
 import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
 import {
   AppError,
   CHUNK_FOLDERS,
   backoffMs,
   errorText,
+  isNoFile,
   noneIfMissing,
   type ChunkSource,
   type Clock,
@@ -64,6 +67,19 @@ interface Connection {
 
 /** The results of `DiskServer.note`, by pid. */
 export type DiskNotes = ReadonlyMap<number, string | undefined>;
+
+const openDescriptor = promisify(openFile);
+
+/** Takes one step through libuv's pool, since each step wakes the main thread. */
+async function createEmptyFile(path: string): Promise<void> {
+  const create = () => openDescriptor(path, "w", 0o640);
+  const descriptor = await create().catch(async (error: unknown) => {
+    if (!isNoFile(error)) throw error;
+    await makeFolders(dirname(path), 0o750);
+    return create();
+  });
+  closeSync(descriptor);
+}
 
 export class DiskServer {
   readonly source: ChunkSource;
@@ -128,8 +144,7 @@ export class DiskServer {
    */
   async attach({ pid, startTicks }: ProcessId, digest: string): Promise<void> {
     const guest = formatGuest({ pid, startTicks, digest });
-    await makeFolders(join(this.#dir, SERVER_FILES.guests), 0o750);
-    await writeFile(join(this.#dir, SERVER_FILES.guests, guest), "", { mode: 0o640 });
+    await createEmptyFile(join(this.#dir, SERVER_FILES.guests, guest));
     // The first server may be killed while it starts.
     const { send } = await this.#connect().catch(() => this.#connect());
     send({ kind: "attach", guest });
