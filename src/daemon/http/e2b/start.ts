@@ -63,6 +63,7 @@ async function startSandbox(
     isMonitored: true,
     ...placement,
   });
+  c.set("subject", sandbox.sandbox_id);
   const headers = { location: `${base}/sandboxes/${sandbox.sandbox_id}` };
   return json(await sandboxView(c, sandbox, deps), 201, headers);
 }

@@ -4,8 +4,10 @@
  * stops. A reader that is too slow is disconnected. It returns with Last-Event-ID and misses
  * nothing that the node still keeps.
  */
+import type { Writable } from "node:stream";
 import { AppError, LIMITS, callerKey, type Clock } from "../../../domain/index.ts";
 import type { EventFrame, EventSink, EventStreams } from "./ports.ts";
+import { writtenResponse } from "./written-body.ts";
 
 const PING_MS = 15_000;
 /** Number of frames that may wait for a reader's socket before it is disconnected. */
@@ -29,58 +31,35 @@ export function createEventStreams(options: { clock: Clock; limit?: number }): E
   const closers = new Map<() => void, string>();
   const stop = new AbortController();
 
-  const body = (
-    caller: string,
-    start: (sink: EventSink) => () => void,
-  ): ReadableStream<Uint8Array> => {
-    let finish: () => void = () => undefined;
-    return new ReadableStream<Uint8Array>(
-      {
-        start(controller) {
-          finish = run(controller, caller, start);
-        },
-        cancel: () => finish(),
-      },
-      { highWaterMark: MAX_WAITING },
-    );
-  };
-
-  const run = (
-    controller: ReadableStreamDefaultController<Uint8Array>,
-    caller: string,
-    start: (sink: EventSink) => () => void,
-  ): (() => void) => {
-    const encoder = new TextEncoder();
+  const run = (body: Writable, caller: string, start: (sink: EventSink) => () => void): void => {
+    if (body.destroyed || stop.signal.aborted) return void body.end();
     let open = true;
+    let waiting = 0;
     let ping: { cancel(): void } | undefined;
     let leave: () => void = () => undefined;
-    const finish = (): void => {
+    const end = (): void => {
       if (!open) return;
       open = false;
       ping?.cancel();
       leave();
       closers.delete(end);
-    };
-    const end = (): void => {
-      if (!open) return;
-      finish();
-      controller.close();
+      body.end();
     };
     const write = (text: string): void => {
       if (!open) return;
-      if ((controller.desiredSize ?? 0) <= 0) return end();
-      controller.enqueue(encoder.encode(text));
+      if (waiting >= MAX_WAITING) return end();
+      if (!body.write(text)) waiting++;
     };
     const beat = (): void => {
       write(": ping\n\n");
       if (open) ping = options.clock.after(PING_MS, beat);
     };
+    body.on("close", end).on("drain", () => (waiting = 0));
     closers.set(end, caller);
     ping = options.clock.after(PING_MS, beat);
     write("retry: 1000\n\n");
     leave = start({ send: (frame) => write(encodeFrame(frame)), end });
     if (!open) leave();
-    return finish;
   };
 
   return {
@@ -95,7 +74,7 @@ export function createEventStreams(options: { clock: Clock; limit?: number }): E
       }
       // A HEAD request only checks that the stream exists, so it must not count as one.
       if (c.req.method === "HEAD") return new Response(null, { headers: STREAM_HEADERS });
-      return new Response(body(caller, start), { headers: { ...STREAM_HEADERS } });
+      return writtenResponse(c, STREAM_HEADERS, (body) => run(body, caller, start));
     },
     closeAll() {
       stop.abort(new AppError("daemon_draining"));

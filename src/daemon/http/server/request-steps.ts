@@ -6,7 +6,7 @@ import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { relayToNode } from "../forward/relay.ts";
 import { listenerKind, type AppContext, type AppMiddleware, type RouteDeps } from "../kit/ports.ts";
 import { createRevocations } from "../kit/revocations.ts";
-import { routePattern, routePolicy } from "../kit/route-table.ts";
+import { isChange, routePattern, routePolicy } from "../kit/route-table.ts";
 import { startBody } from "../kit/written-body.ts";
 import { logRequest } from "../middleware/access-log.ts";
 import { noteSubject } from "../middleware/audit-subject.ts";
@@ -29,6 +29,14 @@ interface StepDeps {
   readonly identify: Identify;
   readonly metrics: HttpMetrics;
   readonly onError: (error: Error, c: AppContext) => Response;
+}
+
+/** For a request whose body has not ended, the adapter starts timers that would drain it. */
+function endEmptyBody(c: AppContext): void {
+  // The response to an upload may begin before its reader.
+  if (!isChange(c.req.method) || routePolicy(c).upload !== undefined) return;
+  const incoming = c.env?.incoming;
+  if (incoming?.complete === true && incoming.readableLength === 0) incoming.resume();
 }
 
 export function requestSteps(
@@ -67,6 +75,7 @@ export function requestSteps(
     const auditing = audit(c);
     if (auditing !== undefined) await auditing;
     const { status } = c.res;
+    endEmptyBody(c);
     if (startBody(c)) {
       // Hono would otherwise merge both responses.
       c.res = undefined;

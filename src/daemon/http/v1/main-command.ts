@@ -2,10 +2,12 @@
 import { z } from "@hono/zod-openapi";
 import { type SandboxInfo, findMainEnd, signalSandboxSchema } from "../../../domain/index.ts";
 import { awaitSandbox } from "../../control/sandboxes/await-sandbox.ts";
-import { API_HEADERS, json } from "../kit/response.ts";
+import { toLine } from "../../host/process-events.ts";
+import { json } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
+import { writtenResponse } from "../kit/written-body.ts";
 import { unlessMissing } from "../scope/project-scope.ts";
-import { LINES, guestRoute, requireGuests, toResponseBody } from "./guest-routes.ts";
+import { LINES, guestRoute, requireGuests } from "./guest-routes.ts";
 import { Sandbox, named } from "./schemas.ts";
 
 const ownSandbox = {
@@ -48,11 +50,6 @@ const waitQuery = z.strictObject({
 });
 
 const findEndTime = (sandbox: SandboxInfo): string => findMainEnd(sandbox)?.at ?? "none";
-
-async function* toLines(first: SandboxInfo, last: Promise<SandboxInfo>) {
-  yield Buffer.from(`${JSON.stringify(first)}\n`);
-  yield Buffer.from(`${JSON.stringify(await last)}\n`);
-}
 
 function isOver(sandbox: SandboxInfo, { deleted, after }: z.output<typeof waitQuery>): boolean {
   if (sandbox.status === "DELETED" || deleted === true) return sandbox.status === "DELETED";
@@ -98,10 +95,15 @@ const wait = route(
       return latest;
     });
     if (query.follow !== true) return json(await last);
-    // A client that leaves early never reads the second line.
+    // The body may begin after a failure.
     last.catch(() => undefined);
-    const headers = { ...API_HEADERS, "content-type": LINES, "x-accel-buffering": "no" };
-    return new Response(toResponseBody(c, toLines(first, last)), { headers });
+    return writtenResponse(c, { "content-type": LINES, "x-accel-buffering": "no" }, (body) => {
+      body.write(toLine(first));
+      last.then(
+        (sandbox) => body.end(toLine(sandbox)),
+        () => body.destroy(),
+      );
+    });
   },
 );
 

@@ -59,6 +59,7 @@ const run = route(
     assertNoProblems(httpRuleProblems(body.egress?.rules, "/egress/rules"));
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const sandbox = await services.sandboxes.run(body, context);
+    c.set("subject", sandbox.sandbox_id);
     return json(sandbox, 201, { location: `/v1/sandboxes/${sandbox.sandbox_id}` });
   },
 );
