@@ -8,12 +8,17 @@ import { promisify } from "node:util";
 import { gunzip } from "node:zlib";
 import { z, type ZodType } from "zod";
 import type { Clock } from "../../../domain/index.ts";
+import { HEAD_BYTES, toFrame } from "../../host/connect-frame.ts";
+import {
+  lendConnection,
+  mayLend,
+  type LentConnection,
+} from "../../host/threads/lent-connection.ts";
 import { single } from "../gateway/target.ts";
 import { SAFE_HEADERS } from "./responses.ts";
 import { RpcError, toRpcError } from "./errors.ts";
 
 const MESSAGE_BYTES = 16 * 1_048_576;
-const HEAD_BYTES = 5;
 const FLAG = { compressed: 1, end: 2 } as const;
 const STREAM = "application/connect+json";
 const UNARY = "application/json";
@@ -118,14 +123,7 @@ export async function readFirst(request: IncomingMessage): Promise<unknown> {
   }
 }
 
-function frame(message: object, flags = 0): Buffer {
-  const json = JSON.stringify(message);
-  const bytes = Buffer.allocUnsafe(HEAD_BYTES + Buffer.byteLength(json));
-  bytes.writeUInt8(flags, 0);
-  bytes.writeUInt32BE(bytes.length - HEAD_BYTES, 1);
-  bytes.write(json, HEAD_BYTES);
-  return bytes;
-}
+const frame = (message: object, flags = 0): Buffer => toFrame(JSON.stringify(message), flags);
 
 const seconds = z.coerce.number().positive().max(86_400);
 const KEEP_ALIVE_S = 90;
@@ -149,6 +147,8 @@ export class MessageStream {
   readonly #quietMs: number;
   readonly #gone = new AbortController();
   #timer: { cancel(): void } | undefined;
+  /** Present while another thread writes, with the error of a `cut` in that time. */
+  #lent: { cut?: RpcError } | undefined;
 
   constructor(request: IncomingMessage, response: ServerResponse, deps: StreamDeps) {
     this.#response = response;
@@ -187,10 +187,34 @@ export class MessageStream {
     });
   }
 
+  /**
+   * Lets another thread write messages and keep the stream alive, if the connection allows that.
+   * @param write must end when `gone` aborts
+   */
+  async lend(write: (connection: LentConnection, aliveMs: number) => Promise<void>): Promise<void> {
+    const response = this.#response;
+    if (this.gone.aborted || !mayLend(response)) return;
+    const lent: { cut?: RpcError } = (this.#lent = {});
+    const writing = new SharedArrayBuffer(1);
+    this.#timer?.cancel();
+    try {
+      await lendConnection(response, "", (own) => write({ ...own, writing }, this.#quietMs));
+    } finally {
+      this.#lent = undefined;
+      // Nothing can follow a part of a message.
+      if (Atomics.load(new Uint8Array(writing), 0) !== 0) response.destroy();
+      else if (lent.cut !== undefined) this.#sendEnd(lent.cut);
+    }
+    if (!this.gone.aborted) this.#wait();
+  }
+
   /** Without the last message, a client takes the stream for a broken one. */
   end(error?: unknown): void {
     this.#timer?.cancel();
-    if (this.gone.aborted) return;
+    if (!this.gone.aborted) this.#sendEnd(error);
+  }
+
+  #sendEnd(error: unknown): void {
     if (error === undefined) return void this.#response.end(frame({}, FLAG.end));
     const { code, message } = toRpcError(error);
     this.#response.end(frame({ error: { code, message } }, FLAG.end));
@@ -198,7 +222,8 @@ export class MessageStream {
 
   /** Ends the stream early. */
   cut(error: RpcError): void {
-    this.end(error);
+    if (this.#lent === undefined) this.end(error);
+    else this.#lent.cut ??= error;
     this.#gone.abort(GONE);
   }
 

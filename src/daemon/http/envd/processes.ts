@@ -4,8 +4,11 @@ import {
   isAppError,
   type GuestCommand,
   type GuestProcess,
+  type OutputReader,
   type ProcessEnd,
 } from "../../../domain/index.ts";
+import type { EventOptions } from "../../host/process-events.ts";
+import { isDirect } from "../../host/threads/lent-connection.ts";
 import { parse, readMessages, readTimeout } from "./connect.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";
@@ -50,6 +53,8 @@ function toEndEvent({ code, signal }: ProcessEnd): object {
 
 /** Longest wait for the first output of a new terminal's shell. */
 const MAX_PROMPT_WAIT_MS = 5_000;
+/** The process's worker writes any further output. For less, lending costs more than it saves. */
+const MAX_OWN_PARTS = 4;
 
 /**
  * Sends what the process writes from now on, as fast as the client reads.
@@ -72,7 +77,11 @@ async function follow(known: KnownProcess, { stream, clock }: StreamCall, waitMs
   });
   await stream.send({ event: { start: { pid: process.pid } } });
   try {
-    while (end === undefined && !stream.gone.aborted) {
+    for (let parts = 0; end === undefined && !stream.gone.aborted; parts++) {
+      if (parts === MAX_OWN_PARTS && isDirect<OutputReader, EventOptions>(output)) {
+        const format = note.pty === true ? "envd-terminal" : "envd";
+        await stream.lend((connection, aliveMs) => output.writeTo(connection, { format, aliveMs }));
+      }
       const next = await (first ?? output.next());
       first = undefined;
       if (next.done === true) break;

@@ -2,7 +2,12 @@
 import type { ServerResponse } from "node:http";
 import type { Writable } from "node:stream";
 import type { GuestProcess, OutputReader } from "../../../domain/index.ts";
-import { toErrorEvent, toLine, writeProcessEvents } from "../../host/process-events.ts";
+import {
+  type EventOptions,
+  toErrorEvent,
+  toLine,
+  writeProcessEvents,
+} from "../../host/process-events.ts";
 import {
   type DirectSource,
   isDirect,
@@ -13,7 +18,9 @@ import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { writtenResponse } from "../kit/written-body.ts";
 import { ALIVE_MS, LINES } from "./guest-routes.ts";
 
-type DirectReader = OutputReader & DirectSource<{ aliveMs: number }>;
+type DirectReader = OutputReader & DirectSource<EventOptions>;
+
+const OPTIONS: EventOptions = { format: "lines", aliveMs: ALIVE_MS };
 
 /** @returns false if only the first line is written */
 async function sendFromWorker(response: ServerResponse, first: string, output: DirectReader) {
@@ -22,7 +29,7 @@ async function sendFromWorker(response: ServerResponse, first: string, output: D
   response.on("close", leave);
   try {
     const isSent = await lendConnection(response, first, (connection) =>
-      output.writeTo({ ...connection, writing }, { aliveMs: ALIVE_MS }),
+      output.writeTo({ ...connection, writing }, OPTIONS),
     );
     if (!isSent) return false;
     response.end();
@@ -47,9 +54,9 @@ export function outputResponse(
   const output = process.output();
   const first = toLine({ started: { pid: process.pid }, ...more });
   const send = async (body: Writable): Promise<void> => {
-    if (!isDirect<OutputReader, { aliveMs: number }>(output) || !mayLend(body)) body.write(first);
+    if (!isDirect<OutputReader, EventOptions>(output) || !mayLend(body)) body.write(first);
     else if (await sendFromWorker(body, first, output)) return;
-    await writeProcessEvents(body, output, { clock, aliveMs: ALIVE_MS });
+    await writeProcessEvents(body, output, { ...OPTIONS, clock });
   };
   return writtenResponse(c, { "content-type": LINES }, (body) => void send(body));
 }

@@ -8,6 +8,7 @@ import type {
   OutputReader,
   TerminalSize,
 } from "../../../../domain/index.ts";
+import type { EventOptions } from "../../../host/process-events.ts";
 import { ByteBatches } from "../../../host/threads/byte-batches.ts";
 import type { DirectSource } from "../../../host/threads/lent-connection.ts";
 import type { Remote } from "../../../host/threads/remote.ts";
@@ -40,12 +41,12 @@ class RemoteProcess implements GuestProcess {
     return (this.#ended ??= this.#remote.awaitEnd().catch(() => undefined));
   }
 
-  output({ untilPause = false } = {}): OutputReader & DirectSource<{ aliveMs: number }> {
+  output({ untilPause = false } = {}): OutputReader & DirectSource<EventOptions> {
     const id = ++this.#lastReader;
     this.#remote.addReader.notify(id, untilPause);
     return {
       next: () => this.#remote.read(id),
-      writeTo: (connection, { aliveMs }) => this.#remote.writeEvents(id, connection, aliveMs),
+      writeTo: (connection, options) => this.#remote.writeEvents(id, connection, options),
       leave: () => this.#remote.removeReader.notify(id),
     };
   }

@@ -10,7 +10,7 @@ import type {
   OutputReader,
   PortOptions,
 } from "../../../../domain/index.ts";
-import { writeProcessEvents } from "../../../host/process-events.ts";
+import { writeProcessEvents, type EventOptions } from "../../../host/process-events.ts";
 import { readBatches } from "../../../host/threads/byte-batches.ts";
 import { BorrowedConnection, type LentConnection } from "../../../host/threads/lent-connection.ts";
 import { expose, type Remote } from "../../../host/threads/remote.ts";
@@ -40,11 +40,14 @@ export class ServedProcess {
     return this.#getReader(id).next();
   }
 
-  async writeEvents(id: number, connection: LentConnection, aliveMs: number): Promise<void> {
+  async writeEvents(id: number, connection: LentConnection, options: EventOptions): Promise<void> {
     const [reader, body] = [this.#getReader(id), new BorrowedConnection(connection)];
     this.#bodies.set(id, body);
-    void writeProcessEvents(body, reader, { clock: this.#clock, aliveMs });
-    await finished(body).finally(() => this.removeReader(id));
+    void writeProcessEvents(body, reader, { ...options, clock: this.#clock });
+    await finished(body).finally(() => {
+      // In envd's formats, the main thread reads the end itself.
+      if (options.format === "lines") this.removeReader(id);
+    });
   }
 
   removeReader(id: number): void {
