@@ -11,6 +11,7 @@ import {
   surveyDriver,
   timestampNow,
   withoutUndefined,
+  type DriverExit,
   type SandboxEnd,
   type SandboxEvent,
   type SandboxInfo,
@@ -31,9 +32,13 @@ export function surveyHost(
   return sightings.read(({ isFull }) => take({ ...scope, isFull }));
 }
 
-async function readExit({ driver, clock }: SandboxContext, id: string): Promise<SandboxEnd> {
+async function readExit(
+  { driver, clock }: SandboxContext,
+  id: string,
+  reported?: DriverExit,
+): Promise<SandboxEnd> {
   const at = timestampNow(clock);
-  const exit = await driver.exitStatus?.(id).catch(() => undefined);
+  const exit = reported ?? (await driver.exitStatus?.(id).catch(() => undefined));
   const { reason, exitCode, signal, detail, exceeded } = exit ?? { reason: "unknown" };
   return withoutUndefined({ reason, exit_code: exitCode, signal, detail, exceeded, at });
 }
@@ -53,13 +58,14 @@ export async function explainSighting(
   context: SandboxContext,
   info: SandboxInfo,
   sighting: Sighting | undefined,
+  exit?: DriverExit,
 ): Promise<SandboxEvent[]> {
   if (sighting?.kind === "running") return [{ type: "run", found: sighting.found }];
   const noted: SandboxEvent = { type: "update", fields: { note: sighting?.found.note } };
   if (sighting?.kind === "paused") return isSaved(info) ? [noted] : [{ type: "pause" }, noted];
   if (info.status === "STOPPED") return [noted];
   const { sandbox_id } = info;
-  const end = await readExit(context, sandbox_id);
+  const end = await readExit(context, sandbox_id, exit);
   const level = end.reason === "exited" || end.reason === "powered_off" ? "info" : "warn";
   context.log[level]("the sandbox's process has ended", { sandbox_id, reason: end.reason });
   return [{ type: "exit", end }, noted];
@@ -87,12 +93,17 @@ async function checkForeign(context: SandboxContext, sandbox: Sandbox): Promise<
 }
 
 /** Handles the exit of a VM process. The sandbox may no longer use that process. */
-export function noteExit(context: SandboxContext, sandbox: Sandbox, pid: number): Promise<void> {
+export function noteExit(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  pid: number,
+  exit?: DriverExit,
+): Promise<void> {
   return sandbox.lock("update", async () => {
     const { state, info } = sandbox;
     if (state.kind === "arriving") sandbox.exitedPid = pid;
     if (state.kind !== "running" || state.pid !== pid) return;
-    await sandbox.record(...(await explainSighting(context, info, undefined)));
+    await sandbox.record(...(await explainSighting(context, info, undefined, exit)));
   });
 }
 

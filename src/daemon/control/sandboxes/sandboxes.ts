@@ -145,9 +145,9 @@ export class Sandboxes {
     this.gate = new RequestGate(deps.clock);
     deps.memory.reclaimBy(this.#sleep);
     deps.driver.sleep?.onDemand(async (id) => this.#endSleep(this.#registry.require(id)));
-    deps.driver.watchExits?.((id, pid) => {
+    deps.driver.watchExits?.((id, pid, exit) => {
       const sandbox = this.#registry.get(id);
-      if (sandbox !== undefined) void noteExit(this.#context, sandbox, pid);
+      if (sandbox !== undefined) void noteExit(this.#context, sandbox, pid, exit);
     });
   }
 

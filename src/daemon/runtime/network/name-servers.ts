@@ -28,8 +28,7 @@ function readResolverFile(): string {
   }
 }
 
-/** Lists the addresses for a guest's resolv.conf, in the host's order. */
-export function listNameServers(resolverFile = readResolverFile()): string[] {
+function parseNameServers(resolverFile: string): readonly string[] {
   const servers = new Set<string>();
   for (const [, address = ""] of resolverFile.matchAll(/^nameserver[ \t]+([^\s#;%]+)/gm)) {
     const network = isIP(address) === 0 ? undefined : parseNetwork(address);
@@ -40,6 +39,15 @@ export function listNameServers(resolverFile = readResolverFile()): string[] {
   }
   // A sleeping sandbox keeps its file when it moves to a host with other servers.
   return [...servers.add(FORWARDED[4])].slice(0, MAX_SERVERS);
+}
+
+let last: { readonly resolverFile: string; readonly servers: readonly string[] } | undefined;
+
+/** Lists the addresses for a guest's resolv.conf, in the host's order. */
+export function listNameServers(resolverFile = readResolverFile()): readonly string[] {
+  if (last?.resolverFile !== resolverFile)
+    last = { resolverFile, servers: parseNameServers(resolverFile) };
+  return last.servers;
 }
 
 /** Writes the commands that tell a new filter to take packets to these servers for questions. */

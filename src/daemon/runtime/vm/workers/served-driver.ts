@@ -53,18 +53,21 @@ export interface StartOptions {
   readonly withSpace?: WithSpace | undefined;
 }
 
-function toDriverOptions({ signal, turn, refusals, withSpace }: StartOptions) {
-  let hasEnded = false;
-  const endTurn = (): void => {
-    if (!hasEnded) turn?.end();
-    hasEnded = true;
-  };
-  return {
+type DriverOptions = NonNullable<Parameters<RuntimeDriver["restore"]>[1]>;
+
+function runStart<T>(
+  { signal, turn, refusals, withSpace }: StartOptions,
+  start: (options: DriverOptions) => Promise<T>,
+): Promise<T> {
+  let ending: NodeJS.Immediate | undefined;
+  // Most starts return at once after their turn, and the response ends it without a message.
+  const endTurn = (): void => void (ending ??= setImmediate(() => turn?.end()));
+  return start({
     withSpace,
     ...(signal && { signal }),
     ...(turn && { awaitTurn: () => turn.take().then(() => endTurn) }),
     ...(refusals && { onRefusal: (line: string) => refusals.onRefusal.notify(line) }),
-  };
+  }).finally(() => clearImmediate(ending));
 }
 
 /** The main thread calls `driver` itself where arguments and results can be sent as they are. */
@@ -102,7 +105,7 @@ export class ServedDriver {
       { ...dirs, clock, random, log, readManifest: io.readManifest, worker },
       createHypervisor({ log, layeredDisks, memoryDigests }),
     );
-    driver.watchExits((sandboxId, pid) => events.onExit.notify(sandboxId, pid));
+    driver.watchExits((...exit) => events.onExit.notify(...exit));
     driver.layers.onChange((key) => events.onDiskChange.notify(key));
     driver.sleep.onDemand((sandboxId) => events.wake(sandboxId));
     this.driver = driver;
@@ -142,13 +145,21 @@ export class ServedDriver {
   async restore(input: Parameters<RuntimeDriver["restore"]>[0], options: StartOptions) {
     let kind: PoolKind | undefined;
     const onPoolKind = (found: PoolKind | undefined) => (kind = found);
-    const sandbox = await this.driver.restore(input, { ...toDriverOptions(options), onPoolKind });
+    const sandbox = await runStart(options, (own) =>
+      this.driver.restore(input, { ...own, onPoolKind }),
+    );
     return { sandbox, kind };
   }
 
   restart(input: Parameters<VmDriver["restart"]>[0], options: StartOptions) {
-    return this.driver.restart(input, toDriverOptions(options));
+    return runStart(options, (own) => this.driver.restart(input, own));
   }
+
+  /** An empty log is not worth the two messages. */
+  remove: VmDriver["remove"] = (id, { onLog } = {}) =>
+    this.driver.remove(id, {
+      onLog: async (log) => (log.bytes.length > 0 ? onLog?.(log) : undefined),
+    });
 
   list: VmDriver["list"] = () => this.driver.list().finally(() => this.#reports.send());
 
