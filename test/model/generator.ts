@@ -3,7 +3,7 @@ import { Dice } from "../support/dice.ts";
 import { NODES, type Model } from "./model.ts";
 import type { Operation } from "./operation.ts";
 import { areRelated } from "./outcomes.ts";
-import type { Need } from "./space.ts";
+import { listShortages, type Room } from "./space.ts";
 import { isAction, mayOverlap, planCall, type Planned, type Step } from "./steps.ts";
 
 const MAX_DRAWS = 500;
@@ -13,7 +13,7 @@ const toVariant = ({ call }: Planned): string => `${call.operation} ${call.route
 export class StepGenerator {
   readonly #dice: Dice;
   readonly #weighted: readonly Operation[];
-  /** The operations and routes of earlier steps. */
+  /** The operations of earlier steps, with their routes and with the limits that they have met. */
   readonly #used = new Set<string>();
 
   constructor(seed: number, operations: readonly Operation[]) {
@@ -21,18 +21,20 @@ export class StepGenerator {
     this.#weighted = operations.flatMap((one) => Array.from({ length: one.weight }, () => one));
   }
 
-  /** @param isShort reports whether a limit may keep a request from its need */
-  next(model: Model, isShort: (need: Need) => boolean): Step {
+  next(model: Model, room: Room): Step {
     const dice = this.#dice.fork();
     // By their weights alone, the rare routes would need hours.
     const isNew = (planned: Planned) => !this.#used.has(toVariant(planned));
     // Most operations need no space, or need it elsewhere.
-    const meetsLimit = (planned: Planned) =>
-      isAction(planned) && planned.plan.need !== undefined && isShort(planned.plan.need);
-    const preferred = dice.pick([isNew, meetsLimit, undefined]);
+    const listMet = ({ call, plan: { need } }: Planned) =>
+      (need ? listShortages(need, model, room) : []).map((limit) => `${call.operation} ${limit}`);
+    const meetsNewLimit = (planned: Planned) =>
+      listMet(planned).some((one) => !this.#used.has(one));
+    const meetsLimit = (planned: Planned) => listMet(planned).length > 0;
+    const preferred = dice.pick([isNew, isNew, meetsNewLimit, meetsLimit, undefined, undefined]);
     const first = this.#draw(model, dice.fork(), preferred) ?? this.#draw(model, dice);
     if (first === undefined) throw new Error("none of the operations has anything to work on");
-    this.#used.add(toVariant(first));
+    for (const one of [toVariant(first), ...listMet(first)]) this.#used.add(one);
     const delayMs = dice.pick([0, 0, 10, 30, 100, 300]);
     const step = { calls: [first.call], hasLoad: dice.below(2) === 0, delayMs };
     if (!isAction(first)) return step;

@@ -121,6 +121,12 @@ const hasTime = startTimer(options.minutes);
 const missed = new Set(MODELLED_ROUTES);
 const total = createCounts();
 const LIMITS = ["disk", "quota"] as const;
+function printCounts(): void {
+  for (const limit of LIMITS) {
+    const counts = EFFECTS.map((effect) => `${total[limit][effect]} ${effect}`);
+    console.log(`${limit}: ${counts.join(", ")}`);
+  }
+}
 let passed = 0;
 const continues = () => (options.sequences === undefined ? hasTime() : passed < options.sequences);
 do {
@@ -133,7 +139,7 @@ do {
     : runSequence(
         (runner, index) =>
           index < options.length && continues()
-            ? generator.next(runner.model, (need) => runner.isShort(need))
+            ? generator.next(runner.model, runner.cluster.limits.room)
             : undefined,
         join(dir, name),
       ));
@@ -142,6 +148,7 @@ do {
   }
   if (finding !== undefined) {
     await report(finding, steps);
+    printCounts();
     console.log(`model: ${passed} passed, 1 failed`);
     process.exit(1);
   }
@@ -154,11 +161,7 @@ do {
 const count = MODELLED_ROUTES.length;
 console.log(`${count - missed.size} of the model's ${count} routes have succeeded`);
 if (missed.size > 0 && missed.size < count / 4) console.log(`missed: ${[...missed].join(", ")}`);
-for (const limit of LIMITS) {
-  console.log(
-    `${limit}: ${EFFECTS.map((effect) => `${total[limit][effect]} ${effect}`).join(", ")}`,
-  );
-}
+printCounts();
 const isMissed = (limit: (typeof LIMITS)[number]) =>
   EFFECTS.some((effect) => effect !== "waits" && total[limit][effect] < options.leastEffects);
 if (LIMITS.some(isMissed)) {

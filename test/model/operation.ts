@@ -62,6 +62,8 @@ export interface Runner {
 export interface Procedure {
   readonly subject?: string;
   readonly detail?: string;
+  /** Only makes the procedure more likely while a limit may refuse that. */
+  readonly need?: Need;
   run(runner: Runner): Promise<void>;
 }
 

@@ -30,11 +30,13 @@ const lease: Operation = {
       Object.values(model.sandboxes).filter((one) => mayBoot(one, model)),
     );
     if (sandbox === undefined) return undefined;
+    const need = needs.start(sandbox, model);
     return {
       subject: sandbox.key,
+      need,
       async run(runner) {
         const api = runner.cluster.api(node, sandbox.project);
-        const { body, response } = await runner.withRoom(needs.start(sandbox, model), async () => {
+        const { body, response } = await runner.withRoom(need, async () => {
           const body = new PassThrough();
           // The request's head leaves with the first byte.
           body.write("\n");

@@ -43,12 +43,13 @@ const onNetwork = (
     const project =
       subject === undefined ? dice.pick(owners) : owners.find((one) => one === subject);
     if (project === undefined) return undefined;
+    const need = needs.all(listMembers(model, project).map((one) => needs.save(one, model)));
     return {
       subject: project,
+      need,
       run: (runner) =>
-        runner.withRoom(
-          needs.all(listMembers(model, project).map((one) => needs.save(one, model))),
-          () => work(runner.cluster.api(node, project), runner.model, project, route),
+        runner.withRoom(need, () =>
+          work(runner.cluster.api(node, project), runner.model, project, route),
         ),
     };
   },

@@ -51,9 +51,10 @@ const define = (name: string, weight: number, alsoSends: string[], work: Work): 
   weight,
   routes: [],
   alsoSends,
-  plan({ dice, node }) {
+  plan({ model, dice, node }) {
     const member = dice.pick(NODES.filter((other) => other !== node))!;
-    return { run: (runner) => work(runner, node, member) };
+    const saves = listOn(model.sandboxes, node).map((one) => needs.save(one, model));
+    return { need: needs.all(saves), run: (runner) => work(runner, node, member) };
   },
 });
 

@@ -266,8 +266,10 @@ const timeOut: Operation = {
     const sandbox = chooseObject(context, Object.values(context.model.sandboxes).filter(isRunning));
     if (sandbox === undefined) return undefined;
     const { key, id, project, pausesAtTimeout } = sandbox;
+    const need = needs.save(sandbox, context.model);
     return {
       subject: key,
+      need: pausesAtTimeout ? need : undefined,
       async run(runner) {
         const { cluster, model } = runner;
         const api = cluster.api(context.node, project);
@@ -277,7 +279,7 @@ const timeOut: Operation = {
         }
         if (!pausesAtTimeout) return remove(model.sandboxes, key);
         const isPaused = compareSandbox(api, sandbox, ({ status }) => status === "PAUSED");
-        await runner.awaitWithRoom(needs.save(sandbox, model), "pause at the timeout", isPaused);
+        await runner.awaitWithRoom(need, "pause at the timeout", isPaused);
         Object.assign(sandbox, { status: "PAUSED", timeout: "fixed", isWithoutMemory: false });
       },
     };
@@ -313,7 +315,8 @@ const fallAsleep: Operation = {
   plan(context) {
     const idle = chooseObject(context, Object.values(context.model.sandboxes).filter(fallsAsleep));
     if (idle === undefined) return undefined;
-    return { subject: idle.key, run: (runner) => awaitSleep(runner, context.node, idle) };
+    const need = needs.save(idle, context.model);
+    return { subject: idle.key, need, run: (runner) => awaitSleep(runner, context.node, idle) };
   },
 };
 

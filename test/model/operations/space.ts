@@ -26,8 +26,8 @@ import {
 import { estimateDisk, estimateTotal, MIB, type Limit } from "../space.ts";
 import { awaitSandbox } from "./sandboxes.ts";
 
-/** Below the third threshold, twice; in the guests' reserve; below the second threshold, twice. */
-const FREE_MIB = [50, 80, 150, 230, 280] as const;
+/** Beyond the third threshold, twice; within the guests' reserve; beyond the second threshold. */
+const FREE_MIB = [40, 70, 130, 260] as const;
 const FREE_QUOTA_MIB = [-24, -4, 4, 24, 96] as const;
 /** A writer that a limit does not stop within this much is a finding. */
 const ENDLESS_MIB = 512;
@@ -50,10 +50,15 @@ const shrinkDisk: Operation = {
   routes: [],
   plan({ model, dice, node: drawn }) {
     const node = dice.pick(Object.values(model.sandboxes))?.node ?? drawn;
+    // The cluster gives much of a full node's work to the other nodes.
+    const nodes = dice.below(2) === 0 ? NODES : [node];
     const freeMib = dice.pick(FREE_MIB);
     return {
-      detail: `of ${node} to ${freeMib} MiB free`,
-      run: ({ cluster }) => Promise.resolve(cluster.limits.shrink(node, freeMib)),
+      detail: `of ${nodes.join()} to ${freeMib} MiB free`,
+      run({ cluster }) {
+        for (const one of nodes) cluster.limits.shrink(one, freeMib);
+        return Promise.resolve();
+      },
     };
   },
 };
