@@ -62,9 +62,22 @@ test("files that are deleted just before a stop no longer count in the quota", a
   await succeed(id, "busybox rm /junk");
   await operate(daemon, `stop -t 0 ${id}`);
   expect((await quota()).used.disk_bytes).toBeGreaterThan(41 * MIB);
-  await operate(daemon, "gc");
+  expect(await operate(daemon, "gc")).toMatch(/freed [67]\.\d MiB of deleted files/);
   expect((await quota()).used.disk_bytes).toBeLessThan(41 * MIB);
   await operate(daemon, `rm -f ${id} ${await run()}`);
+});
+
+test("a snapshot needs the quota of its sandbox's disk and saved memory only once", async () => {
+  const { run, call, quota, limit } = await customer("saver", 400);
+  const id = await run();
+  await succeed(id, writeData("/keep", 20));
+  for (const action of ["pause", "resume"]) await operate(daemon, `sandbox ${action} ${id}`);
+  const { disk_bytes: used } = (await quota()).used;
+  await limit({ max_disk_bytes: 2 * used + 15 * MIB });
+  const { status, body } = await call(0, "POST", `/v1/sandboxes/${id}/snapshots`, {});
+  expect(status, JSON.stringify(body)).toBe(201);
+  expect((await quota()).used.disk_bytes).toBeLessThan(2 * used + 15 * MIB);
+  await operate(daemon, `rm -f ${id}`);
 });
 
 test("far above its quota, a sandbox still starts without its command", async () => {

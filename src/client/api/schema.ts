@@ -4468,6 +4468,8 @@ export type GcReport = {
   dry_run: boolean;
   in_touch: boolean;
   held_back?: string;
+  /** space of deleted files that was freed in sandboxes and volumes; absent if none */
+  trimmed_bytes?: number;
   items: Array<{
     artifact_id: string;
     status: "PENDING" | "BUILDING" | "READY" | "FAILED" | "CLEANUP_PENDING" | "ORPHANED";

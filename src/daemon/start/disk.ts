@@ -72,17 +72,22 @@ export function createDisk(
   state.reclaimable.collect = async (sweep, removed) => {
     if (removed !== undefined) return { ...(await remove(removed)), evictions: [] };
     const found = await (sweep ? orphans.sweep() : orphans.find());
+    const trimmed_bytes = (sweep ? await state.reclaimable.freeDeletedData?.() : undefined) ?? 0;
     if (sweep) {
       await dropReleased();
       await trimBuildCache();
       await dropSpareCopies({ ...state, cleanup });
-      await state.reclaimable.freeDeletedData?.();
       await collector.collect({ isUrgent: true });
       await state.chunkServices?.chunks.trimCache();
       // The collector's own queue reports a failure.
       await state.store.packed?.collect({ isThorough: true }).catch(() => 0);
     }
-    return { orphans: found, unusable: findUnusable(state), evictions: [...evictions.due()] };
+    return {
+      orphans: found,
+      unusable: findUnusable(state),
+      evictions: [...evictions.due()],
+      trimmed_bytes,
+    };
   };
   metrics.watchOrphans(() => orphans.latest());
   return { orphans, evictions, trimBuildCache };

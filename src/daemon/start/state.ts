@@ -127,7 +127,7 @@ export interface ReclaimableSource {
   /** Set once the reconcilers exist; until then the node reports no reclaimable space. */
   collect: (sweep: boolean, remove?: string) => Promise<ReclaimableSpace>;
   /** Frees what guests have deleted. Set once the merges run, if the driver has layers. */
-  freeDeletedData?: () => Promise<void>;
+  freeDeletedData?: () => Promise<number>;
 }
 
 /** This node's side of the cluster, and what it knows of the other members. */

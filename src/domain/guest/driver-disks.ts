@@ -83,6 +83,7 @@ export interface DriverLayers {
     options: {
       effort?: FreeingEffort;
       sealsDiscards?: boolean;
+      onTrimmed?: (freedBytes: number) => unknown;
       withSpace: WithSpace;
       signal: AbortSignal;
     },

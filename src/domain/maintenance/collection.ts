@@ -111,6 +111,7 @@ export const reclaimableSpaceSchema = z.object({
   /** Absent in the response to a removal. */
   unusable: z.array(unusableSchema).optional(),
   evictions: z.array(evictionSchema),
+  trimmed_bytes: z.number().nonnegative().optional(),
 });
 export type ReclaimableSpace = z.infer<typeof reclaimableSpaceSchema>;
 
@@ -120,6 +121,11 @@ export const gcReportSchema = z.object({
   in_touch: z.boolean(),
   /** Why nothing is removed; absent when nothing prevents it. */
   held_back: text.optional(),
+  trimmed_bytes: z
+    .number()
+    .nonnegative()
+    .optional()
+    .describe("space of deleted files that was freed in sandboxes and volumes; absent if none"),
   items: z.array(
     z.object({
       artifact_id: text,

@@ -8,7 +8,9 @@ import { json, lines, table } from "../kit/table.ts";
 export function registerGc(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("gc"))
-    .description("delete artifacts that nothing has referred to for the grace period")
+    .description(
+      "delete artifacts that nothing has referred to for the grace period, and free the space of files that guests have deleted",
+    )
     .option("--dry-run", "only show what would be deleted, why, and how many bytes")
     .addOption(
       new Option(
@@ -67,8 +69,12 @@ const isEmpty = ({ items, orphans, evictions, unanswered, unusable = [] }: GcRep
   items.length + orphans.length + evictions.length + unanswered.length + unusable.length === 0;
 
 function reportText(report: GcReport): string {
+  const { trimmed_bytes: trimmed } = report;
   const parts = [
-    ...(isEmpty(report) ? ["nothing to delete\n"] : []),
+    ...(isEmpty(report) && trimmed === undefined ? ["nothing to delete\n"] : []),
+    ...(trimmed === undefined
+      ? []
+      : [`freed ${formatBytes(trimmed)} of deleted files in sandboxes and volumes\n`]),
     ...(report.items.length === 0 ? [] : [artifactsText(report)]),
     ...(report.orphans.length === 0 ? [] : [orphansText(report)]),
     ...(report.unusable === undefined || report.unusable.length === 0

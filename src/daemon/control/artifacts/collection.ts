@@ -152,13 +152,15 @@ async function findReclaimable(
   { nodes, diskRpc }: CollectionDeps,
   sweep: boolean,
   remove?: string,
-): Promise<Pick<GcReport, "orphans" | "unusable" | "evictions" | "unanswered">> {
+): Promise<Pick<GcReport, "orphans" | "unusable" | "evictions" | "unanswered" | "trimmed_bytes">> {
   const names = nodes.all().map(({ node_id }) => node_id);
   const settled = await Promise.allSettled(
     names.map((name) => diskRpc.reclaimable(name, sweep, remove)),
   );
   const found = settled.flatMap((one) => (one.status === "fulfilled" ? [one.value] : []));
+  const trimmed_bytes = found.reduce((sum, one) => sum + (one.trimmed_bytes ?? 0), 0);
   return {
+    ...(trimmed_bytes > 0 && { trimmed_bytes }),
     orphans: found.flatMap(({ orphans }) => orphans),
     unusable: found.flatMap(({ unusable = [] }) => unusable),
     evictions: found.flatMap(({ evictions }) => evictions),

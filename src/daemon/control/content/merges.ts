@@ -24,6 +24,8 @@ const FULL_DISK_MS = 5 * 60_000;
 const RETRY = { firstMs: 2_000, maxMs: RUNNING_MS };
 /** The member that has asked for a `gc` waits for a minute. */
 const FREE_ALL_MS = 30_000;
+/** The effort of a `gc` lasts this long, because a disk may be busy or shared at that moment. */
+const FULL_EFFORT_MS = 5 * 60_000;
 const PASSING = [
   "sandbox_not_found",
   "sandbox_unavailable",
@@ -53,9 +55,11 @@ export class Merges {
   readonly #deps: MergeDeps;
   /** By key: when the disk of a running guest is next examined for discards. */
   readonly #discardsDue = new Map<string, number>();
-  /** By key: the callers of `freeAll` that wait for the next run. Stays until a run has freed. */
+  /** By key: the callers of `freeAll` that wait for the next run. */
   readonly #requests = new Map<string, (() => void)[]>();
   #hasListed = false;
+  #fullEffortUntil = -Infinity;
+  #trimmedBytes = 0;
 
   constructor(deps: MergeDeps) {
     const { queues, layers, concurrency, findProject } = (this.#deps = deps);
@@ -75,9 +79,14 @@ export class Merges {
     });
   }
 
-  /** Frees the deleted data of all disks. What takes long goes on after this has resolved. */
-  async freeAll(): Promise<void> {
+  /**
+   * Frees the deleted data of all disks. What takes long goes on after this has resolved.
+   * @returns the bytes that trims have freed meanwhile
+   */
+  async freeAll(): Promise<number> {
     const { list, clock } = this.#deps;
+    const before = this.#trimmedBytes;
+    this.#fullEffortUntil = clock.monotonic() + FULL_EFFORT_MS;
     const runs = list().map(
       (key) =>
         new Promise<void>((resolve) => {
@@ -89,6 +98,7 @@ export class Merges {
       const timer = clock.after(FREE_ALL_MS, resolve);
       void Promise.all(runs).then(() => resolve(timer.cancel()));
     });
+    return this.#trimmedBytes - before;
   }
 
   /** The first list finds the work that the last daemon has left. */
@@ -104,9 +114,9 @@ export class Merges {
   }
 
   #chooseEffort(key: string, isRequested: boolean): FreeingEffort {
-    const { isMoving, quotas, findProject } = this.#deps;
+    const { isMoving, quotas, findProject, clock } = this.#deps;
     if (isMoving(key)) return "none";
-    if (isRequested) return "full";
+    if (isRequested || clock.monotonic() < this.#fullEffortUntil) return "full";
     const hasQuota = typeof quotas.limits(findProject(key)).max_disk_bytes === "number";
     return hasQuota || this.#isDiskFull() ? "raised" : "usual";
   }
@@ -116,8 +126,7 @@ export class Merges {
     const waiters = this.#requests.get(key);
     this.#requests.delete(key);
     try {
-      const effort = this.#chooseEffort(key, waiters !== undefined);
-      await this.#compact(key, effort, signal).finally(() => onCompacted(key));
+      await this.#compact(key, waiters !== undefined, signal).finally(() => onCompacted(key));
       return undefined;
     } catch (error) {
       if (isAppError(error, "disk_space_low")) {
@@ -126,7 +135,6 @@ export class Merges {
           log.warn("a merge of disk layers waits for space", { reason: message });
         throw new AppError(error.code, message, { meta: error.meta });
       }
-      if (waiters !== undefined && !this.#requests.has(key)) this.#requests.set(key, []);
       if (PASSING.some((code) => isAppError(error, code))) return NOT_YET;
       throw error;
     } finally {
@@ -134,7 +142,7 @@ export class Merges {
     }
   }
 
-  async #compact(key: string, effort: FreeingEffort, signal: AbortSignal): Promise<void> {
+  async #compact(key: string, isRequested: boolean, signal: AbortSignal): Promise<void> {
     const { clock, layers, space, isMoving } = this.#deps;
     // The target of a move would have to put a changed layer together while the guest is stopped.
     const assertStaying = () => {
@@ -147,10 +155,12 @@ export class Merges {
     };
     const now = clock.monotonic();
     const earlier = this.#discardsDue.get(key) ?? Infinity;
-    const sealsDiscards = effort === "full" || now >= earlier;
+    const effort = this.#chooseEffort(key, isRequested);
+    const onTrimmed = (bytes: number) => void (this.#trimmedBytes += bytes);
+    const sealsDiscards = isRequested || now >= earlier;
     const dueAt = Math.min(now + RUNNING_MS, sealsDiscards ? Infinity : earlier);
     this.#discardsDue.set(key, dueAt);
-    if (await layers.compact(key, { effort, sealsDiscards, withSpace: reserve, signal }))
+    if (await layers.compact(key, { effort, sealsDiscards, onTrimmed, withSpace: reserve, signal }))
       this.queue.addAfter(Math.max(0, dueAt - clock.monotonic()) + SETTLE_MS, key);
     else this.#discardsDue.delete(key);
     if (effort === "none") throw new AppError("move_in_progress");

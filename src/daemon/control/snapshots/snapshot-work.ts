@@ -230,13 +230,16 @@ export class SnapshotsWorker {
       created_at: at,
       updated_at: at,
     };
-    const dataBytes = (await sandboxes.measureDisk(info)) + volumeBytes;
+    const diskBytes = await sandboxes.measureDisk(info);
     const { bytes } = await this.#measure(job, spec);
+    // Both figures have the disk and the saved memory, unless a boot makes other memory.
+    const isWhole =
+      job.snapshot_mode !== "filesystem" && this.#deps.driver.measureSave !== undefined;
     const wanted = {
       project: info.project,
       templateId: id,
-      dataBytes,
-      memoryMib: Math.min(toGuestSpec(spec).memoryMib, Math.ceil(bytes / 1024 ** 2)),
+      dataBytes: (isWhole ? Math.max(diskBytes, bytes) : diskBytes) + volumeBytes,
+      memoryMib: isWhole ? 0 : Math.min(toGuestSpec(spec).memoryMib, Math.ceil(bytes / 1024 ** 2)),
     };
     await this.#deps.templateQuota.within(wanted, () => this.#save(job, record, spec, signal));
   }

@@ -202,7 +202,8 @@ export class DurableSandboxes implements WorkKind, DurabilityHooks {
         throw error;
       },
     );
-    const order = { subject, exported, takenAt, diskBytes: bytes, signal, copies: COPIES };
+    const diskBytes = isRunning && driver.measureSave === undefined ? undefined : bytes;
+    const order = { subject, exported, takenAt, diskBytes, signal, copies: COPIES };
     const saving = this.#copies.save({ ...order, isCurrent: staysCurrent(subject) });
     // After the save, the quota counts the checkpoint by its owner record instead of the claim.
     const saved = saving.finally(() => claim.done()).finally(() => exported.release());

@@ -14,6 +14,7 @@ import {
 import { isAlive } from "../../../host/process-id.ts";
 import {
   OVERLAYS,
+  isLayer,
   isOverlay,
   measureFiles,
   readDisk,
@@ -214,7 +215,10 @@ class Compaction {
       const { name = "" } = layers.at(-1) ?? {};
       if (this.#trimmed.has(name)) continue;
       await this.#target.change(async (disk, signal, live) => {
+        const measure = () => measureFiles(readDisk(disk).files.filter(isLayer));
+        const before = measure();
         this.#trimmed.add((await trimLayer(this.#disks, disk, layers, signal)) ?? name);
+        await this.#options.onTrimmed?.(Math.max(0, before - measure()));
         await live?.vm.drives.settle(disk);
       });
     }
