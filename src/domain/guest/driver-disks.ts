@@ -55,7 +55,10 @@ export async function runWithSpace<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   let working: Promise<T> | undefined;
-  await withSpace(bytes, async () => void (await Promise.allSettled([(working = work())])));
+  await withSpace(bytes, async () => {
+    working = work();
+    await Promise.allSettled([working]);
+  });
   return working as Promise<T>;
 }
 
