@@ -130,6 +130,7 @@ export const NEEDS = {
   java: packages(withProgram("default-jdk-headless", "javac")),
   "oci-tools": packages(withProgram("skopeo"), withProgram("umoci")),
   pip: packages(PYTHON, withFile("python3-pip-whl", "/usr/share/python-wheels")),
+  python: packages(PYTHON),
   "qemu-img": packages(withProgram("qemu-utils", "qemu-img")),
   shells: packages(withProgram("zsh"), withProgram("fish")),
   systemd: packages(withProgram("systemd", "systemd-analyze")),

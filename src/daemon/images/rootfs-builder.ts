@@ -7,6 +7,7 @@ import type {
   RootfsBuilder,
   RootfsBuildOptions,
 } from "../../domain/index.ts";
+import { isAppError } from "../../domain/core.ts";
 import { usableCores } from "../host/effects/own-limits.ts";
 import { BuildMeter } from "./build-meter.ts";
 import { THREAD_ENTRY } from "./build-threads.ts";
@@ -39,7 +40,7 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
   const limits = { ...LAYER_LIMITS, ...deps.limits };
   const recentTree = new RecentTree();
 
-  async function build(
+  async function attempt(
     image: ResolvedImage,
     output: RunRequest["output"],
     options: RootfsBuildOptions,
@@ -70,6 +71,23 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
     });
     return { ...result, timings: meter.end() };
   }
+
+  /** Layers are verified while they are unpacked, so a damaged one costs the work until then. */
+  const build: typeof attempt = async (image, output, options, hooks) => {
+    for (;;) {
+      try {
+        return await attempt(image, output, options, hooks);
+      } catch (error) {
+        // Damage also shows as an invalid archive, long before the digest is known.
+        if (!isAppError(error) || !error.code.startsWith("image_")) throw error;
+        const { layer } = error.meta;
+        const mirror =
+          typeof layer === "number" ? await image.rejectLayer?.(layer, error) : undefined;
+        if (mirror === undefined) throw error;
+        options.onLog?.(`converting again without the mirror ${mirror}: ${error.message}`);
+      }
+    }
+  };
 
   return {
     build: (image, path, options) => build(image, { path, sync: options.sync }, options, NO_PACKS),

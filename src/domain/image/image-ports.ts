@@ -65,6 +65,12 @@ export interface ResolvedImage {
     index: number,
     options?: { signal?: AbortSignal; onBytes?: (bytes: number) => void },
   ): AsyncIterable<Uint8Array>;
+  /**
+   * Reports that a layer's bytes were unusable. If a mirror has sent them, all downloads end, and
+   * layers that are opened afterwards come from the next server. Absent for local images.
+   * @returns that mirror's host, or undefined if reading again would not help
+   */
+  readonly rejectLayer?: (index: number, error: unknown) => Promise<string | undefined>;
   /** Releases scratch files and connections; may be called twice. */
   close(): Promise<void>;
 }
@@ -114,6 +120,8 @@ export interface InjectResult {
 }
 
 export interface RootfsBuildOptions {
+  /** Gets a line when the build begins again. */
+  readonly onLog?: (line: string) => void;
   /** Bytes that a guest can write. 256 MiB by default. */
   readonly freeBytes?: number;
   readonly inject?: InjectInputs;

@@ -1,6 +1,6 @@
 /** Reads an image from the mirrors of its registry, in their order, and last from the registry. */
 import { errorText, type Log, type RegistryMirror } from "../../../domain/index.ts";
-import type { ExpectedContent } from "../../../formats/oci/digest.ts";
+import { wrongSize, type ExpectedContent } from "../../../formats/oci/digest.ts";
 import type { RegistryReference } from "../../../formats/oci/reference.ts";
 import type { RegistrySession } from "./registry.ts";
 
@@ -17,6 +17,8 @@ export class MirroredRegistry {
   readonly #input: MirroredInput;
   readonly #sessions = new Map<RegistryReference, Promise<RegistrySession>>();
   readonly #mirrors: RegistryReference[];
+  /** The mirrors that have sent bytes of each blob, by its digest. */
+  readonly #senders = new Map<string, Set<RegistryReference>>();
 
   constructor(input: MirroredInput) {
     const { reference, mirrors } = input;
@@ -45,20 +47,44 @@ export class MirroredRegistry {
     expected: ExpectedContent,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array, void> {
+    const senders = this.#senders.get(expected.digest) ?? new Set();
+    this.#senders.set(expected.digest, senders);
     let offset = 0;
-    for (;;) {
+    do {
       const server = this.#server;
       try {
         const session = await this.#open(server);
         for await (const bytes of session.openBlob(expected, offset, signal)) {
+          if (offset + bytes.length > expected.sizeBytes)
+            throw wrongSize(expected, offset + bytes.length);
           offset += bytes.length;
+          if (server !== this.#input.reference) senders.add(server);
           yield bytes;
         }
         return;
       } catch (error) {
         this.#skipMirror(server, error, signal);
       }
-    }
+    } while (offset === 0 || offset < expected.sizeBytes);
+  }
+
+  /**
+   * Blames a mirror for a blob that its reader has refused. All blobs must then be opened anew.
+   * @returns the mirror's host; undefined if the registry itself has sent the whole blob
+   */
+  rejectBlob(digest: string, error: unknown): string | undefined {
+    const senders = [...(this.#senders.get(digest) ?? [])];
+    // Of several mirrors, one that has failed otherwise is the likelier cause.
+    const mirror = senders.find((one) => !this.#mirrors.includes(one)) ?? senders[0];
+    if (mirror === undefined) return undefined;
+    this.#senders.clear();
+    if (mirror === this.#server) this.#mirrors.shift();
+    const fields = { mirror: mirror.host, digest, reason: errorText(error) };
+    this.#input.log.warn(
+      "a registry mirror has sent a damaged layer, so the next server is tried",
+      fields,
+    );
+    return mirror.host;
   }
 
   async close(): Promise<void> {

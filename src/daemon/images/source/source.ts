@@ -258,16 +258,18 @@ async function resolveRemote(
     throw error;
   }
   const layers = content.layers.map((layer) => ({ ...layer }));
-  const prefetch = new LayerPrefetch({
-    layers: layers.length,
-    limit: parsePrefetch(options.prefetchLayers),
-    scratchDir,
-    download(index, ending) {
-      const layer = at(layers, index);
-      const blob = registry.openBlob(layer, AbortSignal.any([ending, signal]));
-      return correcting(layer, limitStream(blob, layer));
-    },
-  });
+  const createPrefetch = () =>
+    new LayerPrefetch({
+      layers: layers.length,
+      limit: parsePrefetch(options.prefetchLayers),
+      scratchDir,
+      download(index, ending) {
+        const layer = at(layers, index);
+        const blob = registry.openBlob(layer, AbortSignal.any([ending, signal]));
+        return correcting(layer, limitStream(blob, layer));
+      },
+    });
+  let prefetch = createPrefetch();
   const [named = content.digest] = content.documents ?? [];
   return {
     digest: content.digest,
@@ -276,6 +278,13 @@ async function resolveRemote(
     reference: normalizedReference(reference),
     layers,
     openLayer: (index, opened) => (at(layers, index), prefetch.open(index, opened)),
+    rejectLayer: async (index, error) => {
+      const mirror = registry.rejectBlob(at(layers, index).digest, error);
+      if (mirror === undefined) return undefined;
+      await prefetch.close();
+      prefetch = createPrefetch();
+      return mirror;
+    },
     close: async () => {
       stop.end();
       limits.close();
