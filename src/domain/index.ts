@@ -85,6 +85,7 @@ export * from "./guest/container.ts";
 export * from "./guest/driver-disks.ts";
 export * from "./guest/end-reason.ts";
 export * from "./guest/cpu-features.ts";
+export * from "./guest/guest-subnet.ts";
 export * from "./guest/inbound-routes.ts";
 export * from "./guest/frozen.ts";
 export * from "./guest/fuse-session.ts";

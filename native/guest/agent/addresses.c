@@ -5,6 +5,8 @@
 #include <errno.h>
 #include <net/if.h>
 #include <netinet/in.h>
+#include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -15,7 +17,7 @@ enum { LOCAL_ADDRESS = 2, ADDRESS_FLAGS = 8, NO_PREFIX_ROUTE = 0x200 };
 enum { DESTINATION = 1, DEVICE = 4, GATEWAY = 5, SOURCE = 7 };
 enum { UNICAST = 1, LOCAL = 2, BROADCAST = 3, MAIN_TABLE = 254, LOCAL_TABLE = 255 };
 enum { BY_KERNEL = 2, BY_BOOT = 3, LINK_SCOPE = 253, HOST_SCOPE = 254 };
-/* QEMU's user-mode network, as the init script sets it up. */
+/* QEMU's user-mode network has these addresses by default. */
 enum { QEMU_SUBNET = 0x0a000200, QEMU_BITS = 24, QEMU_GATEWAY = 0x0a000202, QEMU_GUEST = 0x0a00020f };
 
 struct head { uint32_t bytes; uint16_t type, flags; uint32_t sequence, port; };
@@ -24,6 +26,25 @@ struct route { int type, device; uint32_t to; int bits; uint32_t source, gateway
 
 /* The local route for the gateway of the card's network. */
 static struct route gateway_route;
+
+static uint32_t own_subnet = QEMU_SUBNET;
+
+void read_own_subnet(void) {
+  struct ifreq card = {.ifr_name = CARD};
+  struct sockaddr_in own;
+  int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+  if (!ioctl(fd, SIOCGIFADDR, &card)) {
+    memcpy(&own, &card.ifr_addr, sizeof own);
+    own_subnet = ntohl(own.sin_addr.s_addr) & ~0xffu;
+  }
+  close(fd);
+}
+
+uint32_t in_own_subnet(uint32_t address) {
+  return htonl((address & ~0xffu) == QEMU_SUBNET ? own_subnet | (address & 0xff) : address);
+}
+
+uint32_t first_address(void) { return in_own_subnet(QEMU_GUEST); }
 
 /* Returns an error number, or 0. */
 static int send_request(struct head *request, size_t bytes, int type) {
@@ -56,15 +77,15 @@ static int change_route(int type, struct route route) {
 
 /* The card never lacks an address, which would remove the routes that programs have added. */
 static int replace_address(int card, uint32_t old, uint32_t new, int bits) {
-  uint32_t guest = htonl(QEMU_GUEST);
+  uint32_t guest = first_address();
   int error = change_address(ADD_ADDRESS, card, new, bits);
   if (error) return error;
   change_address(DELETE_ADDRESS, card, old, 0);
   const struct route routes[] = {
     /* Forwarded ports lead to this address. As a route, it is in no program's list of addresses. */
     {LOCAL, if_nametoindex("lo"), guest, 32, 0, 0},
-    {UNICAST, card, htonl(QEMU_SUBNET), QEMU_BITS, guest, 0},
-    {UNICAST, card, 0, 0, new, htonl(QEMU_GATEWAY)},
+    {UNICAST, card, in_own_subnet(QEMU_SUBNET), QEMU_BITS, guest, 0},
+    {UNICAST, card, 0, 0, new, in_own_subnet(QEMU_GATEWAY)},
   };
   for (size_t i = 0; i < sizeof routes / sizeof *routes && !error; i++) {
     error = change_route(ADD_ROUTE, routes[i]);
@@ -74,7 +95,7 @@ static int replace_address(int card, uint32_t old, uint32_t new, int bits) {
 
 int set_card_address(uint32_t own, uint32_t mask, const char *tunnel) {
   int card = if_nametoindex(CARD), bits = __builtin_popcount(mask);
-  int error = replace_address(card, htonl(QEMU_GUEST), own, bits);
+  int error = replace_address(card, first_address(), own, bits);
   if (error) return error;
   /* The network's broadcasts must not leave through the card. */
   change_route(DELETE_ROUTE, (struct route){BROADCAST, card, own | ~mask, 32, 0, 0});
@@ -84,11 +105,11 @@ int set_card_address(uint32_t own, uint32_t mask, const char *tunnel) {
 void reset_card_address(uint32_t own) {
   /* The kernel removes such a route only with the last address of its device. */
   if (gateway_route.source == own) change_route(DELETE_ROUTE, gateway_route);
-  replace_address(if_nametoindex(CARD), own, htonl(QEMU_GUEST), QEMU_BITS);
+  replace_address(if_nametoindex(CARD), own, first_address(), QEMU_BITS);
 }
 
 int add_local_route(uint32_t address, uint32_t own, int device) {
-  int card = if_nametoindex(CARD), is_guest = own == htonl(QEMU_GUEST);
+  int card = if_nametoindex(CARD), is_guest = own == first_address();
   /* The card of a member's copy still has the network's address. */
   struct route route = {LOCAL, is_guest ? card : device, address, 32, own, 0};
   if (device == card && !is_guest) gateway_route = route;

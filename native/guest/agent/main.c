@@ -300,7 +300,7 @@ int main(int count, char **words) {
   is_init = getpid() == 1;
   int signal_fd = open_signals();
   fcntl(link_fd, F_SETOWN, getpid());
-  if (is_init) stop_unused_timer();
+  if (is_init) stop_unused_timer(), read_own_subnet();
   umask(022);
   if (is_in_guest) open_random();
   if (count > 2) prepare_root(words[2], words[3]), prepare_reapers(count, words);

@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include "agent.h"
 #include "names.h"
+#include <arpa/inet.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,8 +13,6 @@
 
 /* Ends each line that this file adds to /etc/hosts. */
 #define OWN_LINE " # network"
-/* The line with the card's first address would hide the names that the server has. */
-#define CARD_LINE "10.0.2.15\t"
 #define DISABLED "# without a network: "
 
 static char *hosts;
@@ -64,12 +63,15 @@ static int is_in_network(const char *names) {
 
 /* The names come first, so that the guest's own name means an address that others reach. */
 static void edit_hosts(char *old, FILE *next) {
+  /* The line with the card's first address would hide the names that the server has. */
+  char card_line[INET_ADDRSTRLEN + 1];
+  snprintf(card_line, sizeof card_line, "%s\t", inet_ntoa((struct in_addr){first_address()}));
   fputs(hosts, next);
   while (old && *old) {
     char *line = strsep(&old, "\n"), *mark = strstr(line, OWN_LINE);
     if (mark && !strcmp(mark, OWN_LINE)) continue;
     if (starts_with(line, DISABLED)) line += strlen(DISABLED);
-    int hides = has_table && starts_with(line, CARD_LINE) && is_in_network(line + strlen(CARD_LINE));
+    int hides = has_table && starts_with(line, card_line) && is_in_network(line + strlen(card_line));
     fprintf(next, "%s%s\n", hides ? DISABLED : "", line);
   }
 }

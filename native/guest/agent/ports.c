@@ -55,8 +55,8 @@ static int relay_datagrams(const struct sockaddr_in *to, uint32_t source, struct
   int count = 1;
   while (from.at < from.end && count <= MAX_NETWORKS) {
     struct inbound_route *next = routes + count;
-    next->destination = htonl(read_u32(&from));
-    next->source = htonl(read_u32(&from));
+    next->destination = in_own_subnet(read_u32(&from));
+    next->source = in_own_subnet(read_u32(&from));
     /* A second route for one source would change the sender of the first route's responses. */
     count += next->source == source || !add_source_route(next->source, next->destination);
   }
@@ -69,8 +69,8 @@ static int relay_datagrams(const struct sockaddr_in *to, uint32_t source, struct
 void dial(uint32_t id, struct reader from) {
   uint16_t port = htons(read_u32(&from));
   int is_v6 = read_u32(&from) == 6;
-  uint32_t address = read_u32(&from), source = htonl(read_u32(&from)), is_udp = read_u32(&from);
-  struct sockaddr_in v4 = {AF_INET, port, {htonl(address ? address : INADDR_LOOPBACK)}, {0}};
+  uint32_t address = read_u32(&from), source = in_own_subnet(read_u32(&from)), is_udp = read_u32(&from);
+  struct sockaddr_in v4 = {AF_INET, port, {in_own_subnet(address ? address : INADDR_LOOPBACK)}, {0}};
   struct sockaddr_in6 v6 = {AF_INET6, port, 0, IN6ADDR_LOOPBACK_INIT, 0};
   struct sockaddr *to = is_v6 ? (struct sockaddr *)&v6 : (struct sockaddr *)&v4;
   errno = source ? add_source_route(source, v4.sin_addr.s_addr) : 0;

@@ -45,6 +45,9 @@ int has_redirects(void);
 int has_own_redirects(void);
 
 /* packets.c */
+/* The host's address in the guest's range, which is 10.0.2.0/24 unless it is set. */
+extern uint8_t gateway[16];
+void set_subnet(const uint8_t *address);
 int read_packet(struct packet *, uint8_t *frame, size_t bytes);
 /* Both return whether the packet passes. They may have an answer for its sender. */
 int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes);

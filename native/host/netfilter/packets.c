@@ -1,4 +1,4 @@
-/* Decides on each packet. The network is QEMU's user-mode one: 10.0.2.0/24 and fec0::/64, in which
+/* Decides on each packet. The network is QEMU's user-mode one: a /24 and fec0::/64, in which
  * every address but the name server's leads to the loopback of the host. */
 #include "netfilter.h"
 #include <string.h>
@@ -11,13 +11,17 @@ enum { ROUTER_SOLICITATION = 133, NEIGHBOUR_ADVERTISEMENT = 136 };
 static const uint8_t prefix_v4[12] = {[10] = 0xff, [11] = 0xff};
 /* IPv4 destinations as a translating gateway of the host's network writes them. */
 static const uint8_t prefix_nat64[12] = {0, 0x64, 0xff, 0x9b};
-static const uint8_t gateway[16] = {[10] = 0xff, 0xff, 10, 0, 2, 2};
-static const uint8_t name_server[16] = {[10] = 0xff, 0xff, 10, 0, 2, 3};
+uint8_t gateway[16] = {[10] = 0xff, 0xff, 10, 0, 2, 2};
+static uint8_t name_server[16] = {[10] = 0xff, 0xff, 10, 0, 2, 3};
 static const uint8_t name_server_v6[16] = {0xfe, 0xc0, [15] = 3};
 static const uint8_t loopback[16] = {[10] = 0xff, 0xff, 127, 0, 0, 1};
 static const uint8_t broadcast[16] = {[10] = 0xff, 0xff, 255, 255, 255, 255};
 static const uint8_t all_nodes[16] = {0xff, 2, [15] = 1};
 static const uint8_t zeros[16];
+
+void set_subnet(const uint8_t *address) {
+  memcpy(gateway + 12, address + 12, 3), memcpy(name_server + 12, address + 12, 3);
+}
 
 /* Connections from the host to forwarded ports, whose packets back to the host pass whatever the
  * rules say: a bit for each port of the host. */
@@ -79,7 +83,7 @@ int read_packet(struct packet *one, uint8_t *frame, size_t bytes) {
 static int is_host(const uint8_t *to) {
   if (!memcmp(to, broadcast, 16) || !memcmp(to, all_nodes, 16)) return 1;
   if (!memcmp(to, prefix_v4, 12))
-    return to[12] == 127 || to[12] == 0 || (to[12] == 10 && to[13] == 0 && to[14] == 2);
+    return to[12] == 127 || to[12] == 0 || !memcmp(to, gateway, 15);
   if (!memcmp(to, zeros, 15)) return to[15] <= 1;
   if (to[0] == 0xfe && to[1] >> 6 == 2) return 1;
   return to[0] == 0xfe && to[1] == 0xc0 && !memcmp(to + 2, zeros, 6);

@@ -15,7 +15,6 @@ enum { TOKEN_BYTES = 32, PREAMBLE_BYTES = TOKEN_BYTES + 7, HEADS_BYTES = 14 + 20
 enum { WAYS = 32, MAX_FLOWS = 512 * WAYS, FIRST_PORT = 1024 };
 enum { FREE, CONNECTING, CONNECTED };
 
-static const uint8_t gateway[4] = {10, 0, 2, 2};
 static struct flow {
   /* The guest's address, the destination's, and their ports in that order. */
   uint8_t key[12];
@@ -86,7 +85,7 @@ int redirect(struct packet *one, uint8_t *answer, size_t *answer_bytes) {
   note_use(flow, one);
   if (flags == SYN) replace_number(one, 4, flow->first_sequence - PREAMBLE_BYTES);
   replace_number(one, 0, (uint32_t)(FIRST_PORT + (flow - flows)) << 16 | proxy_port);
-  replace(one, one->ip + 16, gateway, 4);
+  replace(one, one->ip + 16, gateway + 12, 4);
   return 1;
 }
 
@@ -98,7 +97,7 @@ static size_t write_preamble(const struct flow *flow, const struct packet *one, 
   memcpy(frame + 12, one->frame + 12, 2);
   ip[0] = 4 << 4 | 5, ip[8] = 64, ip[9] = TCP;
   put16(ip + 2, 40 + PREAMBLE_BYTES);
-  memcpy(ip + 12, flow->key, 4), memcpy(ip + 16, gateway, 4);
+  memcpy(ip + 12, flow->key, 4), memcpy(ip + 16, gateway + 12, 4);
   put16(ip + 10, fold_sum(add_to_sum(0, ip, 20)));
   memcpy(tcp, one->load + 2, 2), memcpy(tcp + 2, one->load, 2);
   memcpy(tcp + 4, one->load + 8, 4), put32(tcp + 8, get32(one->load + 4) + 1);

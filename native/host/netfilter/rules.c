@@ -9,6 +9,11 @@
  *   otherwise V NAMES           ends a group: the verdicts for other addresses, and for questions
  *   redirect PORT               what passes to this TCP port goes to the proxy; 0 for all ports
  *   end                         the set replaces the previous one
+ *
+ * Two lines come only at the start:
+ *
+ *   subnet ADDRESS              the guest's range, unless that is 10.0.2.0/24
+ *   server ADDRESS              a name server
  */
 #include "netfilter.h"
 #include <stdio.h>
@@ -67,6 +72,12 @@ int take_rule(const char *verb, const char *value) {
     uint8_t address[16];
     if (!read_address(value, address)) return 0;
     add_name_server(address);
+    return 1;
+  }
+  if (!strcmp(verb, "subnet")) {
+    uint8_t address[16];
+    if (!read_address(value, address)) return 0;
+    set_subnet(address);
     return 1;
   }
   if (!strcmp(verb, "rules")) {

@@ -8,6 +8,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdint.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -25,12 +26,24 @@ static void keep_to_lower_ports(int fd) {
   syscall(SYS_setsockopt, fd, IPPROTO_IP, LOCAL_PORT_RANGE, &range, sizeof range);
 }
 
+/*
+ * The guest's own probes end at QEMU, and NAT gateways of clouds drop a flow that is idle for four
+ * minutes. The idle time is that of the daemon's connections.
+ */
+enum { KEEPALIVE_IDLE_S = 60 };
+
+static int keep_alive(int fd) {
+  syscall(SYS_setsockopt, fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){KEEPALIVE_IDLE_S}, sizeof(int));
+  syscall(SYS_setsockopt, fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
+  return fd;
+}
+
 int open_flow(int domain, int type, int protocol) {
   struct rlimit files;
   int fd = syscall(SYS_socket, domain, type, protocol);
   if (fd < 0 || syscall(SYS_prlimit64, 0, RLIMIT_NOFILE, 0, &files)) return fd;
   int is_stream = (type & ~(SOCK_CLOEXEC | SOCK_NONBLOCK)) == SOCK_STREAM;
-  if (is_stream && fd < files.rlim_cur / 2) return fd;
+  if (is_stream && fd < files.rlim_cur / 2) return keep_alive(fd);
   long first = files.rlim_cur - files.rlim_cur / 8;
   int kept = is_stream ? -1 : syscall(SYS_fcntl, fd, F_DUPFD_CLOEXEC, first);
   close(fd);

@@ -3316,6 +3316,8 @@ export type ChangedEgress = {
   max_cpu_count?: number;
   /** most memory that a resize can give it */
   max_memory_mib?: number;
+  /** the range between its guest and the host, unless that is 10.0.2.0/24 */
+  guest_subnet?: string;
   /** by how much its clock was ahead of its host's before the last correction */
   clock_offset_ms?: number;
   /** the rules and the proxy that it no longer has; absent on a node of 0.3.0 */
@@ -5038,6 +5040,8 @@ export type Node = {
     reaches_open_api?: boolean;
     /** the host does not let its guests ping */
     lacks_ping?: boolean;
+    /** what the host has in the range of its guests */
+    subnet_conflict?: string;
     /** why VMs get no cgroups */
     cgroup_problem?: string;
     [field: string]: unknown;
@@ -7354,6 +7358,8 @@ export type Sandbox = {
   max_cpu_count?: number;
   /** most memory that a resize can give it */
   max_memory_mib?: number;
+  /** the range between its guest and the host, unless that is 10.0.2.0/24 */
+  guest_subnet?: string;
   /** by how much its clock was ahead of its host's before the last correction */
   clock_offset_ms?: number;
   [field: string]: unknown;

@@ -5,6 +5,7 @@ import {
   listAllMounts,
   toExitCode,
   wantsRestart,
+  toSubnetAddress,
 } from "../../domain/index.ts";
 import type { Container } from "./containers.ts";
 import { isOnBridge, listUserNetworks } from "./default-bridge.ts";
@@ -72,10 +73,10 @@ export const toMounts = ({ sandbox, stored, binds }: Container) =>
     RW: read_only !== true,
   }));
 
-/** Each guest has a bridge of its own, so all have the same address there. */
+/** Each guest has a bridge of its own, so all with one range have the same address there. */
 const toBridgeAddress = ({ sandbox, config }: Container) =>
   isMainRunning(sandbox) && isOnBridge(config)
-    ? { IPAddress: "10.0.2.15", IPPrefixLen: 24 }
+    ? { IPAddress: toSubnetAddress("guest", sandbox.guest_subnet), IPPrefixLen: 24 }
     : { IPAddress: "", IPPrefixLen: 0 };
 
 function toEndpoints(container: Container) {

@@ -10,7 +10,13 @@ type Environment = Readonly<Record<string, string | undefined>>;
 const PUBLIC_KEYS: ReadonlySet<string> = new Set([
   ...["data_dir", "node_id", "listen", "p2p_listen", "p2p_announce", "swarm_port", "allowed_hosts"],
   ...["driver", "exec_driver", "guest_dir", "guest_network", "guest_cpu", "kvm_trial_timeout"],
-  ...["guest_network_allow", "guest_network_deny", "registry_mirrors", "nested_virtualization"],
+  ...[
+    "guest_network_allow",
+    "guest_network_deny",
+    "guest_subnet",
+    "registry_mirrors",
+    "nested_virtualization",
+  ],
   "architectures",
   ...["log_level", "log_format", "api_token_file", "tls_cert_file", "tls_key_file", "ca_file"],
   ...["envd_path", "insecure_registries", "registry_ca_file", "registry_auth_file"],

@@ -31,6 +31,8 @@ import {
   parseRegistryMirror,
   parseSizeBytes,
   proxyUrlSchema,
+  DEFAULT_GUEST_SUBNET,
+  guestSubnetSchema,
 } from "../../domain/index.ts";
 import { SYSTEM_DATA_DIR } from "../../system/data-folder.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
@@ -207,6 +209,11 @@ export const configSchema = z.strictObject({
   guest_network_deny: destinations(false)
     .default([])
     .describe("addresses and networks that no guest reaches, each with an optional :PORT"),
+  guest_subnet: guestSubnetSchema
+    .default(DEFAULT_GUEST_SUBNET)
+    .describe(
+      "the /24 between each guest and this host, whose real addresses guests cannot reach; see docs/use/network.md",
+    ),
   guest_proxy: z
     .string()
     .refine(
@@ -562,6 +569,8 @@ export function loadConfig(input: {
   if (parsed.data?.driver === "exec") {
     if (parsed.data.guest_proxy !== "")
       problems.push(`${origin("guest_proxy")}: driver = "exec" cannot use guest_proxy`);
+    if (parsed.data.guest_subnet !== DEFAULT_GUEST_SUBNET)
+      problems.push(`${origin("guest_subnet")}: driver = "exec" cannot use guest_subnet`);
     const { guest_network: mode, guest_network_deny: deny } = parsed.data;
     const key = mode === "internet" ? "guest_network" : "guest_network_deny";
     if (mode === "internet" || deny.length > 0) {

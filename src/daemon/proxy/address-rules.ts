@@ -63,16 +63,17 @@ function passes(rules: string, network: Network, port: number, name: string | un
 }
 
 /** The loopback has the ports of other sandboxes, so only a port that the node lists is open. */
-const listsLoopbackPort = ({ allow }: NodeNetwork, port: number): boolean =>
+const listsLoopbackPort = ({ allow, subnet }: NodeNetwork, port: number): boolean =>
   allow
     .flatMap((text) => parseDestination(text) ?? [])
-    .some((one) => one.port === port && "network" in one && isHostLoopback(one.network));
+    .some((one) => one.port === port && "network" in one && isHostLoopback(one.network, subnet));
 
 export function createAddressCheck(
   node: NodeNetwork,
   guest: GuestNetwork | undefined,
+  subnet?: string,
 ): (target: Target) => boolean {
-  const rules = formatNodeRules(node) + formatGuestRules(guest);
+  const rules = formatNodeRules(node) + formatGuestRules(guest, [], subnet);
   return ({ address, port, name }) => {
     const parsed = parseNetwork(address);
     if (parsed === undefined) return false;

@@ -9,6 +9,8 @@ import {
   type HttpOrigin,
   type ProxyClients,
   type ProxyPolicy,
+  DEFAULT_GUEST_SUBNET,
+  subnetsOverlap,
 } from "../../domain/index.ts";
 import { HostCertificates } from "./certificates.ts";
 import type { AllowedServer, DialerDeps } from "./dialer.ts";
@@ -50,10 +52,12 @@ export class ProxyConnection {
     });
   }
 
-  /** @param destination the address that the guest has connected to, which the filter allows */
-  async serve(destination: Endpoint): Promise<void> {
-    const { port } = destination;
+  /** @param dialled the address that the guest has connected to, which the filter allows */
+  async serve(dialled: Endpoint): Promise<void> {
+    const { port } = dialled;
     const before = await this.#client.readPolicy();
+    const isHost = subnetsOverlap(before.subnet ?? DEFAULT_GUEST_SUBNET, `${dialled.host}/32`);
+    const destination = isHost ? { host: "127.0.0.1", port } : dialled;
     const isHttp = isHttpPort(before, port);
     const needsName = isHttp || port === HTTP_PORTS.https;
     const greeting =

@@ -25,6 +25,8 @@ export interface DialerDeps {
 
 export interface EgressRoute extends Pick<ProxyPolicy, "network" | "proxy" | "isNarrowed"> {
   readonly node: NodeNetwork;
+  /** The guest's range. Absent for the default. */
+  readonly subnet?: string | undefined;
 }
 
 /** A server with those of its addresses that the rules allow. */
@@ -41,9 +43,12 @@ export class Dialer {
   }
 
   /** @throws AppError forbidden; Error for a name without addresses */
-  async resolve({ host, port }: Endpoint, { node, network }: EgressRoute): Promise<AllowedServer> {
+  async resolve(
+    { host, port }: Endpoint,
+    { node, network, subnet }: EgressRoute,
+  ): Promise<AllowedServer> {
     const name = isIP(host) === 0 ? host : undefined;
-    const isAllowed = createAddressCheck(node, network);
+    const isAllowed = createAddressCheck(node, network, subnet);
     const addresses = (await this.#lookUp(host)).filter((address) =>
       isAllowed({ address, port, name }),
     );
@@ -64,13 +69,14 @@ export class Dialer {
     signal: AbortSignal,
     onSocket: (socket: Socket) => void,
   ): Promise<Socket> {
-    const { node, proxy, network, isNarrowed } = route;
+    const { node, proxy, network, subnet, isNarrowed } = route;
     const tunnels: [UpstreamProxy, Endpoint][] = [];
     let first = server;
     if (proxy !== undefined) {
       tunnels.push([proxy, server]);
       first = await this.resolve(toProxyEndpoint(proxy), {
         node,
+        subnet,
         network: isNarrowed ? network : undefined,
       });
     }

@@ -41,6 +41,7 @@ interface ProxyDeps {
 interface Filter {
   readonly onPort: (port: number) => void;
   readonly slot: Slot;
+  readonly subnet: string | undefined;
   guestId?: string;
 }
 
@@ -89,7 +90,8 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     const policy = await this.#clients?.findPolicy(guestId);
     if (policy === undefined) throw new AppError("sandbox_not_found");
     const node = this.#deps.nodeNetwork.current();
-    return this.#start(this.#first).check({ ...policy, node }, request);
+    const { subnet } = [...this.#filters.values()].find((one) => one.guestId === guestId) ?? node;
+    return this.#start(this.#first).check({ ...policy, node, subnet }, request);
   }
 
   assign(token: string, guestId: string): void {
@@ -100,10 +102,10 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     filter.slot.thread?.remote.refresh.notify(token);
   }
 
-  watchPort(token: string, onPort: (port: number) => void): () => void {
+  watchPort(token: string, onPort: (port: number) => void, subnet?: string): () => void {
     const slot = this.#chooseSlot();
     slot.tokens.add(token);
-    this.#filters.set(token, { onPort, slot });
+    this.#filters.set(token, { onPort, slot, subnet });
     setGuestCount(this.#budget, this.#filters.size);
     this.#add(slot, token);
     return () => {
@@ -148,10 +150,17 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     const policy =
       filter?.guestId === undefined ? undefined : await this.#clients?.findPolicy(filter.guestId);
     const node = this.#deps.nodeNetwork.current();
-    if (policy !== undefined) return { ...policy, node };
+    const subnet = filter?.subnet;
+    if (policy !== undefined) return { ...policy, node, subnet };
     if (filter === undefined || hasPolicy) throw new AppError("sandbox_not_found");
     // The rules of a booting template are unknown here, so only the filter's addresses count.
-    return { guestId: "", secrets: [], network: { allowOut: [], denyOut: [ALL_TRAFFIC] }, node };
+    return {
+      guestId: "",
+      secrets: [],
+      network: { allowOut: [], denyOut: [ALL_TRAFFIC] },
+      node,
+      subnet,
+    };
   };
 
   #start(slot: Slot): Remote<ThreadMethods> {

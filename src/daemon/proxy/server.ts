@@ -92,8 +92,7 @@ export class ProxyServer {
     );
     known.hasPolicy = preamble[PREAMBLE.hasPolicyAt] === 1;
     socket.read(PREAMBLE.bytes);
-    const address = preamble.subarray(PREAMBLE.addressAt, PREAMBLE.portAt).join(".");
-    const host = address.startsWith("10.0.2.") ? "127.0.0.1" : address;
+    const host = preamble.subarray(PREAMBLE.addressAt, PREAMBLE.portAt).join(".");
     await new ProxyConnection(this.#deps, client, socket).serve({
       host,
       port: preamble.readUInt16BE(PREAMBLE.portAt),

@@ -12,6 +12,7 @@ import {
   type GuestNetworkMode,
   type NodeNetwork,
   type NodeNetworkSource,
+  DEFAULT_GUEST_SUBNET,
 } from "../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
@@ -84,12 +85,17 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
 
   constructor(deps: NodeNetworkDeps) {
     this.#deps = deps;
-    const { guest_network_allow: allow, guest_network_deny: deny } = deps.config;
+    const {
+      guest_network_allow: allow,
+      guest_network_deny: deny,
+      guest_subnet: subnet,
+    } = deps.config;
     this.#network = {
       mode: guestNetworkMode(deps.config),
       allow,
       deny,
       hosts: [],
+      ...(subnet !== DEFAULT_GUEST_SUBNET && { subnet }),
       ...(deps.config.guest_proxy !== "" && { proxy: deps.config.guest_proxy }),
     };
   }

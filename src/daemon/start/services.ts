@@ -10,6 +10,8 @@ import {
   isOfImage,
   durableFields,
   sleepField,
+  DEFAULT_GUEST_SUBNET,
+  SUBNET_VERSION,
 } from "../../domain/index.ts";
 import { deleteProject } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
@@ -213,6 +215,14 @@ export function createControl(
     startsFromImage(id) {
       const [template, replica] = [records.get("template", id), state.facts.get("replica", id)];
       if (template === undefined || replica === undefined || !isOfImage(template)) return false;
+      // The first start after a change of the setting may come before the scan of the replicas.
+      const subnet = replica.versions_extra?.[SUBNET_VERSION] ?? DEFAULT_GUEST_SUBNET;
+      if (
+        runtime.driver.name === "qemu" &&
+        replica.status === "READY" &&
+        subnet !== state.config.guest_subnet
+      )
+        return true;
       return effectiveCompat(replica, state.facts.get("node", state.nodeId)) === "STALE";
     },
     defaults(id, project = "") {

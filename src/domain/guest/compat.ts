@@ -4,6 +4,7 @@
  */
 import type { GuestSupport } from "../node/guest-support.ts";
 import { listMissingFeatures } from "./cpu-features.ts";
+import { DEFAULT_GUEST_SUBNET, SUBNET_VERSION, withSubnetVersion } from "./guest-subnet.ts";
 import { findMachineNeed } from "./machine-compat.ts";
 
 export const COMPAT_STATUSES = ["OK", "STALE", "UNKNOWN", "MISSING"] as const;
@@ -74,6 +75,9 @@ function selectMachine(
   return other === undefined ? host : { ...host, ...other };
 }
 
+const readNodeSubnet = (host: PublishedVersions | undefined): string | undefined =>
+  host && (host.versions_extra?.[SUBNET_VERSION] ?? DEFAULT_GUEST_SUBNET);
+
 /** Returns the words that complete "it needs …", if that version of the driver is an obstacle. */
 export function findExtraNeed(
   name: string,
@@ -83,7 +87,9 @@ export function findExtraNeed(
   const { versions_extra: saved = {} } = bound;
   const current = selectMachine(bound, host);
   const was = normalizeVersion(saved[name]);
-  const is = normalizeVersion(current?.versions_extra?.[name]);
+  const is = normalizeVersion(
+    name === SUBNET_VERSION ? readNodeSubnet(host) : current?.versions_extra?.[name],
+  );
   if (was === "" || is === "" || was === is) return undefined;
   return findMachineNeed({ name, was, is }, saved, current?.guest_support);
 }
@@ -149,7 +155,9 @@ export function versionDeltas(
   const is = current?.versions_extra ?? {};
   for (const name of Object.keys({ ...was, ...is }).sort()) {
     const isCompared = isStrict && findExtraNeed(name, bound, current) !== undefined;
-    if (name !== "cpu_features" || !current?.guest_support)
+    if (name === SUBNET_VERSION) {
+      if (name in was) compare(name, isCompared, was[name], readNodeSubnet(host));
+    } else if (name !== "cpu_features" || !current?.guest_support)
       compare(name, isCompared, was[name], is[name]);
     else if (was[name] !== undefined && is[name] !== undefined) {
       compare(name, isCompared, listSurplus(was[name], is[name]), listSurplus(is[name], was[name]));
@@ -213,7 +221,11 @@ export function adoptedBaseline(
     guest_image_version: normalizeVersion(node.guest_image_version),
     agent_version: normalizeVersion(node.agent_version),
     kernel_version: normalizeVersion(node.kernel_version),
-    versions_extra: { ...selectMachine(replica, node)?.versions_extra },
+    // The range is known from the replica's boot.
+    versions_extra: withSubnetVersion(
+      selectMachine(replica, node)?.versions_extra ?? {},
+      replica.versions_extra?.[SUBNET_VERSION],
+    ),
     compat_status: "OK",
   };
 }

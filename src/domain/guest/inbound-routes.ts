@@ -13,7 +13,10 @@ export interface PortOptions {
   readonly protocol?: "tcp" | "udp" | undefined;
 }
 
-/** The gateway is not the guest's router, 10.0.2.2, because the guest must still reach that. */
+/**
+ * The gateway is not the guest's router, 10.0.2.2, because the guest must still reach that. The agent
+ * of a guest with another range moves both addresses into that range.
+ */
 const WITHOUT_NETWORK = { gateway: "10.0.2.1", address: "10.0.2.15" };
 
 /** As with docker, that is the gateway's. A guest could no longer reach a member with that address. */

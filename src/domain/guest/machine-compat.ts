@@ -1,6 +1,7 @@
 /** Decides whether a host's hypervisor and processor can continue a saved guest. */
 import type { GuestSupport } from "../node/guest-support.ts";
 import { listMissingFeatures } from "./cpu-features.ts";
+import { DEFAULT_GUEST_SUBNET, SUBNET_VERSION } from "./guest-subnet.ts";
 
 type Extra = Readonly<Record<string, string>>;
 
@@ -61,6 +62,9 @@ export const toMachineKey = (extra: Extra = {}): string =>
           extra["accelerator"],
           extra["cpu_identity"],
           extra["cpu_features"],
+          ...[extra[SUBNET_VERSION]].filter(
+            (one) => one !== undefined && one !== DEFAULT_GUEST_SUBNET,
+          ),
         ]
       : extra,
   );

@@ -12,13 +12,14 @@ const MAX_MEMBERS = 250;
 const MAX_RECORD_CHARACTERS = 96 * 1_024;
 /** 2,048 subnets of 256 addresses. */
 const POOL = { first: "10.88.0.0", count: 2_048 };
+export const NETWORK_POOL = `${POOL.first}/13`;
 const PRIVATE = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
-/** Every guest has this subnet for its way out. */
-const OUTGOING = "10.0.2.0/24";
+/** Guests have this subnet for their way out, unless their node has another. */
+export const OUTGOING_SUBNET = "10.0.2.0/24";
 
 export const toAddressNumber = (address: string): number =>
   address.split(".").reduce((sum, part) => sum * 256 + Number(part), 0);
-const toAddressText = (number: number): string =>
+export const toAddressText = (number: number): string =>
   [24, 16, 8, 0].map((shift) => (number >>> shift) & 255).join(".");
 
 export function parseSubnet(subnet: string) {
@@ -39,7 +40,9 @@ function contains(subnet: string, address: number): boolean {
 
 /** The first and last address of a subnet belong to no host. */
 const isHostAddress = (subnet: string, address: number): boolean =>
-  contains(subnet, address - 1) && contains(subnet, address + 1) && !contains(OUTGOING, address);
+  contains(subnet, address - 1) &&
+  contains(subnet, address + 1) &&
+  !contains(OUTGOING_SUBNET, address);
 
 function isUsable(subnet: string): boolean {
   const { first, size } = parseSubnet(subnet);
@@ -49,7 +52,7 @@ function isUsable(subnet: string): boolean {
     size <= 65_536 &&
     PRIVATE.some((one) => subnetsOverlap(one, subnet)) &&
     // Nodes with 0.3.0 assign the first addresses, whichever those are.
-    !contains(OUTGOING, first)
+    !contains(OUTGOING_SUBNET, first)
   );
 }
 
@@ -77,7 +80,10 @@ export const createNetworkSchema = z.strictObject({
   name: word.refine((name) => !/^(none|host|bridge|default)$/.test(name), "is reserved"),
   subnet: z
     .cidrv4()
-    .refine(isUsable, `must be a private subnet from /16 to /29 that does not begin in ${OUTGOING}`)
+    .refine(
+      isUsable,
+      `must be a private subnet from /16 to /29 that does not begin in ${OUTGOING_SUBNET}`,
+    )
     .optional()
     .describe("default: a free /24 of 10.88.0.0/13"),
   ...networkOptionsSchema.shape,

@@ -159,6 +159,8 @@ export interface DriverSandbox {
   readonly timings: Readonly<Record<string, number>>;
   /** Absent without volumes. */
   readonly volumes?: readonly DriverVolume[];
+  /** The guest's range of addresses. Absent for the default. */
+  readonly subnet?: string | undefined;
   /** What `resize` can reach. Only in the result of an operation that has made a new machine. */
   readonly maxSize?: GuestSize;
   /** The problem of a sandbox that exists but cannot be used. */

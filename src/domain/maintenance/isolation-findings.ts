@@ -17,6 +17,13 @@ const NO_PING: Finding = {
   fix: 'run: sysctl -w net.ipv4.ping_group_range="0 2147483647"; see docs/use/network.md',
 };
 
+const subnetFinding = (detail: string): Finding => ({
+  check: "guest subnet",
+  result: "warn",
+  detail,
+  fix: "set guest_subnet to a range that your networks do not use; see docs/use/network.md",
+});
+
 /** None for a driver that runs no VMs of its own. */
 export const isolationFindings = (isolation: HostIsolation | undefined): Finding[] =>
   isolation === undefined
@@ -25,6 +32,7 @@ export const isolationFindings = (isolation: HostIsolation | undefined): Finding
         confinementFinding(isolation),
         cgroupFinding(isolation),
         ...(isolation.lacks_ping ? [NO_PING] : []),
+        ...(isolation.subnet_conflict ? [subnetFinding(isolation.subnet_conflict)] : []),
       ];
 
 function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolation): Finding {

@@ -16,6 +16,11 @@ export const hostIsolationSchema = z.looseObject({
     .optional()
     .describe("its VMs' processes may connect by TCP, and its API needs no token there"),
   lacks_ping: z.boolean().optional().describe("the host does not let its guests ping"),
+  subnet_conflict: z
+    .string()
+    .max(4_096)
+    .optional()
+    .describe("what the host has in the range of its guests"),
   cgroup_problem: z.string().max(4_096).optional().describe("why VMs get no cgroups"),
 });
 export type HostIsolation = z.infer<typeof hostIsolationSchema>;

@@ -21,6 +21,8 @@ export interface MoveNeeds {
   readonly needsMounts?: boolean;
   /** The sandbox has `guest.container`. */
   readonly hasContainer?: boolean;
+  /** Its guest has another range of addresses than the default. */
+  readonly hasSubnet?: boolean;
   /** A sandbox of the node needs the volume, so the node may be drained. */
   readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
@@ -79,6 +81,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
       "upgrade_incomplete",
       "runs 0.3.0, which would cut a new container's log, and serve neither its ports nor its names",
     );
+  if (needs.hasSubnet === true && !supportsMounts(node))
+    return obstacle("upgrade_incomplete", "runs 0.3.0, which knows no guest_subnet");
   return node.drained && needs.isWanted !== true
     ? obstacle("no_capacity", "is drained")
     : undefined;

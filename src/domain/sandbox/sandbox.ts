@@ -273,6 +273,10 @@ export const sandboxSchema = z.looseObject({
   memory_mib: z.number().int().optional(),
   max_cpu_count: z.number().int().optional().describe("most processors that a resize can give it"),
   max_memory_mib: z.number().int().optional().describe("most memory that a resize can give it"),
+  guest_subnet: z
+    .string()
+    .optional()
+    .describe("the range between its guest and the host, unless that is 10.0.2.0/24"),
   clock_offset_ms: z
     .number()
     .optional()

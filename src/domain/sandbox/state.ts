@@ -259,6 +259,7 @@ function withProcess(info: SandboxInfo, found: DriverSandbox): SandboxInfo {
     ...info,
     note: found.note,
     snapshot_id: found.snapshotId,
+    guest_subnet: found.subnet,
     max_cpu_count: found.maxSize?.cpus ?? info.max_cpu_count,
     max_memory_mib: found.maxSize?.memoryMib ?? info.max_memory_mib,
     ports: { ...found.ports },

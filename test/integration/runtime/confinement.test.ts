@@ -144,7 +144,7 @@ describe("when seccomp cannot be used", () => {
   });
 
   test("the network filter starts neither with a VM nor alone", async () => {
-    const withVm = await withFilter(["/bin/echo", ["ran"]], root, "");
+    const withVm = await withFilter(["/bin/echo", ["ran"]], root, { rules: "" });
     expect(runToEnd([PROBE, "no-seccomp", ...withVm.flat()])).toEqual(refusal);
     expect(runToEnd([PROBE, "no-seccomp", NETFILTER])).toEqual(refusal);
   });

@@ -346,7 +346,11 @@ describe("a long answer of the name server", () => {
 async function control() {
   const messages: string[] = [];
   const socket = await open("net-control.sock");
-  return { messages, daemon: new FilterConnection(socket, realClock, (one) => messages.push(one)) };
+  const subnets = { guest: undefined, node: undefined };
+  return {
+    messages,
+    daemon: new FilterConnection(socket, subnets, realClock, (one) => messages.push(one)),
+  };
 }
 
 describe("the node's rules", () => {

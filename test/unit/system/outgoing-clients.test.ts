@@ -39,6 +39,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
   ],
   "connects to a Unix socket, or to a guest's port on this host": [
     "client/docker-api/server.ts",
+    "client/mcp/folder-claims.ts",
     "daemon/http/gateway/reach.ts",
     "daemon/http/server/server.ts",
     "daemon/runtime/agent/readiness.ts",

@@ -35,6 +35,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--guest-cpu <model>", "CPU model of guests, as QEMU names it (default max)"],
   ["--guest-network <mode>", "internet, open, isolated or auto (internet in new data folders)"],
   ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],
+  ["--guest-subnet <cidr>", "the /24 between each guest and this host (default 10.0.2.0/24)"],
   [
     "--kvm-trial-timeout <duration>",
     "time in which a trial guest must boot with KVM (default 10s)",

@@ -22,6 +22,7 @@ import {
   subnetsOverlap,
   usesNameServer,
   withoutUndefined,
+  SUBNET_VERSION,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { type RpcHandlers, defineProtocol } from "../rpc/protocol.ts";
@@ -213,6 +214,16 @@ export class NetworkMembers {
         throw new AppError(
           "network_conflict",
           `the networks ${clash.name} and ${network.name} have the same addresses`,
+        );
+      // The guest gets its node's range at its next boot.
+      const ofNode = this.#deps.nodes.get(info.node_id)?.versions_extra[SUBNET_VERSION];
+      const taken = [info.guest_subnet, ofNode].find(
+        (one) => one !== undefined && subnetsOverlap(one, network.subnet),
+      );
+      if (taken !== undefined)
+        throw new AppError(
+          "network_conflict",
+          `the subnet ${network.subnet} of network ${network.name} overlaps ${taken}, which is the guest_subnet of the sandbox or its node`,
         );
       if (others.length >= MAX_SANDBOX_NETWORKS)
         throw new AppError(

@@ -10,6 +10,11 @@ import {
   type NodeFact,
   type NodeScan,
   type ReplicaStatus,
+  CLUSTER,
+  SUBNET_VERSION,
+  findSubnetDemand,
+  isOfImage,
+  withSubnetVersion,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
@@ -82,11 +87,13 @@ export class CompatScanWorker {
     for await (const some of slicesInTurns(clock, this.#ready(), REPLICAS_PER_TURN)) {
       const written = [];
       for (const { id, replica } of some) {
-        const status = scanCompat(replica, node);
+        const demanding = this.#withSubnetDemand(id, replica);
+        const status = scanCompat(demanding, node);
         result.scanned++;
         if (status === "STALE") result.stale++;
         if (status === "UNKNOWN") result.unknown++;
-        if (status !== replica.compat_status) written.push(this.#write(id));
+        if (status !== replica.compat_status || demanding !== replica)
+          written.push(this.#write(id));
       }
       changed += (await Promise.all(written)).filter(Boolean).length;
     }
@@ -95,12 +102,24 @@ export class CompatScanWorker {
     return { ...result, changed };
   }
 
+  /** A replica that was made while its node had the default range does not name that range. */
+  #withSubnetDemand(id: string, replica: ReplicaStatus): ReplicaStatus {
+    const { versions_extra: saved = {} } = replica;
+    const demand = findSubnetDemand(saved, this.#self()?.versions_extra);
+    if (demand === saved[SUBNET_VERSION]) return replica;
+    const template = this.#deps.catalog.get(CLUSTER, "template", id)?.value;
+    if (!template || !isOfImage(template)) return replica;
+    return { ...replica, versions_extra: withSubnetVersion(saved, demand) };
+  }
+
   #write(id: string): Promise<boolean> {
     const { facts, clock } = this.#deps;
-    return facts.update("replica", id, (replica) => {
+    return facts.update("replica", id, (stored) => {
+      const replica = this.#withSubnetDemand(id, stored);
       const compat_status = scanCompat(replica, this.#self());
+      const isRight = replica === stored && replica.compat_status === compat_status;
       // The replica was replaced or removed meanwhile, and its new state is already right.
-      if (replica.status !== "READY" || replica.compat_status === compat_status) return undefined;
+      if (replica.status !== "READY" || isRight) return undefined;
       return { ...replica, compat_status, compat_checked_unix: Math.floor(clock.now() / 1_000) };
     });
   }

@@ -15,6 +15,9 @@ import {
   type ReplicaStatus,
   type StoredArtifact,
   type TemplateRecord,
+  findSubnetDemand,
+  isOfImage,
+  withSubnetVersion,
 } from "../../../domain/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { bootReplica, consoleTail, describeFailure } from "./boot-replica.ts";
@@ -239,9 +242,8 @@ export class ReplicaMaker {
           last_error_phase: "",
           cleanup_required: false,
           ...(isOnDemand ? { on_demand: true } : {}),
-          ...toReplicaVersions(snapshot.versions),
+          ...(await this.#describeCompat(template, snapshot)),
           compat_policy: "STRICT",
-          compat_status: await this.#evaluateCompat(snapshot),
           compat_checked_unix: Math.floor(this.#deps.clock.now() / 1_000),
           timings: { ...snapshot.timings },
         },
@@ -259,8 +261,15 @@ export class ReplicaMaker {
   /**
    * Compares the versions of the replica's guest with those of a guest that would be booted now.
    */
-  async #evaluateCompat({ versions }: DriverSnapshot) {
+  async #describeCompat(template: TemplateRecord, { versions }: DriverSnapshot) {
     const current = toReplicaVersions(await this.#deps.driver.versions());
-    return evaluateCompat(toReplicaVersions(versions), current, "STRICT");
+    const demand = isOfImage(template)
+      ? findSubnetDemand(versions.extra, current.versions_extra)
+      : undefined;
+    const bound = toReplicaVersions({
+      ...versions,
+      extra: withSubnetVersion(versions.extra, demand),
+    });
+    return { ...bound, compat_status: evaluateCompat(bound, current, "STRICT") };
   }
 }

@@ -81,11 +81,12 @@ export async function startMain(
 /** Resolves when a guest that has just booted has its agent, its time and its names. */
 export async function awaitAgent(
   connection: AgentConnection,
+  subnet: string | undefined,
   deps: { readonly clock: Clock; readonly random: Random },
   options?: GuestOptions,
 ): Promise<void> {
   await connection.ready;
-  connection.renew(createIdentity(undefined, deps, options));
+  connection.renew(createIdentity(undefined, subnet, deps, options));
   await connection.renewed;
 }
 

@@ -4,21 +4,22 @@ import {
   type GuestConnection,
   type PortOptions,
   toAddressNumber,
+  toSubnetAddress,
 } from "../../../domain/index.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { assertProtocol } from "./guest-options.ts";
 import { GuestError, type GuestStream } from "./guest-stream.ts";
-import { OWN_ADDRESS } from "./identity.ts";
 
 /**
  * Where a server may listen, in the order of the attempts: both loopback addresses, and the guest's
- * own. Each is the protocol's version and an address, which earlier agents ignore.
+ * own. Each is the protocol's version and an address, which earlier agents ignore. The agent of a
+ * guest with another range moves the address into that range.
  */
 export const LOCAL_ADDRESSES = [
   [4, 0],
   [6, 0],
-  [4, toAddressNumber(OWN_ADDRESS)],
+  [4, toAddressNumber(toSubnetAddress("guest"))],
 ] as const;
 
 /**

@@ -39,12 +39,13 @@ async function runShell(connection: AgentConnection): Promise<void> {
  */
 export async function warmUp(
   connection: AgentConnection,
+  subnet: string | undefined,
   hasImage: boolean,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Promise<void> {
   await connection.ready;
   const { offsetMs } = await connection.clockOffset();
-  const identity = createIdentity(undefined, deps);
+  const identity = createIdentity(undefined, subnet, deps);
   connection.renew({ ...identity, epochMs: identity.epochMs + offsetMs });
   // A client's first request makes the agent open a socket. Nothing listens on port 0, and the
   // refusal is not awaited, because the guest's firewall may drop it.

@@ -48,6 +48,8 @@ const recordSchema = z.object({
   architecture: z.string(),
   /** Absent in the files of earlier releases. */
   min_memory_mib: z.number().optional(),
+  /** The guest can boot with any range of addresses. Absent in the files of earlier releases. */
+  takes_subnet: z.boolean().optional(),
   /**
    * Hash of our init script, agent and module list. If it differs, the assets must be installed
    * again.
@@ -353,6 +355,7 @@ async function writeAssets(
     kernel_version: parts.kernel.release,
     architecture,
     min_memory_mib: estimateMinMemoryMib(parts.kernel.loadedBytes, initramfs.length),
+    takes_subnet: true,
     recipe: recipe(architecture),
     files: { [KERNEL]: entry(parts.kernel.image), [INITRAMFS]: entry(initramfs) },
   };

@@ -15,6 +15,8 @@ export const TRIAL_MARK = "templatecenter: trial guest runs";
 export const BASE_PARAMETER = "templatecenter.base";
 /** On the kernel's command line of a guest with offline memory: the MiB of its whole machine. */
 export const MAX_MEMORY_PARAMETER = "templatecenter.max_mib";
+/** On the kernel's command line of a guest whose range is not the default: as in 10.0.9.0/24. */
+export const SUBNET_PARAMETER = "templatecenter.subnet";
 
 /** On the kernel's command line of a guest that has to measure the frequency of its APIC timer. */
 export const TIMER_PARAMETER = "templatecenter.check_timer";
@@ -105,11 +107,15 @@ echo 3600 > /proc/sys/vm/stat_interval
 n=0
 until [ -e /dev/vda ] || [ $n -ge 500 ]; do n=$((n + 1)); usleep 10000; done
 drive=
+prefix=10.0.2
 for word in $(cat /proc/cmdline); do
   case $word in
   ${BASE_PARAMETER})
     drive=$(basename $(readlink /sys/block/vda/device))
     echo $drive > /sys/bus/virtio/drivers/virtio_blk/unbind ;;
+  ${SUBNET_PARAMETER}=*)
+    prefix=\${word#*=}
+    prefix=\${prefix%.*} ;;
   ${MAX_MEMORY_PARAMETER}=*)
     # The kernel has derived these limits from the memory that it has booted with.
     mib=\${word#*=}
@@ -142,7 +148,7 @@ n=0
 until [ -e /sys/class/net/eth0 ] || [ $n -ge 100 ]; do n=$((n + 1)); usleep 10000; done
 # The host's end has TCP windows of 64 KiB, which hold two such packets. None leaves the host.
 ip link set eth0 mtu 32040
-ip link set eth0 up && ip addr add 10.0.2.15/24 dev eth0 && ip route add default via 10.0.2.2
+ip link set eth0 up && ip addr add $prefix.15/24 dev eth0 && ip route add default via $prefix.2
 n=0
 agent=
 until [ -n "$agent" ] || [ $n -ge 200 ]; do

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type GuestTraffic } from "../../../domain/index.ts";
-import { describeRefusal } from "./refusals.ts";
+import { describeRefusal, type Subnets } from "./refusals.ts";
 
 /** The filter does nothing that takes long, but a busy host may not run it at once. */
 const RESPONSE_MS = 10_000;
@@ -15,6 +15,7 @@ export class FilterConnection {
   readonly proxyToken = randomBytes(16).toString("hex");
   /** Called when the filter first has rules that redirect. */
   onProxyNeeded: (() => void) | undefined;
+  readonly subnets: Subnets;
   readonly #socket: Duplex;
   readonly #clock: Clock;
   readonly #onRefusal: (message: string) => void;
@@ -22,7 +23,13 @@ export class FilterConnection {
   readonly #waiting: ((response: GuestTraffic | undefined) => void)[] = [];
   #partialLine = "";
 
-  constructor(socket: Duplex, clock: Clock, onRefusal: (message: string) => void) {
+  constructor(
+    socket: Duplex,
+    subnets: Subnets,
+    clock: Clock,
+    onRefusal: (message: string) => void,
+  ) {
+    this.subnets = subnets;
     this.#socket = socket;
     this.#clock = clock;
     this.#onRefusal = onRefusal;
@@ -80,7 +87,7 @@ export class FilterConnection {
     if (hex === undefined) return false;
     const address = [...Buffer.from(hex, "hex")];
     const numbers = { verdict: Number(verdict), protocol: Number(protocol), port: Number(port) };
-    this.#onRefusal(describeRefusal({ ...numbers, address }));
+    this.#onRefusal(describeRefusal({ ...numbers, address }, this.subnets));
     return true;
   }
 }

@@ -4,20 +4,19 @@
  */
 import { readFileSync } from "node:fs";
 import { isIP } from "node:net";
-import { isWithinAny, parseNetwork, parseNetworks } from "../../../domain/index.ts";
+import {
+  isWithinAny,
+  parseNetwork,
+  parseNetworks,
+  DEFAULT_GUEST_SUBNET,
+  toSubnetAddress,
+} from "../../../domain/index.ts";
 
-const FORWARDED = { 4: "10.0.2.3", 6: "fec0::3" } as const;
+const FORWARDED_V6 = "fec0::3";
 /** Resolvers use no more. */
 const MAX_SERVERS = 3;
-/** In a guest, these addresses mean something else than on the host. */
-const UNREACHABLE = parseNetworks([
-  "0.0.0.0/8",
-  "127.0.0.0/8",
-  "10.0.2.0/24",
-  "::/127",
-  "fe80::/10",
-  "fec0::/64",
-]);
+/** In a guest, these addresses and its own range mean something else than on the host. */
+const UNREACHABLE = parseNetworks(["0.0.0.0/8", "127.0.0.0/8", "::/127", "fe80::/10", "fec0::/64"]);
 
 /** Synchronous, because each start waits for this small file. */
 function readResolverFile(): string {
@@ -28,30 +27,37 @@ function readResolverFile(): string {
   }
 }
 
-function parseNameServers(resolverFile: string): readonly string[] {
+function parseNameServers(subnet: string, resolverFile: string): readonly string[] {
+  const forwardedV4 = toSubnetAddress("nameServer", subnet);
+  const unreachable = [...UNREACHABLE, ...parseNetworks([subnet])];
   const servers = new Set<string>();
   for (const [, address = ""] of resolverFile.matchAll(/^nameserver[ \t]+([^\s#;%]+)/gm)) {
     const network = isIP(address) === 0 ? undefined : parseNetwork(address);
     if (network === undefined) continue;
-    const forwarded = FORWARDED[isIP(address) === 4 ? 4 : 6];
+    const forwarded = isIP(address) === 4 ? forwardedV4 : FORWARDED_V6;
     if (!servers.has(forwarded)) servers.add(forwarded);
-    else if (!isWithinAny(network, UNREACHABLE)) servers.add(address);
+    else if (!isWithinAny(network, unreachable)) servers.add(address);
   }
   // A sleeping sandbox keeps its file when it moves to a host with other servers.
-  return [...servers.add(FORWARDED[4])].slice(0, MAX_SERVERS);
+  return [...servers.add(forwardedV4)].slice(0, MAX_SERVERS);
 }
 
-let last: { readonly resolverFile: string; readonly servers: readonly string[] } | undefined;
+let last:
+  | { readonly subnet: string; readonly resolverFile: string; readonly servers: readonly string[] }
+  | undefined;
 
 /** Lists the addresses for a guest's resolv.conf, in the host's order. */
-export function listNameServers(resolverFile = readResolverFile()): readonly string[] {
-  if (last?.resolverFile !== resolverFile)
-    last = { resolverFile, servers: parseNameServers(resolverFile) };
+export function listNameServers(
+  subnet = DEFAULT_GUEST_SUBNET,
+  resolverFile = readResolverFile(),
+): readonly string[] {
+  if (last?.resolverFile !== resolverFile || last.subnet !== subnet)
+    last = { subnet, resolverFile, servers: parseNameServers(subnet, resolverFile) };
   return last.servers;
 }
 
 /** Writes the commands that tell a new filter to take packets to these servers for questions. */
-export const formatNameServers = (): string =>
-  parseNetworks(listNameServers())
+export const formatNameServers = (subnet: string | undefined): string =>
+  parseNetworks(listNameServers(subnet))
     .map(({ address }) => `server ${Buffer.from(address).toString("hex")}\n`)
     .join("");

@@ -5,12 +5,14 @@ import { formatNodeRules } from "./filter-rules.ts";
 
 export interface ProxyAddress {
   /** Starts the proxy, and reports its port, also after each restart, until the function's call. */
-  watchPort(token: string, listener: (port: number) => void): () => void;
+  watchPort(token: string, listener: (port: number) => void, subnet?: string): () => void;
   /** Names the guest whose policy applies to a token. Ignores a token that nobody watches. */
   assign(token: string, guestId: string): void;
 }
 
 export class NodeRules {
+  /** The range of guests that boot now. Undefined for the default. */
+  readonly subnet: string | undefined;
   readonly #proxy: ProxyAddress | undefined;
   readonly #unwatch = new Map<FilterConnection, () => void>();
   readonly #filters = new Set<FilterConnection>();
@@ -19,6 +21,7 @@ export class NodeRules {
 
   /** @param source absent when the node denies nothing */
   constructor(source: NodeNetworkSource | undefined, proxy?: ProxyAddress) {
+    this.subnet = source?.current().subnet;
     this.#proxy = proxy;
     const format = () =>
       formatNodeRules(source?.current() ?? { mode: "open", allow: [], deny: [], hosts: [] });
@@ -41,6 +44,7 @@ export class NodeRules {
       const unwatch = this.#proxy?.watchPort(
         proxyToken,
         (port) => void this.#send(filter, `proxy ${port} ${proxyToken}\n`),
+        filter.subnets.guest,
       );
       if (unwatch !== undefined) this.#unwatch.set(filter, unwatch);
       const guestId = this.#guestIds.get(filter);

@@ -1,10 +1,15 @@
 /** Explains a packet that the filter has refused, with the setting that would allow it. */
 import { SocketAddress } from "node:net";
-import { classifyAddress, isV4Network } from "../../../domain/index.ts";
+import { classifyAddress, isV4Network, toSubnetAddress } from "../../../domain/index.ts";
 import { isHostLoopback, VERDICTS } from "./filter-rules.ts";
 
 const PROTOCOLS: Readonly<Record<number, string>> = { 1: "ICMP", 6: "TCP", 17: "UDP", 58: "ICMP" };
-const NAME_SERVERS = ["10.0.2.3:53", "[fec0::3]:53"];
+
+/** Each is undefined for the default range. */
+export interface Subnets {
+  readonly guest: string | undefined;
+  readonly node: string | undefined;
+}
 
 export interface Refusal {
   readonly verdict: number;
@@ -23,8 +28,17 @@ function formatAddress(address: readonly number[]): string {
   return new SocketAddress({ address: groups, family: "ipv6" }).address;
 }
 
-function explain({ verdict, address }: Refusal, host: string, target: string): string {
-  const allowIt = `the node's operator can add "${target}" to guest_network_allow`;
+function explain(
+  { verdict, address }: Refusal,
+  host: string,
+  target: string,
+  subnets: Subnets,
+): string {
+  const isLoopback = isHostLoopback({ address, bits: 128 }, subnets.guest);
+  // The node's rules do not know the range of a guest that has booted with another.
+  const isUnknown = isLoopback && !isHostLoopback({ address, bits: 128 }, subnets.node);
+  const entry = isUnknown ? target.replace(host, "127.0.0.1") : target;
+  const allowIt = `the node's operator can add "${entry}" to guest_network_allow`;
   switch (verdict) {
     case VERDICTS.sandboxPort:
       return "guests never reach the host port of a sandbox, nor any listener with a backlog of 1";
@@ -35,7 +49,7 @@ function explain({ verdict, address }: Refusal, host: string, target: string): s
     case VERDICTS.deniedByNode:
       return "the node's operator has listed it in guest_network_deny";
     case VERDICTS.host:
-      return isHostLoopback({ address, bits: 128 })
+      return isLoopback
         ? `this is the host's loopback; ${allowIt}`
         : `this is an address of the host or of a member of its cluster; ${allowIt}`;
     case VERDICTS.notPublic: {
@@ -49,10 +63,11 @@ function explain({ verdict, address }: Refusal, host: string, target: string): s
   }
 }
 
-export function describeRefusal(refusal: Refusal): string {
+export function describeRefusal(refusal: Refusal, subnets: Subnets): string {
   const { protocol, port } = refusal;
   const host = formatAddress(refusal.address);
   const target = port === 0 ? host : `${host.includes(":") ? `[${host}]` : host}:${port}`;
-  const what = NAME_SERVERS.includes(target) ? "DNS" : (PROTOCOLS[protocol] ?? `IP ${protocol}`);
-  return `network: refused ${what} to ${target}: ${explain(refusal, host, target)}`;
+  const nameServers = [`${toSubnetAddress("nameServer", subnets.guest)}:53`, "[fec0::3]:53"];
+  const what = nameServers.includes(target) ? "DNS" : (PROTOCOLS[protocol] ?? `IP ${protocol}`);
+  return `network: refused ${what} to ${target}: ${explain(refusal, host, target, subnets)}`;
 }

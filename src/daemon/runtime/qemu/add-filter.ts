@@ -1,7 +1,7 @@
 /** Gives a running VM a new network filter. */
 import type { Socket } from "node:net";
 import { AppError, errorText, type Clock } from "../../../domain/index.ts";
-import { ENDS, FILTER_PROGRAM, WIRE, hubPort, toFirstCommands } from "./network.ts";
+import { ENDS, FILTER_PROGRAM, WIRE, hubPort } from "./network.ts";
 import { passConnection } from "./pass-file.ts";
 import type { Qmp } from "./qmp.ts";
 import { spawnDetached } from "./spawner.ts";
@@ -16,7 +16,12 @@ const notStarted = (reason: string): AppError =>
  * Starts a filter in the folder of a running VM, and puts it between the guest and its network.
  * @throws AppError driver_unavailable
  */
-export async function addFilter(qmp: Qmp, dir: string, rules: string, clock: Clock): Promise<void> {
+export async function addFilter(
+  qmp: Qmp,
+  dir: string,
+  commands: string,
+  clock: Clock,
+): Promise<void> {
   const { channels } = await spawnDetached({
     program: FILTER_PROGRAM,
     args: [],
@@ -28,7 +33,7 @@ export async function addFilter(qmp: Qmp, dir: string, rules: string, clock: Clo
   });
   const [input, output] = channels as readonly [Socket, Socket];
   try {
-    input.write(toFirstCommands(rules));
+    input.write(commands);
     const isReady = await new Promise<boolean>((resolve) => {
       output.once("data", () => resolve(true)).once("close", () => resolve(false));
       if (output.destroyed) resolve(false);

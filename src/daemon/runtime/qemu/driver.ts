@@ -6,10 +6,12 @@ import {
   DRIVER_CAPABILITIES,
   toCapabilities,
   type NodeNetworkSource,
+  withSubnetVersion,
 } from "../../../domain/index.ts";
 import { usableCores } from "../../host/effects/own-limits.ts";
 import type { Remote } from "../../host/threads/remote.ts";
 import { canPing } from "../network/ping.ts";
+import { findSubnetConflict } from "../network/subnet-conflict.ts";
 import type { CgroupMode } from "../vm/cgroups/cgroup-tree.ts";
 import { VmCgroups } from "../vm/cgroups/cgroups.ts";
 import type { HypervisorHost } from "../vm/hypervisor.ts";
@@ -108,16 +110,25 @@ export async function openQemuDriver(
   ]);
   const closing = new AbortController();
   const hosts = new QemuHosts(deps, found, closing.signal);
+  const { subnet, mode } = deps.nodeNetwork?.current() ?? {};
+  const describeConflict = () => {
+    const subnet_conflict = mode === "isolated" ? undefined : findSubnetConflict(subnet);
+    return subnet_conflict === undefined ? {} : { subnet_conflict };
+  };
   const host: HypervisorHost = {
     capabilities: toCapabilities(DRIVER_CAPABILITIES),
     format: QEMU_FORMAT,
     find: findVms,
     probe: () => hosts.first.probe(),
-    versions: () => hosts.versions(),
+    async versions() {
+      const versions = await hosts.versions();
+      return { ...versions, extra: withSubnetVersion(versions.extra, subnet) };
+    },
     isolation: () => ({
       ...kernel,
       ...cgroups.status(),
       ...(canPing() === false && { lacks_ping: true }),
+      ...describeConflict(),
     }),
     isTrialFolder: (dir) =>
       dir.startsWith(`${join(deps.stateDir, "work")}/`) && hosts.all().some((one) => one.isTrying),

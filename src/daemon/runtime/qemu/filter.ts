@@ -6,13 +6,15 @@ import { FilterConnection } from "../network/filter-connection.ts";
 import type { NodeRules } from "../network/node-rules.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
 import { addFilter } from "./add-filter.ts";
-import { canHaveFilter, CONTROL_SOCKET, formatPolicy } from "./network.ts";
+import { canHaveFilter, CONTROL_SOCKET, formatPolicy, toFirstCommands } from "./network.ts";
 import type { Qmp } from "./qmp.ts";
 
 /** Refusals that are kept until somebody listens. */
 const MAX_UNHEARD = 20;
 
 export class VmFilter {
+  /** The guest's range. Undefined for the default. */
+  readonly subnet: string | undefined;
   readonly #qmp: Qmp;
   readonly #nodeRules: NodeRules;
   readonly #clock: Clock;
@@ -22,7 +24,8 @@ export class VmFilter {
   #sandboxId: string | undefined;
   #isUnsupported = false;
 
-  constructor(qmp: Qmp, nodeRules: NodeRules, clock: Clock) {
+  constructor(qmp: Qmp, subnet: string | undefined, nodeRules: NodeRules, clock: Clock) {
+    this.subnet = subnet;
     this.#qmp = qmp;
     this.#nodeRules = nodeRules;
     this.#clock = clock;
@@ -44,7 +47,8 @@ export class VmFilter {
     const socket = await connectUnix(join(dir, CONTROL_SOCKET)).catch(() => undefined);
     if (socket === undefined || socket.destroyed) return;
     if (this.#qmp.closed.aborted) return void socket.destroy();
-    const connection = new FilterConnection(socket, this.#clock, (message) => {
+    const subnets = { guest: this.subnet, node: this.#nodeRules.subnet };
+    const connection = new FilterConnection(socket, subnets, this.#clock, (message) => {
       if (this.#listener !== undefined) this.#listener(message);
       else if (this.#unheard.length < MAX_UNHEARD) this.#unheard.push(message);
     });
@@ -69,7 +73,7 @@ export class VmFilter {
    * @throws AppError driver_unsupported when the VM was started by a release without filters
    */
   async change(dir: string, policy: NetworkPolicy, ports: readonly string[]): Promise<void> {
-    const rules = formatPolicy(policy);
+    const rules = formatPolicy(policy, this.subnet);
     if (this.isMissing) await this.connect(dir);
     if ((await this.#connection?.send(rules).catch(() => undefined)) !== undefined) return;
     if (!(await canHaveFilter(this.#qmp))) {
@@ -78,7 +82,8 @@ export class VmFilter {
       throw new AppError("driver_unsupported", what);
     }
     const forwards = ports.map((port) => `port ${port}\n`).join("");
-    await addFilter(this.#qmp, dir, this.#nodeRules.text + rules + forwards, this.#clock);
+    const commands = toFirstCommands(this.#nodeRules.text + rules + forwards, this.subnet);
+    await addFilter(this.#qmp, dir, commands, this.#clock);
     await this.connect(dir);
   }
 }

@@ -73,9 +73,13 @@ export function createHostServices(
       held.set(cgroup.dir, () => cgroup.release());
       return { dir: cgroup.dir, settings: cgroup.settings };
     },
-    watchProxyPort(token: string): void {
+    watchProxyPort(token: string, subnet: string | undefined): void {
       release(token);
-      const stop = proxy?.watchPort(token, (port) => worker.onProxyPort.notify(token, port));
+      const stop = proxy?.watchPort(
+        token,
+        (port) => worker.onProxyPort.notify(token, port),
+        subnet,
+      );
       if (stop !== undefined) held.set(token, stop);
     },
     assignProxyToken: (token: string, guestId: string) => proxy?.assign(token, guestId),

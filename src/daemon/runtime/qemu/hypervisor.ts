@@ -11,12 +11,13 @@ import {
   findSavedArchitecture,
   toCapabilities,
   toDamagedFile,
+  withSubnetVersion,
 } from "../../../domain/index.ts";
 import { isDeadSocket } from "../agent/unix-socket.ts";
 import { createDiskFolder, type DiskEntry, type DiskLocation } from "../disk/disk-folder.ts";
 import { LayeredDisks } from "../disk/layered-disks.ts";
 import type { GuestAssets } from "../guest/guest-assets.ts";
-import { BASE_PARAMETER } from "../guest/guest-init.ts";
+import { BASE_PARAMETER, SUBNET_PARAMETER } from "../guest/guest-init.ts";
 import { assertKernelFits } from "../guest/kernel-memory.ts";
 import type { MemoryDigests } from "../memory/memory-digests.ts";
 import { readSavedMemory } from "../memory/saved-memory.ts";
@@ -101,10 +102,14 @@ export class QemuHypervisor implements Hypervisor {
     const forAssets = ({ record }: GuestAssets) => getQemu(record.architecture);
     const forSaved = ({ extra }: ComponentVersions) => getQemu(findSavedArchitecture(extra));
     return {
-      bootVersions: (assets) => ({ ...assets.versions, extra: forAssets(assets).versions.ofBoot }),
+      bootVersions: (assets) => ({
+        ...assets.versions,
+        extra: withSubnetVersion(forAssets(assets).versions.ofBoot, this.#nodeRules.subnet),
+      }),
       restoreVersions: (saved, { cpu }) => ({
         ...saved,
-        extra: forSaved(saved).versions.ofRestore(saved.extra, cpu),
+        // What is saved of a sandbox runs on nodes with any range.
+        extra: withSubnetVersion(forSaved(saved).versions.ofRestore(saved.extra, cpu), undefined),
       }),
       boot: async (config, dir, signal) =>
         this.#boot(forAssets(config.assets), config, dir, signal),
@@ -125,9 +130,18 @@ export class QemuHypervisor implements Hypervisor {
     if (versions.bootProblem !== undefined)
       throw new AppError("driver_unavailable", versions.bootProblem);
     assertKernelFits(assets.record, guest.memoryMib);
+    const { subnet } = this.#nodeRules;
+    if (subnet !== undefined && assets.record.takes_subnet !== true) {
+      const what = `the node's guest files are too old for guest_subnet; run: ${assets.installCommand}`;
+      throw new AppError("guest_assets_missing", what);
+    }
     const disk = await this.#createDisk(dir, config.disk, config.diskBytes, false);
     const machine = withRoomFor(
-      { ...toMachineConfig(guest, cpu, config.volumeCount), hasBalloon: true },
+      {
+        ...toMachineConfig(guest, cpu, config.volumeCount),
+        hasBalloon: true,
+        ...(subnet !== undefined && { subnet }),
+      },
       config.maxSize,
     );
     const files = hasOfflineMemory(machine)
@@ -136,6 +150,7 @@ export class QemuHypervisor implements Hypervisor {
     const parameters = [
       ...offlineParameters(machine),
       ...(config.isBase === true ? [BASE_PARAMETER] : []),
+      ...(subnet === undefined ? [] : [`${SUBNET_PARAMETER}=${subnet}`]),
     ];
     // Without hard limits, under which the boot could miss its deadlines.
     const resources = toResources(chosen.accelerator, machine, { cpuMillis: guest.cpuMillis });
@@ -146,7 +161,7 @@ export class QemuHypervisor implements Hypervisor {
       machine,
       cpu: versions.toCpuArgument(cpu, versions.ofBoot),
       cgroup: await this.#deps.cgroups.reserve(resources),
-      ...toVmNetwork(guest, this.#nodeRules.text),
+      ...toVmNetwork(guest, this.#nodeRules.text, subnet),
       memory: { path: VM_FILES.memory, share: true },
       disk,
       rootfs: await toRootfsFile(config.rootfsPath),
@@ -164,7 +179,12 @@ export class QemuHypervisor implements Hypervisor {
       throw error;
     });
     this.#own(started.process);
-    return new OwnQemuVm(started, options.machine, await this.#connectFilter(started), this.#deps);
+    return new OwnQemuVm(
+      started,
+      options.machine,
+      await this.#connectFilter(started, subnet),
+      this.#deps,
+    );
   }
 
   async #prepare(
@@ -202,7 +222,7 @@ export class QemuHypervisor implements Hypervisor {
       cgroup: await this.#deps.cgroups.reserve(resources),
       limits: config.resources.limits,
       syncsDisk: config.resources.skipsDiskSync !== true,
-      ...toVmNetwork(config.network, this.#nodeRules.text),
+      ...toVmNetwork(config.network, this.#nodeRules.text, record.machine.subnet),
       memory: { path: memory.fullPath, share: false },
       packs: memory.packPaths,
       disk,
@@ -237,7 +257,7 @@ export class QemuHypervisor implements Hypervisor {
     const vm = new OwnQemuVm(
       started,
       record.machine,
-      await this.#connectFilter(started),
+      await this.#connectFilter(started, record.machine.subnet),
       this.#deps,
     );
     vm.onLoad = (isLoaded) => noteLoad(saved["qemu_version"], isLoaded);
@@ -264,18 +284,26 @@ export class QemuHypervisor implements Hypervisor {
     );
   }
 
-  async attach(vm: FoundVm, signal: AbortSignal): Promise<Vm> {
+  async attach(vm: FoundVm & Pick<Vm, "subnet">, signal: AbortSignal): Promise<Vm> {
     const { clock } = this.#deps;
     const path = join(vm.dir, VM_FILES.qmp);
     const qmp = await Qmp.open(path, clock, { signal }).catch((error: unknown) => {
       throw isDeadSocket(error) ? toDamagedFile(path, error) : error;
     });
     qmp.closed.addEventListener("abort", () => this.#deps.cgroups.sweepSoon());
-    return new QemuVm(vm, qmp, await this.#connectFilter({ qmp, dir: vm.dir }), this.#deps);
+    return new QemuVm(
+      vm,
+      qmp,
+      await this.#connectFilter({ qmp, dir: vm.dir }, vm.subnet),
+      this.#deps,
+    );
   }
 
-  async #connectFilter({ qmp, dir }: { qmp: Qmp; dir: string }): Promise<VmFilter> {
-    const filter = new VmFilter(qmp, this.#nodeRules, this.#deps.clock);
+  async #connectFilter(
+    { qmp, dir }: { qmp: Qmp; dir: string },
+    subnet: string | undefined,
+  ): Promise<VmFilter> {
+    const filter = new VmFilter(qmp, subnet, this.#nodeRules, this.#deps.clock);
     await filter.connect(dir);
     return filter;
   }

@@ -96,7 +96,8 @@ export async function startMachine(
       cwd: dir,
       access,
       cgroup: vm.cgroup,
-      withHelpers: (command) => withFilter(command, dir, vm.rules),
+      withHelpers: (command) => withFilter(command, dir, vm),
+      subnet: vm.subnet,
       stateFd: state?.fd,
     });
     const qmp = new Qmp(started.qmp, clock);

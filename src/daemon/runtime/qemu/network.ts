@@ -7,7 +7,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { ALL_TRAFFIC } from "../../../domain/index.ts";
 import { findProgram } from "../../host/architecture.ts";
-import { formatGuestRules } from "../network/filter-rules.ts";
+import { formatGuestRules, formatSubnet } from "../network/filter-rules.ts";
 import { formatNameServers } from "../network/name-servers.ts";
 import type { NetworkPolicy } from "../vm/hypervisor.ts";
 import type { Qmp } from "./qmp.ts";
@@ -29,7 +29,8 @@ export const WIRE = "wire";
 const RULES_FILE = "net-rules";
 
 /** Completes the commands with which a filter starts. */
-export const toFirstCommands = (rules: string): string => `${rules}${formatNameServers()}start\n`;
+export const toFirstCommands = (rules: string, subnet: string | undefined): string =>
+  `${rules}${formatSubnet(subnet)}${formatNameServers(subnet)}start\n`;
 
 export interface VmNetwork {
   readonly guestPorts: readonly number[];
@@ -39,19 +40,20 @@ export interface VmNetwork {
    * The filter's first commands. Undefined for an isolated VM of the daemon's own, without filter.
    */
   readonly rules: string | undefined;
+  /** Absent for the default range, which is also QEMU's. */
+  readonly subnet?: string | undefined;
 }
 
 /** Writes the filter's commands for what is the guest's own. */
-export function formatPolicy({
-  isolated,
-  network,
-  limits,
-  redirectedPorts,
-}: NetworkPolicy): string {
+export function formatPolicy(
+  { isolated, network, limits, redirectedPorts }: NetworkPolicy,
+  subnet: string | undefined,
+): string {
   const closed = { allowOut: [], denyOut: [ALL_TRAFFIC] };
   const rules = formatGuestRules(
     network ?? (isolated === true ? closed : undefined),
     redirectedPorts,
+    subnet,
   );
   return `${rules}rate ${limits?.network_bytes_per_s ?? 0}\n`;
 }
@@ -60,9 +62,11 @@ export function formatPolicy({
 export const toVmNetwork = (
   policy: NetworkPolicy,
   nodeRules: string,
+  subnet: string | undefined,
 ): Omit<VmNetwork, "guestPorts"> => ({
   isolated: policy.isolated === true && policy.network === undefined,
-  rules: nodeRules + formatPolicy(policy),
+  rules: nodeRules + formatPolicy(policy, subnet),
+  subnet,
 });
 
 /** A filter's ends of the hubs, by the number of the hub. */
@@ -72,11 +76,12 @@ export const ENDS = [
 ] as const;
 export const hubPort = (id: string): string => `${id}-port`;
 
-export function networkArguments({ guestPorts, isolated, rules }: VmNetwork): string[] {
+export function networkArguments({ guestPorts, isolated, rules, subnet }: VmNetwork): string[] {
   // With port 0 the system picks a free port, and no other process can take it in between.
   const forwards = guestPorts.map((port) => `,hostfwd=tcp:127.0.0.1:0-:${port}`).join("");
+  const range = subnet === undefined ? "" : `,net=${subnet}`;
   return [
-    ...["-netdev", `user,id=net,restrict=${isolated ? "on" : "off"}${forwards}`],
+    ...["-netdev", `user,id=net,restrict=${isolated ? "on" : "off"}${range}${forwards}`],
     ...["-netdev", `hubport,id=${CARD},hubid=0`],
     ...(rules === undefined
       ? ["-netdev", `hubport,id=${WIRE},hubid=0,netdev=net`]
@@ -98,10 +103,10 @@ export function networkArguments({ guestPorts, isolated, rules }: VmNetwork): st
 export async function withFilter(
   command: readonly [program: string, args: readonly string[]],
   dir: string,
-  rules: string | undefined,
+  { rules, subnet }: Pick<VmNetwork, "rules" | "subnet">,
 ): Promise<readonly [program: string, args: readonly string[]]> {
   if (rules === undefined) return command;
-  await writeFile(join(dir, RULES_FILE), toFirstCommands(rules), { mode: 0o640 });
+  await writeFile(join(dir, RULES_FILE), toFirstCommands(rules, subnet), { mode: 0o640 });
   return [FILTER_PROGRAM, [LISTEN_SHIM, command[0], ...command[1]]];
 }
 

@@ -29,6 +29,8 @@ export interface Launch {
   readonly cgroup?: VmCgroup | undefined;
   /** Adds helpers that run in its cgroup, but outside of its confinement. */
   readonly withHelpers?: (command: Command) => Promise<Command>;
+  /** The guest's range, on which its name servers depend. */
+  readonly subnet?: string | undefined;
   /** Descriptor of the state file; the caller closes it. */
   readonly stateFd?: number | undefined;
 }
@@ -43,8 +45,8 @@ function isProgramReplaced(pid: number): boolean {
 
 /** @throws AppError guest_boot_failed when the program cannot be started */
 export async function spawnVm(launch: Launch): Promise<Spawned> {
-  const { cwd, cgroup, stateFd } = launch;
-  const nameServers = formatNameServers();
+  const { cwd, cgroup, subnet, stateFd } = launch;
+  const nameServers = formatNameServers(subnet);
   const confined = await withConfinement(launch.command, launch.access);
   const [program, args] = withCgroup((await launch.withHelpers?.(confined)) ?? confined, cgroup);
   const log = { append: VM_FILES.log };
@@ -66,7 +68,7 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
   });
   void exited.then(() => cgroup?.release());
   const [qmp, console] = channels as readonly [Socket, Socket];
-  const isOutdated = () => isProgramReplaced(id.pid) || formatNameServers() !== nameServers;
+  const isOutdated = () => isProgramReplaced(id.pid) || formatNameServers(subnet) !== nameServers;
   return { id, alive, isOutdated, exited, qmp, console };
 }
 

@@ -59,6 +59,7 @@ export class QemuVm implements Vm {
   protected readonly qmp: Qmp;
   protected readonly clock: Clock;
   readonly id: ProcessId;
+  readonly subnet: string | undefined;
   readonly drives: VmDrives;
   readonly #filter: VmFilter;
   #isSaving = false;
@@ -70,6 +71,7 @@ export class QemuVm implements Vm {
     { clock, layeredDisks }: RootDriveDeps,
   ) {
     this.#filter = filter;
+    this.subnet = filter.subnet;
     this.dir = dir;
     this.closed = qmp.closed;
     this.qmp = qmp;

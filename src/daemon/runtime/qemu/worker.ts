@@ -66,9 +66,9 @@ function connectHost(
       note: (pid) => notes.get(pid),
     },
     proxy: {
-      watchPort(token, onPort) {
+      watchPort(token, onPort, subnet) {
         portListeners.set(token, onPort);
-        host.watchProxyPort.notify(token);
+        host.watchProxyPort.notify(token, subnet);
         return () => {
           if (portListeners.get(token) !== onPort) return;
           portListeners.delete(token);

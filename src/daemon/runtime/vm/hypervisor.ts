@@ -41,6 +41,8 @@ export interface MachineConfig {
   readonly volumeDrives: readonly string[];
   /** The guest reports its free memory to the host. Absent in machines of earlier releases. */
   readonly hasBalloon?: true;
+  /** The range of addresses with which the guest has booted. Absent for the default. */
+  readonly subnet?: string;
   /** The part of the machine that the guest uses. Absent if that is all of it. */
   readonly online?: GuestSize;
 }
@@ -116,7 +118,7 @@ export interface Hypervisor {
    * Connects to a VM that another daemon has started. The VM may serve one connection at a time.
    * @throws Error when it does not respond before the signal aborts
    */
-  attach(vm: FoundVm, signal: AbortSignal): Promise<Vm>;
+  attach(vm: FoundVm & Pick<Vm, "subnet">, signal: AbortSignal): Promise<Vm>;
   /**
    * Finds the VMs whose working directory is below one of the folders.
    * @throws Error when the search fails; there may be VMs nevertheless
@@ -283,6 +285,8 @@ export interface VmDrives {
 export interface Vm {
   /** Its folder. The driver updates this after it has renamed the folder. */
   dir: string;
+  /** As in its `MachineConfig`. */
+  readonly subnet?: string | undefined;
   /** Aborted when either side closes the connection. */
   readonly closed: AbortSignal;
   status(timeoutMs: number): Promise<VmStatus>;

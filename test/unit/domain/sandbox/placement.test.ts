@@ -56,4 +56,6 @@ it("gives a container to a node of 0.3.0 only as the last choice, and moves none
   const old = aNode({ driver_capabilities: ["move"], record_level: RECORD_LEVEL, features: [] });
   expect(findMoveObstacle(old, move)?.code).toBe("upgrade_incomplete");
   expect(findMoveObstacle({ ...old, features: ["mounts"] }, move)).toBeUndefined();
+  const withSubnet = { ...move, hasContainer: false, hasSubnet: true };
+  expect(findMoveObstacle(old, withSubnet)?.message).toContain("knows no guest_subnet");
 });

@@ -48,6 +48,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     driver: sandbox && deps.driver.name,
     architecture: info && getArchitecture(info),
     hasVolumes: volumes.length > 0,
+    hasSubnet: info?.guest_subnet !== undefined,
     hasContainer: sandbox?.spec.guest?.container !== undefined,
     isWanted: order.isWanted,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),

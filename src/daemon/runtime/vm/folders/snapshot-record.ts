@@ -2,7 +2,7 @@
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import type { DriverSnapshot } from "../../../../domain/index.ts";
+import { type DriverSnapshot, guestSubnetSchema } from "../../../../domain/index.ts";
 import { replaceFile } from "../../../../storage/durable.ts";
 import { keepOwner } from "../../../host/effects/file-copy.ts";
 import { DISK_INDEX, listLayers, measureFiles, readDisk } from "../../disk/disk-folder.ts";
@@ -41,6 +41,7 @@ const recordSchema = z.object({
   volume_drives: storedDrivesSchema,
   volume_bytes: z.array(z.number()).exactOptional(),
   balloon: z.literal(true).exactOptional(),
+  subnet: guestSubnetSchema.exactOptional(),
   online: guestSizeSchema.exactOptional(),
   awaits_image: z.literal(true).exactOptional(),
   rootfs_path: z.string(),
@@ -54,6 +55,8 @@ const recordSchema = z.object({
  * keeps the snapshot, but does not start the guest without its volumes.
  */
 const VOLUMES_MARK = "volumes-need-release-0.4.0";
+/** Likewise, 0.3.0 does not start a guest in a network that lacks its addresses. */
+const SUBNET_MARK = "guest-subnet-needs-release-0.4.0";
 
 type Stored = z.infer<typeof recordSchema>;
 type Owner = Pick<Hypervisor, "format" | "layeredDisks">;
@@ -91,7 +94,10 @@ export async function completeSnapshot(
     join(DISK_FOLDER, name),
   );
   await completeFolder(dir, [...names, ...diskFiles], SNAPSHOT_RECORD, async () => {
-    const sizes: Record<string, number> = volumeBytes ? { [VOLUMES_MARK]: 0 } : {};
+    const sizes: Record<string, number> = {
+      ...(volumeBytes && { [VOLUMES_MARK]: 0 }),
+      ...(machine.subnet !== undefined && { [SUBNET_MARK]: 0 }),
+    };
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
@@ -110,6 +116,7 @@ export async function completeSnapshot(
       disk_bytes: diskBytes,
       volume_drives: [...machine.volumeDrives],
       ...(machine.hasBalloon && { balloon: true }),
+      ...(machine.subnet !== undefined && { subnet: machine.subnet }),
       ...(machine.online && { online: machine.online }),
       ...(awaitsImage && { awaits_image: awaitsImage }),
       rootfs_path: rootfsPath,
@@ -151,6 +158,7 @@ function fromStored(record: Stored): SnapshotRecord {
       cpu: record.cpu,
       volumeDrives: record.volume_drives,
       ...(record.balloon && { hasBalloon: true }),
+      ...(record.subnet !== undefined && { subnet: record.subnet }),
       ...(record.online && { online: record.online }),
     },
     diskBytes: record.disk_bytes,
@@ -183,7 +191,7 @@ function listExpected(
   const names =
     format === 1
       ? [...stateFiles, FLAT_DISK]
-      : Object.keys(sizes).filter((name) => name !== VOLUMES_MARK);
+      : Object.keys(sizes).filter((name) => name !== VOLUMES_MARK && name !== SUBNET_MARK);
   const disk =
     format === 3
       ? [...readDisk(snapshotDisk(dir)).files, ...listVolumeFiles(dir, volume_bytes)]
@@ -204,6 +212,10 @@ export async function flattenSnapshotFolder(
   const record = await readRecord(path, recordSchema);
   if (record.volume_bytes !== undefined)
     throw new Error("no earlier release can use a snapshot with volumes: export or delete it");
+  if (record.subnet !== undefined)
+    throw new Error(
+      `no earlier release can run a guest with the range ${record.subnet}: delete it`,
+    );
   const beforeRemoval = async () => {
     const sizes = { ...record.sizes, [FLAT_DISK]: (await stat(join(dir, FLAT_DISK))).size };
     const flat: Stored = { ...record, format: record.memory_base === undefined ? 1 : 2, sizes };

@@ -10,6 +10,7 @@ import {
   type Clock,
   type ComponentVersions,
   type DriverSandbox,
+  guestSubnetSchema,
 } from "../../../../domain/index.ts";
 import { replaceFile } from "../../../../storage/durable.ts";
 import { flushDisk, type DiskLocation } from "../../disk/disk-folder.ts";
@@ -67,6 +68,7 @@ const recordSchema = z.object({
     snapshotId: z.string().exactOptional(),
     pid: z.number(),
     ports: z.record(z.string(), z.object({ host: z.string(), port: z.number() })),
+    subnet: guestSubnetSchema.exactOptional(),
     timings: z.record(z.string(), z.number()),
     volumes: z
       .array(
@@ -88,6 +90,7 @@ const recordSchema = z.object({
     cpu: storedCpuSchema,
     volumeDrives: storedDrivesSchema,
     hasBalloon: z.literal(true).exactOptional(),
+    subnet: guestSubnetSchema.exactOptional(),
     online: guestSizeSchema.exactOptional(),
     diskBytes: z.number(),
     rootfsPath: z.string(),

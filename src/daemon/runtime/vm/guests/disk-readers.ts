@@ -203,7 +203,10 @@ export class DiskReaders {
       signal.throwIfAborted();
       const lost = connection.closed.then(() => Promise.reject(new Error("the guest has ended")));
       lost.catch(() => undefined);
-      await attempt.watch(vm.process, Promise.race([awaitAgent(connection, this.#deps), lost]));
+      await attempt.watch(
+        vm.process,
+        Promise.race([awaitAgent(connection, vm.subnet, this.#deps), lost]),
+      );
       const limit = { clock, signal, limitMs: START_MS, what: "start" };
       await within(Promise.race([startGuest(connection, guest), lost]), limit);
       return { vm, client: await AgentClient.of(connection) };

@@ -70,18 +70,19 @@ export function initializeGuest(
     channel.write(restoreMessage(clock.now(), random.bytes(ENTROPY_BYTES)));
     return { confirmed };
   }
-  const own = createIdentity(sandboxId, deps, guest.options);
+  const own = createIdentity(sandboxId, vm.subnet, deps, guest.options);
   const identity = keepsNames ? { ...own, hostName: "", files: {} } : own;
   return toInitialization(connectGuest(vm, deps, { identity, parked }), guest, clock);
 }
 
 /** Like `initializeGuest`, for a suspended guest of the warm pool that has its connection. */
 export function handOver(
+  vm: OwnVm,
   agent: ConnectedAgent,
   { sandboxId, guest }: GuestOwner,
   deps: { readonly clock: Clock; readonly random: Random },
 ): Initialization {
-  agent.connection.handOver(createIdentity(sandboxId, deps, guest.options));
+  agent.connection.handOver(createIdentity(sandboxId, vm.subnet, deps, guest.options));
   return toInitialization(agent, guest, deps.clock);
 }
 

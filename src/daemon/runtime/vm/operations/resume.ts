@@ -134,7 +134,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
     const ports = await vm.claimPorts(guest.exposedPorts, record.sandbox.ports);
     const { id } = vm.process;
     const origin = await fillFolder(deps, config, dirs.next);
-    const sandbox = { ...record.sandbox, pid: id.pid, ports, timings: {} };
+    const sandbox = { ...record.sandbox, pid: id.pid, subnet: vm.subnet, ports, timings: {} };
     const next = { process: id, sandbox, origin };
     await writeVmRecord(dirs.next, next);
     await state.complete?.(vm, next, initialization.agent);

@@ -188,6 +188,7 @@ async function takeOver(
       ...snapshotIds(config.snapshot),
       ...(config.volumes.length > 0 && { volumes: config.volumes }),
       pid: process.pid,
+      subnet: vm.subnet,
       ports,
       timings: { running_ms: roundTiming(ran - began), switch_ms: roundTiming(ran - stopped) },
     };

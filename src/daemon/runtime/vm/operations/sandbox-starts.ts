@@ -161,6 +161,7 @@ export class SandboxStarts {
         ...snapshotIds(snapshot),
         ...(volumes.length === 0 ? {} : { volumes }),
         pid: id.pid,
+        subnet: vm.subnet,
         ports,
         timings: { running_ms: roundTiming(started.runningMs) },
       };

@@ -226,7 +226,9 @@ function follow(
     (boot.isBase === true ? startBase() : startCommand()).then(resolve, onRefused);
   });
   function startBase() {
-    const checked = awaitAgent(connection, boot).then(() => assertOfflineMemory(connection));
+    const checked = awaitAgent(connection, vm.subnet, boot).then(() =>
+      assertOfflineMemory(connection),
+    );
     return attempt.watch(vm.process, checked);
   }
   async function mountAndStart() {
@@ -239,7 +241,7 @@ function follow(
     return startGuest(connection, { ...guest, options });
   }
   async function startCommand() {
-    await attempt.watch(vm.process, awaitAgent(connection, boot, boot.guest.options));
+    await attempt.watch(vm.process, awaitAgent(connection, vm.subnet, boot, boot.guest.options));
     const timer = clock.after(COMMAND_START_MS, () => {
       const what = `the guest's command did not start within ${COMMAND_START_MS / 60_000} minutes`;
       failed.abort(new AppError("guest_boot_failed", `${what}; ${quoteConsole(console.tail())}`));

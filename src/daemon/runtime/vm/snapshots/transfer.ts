@@ -11,6 +11,9 @@ import {
   type DriverSnapshot,
   type RuntimeDriver,
   type SnapshotExport,
+  guestSubnetSchema,
+  parseSubnet,
+  toAddressText,
 } from "../../../../domain/index.ts";
 import { linkOrCopy } from "../../../host/effects/file-copy.ts";
 import { createDiskFolder, isFlatFile, readDisk } from "../../disk/disk-folder.ts";
@@ -72,6 +75,12 @@ const descriptionSchema = z.strictObject({
   disk_bytes: z.int().positive(),
   rootfs_bytes: z.int().positive(),
   balloon: z.literal(1).optional(),
+  /** The first address of the guest's range. */
+  subnet: z
+    .uint32()
+    .transform((first) => `${toAddressText(first)}/24`)
+    .pipe(guestSubnetSchema)
+    .optional(),
   online_cpus: z.int().positive().optional(),
   online_memory_mib: z.int().positive().optional(),
   awaits_image: z.literal(1).optional(),
@@ -103,6 +112,7 @@ const describe = async ({
   ...describeDrives(machine.volumeDrives),
   ...describeVolumes(saved),
   ...(machine.hasBalloon && { balloon: 1 }),
+  ...(machine.subnet !== undefined && { subnet: parseSubnet(machine.subnet).first }),
   ...(machine.online && {
     online_cpus: machine.online.cpus,
     online_memory_mib: machine.online.memoryMib,
@@ -277,6 +287,7 @@ export async function importFiles(
       cpu: format.parseCpu(versions),
       volumeDrives: parseDrives(input.description),
       ...(description.balloon && { hasBalloon: true as const }),
+      ...(description.subnet !== undefined && { subnet: description.subnet }),
       ...parseOnline(description),
     };
     const stage = description.awaits_image === undefined ? {} : { awaitsImage: true as const };

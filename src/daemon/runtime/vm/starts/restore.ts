@@ -82,7 +82,7 @@ const mayRunAhead = ({ snapshotId, versions }: DriverSnapshot): boolean =>
 async function runAhead(deps: RestoreDeps, { vm, awaitsImage }: WarmVm): Promise<ConnectedAgent> {
   const agent = connectGuest(vm, deps);
   await loadAndResume(vm);
-  await warmUp(agent.connection, !awaitsImage, deps);
+  await warmUp(agent.connection, vm.subnet, !awaitsImage, deps);
   await vm.suspend();
   if (awaitsImage) await vm.rootDrive.eject();
   return agent;
@@ -211,7 +211,7 @@ async function restoreWarm(
     const initialization =
       agent === undefined
         ? initializeFrom(deps, vm, snapshot, { sandboxId, guest })
-        : handOver(agent, { sandboxId, guest }, deps);
+        : handOver(vm, agent, { sandboxId, guest }, deps);
     await (agent === undefined ? loadAndResume(vm) : vm.resume());
     return { ...assigned, ...initialization, runningMs: deps.clock.monotonic() - began };
   } catch (error) {

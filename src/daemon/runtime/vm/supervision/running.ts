@@ -136,7 +136,8 @@ export class RunningSandboxes {
       const record = await requireVmRecord(sandboxId, folder);
       if (!this.#owns(sandboxId)) throw unavailable(sandboxId, "it is being started");
       const signal = AbortSignal.timeout(RESPONSE_MS);
-      const vm = await this.#hypervisor.attach({ id: record.process, dir: folder }, signal);
+      const found = { id: record.process, dir: folder, subnet: record.origin.subnet };
+      const vm = await this.#hypervisor.attach(found, signal);
       vm.assignTo(sandboxId);
       this.#running.set(sandboxId, { pid: record.process.pid, adopted: vm });
       vm.onSuspend(() => this.health.expire(sandboxId));

@@ -10,5 +10,7 @@ it.each([
   ["192.0.2.1 fe80::1%eth0", "10.0.2.3 fec0::3"],
 ])("gives a guest the servers %j as %s", (ofHost, ofGuest) => {
   const lines = ofHost.split(" ").map((address) => `nameserver\t${address} # by DHCP\r\n`);
-  expect(listNameServers(`#nameserver 192.0.2.9\n${lines.join("")}`).join(" ")).toBe(ofGuest);
+  expect(listNameServers(undefined, `#nameserver 192.0.2.9\n${lines.join("")}`).join(" ")).toBe(
+    ofGuest,
+  );
 });
