@@ -5,6 +5,7 @@ import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findStaticBusybox } from "../lib/busybox.mjs";
 import { unpackDockerd } from "../lib/dockerd.mjs";
+import { unpackSquid } from "../lib/squid.mjs";
 import {
   BUILDX,
   CURRENT_DOCKER,
@@ -144,6 +145,7 @@ export const NEEDS = {
   ),
   promtool: server("promtool", ["promtool|prometheus"]),
   registry: server("docker-registry", ["docker-registry"]),
+  squid: { packages: [withProgram("openssl")], provide: unpackSquid },
   seaweedfs: { provide: (say) => installFromConda(SEAWEEDFS, say) },
 
   docker: {

@@ -101,6 +101,7 @@ export * from "./guest/node-network.ts";
 export * from "./guest/process-requests.ts";
 export * from "./guest/probe-defaults.ts";
 export * from "./guest/prompt.ts";
+export * from "./guest/proxied-names.ts";
 export type * from "./guest/runtime-driver.ts";
 export * from "./guest/pool-key.ts";
 export * from "./guest/sandbox-stats.ts";

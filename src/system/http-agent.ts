@@ -2,7 +2,7 @@
 import { Agent as PlainAgent, type ClientRequestArgs } from "node:http";
 import { Agent as SecureAgent, type AgentOptions } from "node:https";
 import type { Duplex } from "node:stream";
-import { KEEP_ALIVE_MS, connectTcp } from "./tcp.ts";
+import { KEEP_ALIVE_MS, connectTcp, type Connect } from "./tcp.ts";
 
 export interface ConnectSignal {
   /**
@@ -19,6 +19,7 @@ export function createAgent(
   protocol: string,
   connectMs: number,
   options: AgentOptions = {},
+  connect: Connect = connectTcp,
 ): PlainAgent {
   const isSecure = protocol === "https:";
   // An agent sets the keepalive of the connections that it keeps, by default to one second.
@@ -37,7 +38,7 @@ export function createAgent(
     connecting.add(stop);
     try {
       const target = { host: host ?? "localhost", port: Number(port), lookup };
-      const socket = await connectTcp({ ...target, timeoutMs: connectMs, signal: stop.signal });
+      const socket = await connect({ ...target, timeoutMs: connectMs, signal: stop.signal });
       return isSecure ? (startTls(Object.assign(request, { socket })) ?? undefined) : socket;
     } finally {
       connecting.delete(stop);

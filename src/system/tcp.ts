@@ -26,6 +26,9 @@ export interface TcpOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Opens a connection to that host, which need not be a direct one. */
+export type Connect = (options: TcpOptions) => Promise<Socket>;
+
 /** Returns the addresses of a name in the system's order of preference, or the given address. */
 export function lookUpAddresses(
   host: string,

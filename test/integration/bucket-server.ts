@@ -3,13 +3,13 @@ import { once } from "node:events";
 import { createServer, type RequestListener } from "node:http";
 import type { AddressInfo } from "node:net";
 import { onTestFinished } from "vitest";
-import { createBucketClient } from "../../src/daemon/start/bucket-client.ts";
+import { createBucketClient, type BucketClientDeps } from "../../src/daemon/start/bucket-client.ts";
 import { fakeClock, recordingLog, steadyRandom } from "../support/source-ports.ts";
 
 export const accept: RequestListener = (_request, response) => response.end();
 
 /** Opens a bucket that has responded once. `server.respond` then decides about each request. */
-export async function openStore() {
+export async function openStore(settings: Partial<BucketClientDeps["config"]> = {}) {
   const server = { respond: accept };
   const listener = createServer((request, response) => server.respond(request, response));
   await once(listener.listen(0, "127.0.0.1"), "listening");
@@ -26,6 +26,10 @@ export async function openStore() {
       bucket_region: "us-east-1",
       bucket_credentials_file: "",
       registry_ca_file: "",
+      ca_file: "",
+      proxy: "",
+      no_proxy: [],
+      ...settings,
     },
     environment: { AWS_ACCESS_KEY_ID: "tester", AWS_SECRET_ACCESS_KEY: "secret" },
     signal: closing.signal,

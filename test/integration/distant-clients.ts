@@ -4,6 +4,7 @@ import { multiaddr } from "@multiformats/multiaddr";
 import { createClient } from "../../src/client/api/client.ts";
 import { openCubeService } from "../../src/daemon/cli/import-cubesandbox/service.ts";
 import { realRandom as random } from "../../src/daemon/host/effects/random.ts";
+import { readProxies } from "../../src/daemon/host/outgoing/proxies.ts";
 import { openOtlpTracer } from "../../src/daemon/host/tracing/otlp.ts";
 import { createImageSource, type SourceOptions } from "../../src/daemon/images/source/source.ts";
 import { Dialer } from "../../src/daemon/proxy/dialer.ts";
@@ -20,6 +21,8 @@ const ignore = () => undefined;
 const log: Log = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => log };
 const { signal } = new AbortController();
 
+const SETTINGS = { proxy: "", no_proxy: [], ca_file: "", registry_ca_file: "" };
+
 function resolveImage(reference: string, options: SourceOptions = {}) {
   const platform = { os: "linux", architecture: "amd64" } as const;
   const source = createImageSource({ clock, random, log, options });
@@ -28,7 +31,7 @@ function resolveImage(reference: string, options: SourceOptions = {}) {
 
 const throughProxy = (scheme: string) => (origin: string) =>
   resolveImage(`${scheme}://registry.test/a/b`, {
-    proxies: { http: origin, https: origin, except: "" },
+    proxies: readProxies({ ...SETTINGS, proxy: origin }, {}),
   });
 
 const clients: Record<string, (origin: string, port: number) => unknown> = {
@@ -42,7 +45,7 @@ const clients: Record<string, (origin: string, port: number) => unknown> = {
   proxy: throughProxy("http"),
   tunnel: throughProxy("https"),
   webhook: (url) =>
-    createWebhookClient({ caFile: "", environment: {}, version: "1", clock, log }).post({
+    createWebhookClient({ config: SETTINGS, environment: {}, version: "1", clock, log }).post({
       url,
       headers: {},
       body: "{}",
@@ -53,7 +56,7 @@ const clients: Record<string, (origin: string, port: number) => unknown> = {
       bucket_prefix: "test",
       bucket_region: "here",
       bucket_credentials_file: "",
-      registry_ca_file: "",
+      ...SETTINGS,
     };
     const environment = { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "key" };
     const open = createBucketClient({ config, environment, signal, clock, random, log });
@@ -70,9 +73,13 @@ const clients: Record<string, (origin: string, port: number) => unknown> = {
   cubesandbox: (origin) => openCubeService(origin, signal).templates(),
   async guest(_origin, port) {
     const names = new NameCache(clock);
-    const dialer = new Dialer({ clock, secureContext: createSecureContext(), names });
+    const readTrust = async () => createSecureContext();
+    const dialer = new Dialer({ clock, readTrust, names, proxiedNames: names });
     const route = { node: { mode: "open", allow: [], deny: [], hosts: [] } } as const;
-    await dialer.connect(await dialer.resolve({ host, port }, route), route, signal, ignore);
+    await dialer.connect(await dialer.resolve({ host, port }, route), route, {
+      signal,
+      onSocket: ignore,
+    });
   },
   member(_origin, port) {
     const silent: object = Object.assign(() => undefined, {

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { connect, createServer, type Socket } from "node:net";
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
-import { trustPaths } from "../../src/daemon/images/source/search-paths.ts";
+import { serverTrustPaths } from "../../src/daemon/images/source/search-paths.ts";
 import {
   ConnectionBudget,
   createBudget,
@@ -29,7 +29,7 @@ function startProxy(threads: number, maxConnections: number) {
     clock: realClock,
     log: recordedLog(),
     nodeNetwork: { current: () => node, onChange: () => undefined },
-    trust: { ...trustPaths({}, ""), hostDirs: [] },
+    trust: serverTrustPaths({}, { ca_file: "", registry_ca_file: "" }),
     threads,
     maxConnections,
     entry: compiled.entry,

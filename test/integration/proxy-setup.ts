@@ -51,10 +51,11 @@ export async function useProxy() {
   const budget = createBudget(16_384, 1);
   /** Counts the guest's connections that the proxy has not closed. */
   const countOpen = () => budget.counters[1];
+  const secureContext = createSecureContext({ ca: web.authority.certificate });
   const proxy = new ProxyServer({
     clock: realClock,
     budget: new ConnectionBudget(budget, 0),
-    secureContext: createSecureContext({ ca: web.authority.certificate }),
+    readTrust: async () => secureContext,
     loadPolicy: async () => ({ ...policy }),
     onRequest: (_id, one) => logged.push(one),
   });

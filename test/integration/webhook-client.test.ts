@@ -10,8 +10,10 @@ import { makePair } from "../support/certificates.ts";
 import { manualClock, recordedLog, withFolder } from "../support/storage.ts";
 import { startReceiver } from "../support/webhook-receiver.ts";
 
+const config = { proxy: "", no_proxy: [], ca_file: "", registry_ca_file: "" };
+
 function post(url: string, over: Partial<WebhookClientDeps> = {}) {
-  const deps = { caFile: "", environment: {}, version: "1", clock: manualClock() };
+  const deps = { config, environment: {}, version: "1", clock: manualClock() };
   const client = createWebhookClient({ ...deps, log: recordedLog(), ...over });
   onTestFinished(() => client.close());
   return client.post({ url, headers: {}, body: "{}" });
@@ -45,11 +47,12 @@ describe("the request of a webhook", () => {
   it("trusts the CAs of the system and of the operator, and no other", async () => {
     const pair = makePair("receiver");
     const { url } = await serve(pair);
-    expect((await post(url)).error).toContain("certificate is not trusted");
+    expect((await post(url)).error).toMatch(/certificate is not trusted.* ca_file/);
     await withFolder(async (dir) => {
       const caFile = join(dir, "ca.pem");
       await writeFile(caFile, pair.cert);
-      expect(await post(url, { caFile })).toEqual({});
+      for (const key of ["ca_file", "registry_ca_file"])
+        expect(await post(url, { config: { ...config, [key]: caFile } })).toEqual({});
       expect(await post(url, { environment: { SSL_CERT_FILE: caFile } })).toEqual({});
     });
     const plain = (await serve()).url.replace("http:", "https:");

@@ -7,12 +7,12 @@ import { once } from "node:events";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import type { Server } from "node:net";
 
-/** Names that begin with `private` have a private address. */
+/** Names that begin with `private` have a private address, and those of `.invalid` have none. */
 function answerQuery(query: Buffer): Buffer {
   const end = query.indexOf(0, 12) + 5;
   const address = query.includes("private") ? [10, 9, 0, 1] : [11, 0, 0, 1];
-  const record =
-    query.readUInt16BE(end - 4) === 1 ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address] : [];
+  const hasRecord = query.readUInt16BE(end - 4) === 1 && !query.includes("\x07invalid\0");
+  const record = hasRecord ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address] : [];
   return Buffer.from([
     ...query.subarray(0, 2),
     0x81,

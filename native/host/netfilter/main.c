@@ -87,16 +87,16 @@ static int pass_on(int side) {
   return delay ? delay : -1;
 }
 
-/* Returns the milliseconds until the next SYN is due, or -1. */
-static int send_syns(void) {
-  size_t bytes;
-  for (const uint8_t *syn; is_free() && (syn = next_syn(&bytes));)
-    put_frame(&sides[GUEST], syn, bytes), count_packet(HOST, bytes);
-  return is_free() ? syn_delay() : -1;
-}
-
 /* Without a sign, -1 is the longest. */
 static int shorter(unsigned one, unsigned other) { return one < other ? one : other; }
+
+/* Sends the guest the frames that are due. Returns the milliseconds until the next one, or -1. */
+static int send_due(void) {
+  size_t bytes;
+  for (const uint8_t *due; is_free() && ((due = next_syn(&bytes)) || (due = next_fallback(&bytes)));)
+    put_frame(&sides[GUEST], due, bytes), count_packet(HOST, bytes);
+  return is_free() ? shorter(syn_delay(), fallback_delay()) : -1;
+}
 
 static void receive(struct side *one) {
   ssize_t count = read(one->fd, one->in + one->have, sizeof one->in - one->have);
@@ -152,7 +152,7 @@ static void serve(int listener) {
       if (polled[side].revents & ~POLLOUT) receive(&sides[side]);
     delay = pass_on(GUEST);
     delay = shorter(delay, pass_on(HOST));
-    delay = shorter(delay, send_syns());
+    delay = shorter(delay, send_due());
     is_waiting = !is_free();
     write_control();
     for (int side = GUEST; side < SIDES; side++) deliver(&sides[side]);

@@ -32,8 +32,7 @@ static int known_count;
 
 static int64_t now(void) { return now_ms() / 1000; }
 
-/* Reads the name of the only question, and returns where it ends; 0 if it is not a usual one. */
-static size_t read_question(const uint8_t *text, size_t bytes, char *name) {
+size_t read_question(const uint8_t *text, size_t bytes, char *name) {
   size_t at = HEAD_BYTES, length = 0;
   if (bytes < HEAD_BYTES || get16(text + 4) != 1) return 0;
   while (at < bytes && text[at]) {

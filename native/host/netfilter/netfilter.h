@@ -43,6 +43,8 @@ int redirects_port(uint16_t port);
 int has_redirects(void);
 /* Whether the guest's set has any. */
 int has_own_redirects(void);
+/* Whether the node's set redirects all ports, because the node has an upstream proxy. */
+int has_node_proxy(void);
 
 /* packets.c */
 /* The host's address in the guest's range, which is 10.0.2.0/24 unless it is set. */
@@ -68,8 +70,14 @@ int redirect_back(struct packet *, uint8_t *answer, size_t *answer_bytes);
 
 /* refusal.c */
 size_t refuse(const struct packet *, uint8_t *answer);
+/* Where a reply to the packet has what follows its IP header. */
+uint8_t *find_reply_load(const struct packet *, uint8_t *frame);
+/* Adds the headers and the checksum around that load, and returns the frame's length. */
+size_t finish_reply(const struct packet *, int protocol, size_t load_bytes, uint8_t *frame);
 
 /* names.c */
+/* Reads the name of the only question, and returns where it ends; 0 if it is not a usual one. */
+size_t read_question(const uint8_t *text, size_t bytes, char *name);
 /* Notes a question, and passes it on under another number, which the guest never learns. */
 int ask_name(struct packet *);
 int hear_name(struct packet *);
@@ -77,6 +85,17 @@ int hear_name(struct packet *);
 void learn_answer(const uint8_t *text, size_t bytes);
 /* Finds the names of an address among those that rules want, and returns their count. */
 int find_names(const uint8_t *address, const char *names[MAX_NAMES_OF_ADDRESS]);
+
+/* name-fallback.c, for DNS by UDP with the guest's own numbers. */
+extern const uint8_t fallback_address[16];
+void prepare_fallback(const struct packet *question);
+/* Both return whether the guest gets the fallback in place of the packet. */
+int replaces_answer(const struct packet *answer);
+/* For a report that a question from this port has not reached its server. */
+int replaces_error(uint16_t port);
+/* As `next_syn` and `syn_delay`. */
+const uint8_t *next_fallback(size_t *bytes);
+int fallback_delay(void);
 
 /* name-streams.c */
 /* For every TCP segment from the name server. */

@@ -100,6 +100,9 @@ static int is_begin(const struct packet *one) {
 
 /* Rules name the host's loopback as 127.0.0.1, whichever of its addresses the guest uses. */
 static int judge(const struct packet *one) {
+  /* Only the daemon's proxy learns which name is meant, so it applies the rules. */
+  if (!memcmp(one->to, fallback_address, 16) && has_node_proxy())
+    return one->protocol == TCP ? judge_question() : PORT_CLOSED;
   if (!is_host(one->to)) return judge_address(one->to, port_of(one), 0);
   int verdict = judge_address(loopback, port_of(one), 1);
   /* Sandboxes have their ports on IPv4 only. */
@@ -184,8 +187,11 @@ int from_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_byt
     if (!one.is_part || (one.is_first_part && redirects_port(get16(one.load + 2))))
       verdict = PORT_CLOSED;
   }
-  if (verdict == PASS)
-    return is_question && one.protocol == UDP && has_domains() ? ask_name(&one) : 1;
+  if (verdict == PASS && is_question && one.protocol == UDP) {
+    if (has_node_proxy()) prepare_fallback(&one);
+    return has_domains() ? ask_name(&one) : 1;
+  }
+  if (verdict == PASS) return 1;
   if (is_worth_reporting(&one, verdict))
     report_refusal(verdict, one.protocol, one.to, port_of(&one));
   *answer_bytes = refuse(&one, answer);
@@ -205,6 +211,12 @@ static int quotes_question(const struct packet *one) {
     is_name_server(quoted + 24);
 }
 
+/* Finds the port from which that question came; 0 if the report is too short for it. */
+static uint16_t read_quoted_port(const struct packet *one) {
+  size_t at = 8 + (one->protocol == ICMP ? (one->load[8] & 15) * 4 : 40);
+  return at + 2 <= one->load_bytes ? get16(one->load + at) : 0;
+}
+
 int to_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes) {
   struct packet one;
   if (!read_packet(&one, frame, bytes)) return 1;
@@ -220,7 +232,7 @@ int to_guest(uint8_t *frame, size_t bytes, uint8_t *answer, size_t *answer_bytes
     return !hold_syn(&one);
   }
   if (one.protocol == TCP && !memcmp(one.from, gateway, 16)) follow_handshake(HOST, &one);
-  if (!has_domains()) return 1;
-  if (quotes_question(&one)) return 0;
-  return is_answer && one.protocol == UDP ? hear_name(&one) : 1;
+  if (quotes_question(&one)) return !replaces_error(read_quoted_port(&one)) && !has_domains();
+  if (!is_answer || one.protocol != UDP) return 1;
+  return (!has_domains() || hear_name(&one)) && !replaces_answer(&one);
 }

@@ -30,18 +30,14 @@ static size_t prohibit(const struct packet *one, uint8_t *to) {
   return 8 + quoted;
 }
 
-size_t refuse(const struct packet *one, uint8_t *answer) {
-  int is_tcp = one->protocol == TCP;
-  /* Many receivers never answer each other, and nor do messages about errors. */
-  int is_to_many = one->ip[one->is_v6 ? 24 : 16] >= (one->is_v6 ? 0xff : 224);
-  if (one->is_part || is_to_many || (!is_tcp && one->protocol != UDP)) return 0;
-  if (is_tcp && one->load[13] & RST) return 0;
-  memset(answer, 0, ANSWER_BYTES);
-  memcpy(answer, one->frame + 6, 6), memcpy(answer + 6, one->frame, 6);
-  memcpy(answer + 12, one->frame + 12, 2);
-  uint8_t *ip = answer + ETHERNET, *load = ip + (one->is_v6 ? 40 : 20);
-  size_t bytes = is_tcp ? reset(one, load) : prohibit(one, load);
-  int protocol = is_tcp ? TCP : one->is_v6 ? ICMPV6 : ICMP;
+uint8_t *find_reply_load(const struct packet *one, uint8_t *frame) {
+  return frame + ETHERNET + (one->is_v6 ? 40 : 20);
+}
+
+size_t finish_reply(const struct packet *one, int protocol, size_t bytes, uint8_t *frame) {
+  memcpy(frame, one->frame + 6, 6), memcpy(frame + 6, one->frame, 6);
+  memcpy(frame + 12, one->frame + 12, 2);
+  uint8_t *ip = frame + ETHERNET, *load = find_reply_load(one, frame);
   uint32_t sum = 0;
   if (one->is_v6) {
     ip[0] = 6 << 4, ip[6] = protocol, ip[7] = 64;
@@ -56,6 +52,21 @@ size_t refuse(const struct packet *one, uint8_t *answer) {
     sum = add_to_sum(0, ip + 12, 8);
   }
   sum = protocol == ICMP ? 0 : sum + protocol + bytes;
-  put16(load + (is_tcp ? 16 : 2), fold_sum(add_to_sum(sum, load, bytes)));
-  return load + bytes - answer;
+  uint16_t checksum = fold_sum(add_to_sum(sum, load, bytes));
+  /* In UDP, 0 means that there is no checksum. */
+  if (protocol == UDP) put16(load + 6, checksum ? checksum : 0xffff);
+  else put16(load + (protocol == TCP ? 16 : 2), checksum);
+  return load + bytes - frame;
+}
+
+size_t refuse(const struct packet *one, uint8_t *answer) {
+  int is_tcp = one->protocol == TCP;
+  /* Many receivers never answer each other, and nor do messages about errors. */
+  int is_to_many = one->ip[one->is_v6 ? 24 : 16] >= (one->is_v6 ? 0xff : 224);
+  if (one->is_part || is_to_many || (!is_tcp && one->protocol != UDP)) return 0;
+  if (is_tcp && one->load[13] & RST) return 0;
+  memset(answer, 0, ANSWER_BYTES);
+  uint8_t *load = find_reply_load(one, answer);
+  size_t bytes = is_tcp ? reset(one, load) : prohibit(one, load);
+  return finish_reply(one, is_tcp ? TCP : one->is_v6 ? ICMPV6 : ICMP, bytes, answer);
 }

@@ -8,6 +8,7 @@
  *   domain NAME PORT            allows the addresses of a name
  *   otherwise V NAMES           ends a group: the verdicts for other addresses, and for questions
  *   redirect PORT               what passes to this TCP port goes to the proxy; 0 for all ports
+ *   redirect PORT guarded       the same, but only if the guest's set has redirects
  *   end                         the set replaces the previous one
  *
  * Two lines come only at the start:
@@ -28,7 +29,7 @@ struct rule { int kind, verdict; uint16_t port, domain; struct net net; };
 
 struct set {
   int count, domains, redirects, question_verdict;
-  uint16_t redirect[MAX_REDIRECTS];
+  struct { uint16_t port; int is_guarded; } redirect[MAX_REDIRECTS];
   struct rule rule[MAX_RULES];
   char domain[MAX_DOMAINS][NAME_BYTES];
 };
@@ -86,9 +87,11 @@ int take_rule(const char *verb, const char *value) {
     return reading >= 0;
   }
   if (reading < 0) return 0;
-  if (!strcmp(verb, "redirect"))
-    return next->redirects < MAX_REDIRECTS &&
-      sscanf(value, "%hu", &next->redirect[next->redirects++]) == 1;
+  if (!strcmp(verb, "redirect")) {
+    if (next->redirects == MAX_REDIRECTS) return 0;
+    next->redirect[next->redirects].is_guarded = !!strstr(value, " guarded");
+    return sscanf(value, "%hu", &next->redirect[next->redirects++].port) == 1;
+  }
   if (!strcmp(verb, "end")) {
     if (next->count && next->rule[next->count - 1].kind != OTHERWISE) return 0;
     struct set *previous = sets[reading];
@@ -162,11 +165,17 @@ int is_wanted(const char *name) {
 }
 
 int has_own_redirects(void) { return sets[GUEST_SET]->redirects > 0; }
-int has_redirects(void) { return sets[NODE_SET]->redirects || has_own_redirects(); }
+
+static int lists_redirect(const struct set *set, uint16_t port) {
+  for (int at = 0; at < set->redirects; at++)
+    if (set->redirect[at].port == port && (!set->redirect[at].is_guarded || has_own_redirects()))
+      return 1;
+  return 0;
+}
+
+int has_node_proxy(void) { return lists_redirect(sets[NODE_SET], 0); }
+int has_redirects(void) { return has_node_proxy() || has_own_redirects(); }
 
 int redirects_port(uint16_t port) {
-  for (int at = 0; at < SETS; at++)
-    for (int index = 0; index < sets[at]->redirects; index++)
-      if (sets[at]->redirect[index] == port) return 1;
-  return 0;
+  return lists_redirect(sets[NODE_SET], port) || lists_redirect(sets[GUEST_SET], port);
 }

@@ -2128,7 +2128,12 @@ export interface Routes {
   };
   /** Check this node and its cluster, with a fix for each problem */
   "GET /v1/doctor": {
-    request: unknown;
+    request: {
+      query?: {
+        /** also sends this server a HEAD request, through the node's proxy; needs admin */
+        url?: string | undefined;
+      };
+    };
     response: {
       items: Array<Finding>;
     };

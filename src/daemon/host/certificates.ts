@@ -1,5 +1,6 @@
 /** Reads certificates as people save them: PEM in any marked encoding, or DER. */
 import { X509Certificate } from "node:crypto";
+import { readFileSync, statSync } from "node:fs";
 import { AppError, decodeText, type ErrorCode } from "../../domain/core.ts";
 import { readBytes } from "../../system/text-file.ts";
 
@@ -46,4 +47,27 @@ export function parseCertificates(bytes: Uint8Array, subject: string, code: Erro
 export async function readCertificates(key: string, path: string): Promise<string[]> {
   const code = "config_invalid";
   return parseCertificates(await readBytes(path, `${key}:`, code), `${key}: ${path}`, code);
+}
+
+/**
+ * Returns a function that gives the file's present certificates, and none while it is missing or
+ * invalid, which `doctor` reports. It is synchronous, because each start and command needs it.
+ */
+export function followCertificates(path: string): () => readonly string[] {
+  let known = { stamp: "", certificates: [] as readonly string[] };
+  return () => {
+    try {
+      const found = statSync(path, { throwIfNoEntry: false });
+      if (found?.isFile() !== true) return [];
+      const stamp = `${found.ino} ${found.ctimeMs} ${found.size}`;
+      if (stamp !== known.stamp) {
+        const bytes = readFileSync(path);
+        known = { stamp, certificates: [] };
+        known.certificates = parseCertificates(bytes, path, "config_invalid");
+      }
+      return known.certificates;
+    } catch {
+      return [];
+    }
+  };
 }

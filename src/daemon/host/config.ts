@@ -21,6 +21,7 @@ import {
   type StorageThresholds,
   durationProblem,
   errorText,
+  isProxyException,
   isSafeId,
   nearest,
   parseDestination,
@@ -136,6 +137,26 @@ export const listenSchema = z.string().transform((text, context) => {
   return { host: match[1] ?? match[2] ?? "", port };
 });
 
+const proxyUrl = z
+  .string()
+  .refine(
+    (url) => url === "" || proxyUrlSchema.safeParse(url).success,
+    "must be http://, https:// or socks5://[USER:PASSWORD@]HOST:PORT, with a password percent-encoded",
+  )
+  .default("");
+
+/** Keys whose URLs may have a password. */
+const LOGIN_KEYS = ["proxy", "guest_proxy", "otlp_endpoint"];
+
+/** Writes a value as TOML, without a login. The value may be no valid URL. */
+const formatValue = (key: string, value: unknown): string =>
+  LOGIN_KEYS.includes(key)
+    ? JSON.stringify(value).replace(/^("\w+:\/\/|"?).*@/, "$1***@")
+    : JSON.stringify(value);
+
+/** CubeSandbox's path, at which a file need not exist. */
+export const DEFAULT_CA_FILE = "/etc/cube/ca/cube-root-ca.crt";
+
 const MULTIADDR = /^\/(ip4|ip6|dns|dns4|dns6)\/[^/\s]+\/tcp\/\d{1,5}$/;
 const TERM_RANGE = "must be 0.5 to 600 seconds, such as 8 or 8s";
 
@@ -203,7 +224,7 @@ export const configSchema = z.strictObject({
   guest_network_allow: destinations(true)
     .default([])
     .describe(
-      "what guests reach with internet although it is not public, such as a mirror or a proxy: " +
+      "what guests reach with internet although it is not public, such as a mirror: " +
         "addresses, networks and domains, each with an optional :PORT",
     ),
   guest_network_deny: destinations(false)
@@ -214,14 +235,20 @@ export const configSchema = z.strictObject({
     .describe(
       "the /24 between each guest and this host, whose real addresses guests cannot reach; see docs/use/network.md",
     ),
-  guest_proxy: z
-    .string()
-    .refine(
-      (url) => url === "" || proxyUrlSchema.safeParse(url).success,
-      "must be http://, https:// or socks5://[USER:PASSWORD@]HOST:PORT",
-    )
-    .default("")
-    .describe("HTTP or SOCKS5 proxy for guests' TCP connections to public addresses; blank: none"),
+  proxy: proxyUrl.describe(
+    "HTTP or SOCKS5 proxy for the daemon's requests and for guests' TCP connections to public " +
+      "addresses; blank: none; see docs/start/hosts.md",
+  ),
+  no_proxy: listSchema((item) => {
+    if (isProxyException(item)) return;
+    throw new Error(`${JSON.stringify(item)} is no host such as example.com or 10.0.0.0/8`);
+  })
+    .default([])
+    .describe(
+      "what is reached without a proxy: domains with their subdomains, addresses and networks, " +
+        "each with an optional :PORT",
+    ),
+  guest_proxy: proxyUrl.describe("a proxy for guests only, in place of `proxy`; blank: none"),
   architectures: list
     .pipe(z.array(z.enum(Object.keys(ARCHITECTURES))))
     .refine((names) => new Set(names).size === names.length, "must name each architecture once")
@@ -286,9 +313,10 @@ export const configSchema = z.strictObject({
     .describe("rows of the audit trail that this node keeps; the oldest are dropped"),
   ca_file: z
     .string()
-    .default("/etc/cube/ca/cube-root-ca.crt")
+    .default(DEFAULT_CA_FILE)
     .describe(
-      "CA certificate of an HTTPS-inspecting egress proxy (CubeEgress) that guests should trust",
+      "file with the CAs that the daemon and guests trust besides the usual ones, such as that of " +
+        "a proxy that inspects HTTPS; PEM or DER",
     ),
   envd_path: z
     .string()
@@ -503,7 +531,9 @@ function parseFile(text: string, path: string): Record<string, unknown> {
     return parse(text);
   } catch (cause) {
     const where = cause instanceof TomlError ? `${path}:${cause.line}` : path;
-    throw new AppError("config_invalid", `${where}: the file is not valid TOML`, { cause });
+    // The parser's further lines quote the file, which may have a password.
+    const [reason] = errorText(cause).split("\n");
+    throw new AppError("config_invalid", `${where}: the file is not valid TOML`, { cause: reason });
   }
 }
 
@@ -558,7 +588,7 @@ export function loadConfig(input: {
         : `--${key.replaceAll("_", "-")}`;
   for (const issue of parsed.error?.issues ?? []) {
     const key = String(issue.path[0]);
-    problems.push(`${origin(key)}: ${key} = ${JSON.stringify(values[key])}: ${issue.message}`);
+    problems.push(`${origin(key)}: ${key} = ${formatValue(key, values[key])}: ${issue.message}`);
   }
   if (parsed.data?.driver === "exec" && parsed.data.exec_driver === "") {
     problems.push(`${origin("driver")}: driver = "exec" needs exec_driver, the executable's path`);
@@ -625,7 +655,7 @@ export function describeConfig({ config, sources }: LoadedConfig): string {
   const listen = listenText(config.listen);
   const values: Readonly<Record<string, unknown>> = { ...config, listen };
   return Object.entries(sources)
-    .map(([key, source]) => `${key} = ${JSON.stringify(values[key])}  # ${source}\n`)
+    .map(([key, source]) => `${key} = ${formatValue(key, values[key])}  # ${source}\n`)
     .join("");
 }
 

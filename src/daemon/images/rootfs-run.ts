@@ -18,7 +18,7 @@ import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { LayerLimits } from "../../formats/tar/limits.ts";
 import { injectFiles } from "./layers/inject.ts";
-import { parseCa } from "./layers/ca.ts";
+import { parseCas } from "./layers/ca.ts";
 import { applyLayer } from "./layers/layer-stream.ts";
 import { Overlay } from "./layers/overlay.ts";
 import { Ext4Writer } from "./ext4/writer.ts";
@@ -74,7 +74,7 @@ async function openTree(request: RunRequest, hooks: RunHooks) {
 export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<RunResult> {
   const { inject, limits } = request;
   // Checked first, so that an invalid certificate does not waste a build.
-  if (inject.caPem !== undefined) parseCa(inject.caPem);
+  if (inject.caPem !== undefined) parseCas(inject.caPem);
   const { writer, states } = await openTree(request, hooks);
   try {
     const tree = states?.tree ?? writer;

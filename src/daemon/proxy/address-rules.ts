@@ -4,12 +4,15 @@
  */
 import {
   type GuestNetwork,
+  HTTP_PORTS,
   type Network,
   type NodeNetwork,
+  V4_BITS,
   isOfDomain,
   isV4Network,
   isWithin,
   isWithinAny,
+  mayBePublicName,
   parseDestination,
   parseNetwork,
   parseNetworks,
@@ -18,6 +21,7 @@ import {
 import {
   LOOPBACK,
   NOT_PUBLIC,
+  VERDICTS,
   formatGuestRules,
   formatNodeRules,
   isHostLoopback,
@@ -38,7 +42,10 @@ export interface Target {
 export const isPublicAddress = (address: string): boolean =>
   parseNetworks([address]).some((one) => !isWithinAny(one, NOT_PUBLIC));
 
-function passes(rules: string, network: Network, port: number, name: string | undefined): boolean {
+/** Whether a rule about that network, with that verdict, applies to the destination. */
+type NetworkMatch = (outer: Network, verdict: number) => boolean;
+
+function passes(rules: string, matches: NetworkMatch, port: number, name?: string): boolean {
   const hasPort = (text: string | undefined) => text === "0" || Number(text) === port;
   let verdict: string | undefined;
   for (const line of rules.split("\n")) {
@@ -55,11 +62,53 @@ function passes(rules: string, network: Network, port: number, name: string | un
       verdict ??= "0";
     else if (verb === "net" && verdict === undefined && hasPort(rest[1])) {
       const outer = { address: [...Buffer.from(first, "hex")], bits: Number(rest[0]) };
-      if (isV4Network(outer) === isV4Network(network) && isWithin(network, outer))
-        verdict = rest[2];
+      if (matches(outer, Number(rest[2]))) verdict = rest[2];
     }
   }
   return true;
+}
+
+const containing =
+  (network: Network): NetworkMatch =>
+  (outer) =>
+    isWithin(network, outer);
+
+const allowsAll: NetworkMatch = (outer, verdict) =>
+  verdict === VERDICTS.pass && isV4Network(outer) && outer.bits === V4_BITS;
+
+/** The node's own denials of hosts and special networks are left to its proxy. */
+const deniesSomePublic: NetworkMatch = (outer, verdict) =>
+  ![VERDICTS.pass, VERDICTS.host, VERDICTS.notPublic].some((one) => one === verdict) &&
+  !isWithinAny(outer, NOT_PUBLIC);
+
+/**
+ * Decides about a name that only the node's proxy can resolve. It must be allowed whichever public
+ * address it has. Returns undefined if it is.
+ */
+export function findNameRefusal(
+  node: NodeNetwork,
+  guest: GuestNetwork | undefined,
+  name: string,
+  port: number,
+): string | undefined {
+  const rules = formatNodeRules(node) + formatGuestRules(guest);
+  if (!passes(rules, allowsAll, port, name))
+    return `the network rules of the node or the sandbox deny ${name}:${port}`;
+  const unknown = `the node cannot resolve ${name}`;
+  if (!passes(rules, (...rule) => allowsAll(...rule) || deniesSomePublic(...rule), port, name))
+    return `${unknown}, so it cannot apply the rules that deny public addresses`;
+  const isListed = node.allow
+    .flatMap((text) => parseDestination(text) ?? [])
+    .some(
+      (one) =>
+        "domain" in one &&
+        isOfDomain(name, one.domain.toLowerCase()) &&
+        (one.port ?? port) === port,
+    );
+  // A name may lead the proxy into its own network, where other ports have services without a login.
+  const isUsual = mayBePublicName(name) && Object.values<number>(HTTP_PORTS).includes(port);
+  if (isUsual || isListed || node.mode === "open") return undefined;
+  return `${unknown}; its operator can add "${name}:${port}" to guest_network_allow`;
 }
 
 /** The loopback has the ports of other sandboxes, so only a port that the node lists is open. */
@@ -79,7 +128,8 @@ export function createAddressCheck(
     if (parsed === undefined) return false;
     const network = isWithinAny(parsed, NAT64) ? toV4Address(parsed.address.slice(12)) : parsed;
     if (isWithinAny(network, OWN))
-      return listsLoopbackPort(node, port) && passes(rules, LOOPBACK, port, undefined);
-    return passes(rules, network, port, isWithinAny(network, LINK_LOCAL) ? undefined : name);
+      return listsLoopbackPort(node, port) && passes(rules, containing(LOOPBACK), port);
+    const isLinkLocal = isWithinAny(network, LINK_LOCAL);
+    return passes(rules, containing(network), port, isLinkLocal ? undefined : name);
   };
 }

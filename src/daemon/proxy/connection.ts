@@ -5,29 +5,59 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import {
   AppError,
+  FALLBACK_ADDRESS,
   HTTP_PORTS,
   type HttpOrigin,
   type ProxyClients,
   type ProxyPolicy,
   DEFAULT_GUEST_SUBNET,
   subnetsOverlap,
+  errorText,
+  isAppError,
+  splitHostPort,
 } from "../../domain/index.ts";
+import { peek } from "../host/outgoing/peek.ts";
+import type { Endpoint } from "../host/outgoing/proxies.ts";
+import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../host/outgoing/tls-failures.ts";
+import { awaitReady, startTls } from "../host/outgoing/tunnels.ts";
 import { HostCertificates } from "./certificates.ts";
-import type { AllowedServer, DialerDeps } from "./dialer.ts";
+import { type AllowedServer, type DialerDeps, findForwarder, isStillAllowed } from "./dialer.ts";
 import { type Interception, ProxyExchange } from "./exchange.ts";
 import { type Greeting, readGreeting } from "./greeting.ts";
 import { hasDenials, isHttpPort, isIntercepted, selectRules } from "./http-rules.ts";
-import { serveHttp1 } from "./http1.ts";
+import { type Upstream, formatHead, serveHttp1 } from "./http1.ts";
 import { serveHttp2 } from "./http2.ts";
+import { OWN_PROXY_USE } from "./known-proxies.ts";
 import { ProxyClient, type RoutedPolicy } from "./proxy-client.ts";
-import { peek, splice } from "./sockets.ts";
-import { type Endpoint, awaitReady, startTls } from "./tunnels.ts";
+import { splice } from "./sockets.ts";
 
 /** After this time, a silent client is taken for one whose server speaks first. */
 const GREETING_MS = 5_000;
 /** On a port with secrets or rules, the client may be slow, or have connected ahead of time. */
 const HTTP_GREETING_MS = 600_000;
+/** On other ports the server often speaks first, and only an upstream proxy needs to know of HTTP. */
+const OTHER_GREETING_MS = 1_000;
 const GUEST_GONE = new Error("the connection was closed");
+
+const toServer = ({ host, port }: Endpoint): AllowedServer => ({ host, port, addresses: [host] });
+
+const isFallback = ({ host }: Endpoint, { node }: RoutedPolicy): boolean =>
+  host === FALLBACK_ADDRESS && node.proxy !== undefined;
+
+/** Returns undefined if nothing depends on the connection's first bytes. */
+function findGreetingMs(policy: RoutedPolicy, destination: Endpoint): number | undefined {
+  const { port } = destination;
+  if (isHttpPort(policy, port) || isFallback(destination, policy)) return HTTP_GREETING_MS;
+  if (port === HTTP_PORTS.https) return GREETING_MS;
+  if (findForwarder(toServer(destination), policy) === undefined) return undefined;
+  return port === HTTP_PORTS.http ? GREETING_MS : OTHER_GREETING_MS;
+}
+
+/** A proxy takes the server from the request, so the request must name the allowed one. */
+function namesServer({ authority }: Greeting, server: Endpoint): boolean {
+  const { host, port = server.port } = splitHostPort(authority ?? "");
+  return host === server.host && port === server.port;
+}
 
 export interface ConnectionDeps extends DialerDeps {
   readonly certificates: HostCertificates;
@@ -40,6 +70,10 @@ export class ProxyConnection {
   readonly #guest: Socket;
   readonly #servers = new Set<Socket>();
   readonly #closed = new AbortController();
+  /** The server of the latest connection. */
+  #latest: AllowedServer | undefined;
+  /** The filter has applied no rules, and will not end the connection when they change. */
+  #isByName = false;
 
   constructor(deps: ConnectionDeps, client: ProxyClient, guest: Socket) {
     this.#deps = deps;
@@ -58,45 +92,82 @@ export class ProxyConnection {
     const before = await this.#client.readPolicy();
     const isHost = subnetsOverlap(before.subnet ?? DEFAULT_GUEST_SUBNET, `${dialled.host}/32`);
     const destination = isHost ? { host: "127.0.0.1", port } : dialled;
-    const isHttp = isHttpPort(before, port);
-    const needsName = isHttp || port === HTTP_PORTS.https;
-    const greeting =
-      (needsName
-        ? await peek(
-            this.#guest,
-            this.#deps.clock,
-            isHttp ? HTTP_GREETING_MS : GREETING_MS,
-            readGreeting,
-          )
-        : undefined) ?? {};
-    const { scheme, host } = greeting;
-    const origin = scheme && host !== undefined ? { scheme, host, port } : undefined;
+    const isRead = isHttpPort(before, port) || port === HTTP_PORTS.https;
+    const greetingMs = findGreetingMs(before, destination);
+    const greeting = greetingMs === undefined ? undefined : await this.#readGreeting(greetingMs);
+    const { scheme, host } = greeting ?? {};
+    const origin = isRead && scheme && host !== undefined ? { scheme, host, port } : undefined;
     const policy = await this.#client.readPolicy();
     if (this.#guest.destroyed) return;
-    if (origin !== undefined && isIntercepted(policy, origin))
-      return this.#intercept(policy, origin, greeting);
-    this.#client.tunnels.set(
+    const { tunnels } = this.#client;
+    const isByName = (this.#isByName = isFallback(destination, policy));
+    if (origin !== undefined && isIntercepted(policy, origin)) {
+      if (isByName) tunnels.set(this.#guest, this.#isAllowed);
+      return this.#intercept(policy, origin, greeting ?? {});
+    }
+    tunnels.set(
       this.#guest,
       (next) =>
         next.proxy?.url === policy.proxy?.url &&
         hasDenials(next) === hasDenials(policy) &&
-        !(origin && isIntercepted(next, origin)),
+        !(origin && isIntercepted(next, origin)) &&
+        this.#isAllowed(next),
     );
     try {
-      const server = await this.#connect(await this.#findUnread(policy, destination, host), policy);
-      // From here on, the server gets the guest's last bytes before its connection ends.
-      this.#servers.clear();
-      splice(this.#guest, server);
+      const name = isRead || isByName || greeting?.authority !== undefined ? host : undefined;
+      await this.#pass(await this.#findUnread(policy, destination, name), policy, greeting ?? {});
     } catch (error) {
-      const exchange = new ProxyExchange(
-        this.#describe(policy, { scheme: "https", host: host ?? destination.host, port }),
-        "CONNECT",
-        "",
-      );
-      exchange.fail(error);
-      exchange.finish();
-      throw error;
+      await this.#refuse(policy, { host: host ?? destination.host, port }, greeting, error);
     }
+  }
+
+  #isAllowed = (policy: RoutedPolicy): boolean =>
+    !this.#isByName || this.#latest === undefined || isStillAllowed(this.#latest, policy);
+
+  async #readGreeting(timeoutMs: number): Promise<Greeting> {
+    return (await peek(this.#guest, this.#deps.clock, timeoutMs, readGreeting)) ?? {};
+  }
+
+  /** Passes on a connection to which no HTTP rule or secret applies. */
+  async #pass(server: AllowedServer, policy: RoutedPolicy, greeting: Greeting): Promise<void> {
+    this.#latest = server;
+    if (hasDenials(policy) && (await this.#client.dialer.isProxy(server, policy)))
+      throw new AppError("forbidden", OWN_PROXY_USE);
+    if (namesServer(greeting, server) && findForwarder(server, policy) !== undefined) {
+      const origin = { scheme: "http", host: server.host, port: server.port } as const;
+      const readPolicy = async () => ({ guestId: policy.guestId, secrets: [] });
+      return serveHttp1(
+        this.#guest,
+        { ...this.#describe(policy, origin), readPolicy },
+        async (needsTunnel) => this.#toPlainUpstream(server, policy, needsTunnel),
+      );
+    }
+    const socket = await this.#connect(server, policy);
+    // From here on, the server gets the guest's last bytes before its connection ends.
+    this.#servers.clear();
+    splice(this.#guest, socket);
+  }
+
+  /** Logs why a connection has failed, and tells a client of plain HTTP. */
+  async #refuse(
+    policy: RoutedPolicy,
+    server: Endpoint,
+    greeting: Greeting | undefined,
+    error: unknown,
+  ): Promise<void> {
+    const exchange = new ProxyExchange(
+      this.#describe(policy, { scheme: "https", ...server }),
+      "CONNECT",
+      "",
+    );
+    const { status, headers, body } = exchange.fail(error);
+    exchange.finish();
+    if (!isAppError(error, "forbidden")) throw error;
+    const { scheme } = greeting ?? (await this.#readGreeting(OTHER_GREETING_MS));
+    if (scheme !== "http") throw error;
+    const fields = { ...headers, "content-length": Buffer.byteLength(body), connection: "close" };
+    this.#guest.resume().write(formatHead(`${status} Refused`, fields));
+    this.#guest.end(body);
   }
 
   async #findUnread(
@@ -106,36 +177,70 @@ export class ProxyConnection {
   ): Promise<AllowedServer> {
     const { dialer } = this.#client;
     const { port } = destination;
-    if (hasDenials(policy) && isHttpPort(policy, port)) {
-      // The address of a host with rules must not be reached under another name, or under none.
+    const isByName = this.#isByName;
+    // The address of a host with rules must not be reached under another name, or under none.
+    if (isByName || (hasDenials(policy) && isHttpPort(policy, port))) {
       if (host !== undefined) return dialer.resolve({ host, port }, policy);
-      throw new AppError(
-        "forbidden",
-        `with rules that deny, a connection to port ${port} must name its host`,
-      );
+      const why = isByName
+        ? "only the node's proxy can resolve this name, so a connection must name its host by TLS or HTTP"
+        : `with rules that deny, a connection to port ${port} must name its host`;
+      throw new AppError("forbidden", why);
     }
-    const byAddress = { ...destination, addresses: [destination.host] };
+    const byAddress = toServer(destination);
     if (host === undefined || (policy.proxy ?? policy.node.proxy) === undefined) return byAddress;
-    // Upstream proxies decide by names.
-    return dialer.resolve({ host, port }, policy).catch(() => byAddress);
+    // Upstream proxies decide by names. A name without an address may be known only in the guest.
+    const byName = await dialer.resolve({ host, port }, policy).catch(() => byAddress);
+    return byName.addresses.length > 0 ? byName : byAddress;
   }
 
-  #connect(server: AllowedServer, policy: RoutedPolicy): Promise<Socket> {
-    return this.#client.dialer.connect(server, policy, this.#closed.signal, (socket) => {
+  async #connect(
+    server: AllowedServer,
+    policy: RoutedPolicy,
+    endsAtProxy = false,
+  ): Promise<Socket> {
+    this.#latest = server;
+    // The rules may have changed while the name was looked up.
+    if (this.#isByName && !this.#isAllowed(await this.#client.readPolicy()))
+      throw new AppError("forbidden", `the network rules now deny ${server.host}:${server.port}`);
+    const onSocket = (socket: Socket) => {
       if (this.#guest.destroyed) socket.destroy();
       this.#servers.add(socket.once("close", () => this.#servers.delete(socket)));
-    });
+    };
+    const { signal } = this.#closed;
+    return this.#client.dialer.connect(server, policy, { signal, onSocket, endsAtProxy });
+  }
+
+  /** Many proxies open tunnels only to port 443, so they get plain HTTP as single requests. */
+  #toPlainUpstream(server: AllowedServer, policy: RoutedPolicy, needsTunnel: boolean): Upstream {
+    const forwarder = needsTunnel ? undefined : findForwarder(server, policy);
+    const dial = async () =>
+      Object.assign(await this.#connect(server, policy, forwarder !== undefined), {
+        allowHalfOpen: false,
+      });
+    return { dial, ...(forwarder && { forwarder }) };
+  }
+
+  async #findPlainUpstream(origin: HttpOrigin, needsTunnel: boolean): Promise<Upstream> {
+    const policy = await this.#client.readPolicy();
+    if ((policy.proxy ?? policy.node.proxy) === undefined)
+      return { dial: () => this.#dial(origin) };
+    const server = await this.#client.dialer.resolve(origin, policy);
+    return this.#toPlainUpstream(server, policy, needsTunnel);
   }
 
   async #dial(origin: HttpOrigin, offersHttp2 = false): Promise<Socket> {
-    const { clock, secureContext } = this.#deps;
+    const { clock, readTrust } = this.#deps;
     const policy = await this.#client.readPolicy();
+    const secureContext = await readTrust();
     const socket = await this.#connect(await this.#client.dialer.resolve(origin, policy), policy);
     socket.allowHalfOpen = false;
     if (origin.scheme === "http") return socket;
     return startTls(socket, origin.host, clock, {
       secureContext,
       ALPNProtocols: offersHttp2 ? ["h2", "http/1.1"] : ["http/1.1"],
+    }).catch((error: unknown) => {
+      if (!AUTHORITY_ERRORS.test(errorCode(error))) throw error;
+      throw new Error(`${origin.host}: ${errorText(error)}; ${AUTHORITY_ADVICE}`);
     });
   }
 
@@ -153,7 +258,9 @@ export class ProxyConnection {
     const { clock, certificates } = this.#deps;
     const connection = this.#describe(policy, origin);
     if (origin.scheme === "http")
-      return serveHttp1(this.#guest, connection, () => this.#dial(origin));
+      return serveHttp1(this.#guest, connection, (needsTunnel) =>
+        this.#findPlainUpstream(origin, needsTunnel),
+      );
     if (policy.authority === undefined) throw new Error("the project has no certificate authority");
     const [first] = selectRules(policy, origin);
     const isDenied =
@@ -181,11 +288,12 @@ export class ProxyConnection {
     await awaitReady(guest.once("end", close), "secure", clock, HTTP_GREETING_MS);
     if (isHttp2)
       return serveHttp2(Object.assign(guest, { secureConnecting: false }), connection, server);
-    serveHttp1(guest.off("end", close), connection, async () => {
+    const dial = async () => {
       const unused = early;
       early = undefined;
       const socket = await unused;
       return socket?.writable === true ? socket : this.#dial(origin);
-    });
+    };
+    serveHttp1(guest.off("end", close), connection, async () => ({ dial }));
   }
 }

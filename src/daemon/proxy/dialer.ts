@@ -10,17 +10,23 @@ import {
   type NodeNetwork,
   type ProxyPolicy,
   type UpstreamProxy,
+  bypassesProxy,
 } from "../../domain/index.ts";
 import { connectTcp } from "../../system/tcp.ts";
-import { createAddressCheck, isPublicAddress } from "./address-rules.ts";
+import { type Endpoint, speaksHttp, toEndpoint } from "../host/outgoing/proxies.ts";
+import { connectionError } from "../host/outgoing/proxy-error.ts";
+import { CONNECT_MS, greetProxy, openTunnel } from "../host/outgoing/tunnels.ts";
+import { createAddressCheck, findNameRefusal, isPublicAddress } from "./address-rules.ts";
+import { isProxy } from "./known-proxies.ts";
 import type { NameCache } from "./name-cache.ts";
-import { CONNECT_MS, type Endpoint, openTunnel, toProxyEndpoint } from "./tunnels.ts";
 
 export interface DialerDeps {
   readonly clock: Clock;
-  /** The authorities of real servers. */
-  readonly secureContext: SecureContext;
+  /** Gives the authorities of real servers. */
+  readonly readTrust: () => Promise<SecureContext>;
   readonly names: NameCache;
+  /** For names that the node's proxy gets if the host cannot resolve them. */
+  readonly proxiedNames: NameCache;
 }
 
 export interface EgressRoute extends Pick<ProxyPolicy, "network" | "proxy" | "isNarrowed"> {
@@ -31,7 +37,40 @@ export interface EgressRoute extends Pick<ProxyPolicy, "network" | "proxy" | "is
 
 /** A server with those of its addresses that the rules allow. */
 export interface AllowedServer extends Endpoint {
+  /** Empty for a name that is left to the node's proxy. */
   readonly addresses: readonly string[];
+}
+
+export interface ConnectOptions {
+  /** Ends the attempts to connect. */
+  readonly signal: AbortSignal;
+  /** Gets the connection before its tunnels are opened, so that the caller can end it. */
+  readonly onSocket: (socket: Socket) => void;
+  /** The connection ends at the proxy that `findForwarder` has named. */
+  readonly endsAtProxy?: boolean;
+}
+
+function findNodeProxy(server: AllowedServer, node: NodeNetwork): UpstreamProxy | undefined {
+  const { host, port, addresses } = server;
+  const isExcepted = (one: string) => bypassesProxy(node.proxyExceptions ?? [], one, port);
+  const isDirect = !addresses.every(isPublicAddress) || [host, ...addresses].some(isExcepted);
+  return node.proxy === undefined || isDirect ? undefined : { url: node.proxy };
+}
+
+/** Returns the last proxy on the way to the server, if that takes requests of plain HTTP. */
+export function findForwarder(server: AllowedServer, route: EgressRoute) {
+  const last = route.proxy ?? findNodeProxy(server, route.node);
+  return last !== undefined && speaksHttp(last.url) ? last : undefined;
+}
+
+/** Whether other rules would still allow a server that `resolve` has returned. */
+export function isStillAllowed(
+  { host: name, port, addresses }: AllowedServer,
+  { node, network, subnet }: EgressRoute,
+): boolean {
+  if (addresses.length === 0) return findNameRefusal(node, network, name, port) === undefined;
+  const isAllowed = createAddressCheck(node, network, subnet);
+  return addresses.every((address) => isAllowed({ address, port, name }));
 }
 
 export class Dialer {
@@ -47,11 +86,17 @@ export class Dialer {
     { host, port }: Endpoint,
     { node, network, subnet }: EgressRoute,
   ): Promise<AllowedServer> {
+    const unresolved = { host, port, addresses: [] };
+    const { names, proxiedNames } = this.#deps;
+    const found = await this.#lookUp(host, findNodeProxy(unresolved, node) ? proxiedNames : names);
+    if (found.length === 0) {
+      const refusal = findNameRefusal(node, network, host, port);
+      if (refusal === undefined) return unresolved;
+      throw new AppError("forbidden", refusal);
+    }
     const name = isIP(host) === 0 ? host : undefined;
     const isAllowed = createAddressCheck(node, network, subnet);
-    const addresses = (await this.#lookUp(host)).filter((address) =>
-      isAllowed({ address, port, name }),
-    );
+    const addresses = found.filter((address) => isAllowed({ address, port, name }));
     if (addresses.length > 0) return { host, port, addresses };
     throw new AppError(
       "forbidden",
@@ -59,38 +104,49 @@ export class Dialer {
     );
   }
 
-  /**
-   * @param signal ends the attempts to connect
-   * @param onSocket gets the connection before its tunnels are opened, so that the caller can end it
-   */
+  /** Whether the server is a proxy of the node or of the sandbox. */
+  isProxy(server: AllowedServer, { node, proxy }: EgressRoute): Promise<boolean> {
+    const proxies = [...(node.knownProxies ?? []), ...(proxy ? [toEndpoint(proxy.url)] : [])];
+    return isProxy(server, proxies, (host) => this.#lookUp(host));
+  }
+
   async connect(
     server: AllowedServer,
     route: EgressRoute,
-    signal: AbortSignal,
-    onSocket: (socket: Socket) => void,
+    { signal, onSocket, endsAtProxy = false }: ConnectOptions,
   ): Promise<Socket> {
     const { node, proxy, network, subnet, isNarrowed } = route;
     const tunnels: [UpstreamProxy, Endpoint][] = [];
     let first = server;
     if (proxy !== undefined) {
       tunnels.push([proxy, server]);
-      first = await this.resolve(toProxyEndpoint(proxy), {
+      first = await this.resolve(toEndpoint(proxy.url), {
         node,
         subnet,
         network: isNarrowed ? network : undefined,
       });
     }
-    if (node.proxy !== undefined && first.addresses.every(isPublicAddress)) {
-      tunnels.unshift([{ url: node.proxy }, first]);
-      const endpoint = toProxyEndpoint({ url: node.proxy });
-      first = { ...endpoint, addresses: await this.#lookUp(endpoint.host) };
-    }
-    // Passes the addresses on, because a second lookup could give one that was not checked.
-    let socket = await connectTcp({ ...first, allowHalfOpen: true, timeoutMs: CONNECT_MS, signal });
+    const ofNode = findNodeProxy(first, node);
+    if (ofNode !== undefined) tunnels.unshift([ofNode, first]);
+    const open = async () => {
+      const next = ofNode === undefined ? first : toEndpoint(ofNode.url);
+      // Passes the addresses on, because a second lookup could give one that was not checked.
+      const addresses = ofNode === undefined ? first.addresses : await this.#lookUp(next.host);
+      return connectTcp({ ...next, addresses, allowHalfOpen: true, timeoutMs: CONNECT_MS, signal });
+    };
+    const nearest = ofNode ?? proxy;
+    let socket = await open().catch((error: unknown) => {
+      throw nearest === undefined ? error : connectionError(nearest.url, error);
+    });
     onSocket(socket);
     try {
-      for (const [through, { host, port }] of tunnels)
-        socket = await openTunnel(socket, through, { host, port }, this.#deps);
+      for (const [index, [through, { host, port }]] of tunnels.entries()) {
+        const deps = { clock: this.#deps.clock, secureContext: await this.#deps.readTrust() };
+        socket =
+          endsAtProxy && index === tunnels.length - 1
+            ? await greetProxy(socket, through, deps)
+            : await openTunnel(socket, through, { host, port }, deps);
+      }
       return socket;
     } catch (error) {
       socket.destroy();
@@ -98,9 +154,8 @@ export class Dialer {
     }
   }
 
-  async #lookUp(host: string): Promise<readonly string[]> {
+  async #lookUp(host: string, names = this.#deps.names): Promise<readonly string[]> {
     if (isIP(host) !== 0) return [host];
-    const { names } = this.#deps;
     // One at a time for each guest, because all lookups of the daemon share a few threads.
     return names.find(host) ?? this.#lookups.run("", () => names.lookUp(host));
   }

@@ -101,6 +101,9 @@ export class ProxyExchange {
     return this.#filter.prepareRequest(changed);
   }
 
+  /** Keeps a further value out of a response that has not begun. */
+  hide = (value: string): void => this.#filter.values.add(value);
+
   maskText = (text: string): string => this.#filter.values.maskText(text);
 
   maskTrailers = (fields: HeaderFields): HeaderFields => this.#filter.maskHeaders(fields);

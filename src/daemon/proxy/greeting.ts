@@ -8,6 +8,8 @@ export interface Greeting {
   readonly scheme?: HttpOrigin["scheme"];
   readonly host?: string;
   readonly offersHttp2?: boolean;
+  /** The `Host` of a plain request that a proxy can forward, which may be an address. */
+  readonly authority?: string;
 }
 
 const HANDSHAKE_RECORD = 22;
@@ -61,8 +63,10 @@ export function readGreeting(bytes: Buffer): Greeting | undefined {
   if (!/^[A-Z-]*( |$)/.test(bytes.toString("latin1", 0, 32))) return {};
   const end = bytes.indexOf("\r\n\r\n");
   if (end < 0) return incomplete;
-  return {
-    scheme: "http",
-    host: toName(/\r\nhost:[ \t]*(\S+)/i.exec(bytes.toString("latin1", 0, end))?.[1] ?? ""),
-  };
+  const head = bytes.toString("latin1", 0, end);
+  const authority = /\r\nhost:[ \t]*(\S+)/i.exec(head)?.[1] ?? "";
+  // A client that offers h2c goes on without it. Other protocols need a tunnel.
+  const isOrdinary =
+    /^\S+ \/\S* HTTP\/1\.[01]\r/.test(head) && !/\r\nupgrade:(?![ \t]*(h2c|TLS))/i.test(head);
+  return { scheme: "http", host: toName(authority), ...(isOrdinary && { authority }) };
 }

@@ -5,17 +5,31 @@ import {
   createServer,
   request,
   type ClientRequest,
+  type RequestOptions,
   type ServerResponse,
 } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { KeyedLock } from "../../domain/index.ts";
+import { KeyedLock, type UpstreamProxy } from "../../domain/index.ts";
+import { readLogin } from "../host/outgoing/proxies.ts";
+import { LOGIN_STATUS, loginError } from "../host/outgoing/proxy-error.ts";
+import { formatEndpoint, toLoginHeaders } from "../host/outgoing/tunnels.ts";
 import { type Interception, ProxyExchange } from "./exchange.ts";
 import { type HeaderFields, withoutHopHeaders } from "./header-fields.ts";
 import { splice } from "./sockets.ts";
 
 const MAX_HEADER_BYTES = 65_536;
 const MAX_PIPELINED = 32;
+
+/** Where a request goes. */
+export interface Upstream {
+  readonly dial: () => Promise<Socket>;
+  /** The proxy at which that connection ends. Absent if it ends at the server. */
+  readonly forwarder?: UpstreamProxy;
+}
+
+/** Called for each request that the rules allow. A WebSocket needs a tunnel to its server. */
+type FindUpstream = (needsTunnel: boolean) => Promise<Upstream>;
 
 const WEBSOCKET_HEADERS = { connection: "Upgrade", upgrade: "websocket" };
 
@@ -78,7 +92,7 @@ function restoreCase(headers: HeaderFields, { rawHeaders }: IncomingMessage): He
   );
 }
 
-function formatHead(status: string, headers: HeaderFields): Buffer {
+export function formatHead(status: string, headers: HeaderFields): Buffer {
   const lines = Object.entries(headers).flatMap(([name, value = []]) =>
     [value].flat().map((one) => `${name}: ${one}\r\n`),
   );
@@ -88,14 +102,20 @@ function formatHead(status: string, headers: HeaderFields): Buffer {
 class Http1Relay {
   readonly #connection: Interception;
   readonly #agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  readonly #findUpstream: FindUpstream;
   readonly #turns = new KeyedLock();
   #pending = 0;
 
-  constructor(connection: Interception, dial: () => Promise<Socket>) {
+  constructor(connection: Interception, findUpstream: FindUpstream) {
     this.#connection = connection;
-    const createConnection = (_options: unknown, done: (error: unknown, socket?: Socket) => void) =>
-      void dial().then((socket) => done(null, socket.resume()), done);
-    Object.assign(this.#agent, { createConnection });
+    this.#findUpstream = findUpstream;
+    const createConnection = (
+      { dial }: Upstream,
+      done: (error: unknown, socket?: Socket) => void,
+    ) => void dial().then((socket) => done(null, socket.resume()), done);
+    // A request with one proxy's login must never take a connection that leads elsewhere.
+    const getName = ({ forwarder }: Upstream) => forwarder?.url ?? "";
+    Object.assign(this.#agent, { createConnection, getName });
   }
 
   onRequest = (incoming: IncomingMessage, outgoing: ServerResponse): void => {
@@ -135,18 +155,22 @@ class Http1Relay {
     exchange: ProxyExchange,
     incoming: IncomingMessage,
     hop: HeaderFields,
-  ): Promise<ClientRequest> {
-    const headers = restoreCase(
-      { ...(await exchange.admit(withoutHopHeaders(readHeaders(incoming)))), ...hop },
-      incoming,
-    );
-    return request({
+  ): Promise<{ sent: ClientRequest } & Pick<Upstream, "forwarder">> {
+    const admitted = await exchange.admit(withoutHopHeaders(readHeaders(incoming)));
+    const upstream = await this.#findUpstream(hop === WEBSOCKET_HEADERS);
+    const { forwarder } = upstream;
+    const headers = restoreCase({ ...admitted, ...hop }, incoming);
+    const origin = forwarder && `http://${formatEndpoint(this.#connection.origin)}`;
+    // The agent gets these options too.
+    const options: RequestOptions & Upstream = {
+      ...upstream,
       agent: this.#agent,
       method: incoming.method,
-      path: incoming.url,
-      headers,
+      path: `${origin?.replace(/:80$/, "") ?? ""}${incoming.url ?? ""}`,
+      headers: { ...headers, ...(forwarder && toLoginHeaders(forwarder.url)) },
       maxHeaderSize: MAX_HEADER_BYTES,
-    });
+    };
+    return { sent: request(options), forwarder };
   }
 
   async #pass(
@@ -157,7 +181,7 @@ class Http1Relay {
   ): Promise<void> {
     // Without this header, the server would take the body of a GET for the next request.
     const isChunked = "transfer-encoding" in incoming.headers;
-    const sent = await this.#send(
+    const { sent, forwarder } = await this.#send(
       exchange,
       incoming,
       isChunked ? { "transfer-encoding": "chunked" } : {},
@@ -174,6 +198,11 @@ class Http1Relay {
       sent.once("close", () => reject(new Error("the server has switched protocols unasked")));
     });
     const { statusCode = 502, statusMessage = "" } = response.on("error", fail);
+    if (forwarder !== undefined && statusCode === LOGIN_STATUS) throw loginError(forwarder.url);
+    // A proxy's own responses may quote the request: its error pages, and that to TRACE.
+    const login = forwarder && readLogin(forwarder.url);
+    if (login !== undefined && (statusCode >= 300 || incoming.method === "TRACE"))
+      for (const form of [login, Buffer.from(login).toString("base64")]) exchange.hide(form);
     const { status, headers, input, output } = exchange.beginResponse(
       statusCode,
       readHeaders(response),
@@ -191,7 +220,7 @@ class Http1Relay {
   }
 
   async #upgrade(exchange: ProxyExchange, incoming: IncomingMessage, guest: Duplex): Promise<void> {
-    const sent = await this.#send(exchange, incoming, WEBSOCKET_HEADERS);
+    const { sent } = await this.#send(exchange, incoming, WEBSOCKET_HEADERS);
     const [response, server, head] = await new Promise<[IncomingMessage, Socket?, Buffer?]>(
       (resolve, reject) => {
         sent
@@ -234,9 +263,9 @@ class Http1Relay {
 export function serveHttp1(
   guest: Socket,
   connection: Interception,
-  dial: () => Promise<Socket>,
+  findUpstream: FindUpstream,
 ): void {
-  const { onRequest, onUpgrade } = new Http1Relay(connection, dial);
+  const { onRequest, onUpgrade } = new Http1Relay(connection, findUpstream);
   const server = createServer(
     { IncomingMessage: GuestRequest, maxHeaderSize: MAX_HEADER_BYTES, keepAliveTimeout: 0 },
     onRequest,

@@ -3,6 +3,8 @@ import { lookup } from "node:dns/promises";
 import { type Clock, RecentValues } from "../../domain/index.ts";
 
 const ADDRESS_MS = 10_000;
+/** It may have taken seconds to find that a name has no address. */
+const NO_ADDRESS_MS = 60_000;
 const MAX_NAMES = 4_096;
 
 type Addresses = Promise<readonly string[]>;
@@ -35,7 +37,8 @@ export class NameCache {
     const entry = { addresses: this.#query(name), until: Infinity };
     this.#names.set(name, entry);
     entry.addresses.then(
-      () => (entry.until = this.#clock.monotonic() + ADDRESS_MS),
+      ({ length }) =>
+        (entry.until = this.#clock.monotonic() + (length ? ADDRESS_MS : NO_ADDRESS_MS)),
       () => (entry.until = -Infinity),
     );
     return entry.addresses;

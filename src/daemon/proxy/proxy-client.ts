@@ -13,7 +13,7 @@ export type RoutedPolicy = ProxyPolicy & EgressRoute;
 export class ProxyClient {
   readonly dialer: Dialer;
   readonly sockets = new Set<Socket>();
-  /** For connections that pass unread: whether a policy still lets each pass. */
+  /** For connections that pass unread, or that only their name allows: whether a policy still lets each pass. */
   readonly tunnels = new Map<Socket, (policy: RoutedPolicy) => boolean>();
   readonly #clock: Clock;
   readonly #load: () => Promise<RoutedPolicy>;

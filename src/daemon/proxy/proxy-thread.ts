@@ -1,5 +1,5 @@
 /** The entry of each of the proxy's threads. */
-import { createSecureContext } from "node:tls";
+import { createSecureContext, type SecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
 import type { CheckedRequest, ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
@@ -10,6 +10,9 @@ import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";
 import type { RoutedPolicy } from "./proxy-client.ts";
 import { ProxyServer, type ProxyServerDeps } from "./server.ts";
 import { ignoreError } from "./sockets.ts";
+
+const TRUST_MS = 1_000;
+const DEFAULT_TRUST = createSecureContext();
 
 export type MainMethods = {
   loadPolicy: ProxyServerDeps["loadPolicy"];
@@ -27,23 +30,38 @@ const clock = realClock;
 const link = new ThreadLink(port, ignoreError);
 const main = link.connect<MainMethods>();
 const warn = (message: string): void => main.warn.notify(message);
-const started = new TrustStore(trust, { warn })
-  .contextFor("")
-  .then(async (secureContext = createSecureContext()) => {
-    const server: ProxyServer = new ProxyServer({
-      clock,
-      secureContext,
-      budget: new ConnectionBudget(budget, index),
-      loadPolicy: (...input) => main.loadPolicy(...input),
-      onRequest: (...input) => main.onRequest.notify(...input),
-    });
-    const listening = await server.listen();
-    // One guest's connection must not end those of all others. A message could quote a header.
-    process.on("uncaughtException", ({ name, code = name, stack = "" }: NodeJS.ErrnoException) =>
-      warn(`${code} ${stack.match(/^ +at .*/gm)?.join() ?? ""}`),
+const store = new TrustStore(trust, { warn });
+
+/** Follows changes of the files. While they cannot be read, the earlier authorities stay. */
+function followTrust(first: SecureContext): () => Promise<SecureContext> {
+  let latest = { context: Promise.resolve(first), until: clock.monotonic() + TRUST_MS };
+  return () => {
+    if (latest.until > clock.monotonic()) return latest.context;
+    const earlier = latest.context;
+    const context = store.contextFor("").then(
+      (found) => found ?? DEFAULT_TRUST,
+      () => earlier,
     );
-    return { server, listening };
+    latest = { context, until: clock.monotonic() + TRUST_MS };
+    return context;
+  };
+}
+
+const started = store.contextFor("").then(async (secureContext = DEFAULT_TRUST) => {
+  const server: ProxyServer = new ProxyServer({
+    clock,
+    readTrust: followTrust(secureContext),
+    budget: new ConnectionBudget(budget, index),
+    loadPolicy: (...input) => main.loadPolicy(...input),
+    onRequest: (...input) => main.onRequest.notify(...input),
   });
+  const listening = await server.listen();
+  // One guest's connection must not end those of all others. A message could quote a header.
+  process.on("uncaughtException", ({ name, code = name, stack = "" }: NodeJS.ErrnoException) =>
+    warn(`${code} ${stack.match(/^ +at .*/gm)?.join() ?? ""}`),
+  );
+  return { server, listening };
+});
 // A thread that cannot listen ends with this error, and is started again.
 void started.then();
 

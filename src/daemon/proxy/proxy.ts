@@ -37,7 +37,7 @@ interface ProxyDeps {
   readonly entry?: URL;
 }
 
-/** Guests of templates and of the warm pool have no id. */
+/** Guests of the warm pool have no id. */
 interface Filter {
   readonly onPort: (port: number) => void;
   readonly slot: Slot;
@@ -153,7 +153,7 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     const subnet = filter?.subnet;
     if (policy !== undefined) return { ...policy, node, subnet };
     if (filter === undefined || hasPolicy) throw new AppError("sandbox_not_found");
-    // The rules of a booting template are unknown here, so only the filter's addresses count.
+    // The rules of such a guest are unknown here, so only the filter's addresses count.
     return {
       guestId: "",
       secrets: [],

@@ -15,12 +15,13 @@ import {
 import type { Dialer } from "./dialer.ts";
 import { ProxyExchange } from "./exchange.ts";
 import { hasDenials, isHttpPort, isIntercepted } from "./http-rules.ts";
+import { OWN_PROXY_USE } from "./known-proxies.ts";
 import { toByteString } from "./path-matching.ts";
 import type { RoutedPolicy } from "./proxy-client.ts";
 
 export interface CheckDeps {
   readonly clock: Clock;
-  readonly dialer: Pick<Dialer, "resolve">;
+  readonly dialer: Pick<Dialer, "resolve" | "isProxy">;
 }
 
 interface Request {
@@ -111,8 +112,9 @@ export async function checkRequest(
       : { allowed: true, secrets: [] };
   if (!check.allowed) return check;
   try {
-    await dialer.resolve(origin, policy);
-    return check;
+    const server = await dialer.resolve(origin, policy);
+    if (!hasDenials(policy) || !(await dialer.isProxy(server, policy))) return check;
+    return { allowed: false, reason: OWN_PROXY_USE, secrets: [] };
   } catch (error) {
     const reason = isAppError(error)
       ? error.message

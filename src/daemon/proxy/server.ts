@@ -4,6 +4,8 @@
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import type { CheckedRequest, RequestCheck } from "../../domain/index.ts";
+import { peek } from "../host/outgoing/peek.ts";
+import { lookUpBehindProxy } from "../host/outgoing/proxied-lookup.ts";
 import { HostCertificates } from "./certificates.ts";
 import type { ConnectionBudget } from "./connection-budget.ts";
 import { type ConnectionDeps, ProxyConnection } from "./connection.ts";
@@ -11,12 +13,15 @@ import { Dialer } from "./dialer.ts";
 import { NameCache } from "./name-cache.ts";
 import { ProxyClient, type RoutedPolicy } from "./proxy-client.ts";
 import { checkRequest } from "./request-check.ts";
-import { ignoreError, peek } from "./sockets.ts";
+import { ignoreError } from "./sockets.ts";
 
 const PREAMBLE = { addressAt: 32, portAt: 36, hasPolicyAt: 38, bytes: 39 };
 const PREAMBLE_MS = 10_000;
 
-export interface ProxyServerDeps extends Omit<ConnectionDeps, "certificates" | "names"> {
+export interface ProxyServerDeps extends Omit<
+  ConnectionDeps,
+  "certificates" | "names" | "proxiedNames"
+> {
   readonly budget: ConnectionBudget;
   /** @param hasPolicy the guest has rules or secrets, and must not get the node's default */
   readonly loadPolicy: (token: string, hasPolicy: boolean) => Promise<RoutedPolicy>;
@@ -39,6 +44,7 @@ export class ProxyServer {
       ...deps,
       certificates: new HostCertificates(),
       names: new NameCache(deps.clock),
+      proxiedNames: new NameCache(deps.clock, lookUpBehindProxy),
     };
     this.#checkDialer = new Dialer(this.#deps);
   }

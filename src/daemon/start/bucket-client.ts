@@ -1,5 +1,6 @@
 /** Speaks S3, with the proxies and the CAs of pulls. Follows no redirect. */
 import { createHash, getFips } from "node:crypto";
+import type { SecureContext } from "node:tls";
 import { S3mini } from "s3mini";
 import { fetch as fetchWith, type Dispatcher, type RequestInit } from "undici";
 import {
@@ -12,10 +13,11 @@ import {
 } from "../../domain/index.ts";
 import type { ObjectStore } from "../control/bucket/object-store.ts";
 import type { Config } from "../host/config.ts";
-import { CERTIFICATE_ERRORS, errorCode } from "../images/source/http.ts";
-import { readProxies } from "../images/source/proxies.ts";
+import { findProxy, readProxies } from "../host/outgoing/proxies.ts";
+import { ProxyError } from "../host/outgoing/proxy-error.ts";
+import { AUTHORITY_ADVICE, CERTIFICATE_ERRORS, errorCode } from "../host/outgoing/tls-failures.ts";
 import { createRoute } from "../images/source/proxy-route.ts";
-import { trustPaths } from "../images/source/search-paths.ts";
+import { serverTrustPaths } from "../images/source/search-paths.ts";
 import { TrustStore } from "../images/source/trust.ts";
 import { readBucketCredentials } from "./bucket-secrets.ts";
 
@@ -48,6 +50,9 @@ export interface BucketClientDeps {
     | "bucket_region"
     | "bucket_credentials_file"
     | "registry_ca_file"
+    | "ca_file"
+    | "proxy"
+    | "no_proxy"
   >;
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Ends all requests. */
@@ -78,7 +83,9 @@ function isTransient(error: unknown): boolean {
   const status = statusOf(error);
   if (status === 400) return /^(BadDigest|RequestTimeout)$/.test(serviceCodeOf(error));
   if (status !== undefined) return (status >= 500 && status !== 501) || [408, 429].includes(status);
-  const code = errorCode(rootCause(error));
+  const cause = rootCause(error);
+  if (cause instanceof ProxyError) return cause.isTransient;
+  const code = errorCode(cause);
   return /^(ECONNRESET|ECONNREFUSED|EPIPE|EAI_AGAIN|UND_ERR_SOCKET)$/.test(code);
 }
 
@@ -92,8 +99,7 @@ function describeFailure(url: string, error: unknown): string {
   const cause = rootCause(error);
   const code = errorCode(cause);
   if (CERTIFICATE_ERRORS.test(code)) {
-    const advice = "its CA must be known to the system, or be in registry_ca_file";
-    return `the certificate of ${url} is not trusted (${code}): ${advice}`;
+    return `the certificate of ${url} is not trusted (${code}): ${AUTHORITY_ADVICE}`;
   }
   return code === "" ? `${url}: ${errorText(cause)}` : `${url} cannot be reached (${code})`;
 }
@@ -126,16 +132,26 @@ async function toChecksumHeader(bytes: Uint8Array, clock: Clock): Promise<Record
   return { [header]: hash.digest("base64") };
 }
 
-async function openRoute({ config, environment, signal, log }: BucketClientDeps) {
-  const { protocol, host } = new URL(config.bucket_url);
-  const paths = { ...trustPaths(environment, config.registry_ca_file), hostDirs: [] };
-  const secureContext =
-    protocol === "https:" ? await new TrustStore(paths, log).contextFor(host) : undefined;
-  const connect = { timeout: CONNECT_MS, ...(secureContext && { secureContext }) };
-  const options = { connect, headersTimeout: SILENCE_MS, bodyTimeout: SILENCE_MS, allowH2: false };
-  const dispatcher = createRoute(options, readProxies(environment))(protocol);
-  signal.addEventListener("abort", () => void dispatcher.destroy().catch(() => undefined));
-  return dispatcher.compose(sendInPieces);
+/** @returns a function that gives the connections, and new ones when the authorities have changed */
+function openRoutes({ config, environment, signal, log }: BucketClientDeps) {
+  const trust = new TrustStore(serverTrustPaths(environment, config), log);
+  const routes = new Map<SecureContext | undefined, Dispatcher>();
+  signal.addEventListener("abort", () => {
+    for (const route of routes.values()) route.destroy().catch(() => undefined);
+  });
+  return async (): Promise<Dispatcher> => {
+    const url = new URL(config.bucket_url);
+    const proxy = findProxy(readProxies(config, environment), url);
+    const mayUseTls = url.protocol === "https:" || proxy !== undefined;
+    const secureContext = mayUseTls ? await trust.contextFor(url.host) : undefined;
+    const connect = { timeout: CONNECT_MS, ...(secureContext && { secureContext }) };
+    const waits = { headersTimeout: SILENCE_MS, bodyTimeout: SILENCE_MS };
+    const route =
+      routes.get(secureContext) ??
+      createRoute({ connect, ...waits, allowH2: false }, url.protocol, proxy).compose(sendInPieces);
+    routes.set(secureContext, route);
+    return route;
+  };
 }
 
 /** Drops the library's `content-length`: `fetch` adds its own, and undici refuses a second one. */
@@ -152,7 +168,7 @@ export function createBucketClient(deps: BucketClientDeps): () => Promise<Object
   const { config, environment, signal, clock, random } = deps;
   const { bucket_url: url, bucket_region: region } = config;
   const root = `${config.bucket_prefix}/`;
-  let route: Awaited<ReturnType<typeof openRoute>> | undefined;
+  const findRoute = openRoutes(deps);
   let isWorking = false;
 
   const retrying = async <T>(request: () => Promise<T>): Promise<T> => {
@@ -177,7 +193,7 @@ export function createBucketClient(deps: BucketClientDeps): () => Promise<Object
 
   return async () => {
     const credentials = await readBucketCredentials(config.bucket_credentials_file, environment);
-    const dispatcher = (route ??= await openRoute(deps));
+    const dispatcher = await findRoute();
     const s3 = new S3mini({
       ...credentials,
       endpoint: url,

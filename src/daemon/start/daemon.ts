@@ -132,6 +132,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const guests = createGuests({
     ...runtime,
     clock,
+    readNodeCertificates: state.readNodeCertificates,
     autoDelete,
     ...volumeMounts,
     packets,

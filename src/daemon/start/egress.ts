@@ -1,6 +1,11 @@
 /** The part of the composition root that connects the proxy with secrets, sandboxes and builds. */
 import { join } from "node:path";
-import { type EgressProxy, type RuntimeDriver, toGuestSpec } from "../../domain/index.ts";
+import {
+  type EgressProxy,
+  type ProxyPolicy,
+  type RuntimeDriver,
+  toGuestSpec,
+} from "../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { BuildEgress } from "../control/builds/build-secrets.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
@@ -14,6 +19,16 @@ export interface Egress {
   readonly egress: EgressPolicies;
   readonly buildEgress: BuildEgress;
   readonly requestLog: RequestLog;
+}
+
+/** A booting template has its network rules. Only a sandbox gets secrets and HTTP rules. */
+function findBootPolicy(
+  { records, isolateGuests }: State,
+  guestId: string,
+): ProxyPolicy | undefined {
+  const request = records.get("template", guestId)?.request;
+  if (request === undefined || request.egress !== undefined) return undefined;
+  return { guestId, secrets: [], network: toGuestSpec(request, isolateGuests).network };
 }
 
 export function createEgress(
@@ -45,7 +60,7 @@ export function createEgress(
     async findPolicy(guestId) {
       const { spec, info } = sandboxes.findRow(guestId) ?? {};
       const build = buildEgress.get(guestId);
-      if (spec === undefined && build === undefined) return undefined;
+      if (spec === undefined && build === undefined) return findBootPolicy(state, guestId);
       const stored = spec?.egress ?? build?.egress;
       const opened = stored && (await egress.open(stored, (info ?? stored).project));
       return {

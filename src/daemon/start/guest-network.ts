@@ -17,6 +17,7 @@ import {
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { cannotCreate } from "../host/create-data-folder.ts";
+import { toGuestProxies } from "../host/outgoing/proxies.ts";
 
 /** Marks a data folder in which `guest_network = "auto"` means `internet`. */
 const MARKER = "guest-network-internet";
@@ -96,7 +97,7 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
       deny,
       hosts: [],
       ...(subnet !== DEFAULT_GUEST_SUBNET && { subnet }),
-      ...(deps.config.guest_proxy !== "" && { proxy: deps.config.guest_proxy }),
+      ...toGuestProxies(deps.config, process.env),
     };
   }
 

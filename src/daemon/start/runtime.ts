@@ -18,7 +18,7 @@ import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory, usableMemory } from "../host/effects/memory.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
-import { trustPaths } from "../images/source/search-paths.ts";
+import { serverTrustPaths } from "../images/source/search-paths.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
 import { ThreadForwarder } from "../packets/thread-forwarder.ts";
 import { ThreadProxy } from "../proxy/proxy.ts";
@@ -119,7 +119,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   opened.push(async () => nodeNetwork.stop());
   await nodeNetwork.start();
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
-  const trust = { ...trustPaths(process.env, config.registry_ca_file), hostDirs: [] };
+  const trust = serverTrustPaths(process.env, config);
   const proxy = new ThreadProxy({
     clock,
     log,

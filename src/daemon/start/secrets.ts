@@ -8,8 +8,8 @@ import {
   parseRegistryMirror,
   type PolicyConfig,
 } from "../../domain/index.ts";
-import { loginPaths, trustPaths } from "../images/source/search-paths.ts";
-import { readProxies } from "../images/source/proxies.ts";
+import { loginPaths, trustPaths, type TrustConfig } from "../images/source/search-paths.ts";
+import { readProxies, toProxyVariables, type ProxyConfig } from "../host/outgoing/proxies.ts";
 import type { SourceOptions } from "../images/source/source.ts";
 import { readCertificates } from "../host/certificates.ts";
 import type { Config } from "../host/config.ts";
@@ -46,10 +46,9 @@ export async function readTokens(config: Config): Promise<AuthToken[]> {
  * @throws AppError config_invalid if `registry_ca_file` has no certificate
  */
 export async function sourceOptions(
-  config: Pick<
-    Config,
-    "registry_ca_file" | "registry_auth_file" | "registry_mirrors" | "insecure_registries"
-  > &
+  config: Pick<Config, "registry_auth_file" | "registry_mirrors" | "insecure_registries"> &
+    TrustConfig &
+    ProxyConfig &
     PolicyConfig,
   environment: Readonly<Record<string, string | undefined>> = process.env,
 ): Promise<SourceOptions> {
@@ -58,9 +57,12 @@ export async function sourceOptions(
   return {
     insecureRegistries: config.insecure_registries,
     mirrors: config.registry_mirrors.map(parseRegistryMirror),
-    logins: loginPaths(environment, authFile),
-    trust: trustPaths(environment, caFile),
-    proxies: readProxies(environment),
+    logins: {
+      ...loginPaths(environment, authFile),
+      helperVariables: toProxyVariables(config, environment),
+    },
+    trust: trustPaths(environment, config),
+    proxies: readProxies(config, environment),
     policy: imagePolicy(config),
   };
 }

@@ -196,6 +196,7 @@ export function createControl(
     guests: createGuests({
       ...runtime,
       clock: state.clock,
+      readNodeCertificates: state.readNodeCertificates,
       packets,
       announceStart: networkMembers.announceStart,
       ...volumeMounts,
@@ -325,6 +326,14 @@ export function createControl(
         }),
       queues: () => state.queues.status(),
       checkKeys: () => runtime.secretKeys.check(),
+      async checkOutgoing(url) {
+        const [{ checkAuthorities }, { checkProxies }] = await Promise.all([
+          import("./ca-check.ts"),
+          import("./proxy-check.ts"),
+        ]);
+        const authorities = await checkAuthorities(config, clock.now());
+        return [...(await checkProxies(state, process.env, url)), ...authorities];
+      },
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };

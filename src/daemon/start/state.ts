@@ -72,6 +72,7 @@ import { endScratchVms, listExtents } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
+import { followCertificates } from "../host/certificates.ts";
 import { isolatesGuests, markNewDataFolder } from "./guest-network.ts";
 import { migrate } from "./migrations/migrate.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
@@ -395,6 +396,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
     catchUp: createCatchUp(cluster, clock),
     isolateGuests: isolatesGuests(config),
+    readNodeCertificates: followCertificates(config.ca_file),
   };
   const jobRpc = createJobRpc(node);
   const reclaimable: ReclaimableSource = {

@@ -3,6 +3,7 @@
  * checks certificates, and keeps nothing of a response but its status and `Retry-After`.
  */
 import type { SecureContext } from "node:tls";
+import type { Dispatcher } from "undici";
 import {
   WEBHOOK_LIMITS,
   errorText,
@@ -12,18 +13,21 @@ import {
   type ProjectReach,
 } from "../../domain/index.ts";
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
+import { findProxy, readProxies, type ProxyConfig } from "../host/outgoing/proxies.ts";
+import {
+  AUTHORITY_ADVICE,
+  CERTIFICATE_ERRORS,
+  NO_TLS_ERRORS,
+  errorCode,
+} from "../host/outgoing/tls-failures.ts";
 import { guardServer } from "../images/source/address-guard.ts";
-import { CERTIFICATE_ERRORS, NO_TLS_ERRORS, errorCode } from "../images/source/http.ts";
 import { createRoute } from "../images/source/proxy-route.ts";
-import { trustPaths } from "../images/source/search-paths.ts";
-import { readProxies } from "../images/source/proxies.ts";
+import { serverTrustPaths, type TrustConfig } from "../images/source/search-paths.ts";
 import { parseRetryAfter } from "../images/source/retry.ts";
 import { TrustStore } from "../images/source/trust.ts";
 
 const { responseMs } = WEBHOOK_LIMITS;
 const ERROR_CHARACTERS = 200;
-
-type Route = ReturnType<typeof createRoute>;
 
 export interface WebhookClient {
   /** Never rejects. @param reach limits the receiver's address */
@@ -32,8 +36,7 @@ export interface WebhookClient {
 }
 
 export interface WebhookClientDeps {
-  /** Blank for none. */
-  readonly caFile: string;
+  readonly config: ProxyConfig & TrustConfig;
   readonly environment: Readonly<Record<string, string | undefined>>;
   readonly version: string;
   readonly clock: Clock;
@@ -45,36 +48,36 @@ function describeFailure(error: unknown): PostResult {
   const code = errorCode(error);
   if (NO_TLS_ERRORS.test(code)) return { error: "the receiver does not use TLS: try http://" };
   if (CERTIFICATE_ERRORS.test(code)) {
-    const advice = "its CA must be known to the system, or be in registry_ca_file";
-    return { error: `the receiver's certificate is not trusted (${code}): ${advice}` };
+    return { error: `the receiver's certificate is not trusted (${code}): ${AUTHORITY_ADVICE}` };
   }
   return { error: `the request failed: ${errorText(error)}`.slice(0, ERROR_CHARACTERS) };
 }
 
 export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
-  const { caFile, environment, version, clock, log } = deps;
-  // The folders of single registries hold client certificates, which are not meant for receivers.
-  const trust = new TrustStore({ ...trustPaths(environment, caFile), hostDirs: [] }, log);
-  /** By the addresses that a connection may have, because connections are reused. */
-  const pools = new Map<string, Map<SecureContext | undefined, Route>>();
+  const { config, environment, version, clock, log } = deps;
+  const trust = new TrustStore(serverTrustPaths(environment, config), log);
+  /** By the way and the addresses that a connection may have, because connections are reused. */
+  const pools = new Map<string, Map<SecureContext | undefined, Dispatcher>>();
 
   const agentFor = async (url: URL, reach: ProjectReach | undefined) => {
     const { protocol, host } = url;
-    const proxies = readProxies(environment);
-    const lookup = await guardServer(reach, url, proxies !== undefined);
-    const poolKey =
-      lookup === undefined ? "" : JSON.stringify([reach?.name, reach?.private_addresses]);
-    const routes = pools.get(poolKey) ?? new Map<SecureContext | undefined, Route>();
+    const proxy = findProxy(readProxies(config, environment), url);
+    const lookup = await guardServer(reach, url, proxy !== undefined);
+    const limits = lookup && [reach?.name, reach?.private_addresses];
+    const poolKey = JSON.stringify([protocol, proxy?.setting, limits]);
+    const routes = pools.get(poolKey) ?? new Map<SecureContext | undefined, Dispatcher>();
     pools.set(poolKey, routes);
-    const secureContext = protocol === "https:" ? await trust.contextFor(host) : undefined;
+    const mayUseTls = protocol === "https:" || proxy !== undefined;
+    const secureContext = mayUseTls ? await trust.contextFor(host) : undefined;
     const connect = {
       timeout: responseMs,
       ...(secureContext && { secureContext }),
       ...(lookup && { lookup }),
     };
-    const route = routes.get(secureContext) ?? createRoute({ connect, allowH2: false }, proxies);
+    const route =
+      routes.get(secureContext) ?? createRoute({ connect, allowH2: false }, protocol, proxy);
     routes.set(secureContext, route);
-    return route(protocol);
+    return route;
   };
   const send = async (
     { url, headers, body }: Post,
@@ -116,8 +119,7 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
       }),
     async close() {
       const routes = [...pools.values()].flatMap((pool) => [...pool.values()]);
-      const agents = routes.flatMap((route) => [route("http:"), route("https:")]);
-      await Promise.allSettled([...new Set(agents)].map((agent) => agent.destroy()));
+      await Promise.allSettled(routes.map((route) => route.destroy()));
     },
   };
 }

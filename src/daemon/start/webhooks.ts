@@ -44,8 +44,7 @@ export async function openWebhooks(
       try {
         // Loaded at the first event, because the HTTP client would slow every start.
         const { createWebhookClient } = await import("./webhook-client.ts");
-        const caFile = config.registry_ca_file;
-        client ??= createWebhookClient({ caFile, environment: process.env, version, clock, log });
+        client ??= createWebhookClient({ config, environment: process.env, version, clock, log });
         return await client.post(request, findReach(records, request));
       } catch (error) {
         return { error: errorText(error) };

@@ -31,7 +31,7 @@ export interface ProxyPolicy extends EgressRules {
 }
 
 export interface ProxyClients {
-  /** Undefined if no sandbox or build has that id. */
+  /** Undefined if no sandbox, build or template has that id. */
   findPolicy(guestId: string): Promise<ProxyPolicy | undefined>;
   onRequest(guestId: string, request: LoggedRequest): void;
 }

@@ -195,9 +195,12 @@ export interface GuestFolders {
   ): Promise<void>;
 }
 
-/** A certificate authority that a guest's programs must trust. */
+/** The certificate authorities that a guest's programs must trust. */
 export interface GuestTrust {
-  readonly certificate: string;
+  /** That of the guest's project. */
+  readonly certificate?: string;
+  /** Those of the node's `ca_file`. */
+  readonly nodeCertificates?: readonly string[];
   /** Files that the image's own variables name, whose authorities stay trusted. */
   readonly bundleFiles: readonly string[];
   readonly extraFiles: readonly string[];

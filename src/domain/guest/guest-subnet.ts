@@ -4,6 +4,7 @@
  */
 import { z } from "zod";
 import { NETWORK_POOL, OUTGOING_SUBNET, subnetsOverlap } from "./private-network.ts";
+import { FALLBACK_ADDRESS } from "./proxied-names.ts";
 
 export const DEFAULT_GUEST_SUBNET = OUTGOING_SUBNET;
 /** The name of a node's range among its versions, and of the range that a replica demands. */
@@ -25,6 +26,10 @@ export const guestSubnetSchema = z
   .refine(
     (text) => !subnetsOverlap(NETWORK_POOL, text),
     `must not lie in ${NETWORK_POOL}, from which private networks get their subnets`,
+  )
+  .refine(
+    (text) => !subnetsOverlap(`${FALLBACK_ADDRESS}/32`, text),
+    `must not contain ${FALLBACK_ADDRESS}, which stands for the names that a proxy resolves`,
   );
 
 export const toSubnetAddress = (

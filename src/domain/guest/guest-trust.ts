@@ -1,7 +1,8 @@
 /**
- * The files and variables by which a guest's programs trust their project's certificate authority.
+ * The files and variables by which a guest's programs trust the authorities of their project and node.
  */
 import { type StoredEgress, toSecretVariable } from "./egress.ts";
+import type { GuestTrust } from "./guest-access.ts";
 
 /** In the guest's memory, so that a build leaves nothing, and a read-only root is no obstacle. */
 export const TRUST_DIR = "/dev/.trust";
@@ -15,11 +16,15 @@ const BUNDLE_VARIABLES = [
 /** Each adds to its program's authorities. */
 const EXTRA_VARIABLES = ["NODE_EXTRA_CA_CERTS", "DENO_CERT"];
 
+const APT_VARIABLE = `APT_CONFIG=${TRUST_DIR}/apt.conf`;
+const FILE_VARIABLES = [
+  ...BUNDLE_VARIABLES.map((name) => `${name}=${TRUST_DIR}/bundle.pem`),
+  ...EXTRA_VARIABLES.map((name) => `${name}=${TRUST_DIR}/extra.pem`),
+];
+export const TRUST_VARIABLES = [APT_VARIABLE, ...FILE_VARIABLES];
+
 /** @param env `KEY=VALUE` of the image and the request */
-export function toGuestEgress(
-  { certificate, secrets, ports }: StoredEgress,
-  env: readonly string[],
-) {
+function findTrustPaths(env: readonly string[]): GuestTrust {
   const readValues = (names: readonly string[]) => [
     ...new Set(
       names.flatMap(
@@ -27,25 +32,45 @@ export function toGuestEgress(
       ),
     ),
   ];
+  return {
+    bundleFiles: readValues(BUNDLE_VARIABLES),
+    extraFiles: readValues(EXTRA_VARIABLES),
+    javaHomes: readValues(["JAVA_HOME"]),
+    programFolders: readValues(["PATH"]).flatMap((path) => path.split(":")),
+  };
+}
+
+interface TrustingGuest {
+  readonly env: readonly string[];
+  readonly trust?: GuestTrust;
+}
+
+/** @param env `KEY=VALUE` of the image and the request */
+export function toGuestEgress(
+  { certificate, secrets, ports }: StoredEgress,
+  env: readonly string[],
+): TrustingGuest & { readonly redirectedPorts: readonly number[] } {
   if (certificate === undefined) return { env, redirectedPorts: ports };
   return {
     env: [
-      `APT_CONFIG=${TRUST_DIR}/apt.conf`,
+      APT_VARIABLE,
       ...env,
-      ...BUNDLE_VARIABLES.map((name) => `${name}=${TRUST_DIR}/bundle.pem`),
-      ...EXTRA_VARIABLES.map((name) => `${name}=${TRUST_DIR}/extra.pem`),
+      ...FILE_VARIABLES,
       ...secrets.map((one) => `${toSecretVariable(one)}=${one.placeholder}`),
     ],
     redirectedPorts: ports,
-    trust: {
-      certificate,
-      bundleFiles: readValues(BUNDLE_VARIABLES),
-      extraFiles: readValues(EXTRA_VARIABLES),
-      javaHomes: readValues(["JAVA_HOME"]),
-      programFolders: readValues(["PATH"]).flatMap((path) => path.split(":")),
-    },
+    trust: { certificate, ...findTrustPaths(env) },
   };
 }
+
+/** Adds no variables: commands get them once the files exist, and the guest's own values win. */
+export const withNodeCertificates = <Guest extends TrustingGuest>(
+  guest: Guest,
+  nodeCertificates: readonly string[],
+): Guest =>
+  nodeCertificates.length === 0
+    ? guest
+    : { ...guest, trust: { ...(guest.trust ?? findTrustPaths(guest.env)), nodeCertificates } };
 
 /**
  * For a step of a build, which must leave Java's own stores as they are. Java prints a line about

@@ -19,6 +19,10 @@ export interface NodeNetwork {
   readonly subnet?: string;
   /** URL of the upstream proxy for TCP connections to public addresses. */
   readonly proxy?: string;
+  /** Hosts that are reached without that proxy, as `bypassesProxy` reads them. */
+  readonly proxyExceptions?: readonly string[];
+  /** All proxies of the node. A guest could pass its HTTP rules by using one itself. */
+  readonly knownProxies?: readonly { readonly host: string; readonly port: number }[];
 }
 
 /** Gives the node's network, whose addresses change while the daemon runs. */

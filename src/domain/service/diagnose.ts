@@ -1,6 +1,7 @@
 /** Runs the checks of `doctor` on a daemon's own services, for the API and the page. */
 import type { CallContext } from "../access/call-context.ts";
-import { isAppError } from "../base/errors.ts";
+import { reaches } from "../access/roles.ts";
+import { AppError, isAppError } from "../base/errors.ts";
 import { bucketFindings } from "../maintenance/bucket-findings.ts";
 import type { Finding } from "../maintenance/finding.ts";
 import {
@@ -19,13 +20,19 @@ import type { Services } from "./services.ts";
 
 /**
  * A read that fails is the last finding.
- * @throws AppError forbidden with the services of a project
+ * @param url a server that the node should try to reach
+ * @throws AppError forbidden with the services of a project, and for a URL without the role admin
  */
 export async function diagnose(
   services: Services,
   context: CallContext,
   now: number,
+  url?: string,
 ): Promise<Finding[]> {
+  if (url !== undefined && !reaches(context.caller?.role, "admin")) {
+    const meta = { role_needed: "admin" };
+    throw new AppError("forbidden", "naming a server needs the role admin", { meta });
+  }
   const findings: Finding[] = [];
   try {
     const self = services.nodes.get("self");
@@ -35,6 +42,7 @@ export async function diagnose(
     const nodes = services.nodes.list();
     findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
     findings.push(...secretKeyFindings((await services.status.checkKeys?.()) ?? []));
+    findings.push(...((await services.status.checkOutgoing?.(url)) ?? []));
     findings.push(jobFinding(services.jobs.list().items, now));
     findings.push(...workFindings(services.status.queues?.() ?? []));
     findings.push(keptFinding(services.snapshots.list({ status: "FAILED", limit: 100 }).items));

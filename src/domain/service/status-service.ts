@@ -1,4 +1,5 @@
 /** The summary of the node and its cluster. */
+import type { Finding } from "../maintenance/finding.ts";
 import type { SecretKeyStatus } from "../maintenance/secret-key-findings.ts";
 import type { Overview } from "../records/responses.ts";
 import type { WorkQueueStatus } from "../maintenance/work-findings.ts";
@@ -9,6 +10,8 @@ export interface StatusService {
   readonly queues?: () => readonly WorkQueueStatus[];
   /** Checks the keys that encrypt the cluster's secrets. */
   readonly checkKeys?: () => Promise<readonly SecretKeyStatus[]>;
+  /** Checks the node's proxies and its own authorities, and the way to the server of that URL. */
+  readonly checkOutgoing?: (url?: string) => Promise<readonly Finding[]>;
   /**
    * Resolves when the overview, the cluster's view and the totals of compat include all changes.
    * With thousands of templates, their totals follow a change of a node over many turns. The wait

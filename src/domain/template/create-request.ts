@@ -31,6 +31,7 @@ const KEY = {
   ivshmem: "cube.master.enable_ivshmem",
   exposedPorts: "com.exposed_ports",
   envdVersion: "cube.master.components.envd.version",
+  withCubeCa: "templatecenter.with_cube_ca",
 } as const;
 export const ANNOTATIONS = KEY;
 
@@ -51,6 +52,10 @@ export const isLegacyRequest = (request: SandboxRequest | undefined): boolean =>
   const container = request?.containers?.find((found) => found !== null);
   return container !== undefined && container.security_context?.["user"] === undefined;
 };
+
+/** Reports whether the template was made with `with_cube_ca: false`. */
+export const declinesNodeCa = (request: SandboxRequest): boolean =>
+  request.annotations?.[KEY.withCubeCa] === "false";
 
 export const sortedEnv = (env: readonly string[]): { key: string; value: string }[] =>
   env
@@ -77,6 +82,7 @@ function buildAnnotations(input: CreateRequestInput): Record<string, string> {
     [KEY.systemDiskSize]: String(sizeInGib(parseSizeBytes(request.writable_layer_size) ?? 0)),
     ...(ports.length > 0 ? { [KEY.exposedPorts]: ports.join(":") } : {}),
     ...(request.enable_ivshmem === true ? { [KEY.ivshmem]: "true" } : {}),
+    ...(request.with_cube_ca === false ? { [KEY.withCubeCa]: "false" } : {}),
     ...(request.container_overrides?.annotations ?? {}),
   };
 }

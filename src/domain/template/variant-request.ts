@@ -8,7 +8,7 @@ import {
   createFromImageSchema,
 } from "../records/request-schema.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
-import { ANNOTATIONS, sortedEnv } from "./create-request.ts";
+import { ANNOTATIONS, declinesNodeCa, sortedEnv } from "./create-request.ts";
 
 const GENERATED: readonly string[] = [
   ANNOTATIONS.templateId,
@@ -40,11 +40,11 @@ export function toVariantRequest(
   image: ImageConfig,
 ): CreateFromImageRequest {
   const { annotations = {}, containers = [] } = template.request;
-
+  const hasCa = artifact.cube_egress_ca_fingerprint !== "";
   return createFromImageSchema.parse({
     source_image_ref: template.variant_source ?? artifact.source_image_ref,
     writable_layer_size: artifact.writable_layer_size,
-    with_cube_ca: artifact.cube_egress_ca_fingerprint !== "",
+    ...((hasCa || declinesNodeCa(template.request)) && { with_cube_ca: hasCa }),
     ...pickFields(template.request, ["instance_type", "network_type", "cube_network_config"]),
     ...pickFields(template, ["distribution_scope", "on_demand", "copies", "labels"]),
     container_overrides: {

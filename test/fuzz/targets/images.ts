@@ -3,7 +3,7 @@ import { createPrivateKey, createPublicKey } from "node:crypto";
 import { rootCertificates } from "node:tls";
 import { readCertificates } from "../../../src/daemon/host/certificates.ts";
 import { readPublicKeys } from "../../../src/daemon/host/public-keys.ts";
-import { bundleContains, parseCa } from "../../../src/daemon/images/layers/ca.ts";
+import { bundleContains, parseCas } from "../../../src/daemon/images/layers/ca.ts";
 import { openArchive, type ArchiveFiles } from "../../../src/formats/oci/archive.ts";
 import { readDockerArchive } from "../../../src/daemon/images/source/docker-archive.ts";
 import {
@@ -129,11 +129,11 @@ export const manifests: Target = () => ({
 });
 
 export const certificates: Target = () => {
-  const { der, pem } = parseCa(Buffer.from(rootCertificates[0]!));
+  const { der, pem } = parseCas(Buffer.from(rootCertificates[0]!))[0]!;
   return {
     "egress CA": {
       samples: [pem],
-      read: ({ bytes }) => parseCa(bytes),
+      read: ({ bytes }) => parseCas(bytes),
       refuses: codes("ca_invalid"),
     },
     "image's CAs": {

@@ -31,7 +31,7 @@ static uint8_t *next_frame(size_t *bytes) {
 
 int main(void) {
   const char *const lines[][2] = {
-    {"rules", "node"}, {"end", ""}, {"rules", "guest"}, {"domain", "*.test 0"},
+    {"rules", "node"}, {"redirect", "0"}, {"end", ""}, {"rules", "guest"}, {"domain", "*.test 0"},
     {"net", "00000000000000000000ffffc6336400 121 0 0"}, {"otherwise", "1 0"}, {"end", ""},
   };
   for (size_t at = 0; at < sizeof lines / sizeof *lines; at++)
@@ -46,7 +46,7 @@ int main(void) {
     from_guest(question, question_bytes, answer, &answer_bytes);
     to_guest(frame, bytes, answer, &answer_bytes);
     from_guest(frame, bytes, answer, &answer_bytes);
-    while (next_syn(&answer_bytes));
+    while (next_syn(&answer_bytes) || next_fallback(&answer_bytes));
     putchar(read_packet(&one, frame, bytes)), fflush(stdout);
     alarm(0), free(frame);
   }

@@ -49,6 +49,7 @@ function compile(): string {
     own,
     "packets.c",
     "names.c",
+    "name-fallback.c",
     "name-streams.c",
     "refusal.c",
     "redirects.c",

@@ -13,7 +13,12 @@ import {
   formatGuestRules,
   formatNodeRules,
 } from "../../../src/daemon/runtime/network/filter-rules.ts";
-import { parseNetwork, type GuestNetwork, type NodeNetwork } from "../../../src/domain/index.ts";
+import {
+  FALLBACK_ADDRESS,
+  parseNetwork,
+  type GuestNetwork,
+  type NodeNetwork,
+} from "../../../src/domain/index.ts";
 import { waitFor } from "../../support/daemon.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-filter-"));
@@ -339,6 +344,77 @@ describe("a long answer of the name server", () => {
     sent!.copy(first, 42, 42, 44);
     const [heard] = await passed(host!, guest!, [first]);
     expect(heard!.toString("hex", 42, 46)).toBe("12348380");
+  });
+});
+
+describe("behind the node's proxy", () => {
+  const NODE = { mode: "internet", proxy: "http://proxy:3128" } as const;
+  const FALLBACK = Buffer.from(parseNetwork(FALLBACK_ADDRESS)!.address.slice(12));
+  const message = (name: string, flags: number, type = 1) => {
+    const labels = name.split(".").flatMap((one) => [one.length, ...Buffer.from(one)]);
+    const head = [0x12, 0x34, flags >> 8, flags & 255, 0, 1, 0, 0, 0, 0, 0, 0];
+    return Buffer.of(...head, ...labels, 0, 0, type, 0, 1);
+  };
+  const ask = (name: string, type?: number, server = "10.0.2.3") =>
+    packet(server, { protocol: UDP, ports: [4_000, 53], load: message(name, 0x100, type) });
+  const answer = (load: Buffer) =>
+    packet("10.0.2.15", { from: "10.0.2.3", protocol: UDP, ports: [53, 4_000], load });
+
+  test.each([
+    ["no such name", 0x8183],
+    ["a failure", 0x8182],
+    ["a referral", 0x8100],
+  ])("%s becomes the fallback address, and no record for IPv6", async (_name, flags) => {
+    const { guest, host } = await startFilter(undefined, nodeRules(NODE));
+    for (const type of [1, 28]) {
+      await passed(guest!, host!, [ask("a.test", type)]);
+      host!.write(framed(answer(message("a.test", flags, type))));
+      const [bytes] = (await once(guest!, "data")) as [Buffer];
+      expect(bytes.toString("hex", 4 + 42, 4 + 50)).toBe(`123481800001000${Number(type === 1)}`);
+      expect(bytes.subarray(-4).equals(FALLBACK)).toBe(type === 1);
+    }
+  });
+
+  test.each(["10.0.2.3", "fec0::3"])("a question to a silent %s gets it too", async (server) => {
+    const { guest, host } = await startFilter(undefined, nodeRules(NODE));
+    await passed(guest!, host!, [ask("a.test", 1, server)]);
+    expect(((await once(guest!, "data")) as [Buffer])[0].subarray(-4)).toEqual(FALLBACK);
+  });
+
+  test.each([
+    ["a success", NODE, "a.test", 0x8180, 1],
+    ["a local name", NODE, "db.internal", 0x8183, 1],
+    ["a name without a domain", NODE, "db", 0x8183, 1],
+    ["another type", NODE, "a.test", 0x8183, 15],
+    ["a node without a proxy", {}, "a.test", 0x8183, 1],
+  ])("the server's answer passes for %s", async (_what, node, name, flags, type) => {
+    const { guest, host } = await startFilter(undefined, nodeRules(node));
+    await passed(guest!, host!, [ask(name, type)]);
+    const sent = answer(message(name, flags, type));
+    expect(await passed(host!, guest!, [sent])).toEqual([sent]);
+  });
+
+  /** Lists the destination ports of the packets that pass. */
+  async function listPorts(commands: string, packets: Buffer[]) {
+    const { guest, host } = await startFilter();
+    await (await control()).daemon.send(`${commands}proxy 7 ${"t".repeat(32)}\n`);
+    return (await passed(guest!, host!, packets)).map((one) => one.readUInt16BE(36));
+  }
+
+  test("only TCP reaches the fallback address, at the daemon, and only of guests with DNS", async () => {
+    const packets = [TCP, UDP].map((protocol) => packet(FALLBACK_ADDRESS, { protocol }));
+    const listWith = (...allowOut: string[]) =>
+      listPorts(nodeRules(NODE) + formatGuestRules({ allowOut, denyOut: [ALL] }), packets);
+    expect(await listWith("a.test")).toEqual([7]);
+    expect(await listWith()).toEqual([]);
+    expect(await listPorts(nodeRules({ mode: "internet" }), packets)).toEqual([]);
+  });
+
+  test("the port of any proxy leads to the daemon for guests with HTTP rules", async () => {
+    const node = nodeRules({ knownProxies: [{ host: "proxy", port: 3_128 }] });
+    const packets = [packet("10.1.2.3", { ports: [4_000, 3_128] })];
+    expect(await listPorts(node, packets)).toEqual([3_128]);
+    expect(await listPorts(node + formatGuestRules(undefined, [443]), packets)).toEqual([7]);
   });
 });
 

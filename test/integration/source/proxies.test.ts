@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { Platform } from "../../../src/domain/index.ts";
-import { readProxies } from "../../../src/daemon/images/source/proxies.ts";
+import { readProxies } from "../../../src/daemon/host/outgoing/proxies.ts";
 import { createImageSource } from "../../../src/daemon/images/source/source.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../../support/fake-registry.ts";
 import { fakeClock, recordingLog, steadyRandom } from "../../support/source-ports.ts";
@@ -52,7 +52,7 @@ afterEach(async () => {
 const proxyUrl = () => `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
 
 async function resolve(reference: string, environment: Record<string, string>) {
-  const options = { proxies: readProxies(environment) };
+  const options = { proxies: readProxies({ proxy: "", no_proxy: [] }, environment) };
   const ports = { clock: fakeClock(), random: steadyRandom, log: recordingLog() };
   const image = await createImageSource({ ...ports, options }).resolve(reference, {
     platform,

@@ -8,6 +8,7 @@ import { putImage, startFakeRegistry } from "../../support/fake-registry.ts";
 import type { FakeRegistry } from "../../support/fake-registry.ts";
 import { Pulls } from "../../support/pulls.ts";
 
+const NO_FILES = { ca_file: "", registry_ca_file: "" };
 const NOWHERE = { systemFiles: [], hostDirs: [] };
 const { cert, key } = makePair("registry");
 let registry: FakeRegistry;
@@ -52,7 +53,7 @@ test.each([
 
 test("the system's and docker's paths are used, also for the client's own certificate", async () => {
   const file = await pulls.file("bundle.crt", cert);
-  const system = trustPaths({ SSL_CERT_FILE: file, HOME: pulls.dir }, "");
+  const system = trustPaths({ SSL_CERT_FILE: file, HOME: pulls.dir }, NO_FILES);
   expect(await pulls.pull(reference(), { trust: system })).toBe(digest);
 
   const client = makePair("client");
@@ -60,7 +61,7 @@ test("the system's and docker's paths are used, also for the client's own certif
   putImage(strict, [Buffer.from("layer")]);
   const folder = `.config/containers/certs.d/${strict.host}`;
   await pulls.file(`${folder}/ca.crt`, cert);
-  const trust = trustPaths({ HOME: pulls.dir }, "");
+  const trust = trustPaths({ HOME: pulls.dir }, NO_FILES);
   const image = `https://${strict.host}/a/b`;
   await expect(pulls.pull(image, { trust })).rejects.toMatchObject({
     code: "registry_unavailable",

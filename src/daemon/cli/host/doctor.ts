@@ -2,7 +2,7 @@
  * `doctor`: checks through the daemon whether this host and its cluster are healthy, and says how
  * to fix what is not.
  */
-import type { Command } from "commander";
+import { InvalidArgumentError, type Command } from "commander";
 import { AppError, daemonFailure, isAppError } from "../../../domain/core.ts";
 import type { Finding } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
@@ -10,12 +10,22 @@ import { json, table } from "../kit/table.ts";
 
 const OLDEST_NODE = [20, 19] as const;
 
+function parseUrl(text: string): string {
+  if (/^https?:\/\//i.test(text) && URL.canParse(text)) return new URL(text).origin;
+  throw new InvalidArgumentError("It must be a URL such as https://registry.example.com");
+}
+
 export function registerDoctor(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("doctor"))
     .description("check this host and its cluster; exit code 1 if a check fails")
-    .action(async (flags: { json?: boolean }, command: Command) => {
-      const findings = await collectFindings(context, command);
+    .option(
+      "--url <url>",
+      "also check that the node reaches this server, through its proxy",
+      parseUrl,
+    )
+    .action(async (flags: { json?: boolean; url?: string }, command: Command) => {
+      const findings = await collectFindings(context, command, flags.url);
       io.out(flags.json === true ? json({ items: findings }) : findingsText(findings));
       const failed = findings.filter(({ result }) => result === "fail").length;
       if (failed > 0)
@@ -24,11 +34,19 @@ export function registerDoctor(program: Command, context: CliContext): void {
 }
 
 /** Gets the findings from the daemon. A daemon that does not respond is a finding. */
-export async function collectFindings(context: CliContext, command: Command): Promise<Finding[]> {
+export async function collectFindings(
+  context: CliContext,
+  command: Command,
+  url?: string,
+): Promise<Finding[]> {
   const findings = [runtimeFinding()];
   try {
     await context.withClient(command, async (client) => {
-      findings.push(...(await client.call("GET /v1/doctor")).items);
+      const { items } = await client.call("GET /v1/doctor", { query: { url } });
+      findings.push(...items);
+      if (url === undefined || items.some(({ check }) => check === "proxy")) return;
+      const detail = `${url} was not tried: the daemon is of an earlier release`;
+      findings.push({ check: "proxy", result: "fail", detail, fix: "upgrade the daemon" });
     });
   } catch (error) {
     if (!isAppError(error)) throw error;

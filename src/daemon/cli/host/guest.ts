@@ -61,6 +61,7 @@ export function registerGuest(program: Command, io: CliIo): void {
     .addOption(
       platformOption("of the guests (default: this host's); others go to DIR-ARCHITECTURE"),
     )
+    .option("--config <file>", "the daemon's configuration, for its proxy and ca_file")
     .option("--refresh", "build them again, for example with a newer kernel")
     .option("--json", "print JSON")
     .action(async (options: InstallFlags, command: Command) => {
@@ -82,6 +83,8 @@ export function registerGuest(program: Command, io: CliIo): void {
         signal: io.interrupted,
         refresh,
         ...own,
+        readAccess: async () =>
+          (await import("./apt-settings.ts")).readAptAccess(command, io, talk(io)),
         busybox: options.busybox,
         architecture: options.platform,
       };

@@ -1,4 +1,4 @@
-/** Gives a step of a build its secrets, only while it runs, and the build's HTTP rules. */
+/** Gives a step of a build its secrets while it runs, the build's HTTP rules, and the node's CAs. */
 import {
   type GuestSpec,
   type RuntimeDriver,
@@ -7,7 +7,9 @@ import {
   toGuestEgress,
   toSecretVariable,
   withJavaTrustStore,
+  withNodeCertificates,
 } from "../../../domain/index.ts";
+import { type NodeTrustDeps, listNodeCertificates } from "../deps/node-guest.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import type { BuildOwner } from "./build-disks.ts";
 
@@ -17,7 +19,7 @@ export type BuildEgress = Map<
   Pick<GuestSpec, "network"> & { readonly egress: StoredEgress | undefined }
 >;
 
-export interface BuildSecretDeps {
+export interface BuildSecretDeps extends NodeTrustDeps {
   readonly driver: RuntimeDriver;
   readonly guest: GuestSpec;
   readonly owner: BuildOwner;
@@ -47,7 +49,7 @@ export class BuildSecrets {
     run: (env: readonly string[]) => Promise<void>,
   ): Promise<void> {
     const { driver, guest, owner, egress, buildEgress, stepRules } = this.#deps;
-    if (secrets.length === 0 && stepRules === undefined) return run(env);
+    if (secrets.length === 0 && stepRules === undefined) return run(await this.#trust({ env }));
     const id = this.#guestId;
     this.#earlier = await egress.plan(this.#earlier, { secrets: [...secrets] }, owner);
     const variables = secrets.map(toSecretVariable);
@@ -55,17 +57,22 @@ export class BuildSecrets {
       ...this.#earlier,
       secrets: this.#earlier.secrets.filter((one) => variables.includes(toSecretVariable(one))),
     };
-    const prepared = toGuestEgress(own, env);
     const apply = async (stored: StoredEgress | undefined) => {
       buildEgress.set(id, { egress: stored, network: guest.network });
       await driver.setNetwork(id, { ...guest, redirectedPorts: stored?.ports });
       await egress.refresh(id);
     };
     await apply(own);
-    if (prepared.trust)
-      await (await driver.guest(id)).installTrust(prepared.trust, { onDisk: false });
     // After a failure, the guest ends.
-    await run(prepared.trust ? withJavaTrustStore(prepared.env) : prepared.env);
+    await run(await this.#trust(toGuestEgress(own, env)));
     await apply(stepRules);
+  }
+
+  /** Installs the certificates that a step needs. @returns the step's environment */
+  async #trust(step: Pick<GuestSpec, "env" | "trust">): Promise<readonly string[]> {
+    const { env, trust } = withNodeCertificates(step, listNodeCertificates(this.#deps));
+    if (trust === undefined) return env;
+    await (await this.#deps.driver.guest(this.#guestId)).installTrust(trust, { onDisk: false });
+    return withJavaTrustStore(env);
   }
 }

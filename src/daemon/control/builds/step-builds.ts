@@ -65,7 +65,7 @@ export interface StepBuildDeps
   extends
     ChangesDeps,
     Pick<DerivedPackageDeps, "listPackages">,
-    Pick<StageDeps, "egress" | "buildEgress"> {
+    Pick<StageDeps, "egress" | "buildEgress" | "readNodeCertificates"> {
   readonly cache: StepCache;
   readonly secretKeys: Pick<SecretKeys, "decrypt">;
   readonly archives: Archives;

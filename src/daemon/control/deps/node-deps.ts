@@ -55,6 +55,8 @@ export interface AllNodeDeps {
 
   /** True if no guest gets a network, whatever its request says. */
   readonly isolateGuests: boolean;
+  /** Returns the present certificates of `ca_file`. Absent where guests get none. */
+  readonly readNodeCertificates?: () => readonly string[];
 }
 
 export type NodeDeps<Name extends keyof AllNodeDeps> = Pick<AllNodeDeps, Name>;

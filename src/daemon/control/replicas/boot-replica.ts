@@ -1,7 +1,6 @@
 import {
   errorText,
   tcpPorts,
-  toGuestSpec,
   isAppError,
   networkWarning,
   startsFromBase,
@@ -10,11 +9,12 @@ import {
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import { toNodeGuest } from "../deps/node-guest.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { snapshotBytes, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 
-export interface BootDeps extends NodeDeps<"isolateGuests"> {
+export interface BootDeps extends NodeDeps<"isolateGuests" | "readNodeCertificates"> {
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
   readonly jobLog: Pick<JobLog, "append">;
@@ -28,12 +28,13 @@ const BASE_MIB = 256;
  * disk space for the snapshot.
  */
 export async function bootReplica(
-  { driver, space, jobLog, isolateGuests }: BootDeps,
+  deps: BootDeps,
   { template_id: templateId, job_id: job = templateId, request, on_demand }: TemplateRecord,
   at: { readonly rootfsPath: string; readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {
+  const { driver, space, jobLog, isolateGuests } = deps;
   const { signal, ...where } = at;
-  const guest = toGuestSpec(request, isolateGuests);
+  const guest = toNodeGuest(deps, request);
   const warning = networkWarning(request.cube_network_config, driver, isolateGuests);
   if (warning !== "") jobLog.append(job, "warn", warning);
   const usesBase = driver.capabilities.baseSnapshot && startsFromBase({ on_demand, request });

@@ -19,6 +19,7 @@ export interface ReplicaDeps extends NodeDeps<
   | "store"
   | "folders"
   | "isolateGuests"
+  | "readNodeCertificates"
 > {
   /** Fetches artifacts from other nodes into the store. */
   readonly swarm: Pick<Swarm, "fetch">;

@@ -13,7 +13,9 @@ import type { SandboxDeps } from "./sandbox.ts";
 import { StartSlots } from "./start-slots.ts";
 
 export interface SandboxesDeps
-  extends SandboxDeps, NodeDeps<"nodeId" | "tracer" | "queues" | "isolateGuests"> {
+  extends
+    SandboxDeps,
+    NodeDeps<"nodeId" | "tracer" | "queues" | "isolateGuests" | "readNodeCertificates"> {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;
   readonly space: Pick<Space, "reserve">;

@@ -25,11 +25,13 @@ import {
   timestampNow,
   toErrorCode,
   toGuestSpec,
+  withNodeCertificates,
   toMainCommand,
   unsupportedError,
   withEnvironment,
   withoutUndefined,
 } from "../../../domain/index.ts";
+import { type NodeTrustDeps, listNodeCertificates } from "../deps/node-guest.ts";
 import type { AutoDelete } from "./auto-delete.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { HeldTokens, TokenRecipient } from "./sandbox-tokens.ts";
@@ -131,7 +133,8 @@ export function createGuests({
   announceStart,
   starts,
   temporary,
-}: {
+  readNodeCertificates,
+}: NodeTrustDeps & {
   readonly temporary: TemporaryGuests;
   readonly starts: StartHooks;
   /** Absent where there are no private networks. */
@@ -149,12 +152,21 @@ export function createGuests({
   /** Absent where no client can attach. */
   readonly autoDelete?: Pick<AutoDelete, "attach">;
 }): SandboxGuests {
+  /** The guest may be older than the node's certificates, or come from another node. */
+  const renewTrust = async (guest: GuestAccess, spec: SandboxRequest): Promise<void> => {
+    const certificates = listNodeCertificates({ driver, readNodeCertificates }, spec);
+    if (certificates.length === 0) return;
+    const { trust } = withNodeCertificates(getGuestSpec(spec), certificates);
+    // A guest that cannot take them must still run commands, and the next one tries again.
+    if (trust) await guest.installTrust(trust, { onDisk: true }).catch(() => undefined);
+  };
   const access = async (idOrName: string, options?: AccessOptions): Promise<GuestAccess> => {
     const sandboxId = sandboxes.resolveId(idOrName);
     await sandboxes.wake(sandboxId, options);
-    sandboxes.running(sandboxId);
+    const { spec } = sandboxes.running(sandboxId);
     assertCapability(driver, "guestAccess");
     const guest = await driver.guest(sandboxId);
+    await renewTrust(guest, spec);
     // A guest that has just booted or woken lacks addresses or names. The switch retries a failure.
     await packets?.connect(sandboxId).catch(() => undefined);
     if (options?.needsMounts !== false) await starts.placeMounts(sandboxId);

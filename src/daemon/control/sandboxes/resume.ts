@@ -14,10 +14,10 @@ import {
   isAppError,
   refuseEvent,
   timeoutFields,
-  toGuestSpec,
   unsupportedError,
   withoutUndefined,
 } from "../../../domain/index.ts";
+import { toNodeGuest } from "../deps/node-guest.ts";
 import { withSpace } from "../disk/space.ts";
 import { beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
@@ -59,7 +59,7 @@ export async function wakeSandbox(
   sandbox.readings.idle?.idleness.noteUse(began);
   if (state.kind !== "asleep") return;
   assertHostStays(context);
-  const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  const guest = toNodeGuest(context, sandbox.requireSpec());
   // A sleeping sandbox has kept its share of its project's quota.
   await withReservation(memory.reserve(originSnapshotId(info)), async () => {
     await durability.of(info)?.beforeRun(info);
@@ -98,7 +98,7 @@ export async function resumeSandbox(
     throw new AppError("wrong_status", what, { meta: { hint } });
   }
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
-  const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  const guest = toNodeGuest(context, sandbox.requireSpec());
   assertCapability(driver, boots ? "restart" : "pause");
   assertHostStays(context);
   await withReservation(admission.reserve(info), async () => {
@@ -152,7 +152,7 @@ export async function bootStopped(
   }
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
-  const guest = toGuestSpec(sandbox.requireSpec(), context.isolateGuests);
+  const guest = toNodeGuest(context, sandbox.requireSpec());
   await admission.assertMayRestart(sandbox, isIdle);
   const others = registry.listSharing(info);
   const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);

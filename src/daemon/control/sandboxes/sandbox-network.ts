@@ -19,6 +19,7 @@ import {
   hasProcess,
   isAppError,
 } from "../../../domain/index.ts";
+import { toNodeGuest } from "../deps/node-guest.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { SandboxContext } from "./context.ts";
 import type { Sandbox } from "./sandbox.ts";
@@ -89,7 +90,7 @@ export const toLockedAccess = (context: SandboxContext, sandbox: Sandbox): Locke
 });
 
 /**
- * Gives a running guest the certificate of its project's authority. A failure affects only that
+ * Gives a running guest the certificates of its project and its node. A failure affects only that
  * guest's own requests.
  */
 export async function installGuestTrust(
@@ -117,7 +118,7 @@ export async function changeEgress(
 ): Promise<ChangedEgress> {
   const { info, spec: before } = sandbox.requireRunning();
   const spec = { ...before, egress: await plan(before.egress, info.project) };
-  const guest = toGuestSpec(spec, context.isolateGuests);
+  const guest = toNodeGuest(context, spec);
   await installGuestTrust(context, sandbox.id, guest);
   const changed = await sandbox.reconfigure(spec, networkFacts(spec, context), () =>
     context.driver.setNetwork(sandbox.id, guest),

@@ -12,6 +12,7 @@ import {
   type SandboxRequest,
   type SavedVolume,
 } from "../../../domain/index.ts";
+import { toNodeGuest } from "../deps/node-guest.ts";
 import { assertOnlyAnonymous, describeSavedVolumes } from "../volumes/anonymous-disks.ts";
 import type { SandboxContext } from "./context.ts";
 import { installGuestTrust } from "./sandbox-network.ts";
@@ -107,7 +108,7 @@ async function switchToSnapshot(
   sandbox.targetRef = { snapshot_id: snapshotId, sandbox_id, binding_type: ROLLBACK_TARGET };
   try {
     await refs.acquire(sandbox.targetRef, "driver");
-    const guest = toGuestSpec(spec, context.isolateGuests);
+    const guest = toNodeGuest(context, spec);
     await context.beforeProcessEnds(sandbox_id);
     const beforeGuestEnds = async () => {
       await sandbox.commit({ type: "update", fields: { stop_keeps: true, stop_requested: true } });

@@ -41,6 +41,7 @@ import {
   type WithSpace,
 } from "../../../domain/index.ts";
 import { estimateSave, withSpace } from "../disk/space.ts";
+import { toNodeGuest } from "../deps/node-guest.ts";
 import { assertOnlyAnonymous } from "../volumes/anonymous-disks.ts";
 import { beforeMounting } from "../volumes/volume-use.ts";
 import type { SandboxContext } from "./context.ts";
@@ -227,9 +228,9 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         context.volumes,
       );
       const skipsSync = driver.capabilities.diskSync && isTransient(input, volumes.length > 0);
-      const guest = toGuestSpec(
+      const guest = toNodeGuest(
+        context,
         skipsSync ? { ...effective, disk_sync: false } : effective,
-        context.isolateGuests,
       );
       const dir = join(context.dir, sandboxId);
       const wanted = {

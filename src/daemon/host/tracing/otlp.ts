@@ -4,6 +4,7 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { readFile } from "node:fs/promises";
+import { createSecureContext, rootCertificates } from "node:tls";
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, TraceFlags, trace } from "@opentelemetry/api";
 import {
   ExportResultCode,
@@ -21,8 +22,10 @@ import {
   type SpanExporter,
 } from "@opentelemetry/sdk-trace-base";
 import type { Clock, Log, SpanAttributes, Tracer } from "../../../domain/index.ts";
-import { createAgent } from "../../../system/http-agent.ts";
 import { within } from "../lifecycle.ts";
+import type { NamedProxy } from "../outgoing/proxies.ts";
+import { createProxyAgent } from "../outgoing/proxy-clients.ts";
+import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../outgoing/tls-failures.ts";
 import type { TraceTarget } from "./target.ts";
 
 const NAME = "templatecenter";
@@ -37,6 +40,9 @@ interface OtlpDeps {
   readonly version: string;
   readonly clock: Clock;
   readonly log: Log;
+  readonly proxy?: NamedProxy | undefined;
+  /** Those that the node trusts besides the authorities of Node.js. */
+  readonly authorities?: readonly string[];
 }
 
 export interface OpenTracer extends Tracer {
@@ -45,7 +51,7 @@ export interface OpenTracer extends Tracer {
 }
 
 /** The SDK reads the variables for certificates only for an agent of its own. */
-async function openAgent(protocol: string, log: Log) {
+async function openAgent(protocol: string, { proxy, authorities = [], log }: OtlpDeps) {
   const [ca, cert, key] = await Promise.all(
     ["CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"].map(async (name) => {
       const path =
@@ -58,15 +64,19 @@ async function openAgent(protocol: string, log: Log) {
       });
     }),
   );
-  return createAgent(protocol, CONNECT_MS, { keepAlive: true, ca, cert, key });
+  const trusted = ca ?? [...rootCertificates, ...authorities];
+  const mayUseTls = protocol === "https:" || proxy !== undefined;
+  const secureContext = mayUseTls ? createSecureContext({ ca: trusted, cert, key }) : undefined;
+  return createProxyAgent(proxy, protocol, CONNECT_MS, { keepAlive: true, secureContext });
 }
 
 /** Creates an exporter that logs when the collector stops taking spans, and when it is back. */
-function createExporter({ url, protocol }: TraceTarget, log: Log): SpanExporter {
+function createExporter({ url, protocol }: TraceTarget, deps: OtlpDeps): SpanExporter {
+  const { log } = deps;
   const Exporter = protocol === "http/json" ? JsonExporter : ProtobufExporter;
   const exporter = new Exporter({
     url: url.href,
-    httpAgentOptions: () => openAgent(url.protocol, log),
+    httpAgentOptions: () => openAgent(url.protocol, deps),
   });
   const collector = url.origin;
   let isFailing = false;
@@ -76,7 +86,9 @@ function createExporter({ url, protocol }: TraceTarget, log: Log): SpanExporter 
         const hasFailed = result.code !== ExportResultCode.SUCCESS;
         if (hasFailed && !isFailing) {
           const { code, message }: { code?: unknown; message?: string } = result.error ?? {};
-          const fields = { collector, code, reason: message };
+          const isUnknown = AUTHORITY_ERRORS.test(errorCode(result.error));
+          const reason = isUnknown ? `${message ?? ""}: ${AUTHORITY_ADVICE}` : message;
+          const fields = { collector, code, reason };
           log.warn("spans are dropped until the collector takes them again", fields);
         }
         if (isFailing && !hasFailed) log.info("the collector takes spans again", { collector });
@@ -104,7 +116,7 @@ const prefixed = (attributes: SpanAttributes) =>
   );
 
 export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer {
-  const { nodeId, version, clock, log } = deps;
+  const { nodeId, version, clock } = deps;
   // The SDK cannot end a span that another process began. One provider therefore only makes ids
   // and samples, and a second one records spans under the ids that it is given.
   const sampling = new BasicTracerProvider().getTracer(NAME);
@@ -115,7 +127,9 @@ export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer 
     resource: resourceFromAttributes(own).merge(detectResources({ detectors: [envDetector] })),
     sampler: new AlwaysOnSampler(),
     idGenerator: { generateTraceId: () => given.traceId, generateSpanId: () => given.spanId },
-    spanProcessors: [new BatchSpanProcessor(createExporter(target, log), { scheduledDelayMillis })],
+    spanProcessors: [
+      new BatchSpanProcessor(createExporter(target, deps), { scheduledDelayMillis }),
+    ],
   });
   const recording = provider.getTracer(NAME, version);
   const current = new AsyncLocalStorage<{ span: string | undefined }>();

@@ -22,6 +22,12 @@ export const doctorRoute = route(
     ownership: "none",
     summary: "Check this node and its cluster, with a fix for each problem",
     tag: "operations",
+    query: z.object({
+      url: z
+        .url({ protocol: /^https?$/, error: "must be a URL such as https://registry.example.com" })
+        .optional()
+        .describe("also sends this server a HEAD request, through the node's proxy; needs admin"),
+    }),
     responses: {
       200: {
         description: "the findings, also if checks have failed",
@@ -29,6 +35,6 @@ export const doctorRoute = route(
       },
     },
   },
-  async ({ services, clock }, c) =>
-    json({ items: await diagnose(services, callContext(c), clock.now()) }),
+  async ({ services, clock }, c, { query }) =>
+    json({ items: await diagnose(services, callContext(c), clock.now(), query.url) }),
 );

@@ -1,4 +1,4 @@
-/** Parses the CubeEgress root CA, a PEM certificate. */
+/** Parses the CubeEgress root CA: the PEM certificates of `ca_file`. */
 import { createHash, X509Certificate } from "node:crypto";
 import { AppError } from "../../../domain/core.ts";
 
@@ -12,21 +12,23 @@ export interface CaCertificate {
 }
 
 /**
- * @param pem exactly one CERTIFICATE block; surrounding text is dropped, other blocks are refused
+ * @param pem CERTIFICATE blocks; surrounding text is dropped, other blocks are refused
  * @throws AppError ca_invalid
  */
-export function parseCa(pem: Uint8Array): CaCertificate {
+export function parseCas(pem: Uint8Array): CaCertificate[] {
   const blocks = [...Buffer.from(pem).toString("latin1").matchAll(BLOCK)];
-  const [block] = blocks;
-  if (blocks.length !== 1 || block?.[1] !== "CERTIFICATE") {
+  if (blocks.length === 0 || blocks.some(([, kind]) => kind !== "CERTIFICATE")) {
     throw new AppError(
       "ca_invalid",
-      "the CubeEgress root CA must be exactly one PEM certificate block",
+      "the CubeEgress root CA (ca_file) must have PEM certificates, and no key or other block",
       { meta: { blocks: blocks.length } },
     );
   }
   try {
-    return { der: new X509Certificate(block[0]).raw, pem: `${block[0].replace(/\r/g, "")}\n` };
+    return blocks.map(([block]) => ({
+      der: new X509Certificate(block).raw,
+      pem: `${block.replace(/\r/g, "")}\n`,
+    }));
   } catch (cause) {
     throw new AppError("ca_invalid", "the CubeEgress root CA is not a valid certificate", {
       cause,
@@ -35,11 +37,13 @@ export function parseCa(pem: Uint8Array): CaCertificate {
 }
 
 /**
- * Hex SHA-256 of the certificate's DER encoding.
+ * Hex SHA-256 of the certificates' DER encodings.
  * @throws AppError ca_invalid
  */
 export const caFingerprint = (pem: Uint8Array): string =>
-  createHash("sha256").update(parseCa(pem).der).digest("hex");
+  createHash("sha256")
+    .update(Buffer.concat(parseCas(pem).map(({ der }) => der)))
+    .digest("hex");
 
 /** Reports whether a bundle contains the certificate, however its PEM text is wrapped. */
 export function bundleContains(bundle: Uint8Array, der: Buffer): boolean {

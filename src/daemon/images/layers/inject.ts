@@ -11,7 +11,7 @@ import type { CaCertificate } from "./ca.ts";
 import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import type { DirectoryRef } from "./tree-path.ts";
 import type { NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import { bundleContains, parseCa } from "./ca.ts";
+import { bundleContains, parseCas } from "./ca.ts";
 import { imageError } from "../../../formats/image-error.ts";
 import { IMPLIED_DIRECTORY, TreePaths } from "./tree-path.ts";
 
@@ -46,7 +46,7 @@ export async function injectFiles(
   inputs: InjectInputs,
   limits: LayerLimits,
 ): Promise<InjectResult> {
-  const ca = inputs.caPem === undefined ? undefined : parseCa(inputs.caPem);
+  const ca = inputs.caPem === undefined ? undefined : parseCas(inputs.caPem);
   const injector = new Injector(tree, limits);
   if (inputs.envd !== undefined) await injector.installEnvd(inputs.envd);
   const certificates =
@@ -74,7 +74,7 @@ class Injector {
     this.#write(location, envd, { ...IMPLIED_DIRECTORY, mode: 0o755 });
   }
 
-  async installCa(ca: CaCertificate): Promise<Omit<InjectResult, "envd_installed">> {
+  async installCa(ca: readonly CaCertificate[]): Promise<Omit<InjectResult, "envd_installed">> {
     let written = 0;
     let found = 0;
     for (const path of BUNDLE_PATHS) {
@@ -90,25 +90,26 @@ class Injector {
     if (found > 0) return { ca_baked: true, ca_seeded: false, ca_targets_written: written };
     const location = this.#find(SEED_PATH, true);
     if (location === undefined) throw unusable(SEED_PATH);
-    this.#write(location, Buffer.from(ca.pem, "latin1"), { ...IMPLIED_DIRECTORY, mode: 0o644 });
+    this.#write(location, toPemBytes(ca), { ...IMPLIED_DIRECTORY, mode: 0o644 });
     return { ca_baked: true, ca_seeded: true, ca_targets_written: 1 };
   }
 
-  async #appendToBundle(path: string, ca: CaCertificate): Promise<Outcome> {
+  async #appendToBundle(path: string, ca: readonly CaCertificate[]): Promise<Outcome> {
     const location = this.#find(path, false);
     if (location?.node?.kind !== "file") return "absent";
     const bundle = await this.#tree.readFile(location.node);
-    if (bundleContains(bundle, ca.der)) return "present";
+    const missing = ca.filter(({ der }) => !bundleContains(bundle, der));
+    if (missing.length === 0) return "present";
     const newline = bundle.length > 0 && bundle[bundle.length - 1] !== 10 ? "\n" : "";
-    const content = Buffer.concat([bundle, Buffer.from(newline + ca.pem, "latin1")]);
+    const content = Buffer.concat([bundle, Buffer.from(newline), toPemBytes(missing)]);
     this.#write(location, content, { ...location.node.metadata, mode: 0o644 });
     return "written";
   }
 
-  async #writeAnchor(path: string, ca: CaCertificate): Promise<Outcome> {
+  async #writeAnchor(path: string, ca: readonly CaCertificate[]): Promise<Outcome> {
     const directory = this.#paths.directory(path.split("/"), LOOKUP_ONLY);
     if (directory === undefined) return "absent";
-    const content = Buffer.from(ca.pem, "latin1");
+    const content = toPemBytes(ca);
     const node = this.#tree.child(directory.node, ANCHOR_NAME);
     if (await this.#hasContent(node, content)) return "present";
     const location = { directory, name: ANCHOR_NAME, node };
@@ -156,6 +157,9 @@ class Injector {
     writer.end();
   }
 }
+
+const toPemBytes = (certificates: readonly CaCertificate[]): Buffer =>
+  Buffer.from(certificates.map(({ pem }) => pem).join(""), "latin1");
 
 type Outcome = "absent" | "present" | "written";
 

@@ -3,7 +3,6 @@
  * checked in the lookup of its connection, so that it can't change between check and use.
  */
 import { lookup } from "node:dns";
-import { lookup as lookupAsync } from "node:dns/promises";
 import type { LookupFunction } from "node:net";
 import {
   AppError,
@@ -11,6 +10,7 @@ import {
   whyRefusedAddress,
   type ProjectReach,
 } from "../../../domain/index.ts";
+import { lookUpBehindProxy } from "../../host/outgoing/proxied-lookup.ts";
 
 function findRefusal(reach: ProjectReach, host: string, addresses: readonly string[]) {
   const why = addresses.map((address) => whyRefusedAddress(reach, address)).find(Boolean);
@@ -33,19 +33,18 @@ const createLookup =
 /**
  * Checks the URL's server, and returns the lookup that its connections must use. Undefined if any
  * address will do: without a project, and for a server that the operator has listed.
- * @param mayUseProxy a proxy resolves the name itself, so it is also resolved and checked here
+ * @param usesProxy a proxy resolves the name itself, so it is also resolved and checked here
  * @throws AppError address_not_allowed
  */
 export async function guardServer(
   reach: ProjectReach | undefined,
   url: URL,
-  mayUseProxy: boolean,
+  usesProxy: boolean,
 ): Promise<LookupFunction | undefined> {
   if (reach === undefined || isListedServer(reach, url)) return undefined;
   const { hostname } = url;
-  // Hosts behind a proxy often have no DNS for the internet.
-  const found = mayUseProxy ? await lookupAsync(hostname, { all: true }).catch(() => []) : [];
-  const refusal = findRefusal(reach, hostname, [hostname, ...found.map(({ address }) => address)]);
+  const found = usesProxy ? await lookUpBehindProxy(hostname) : [];
+  const refusal = findRefusal(reach, hostname, [hostname, ...found]);
   if (refusal !== undefined) throw refusal;
   return createLookup(reach);
 }

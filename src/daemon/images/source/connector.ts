@@ -2,7 +2,7 @@
 import type { LookupFunction } from "node:net";
 import type { ConnectionOptions } from "node:tls";
 import { buildConnector } from "undici";
-import { connectTcp } from "../../../system/tcp.ts";
+import { connectTcp, type Connect } from "../../../system/tcp.ts";
 
 export interface ConnectorOptions extends Pick<
   ConnectionOptions,
@@ -13,15 +13,15 @@ export interface ConnectorOptions extends Pick<
   readonly lookup?: LookupFunction;
 }
 
-export function createConnector({
-  lookup,
-  ...options
-}: ConnectorOptions): buildConnector.connector {
+export function createConnector(
+  { lookup, ...options }: ConnectorOptions,
+  connect: Connect = connectTcp,
+): buildConnector.connector {
   const startTls = buildConnector(options);
   return (target, done) => {
     const isSecure = target.protocol === "https:";
     const port = Number(target.port || (isSecure ? 443 : 80));
-    connectTcp({ host: target.hostname, port, lookup, timeoutMs: options.timeout })
+    connect({ host: target.hostname, port, lookup, timeoutMs: options.timeout })
       .then((socket) =>
         isSecure ? startTls({ ...target, httpSocket: socket }, done) : done(null, socket),
       )

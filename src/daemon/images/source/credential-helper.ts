@@ -6,6 +6,7 @@ import { toLogin, type Login } from "./login.ts";
 import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 
 export interface HelperOptions {
+  readonly env?: Readonly<Record<string, string>> | undefined;
   /** File that names the helper, for messages. */
   readonly file: string;
   readonly signal: AbortSignal;
@@ -27,7 +28,7 @@ const NAME = /^[\w.-]+$/;
 export async function callHelper(
   name: string,
   server: string,
-  { file, signal, timeoutMs = SOURCE_LIMITS.helperTimeoutMs }: HelperOptions,
+  { file, signal, env = {}, timeoutMs = SOURCE_LIMITS.helperTimeoutMs }: HelperOptions,
 ): Promise<Login | undefined> {
   const program = `docker-credential-${name}`;
   const failure = (what: string) => new HelperFailure(`${program}, which ${file} names, ${what}`);
@@ -40,6 +41,7 @@ export async function callHelper(
   // A process group of its own, because a process that the helper has started may outlive it.
   const child = execa(program, ["get"], {
     input: server,
+    env,
     reject: false,
     maxBuffer: SOURCE_LIMITS.tokenBytes,
     detached: true,
@@ -78,7 +80,7 @@ function endGroup(pid: number | undefined): void {
 
 /** The first line of a helper's message, unless it may be a response with a password. */
 function quoted(output: string): string {
-  const line = output.split("\n")[0] ?? "";
+  const line = (output.split("\n")[0] ?? "").replaceAll(/\/\/\S*@/g, "//***@");
   return line === "" || /secret|password/i.test(line) ? "" : `: ${line.slice(0, 200)}`;
 }
 

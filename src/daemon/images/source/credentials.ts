@@ -18,6 +18,8 @@ export interface LoginPaths {
   /** File that the operator has named: its absence is reported. */
   readonly required?: string | undefined;
   readonly helperTimeoutMs?: number | undefined;
+  /** Added to the environment of helpers, some of which call a cloud's API. */
+  readonly helperVariables?: Readonly<Record<string, string>>;
 }
 
 interface SearchInput {
@@ -123,7 +125,12 @@ async function fromHelper(
   const servers = reference.host === "docker.io" ? HUB_SERVERS : [reference.host];
   try {
     for (const server of servers) {
-      const options = { file, signal, timeoutMs: paths.helperTimeoutMs };
+      const options = {
+        file,
+        signal,
+        timeoutMs: paths.helperTimeoutMs,
+        env: paths.helperVariables,
+      };
       const login = await callHelper(name, server, options);
       if (login !== undefined) return login;
     }

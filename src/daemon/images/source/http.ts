@@ -7,7 +7,9 @@ import type { SecureContext } from "node:tls";
 import { AppError, type ProjectReach } from "../../../domain/index.ts";
 import { guardServer } from "./address-guard.ts";
 import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
-import type { Proxies } from "./proxies.ts";
+import { findProxy, type NamedProxy, type Proxies } from "../../host/outgoing/proxies.ts";
+import { LOGIN_STATUS, ProxyError, loginError } from "../../host/outgoing/proxy-error.ts";
+import { CERTIFICATE_ERRORS, NO_TLS_ERRORS, errorCode } from "../../host/outgoing/tls-failures.ts";
 import { TransientFailure } from "./retry.ts";
 import type { HttpTimeouts, Received, Transport, TransportOptions } from "./transport.ts";
 
@@ -45,15 +47,12 @@ export interface HttpResponse {
 }
 
 const REDIRECTS = new Set([301, 302, 303, 307, 308]);
-export const CERTIFICATE_ERRORS = /^(?:CERT_|ERR_TLS_|DEPTH_ZERO_|SELF_SIGNED_|UNABLE_TO_)/;
-/** Errors when a server responds to a TLS handshake in plain text. */
-export const NO_TLS_ERRORS = /^(?:EPROTO|ERR_SSL_(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG))$/;
 const DISCARD_BYTES = 64 * 1024;
 
 async function openTransport(
   options: HttpOptions,
   isChecked: boolean,
-  proxies: Proxies | undefined,
+  proxy: NamedProxy | undefined,
   lookup: LookupFunction | undefined,
 ): Promise<Transport> {
   const { timeouts, secureContext } = options;
@@ -65,10 +64,9 @@ async function openTransport(
     },
     tls: { rejectUnauthorized: isChecked, ...(secureContext && { secureContext }) },
     ...(lookup && { lookup }),
+    proxy,
   };
-  return proxies === undefined
-    ? (await import("./direct-transport.ts")).directTransport(settings)
-    : (await import("./proxy-transport.ts")).proxyTransport(settings, proxies);
+  return (await import("./http-transport.ts")).httpTransport(settings);
 }
 
 export class HttpClient {
@@ -115,7 +113,8 @@ export class HttpClient {
 
   async #once(url: URL, request: HttpRequest, isSameOrigin: boolean): Promise<HttpResponse> {
     const { authorization, signal, form } = request;
-    const transport = await this.#transportFor(url);
+    const proxy = findProxy(this.#options.proxies, url);
+    const transport = await this.#transportFor(url, proxy);
     const headers = {
       "user-agent": "templatecenter",
       ...request.headers,
@@ -128,22 +127,24 @@ export class HttpClient {
         : ({ method: "POST", body: form.toString() } as const);
     try {
       signal.throwIfAborted();
-      return new RawResponse(await transport.request({ url, headers, signal, ...sent }), url);
+      const response = new RawResponse(
+        await transport.request({ url, headers, signal, ...sent }),
+        url,
+      );
+      if (proxy === undefined || response.status !== LOGIN_STATUS) return response;
+      await response.discard();
+      throw loginError(proxy.url);
     } catch (error) {
       throw networkFailure(error, url.host, signal);
     }
   }
 
-  async #transportFor(url: URL): Promise<Transport> {
-    const { host, protocol } = url;
-    const { proxies, reach } = this.#options;
-    const isChecked = !this.isInsecure(host);
-    const hasProxy = Boolean(protocol === "https:" ? proxies?.https : proxies?.http);
-    const lookup = await guardServer(reach, url, hasProxy);
-    const key = [isChecked, hasProxy, lookup === undefined].join();
+  async #transportFor(url: URL, proxy: NamedProxy | undefined): Promise<Transport> {
+    const isChecked = !this.isInsecure(url.host);
+    const lookup = await guardServer(this.#options.reach, url, proxy !== undefined);
+    const key = [isChecked, proxy?.setting, lookup === undefined].join();
     const transport =
-      this.#transports.get(key) ??
-      openTransport(this.#options, isChecked, hasProxy ? proxies : undefined, lookup);
+      this.#transports.get(key) ?? openTransport(this.#options, isChecked, proxy, lookup);
     this.#transports.set(key, transport);
     return transport;
   }
@@ -244,9 +245,18 @@ export const unavailable = (
 export function networkFailure(error: unknown, host: string, signal: AbortSignal): unknown {
   if (signal.aborted) return signal.reason;
   if (error instanceof AppError || error instanceof TransientFailure) return error;
+  if (error instanceof ProxyError) {
+    const failure = unavailable(host, error.message);
+    // After a refused tunnel, an insecure registry is tried with plain HTTP.
+    return error.isTransient || error.failure === "refused"
+      ? new TransientFailure(failure)
+      : failure;
+  }
   const code = errorCode(error);
   if (CERTIFICATE_ERRORS.test(code)) {
-    const advice = "name its CA with registry_ca_file, or the host in insecure_registries";
+    const advice =
+      "name its CA with registry_ca_file, or the host in insecure_registries; " +
+      "the CA of a proxy that inspects HTTPS belongs in ca_file";
     return unavailable(host, `its certificate is not trusted; ${advice}`, { cause: error });
   }
   if (NO_TLS_ERRORS.test(code)) {
@@ -256,6 +266,3 @@ export function networkFailure(error: unknown, host: string, signal: AbortSignal
   if (code === "ENOTFOUND") return unavailable(host, "the host name is unknown", { cause: error });
   return new TransientFailure(unavailable(host, "the connection failed", { cause: error }));
 }
-
-export const errorCode = (error: unknown): string =>
-  error instanceof Error && "code" in error && typeof error.code === "string" ? error.code : "";

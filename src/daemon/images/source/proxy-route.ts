@@ -1,42 +1,42 @@
-/** Chooses between direct connections and the proxies of the environment, with undici. */
-import { Agent, EnvHttpProxyAgent, Pool, type Dispatcher } from "undici";
-import { AppError } from "../../../domain/index.ts";
+/** Gives undici's clients their connections: direct ones, or those of a proxy. */
+import { Agent, type Dispatcher } from "undici";
+import type { NamedProxy } from "../../host/outgoing/proxies.ts";
+import { connectThrough, forwardsRequests } from "../../host/outgoing/proxy-clients.ts";
+import { LOGIN_STATUS, loginError } from "../../host/outgoing/proxy-error.ts";
+import { toLoginHeaders } from "../../host/outgoing/tunnels.ts";
 import { createConnector, type ConnectorOptions } from "./connector.ts";
-import type { Proxies } from "./proxies.ts";
-
-/** Gives the connections for a protocol. */
-type Route = (protocol: string) => Dispatcher;
 
 type RouteOptions = Omit<Agent.Options, "connect"> & { readonly connect: ConnectorOptions };
 
-/** Does not quote the address, because it may have a password. */
-function assertAddress(variable: string, address: string): void {
-  if (address === "" || (URL.canParse(address) && new URL(address).host !== "")) return;
-  throw new AppError(
-    "config_invalid",
-    `${variable} must be a URL such as http://HOST:PORT, with a password percent-encoded`,
-  );
-}
+/** The clients pass their headers as an object. */
+const forwardBy =
+  ({ url }: NamedProxy): Dispatcher.DispatcherComposeInterceptor =>
+  (dispatch) =>
+  (options, handler) => {
+    const path = `${new URL(options.origin ?? "").origin}${options.path}`;
+    const headers = { ...(options.headers as Record<string, string>), ...toLoginHeaders(url) };
+    return dispatch(
+      { ...options, path, headers },
+      {
+        onRequestStart: (...input) => handler.onRequestStart?.(...input),
+        onResponseStart(controller, status, ...rest) {
+          if (status === LOGIN_STATUS) controller.abort(loginError(url));
+          else handler.onResponseStart?.(controller, status, ...rest);
+        },
+        onResponseData: (...input) => handler.onResponseData?.(...input),
+        onResponseEnd: (...input) => handler.onResponseEnd?.(...input),
+        onResponseError: (...input) => handler.onResponseError?.(...input),
+      },
+    );
+  };
 
-/** @throws AppError config_invalid */
-export function createRoute(given: RouteOptions, proxies: Proxies | undefined): Route {
-  const options = { ...given, connect: createConnector(given.connect) };
-  const direct = new Agent(options);
-  if (proxies === undefined) return () => direct;
-  const requestTls = given.connect;
-  const { http: httpProxy, https: httpsProxy, except: noProxy } = proxies;
-  assertAddress("HTTP_PROXY", httpProxy);
-  assertAddress("HTTPS_PROXY", httpsProxy);
-  const connect = createConnector({ timeout: given.connect.timeout });
-  // undici asks `clientFactory` for the connections of tunnels, and `factory` for all others.
-  const proxyUrls = [httpProxy, httpsProxy].filter(Boolean).map((url) => new URL(url).href);
-  const clientFactory = (origin: string | URL) => new Pool(origin, { connect });
-  const factory = (origin: string | URL, settings: object) =>
-    proxyUrls.includes(origin as string) ? clientFactory(origin) : new Pool(origin, settings);
-  // It takes no connector for a SOCKS proxy, whose addresses Node.js therefore tries in turn.
-  const proxyTls: object = { autoSelectFamilyAttemptTimeout: 2_000 };
-  // Many proxies allow tunnels to port 443 only.
-  const tunnel = { requestTls, proxyTls, proxyTunnel: false, clientFactory, factory };
-  const proxied = new EnvHttpProxyAgent({ ...options, ...tunnel, httpProxy, httpsProxy, noProxy });
-  return (protocol) => ((protocol === "https:" ? httpsProxy : httpProxy) === "" ? direct : proxied);
+/** The result takes only requests with that protocol. */
+export function createRoute(
+  { connect: given, ...options }: RouteOptions,
+  protocol: string,
+  proxy: NamedProxy | undefined,
+): Dispatcher {
+  const connect = proxy && connectThrough(proxy, protocol, given.secureContext);
+  const agent = new Agent({ ...options, connect: createConnector(given, connect) });
+  return proxy && forwardsRequests(proxy, protocol) ? agent.compose(forwardBy(proxy)) : agent;
 }

@@ -1,6 +1,7 @@
 /** Paths in which docker, podman and the system store logins and certificates for registries. */
 import { homedir } from "node:os";
 import { join } from "node:path";
+import type { Config } from "../../host/config.ts";
 import type { LoginPaths } from "./credentials.ts";
 import type { TrustPaths } from "./trust.ts";
 
@@ -36,9 +37,20 @@ export function loginPaths(environment: Environment, required: string): LoginPat
   return { files: [...new Set(files)], ...(required === "" ? {} : { required }) };
 }
 
-/** @param caFile file that the operator has named; blank for none */
-export function trustPaths(environment: Environment, caFile: string): TrustPaths {
-  const named = [environment["SSL_CERT_FILE"], environment["NODE_EXTRA_CA_CERTS"]].filter(isGiven);
+export type TrustConfig = Pick<Config, "ca_file" | "registry_ca_file">;
+
+/** For servers other than registries, which must not get the client certificates of those. */
+export const serverTrustPaths = (environment: Environment, config: TrustConfig): TrustPaths => ({
+  ...trustPaths(environment, config),
+  hostDirs: [],
+});
+
+export function trustPaths(
+  environment: Environment,
+  { ca_file, registry_ca_file: caFile }: TrustConfig,
+): TrustPaths {
+  const { SSL_CERT_FILE, NODE_EXTRA_CA_CERTS } = environment;
+  const named = [ca_file, SSL_CERT_FILE, NODE_EXTRA_CA_CERTS].filter(isGiven);
   const config = configDir(environment);
   return {
     ...(caFile === "" ? {} : { caFile }),

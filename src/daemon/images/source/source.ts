@@ -41,7 +41,7 @@ import { LayerPrefetch, parsePrefetch, openScratch } from "./prefetch.ts";
 import type { OpenOptions } from "./prefetch.ts";
 import { normalizedReference, parseReference } from "../../../formats/oci/reference.ts";
 import type { LocalReference, RegistryReference } from "../../../formats/oci/reference.ts";
-import type { Proxies } from "./proxies.ts";
+import type { Proxies } from "../../host/outgoing/proxies.ts";
 import { RateLimits, type PullLimits } from "./rate-limits.ts";
 import { RegistrySession } from "./registry.ts";
 import { assertSigned } from "./signatures.ts";
@@ -193,8 +193,9 @@ async function openSession(
 ): Promise<RegistrySession> {
   // Saved logins and client certificates are the operator's, and may open private repositories.
   const mayLogIn = reach === undefined || reach.registry_logins?.includes(reference.host) === true;
-  const secureContext =
-    reference.scheme === "http" ? undefined : await trust?.contextFor(reference.host, mayLogIn);
+  // The proxy itself may speak TLS.
+  const isPlain = reference.scheme === "http" && options.proxies === undefined;
+  const secureContext = isPlain ? undefined : await trust?.contextFor(reference.host, mayLogIn);
   const paths = (mayLogIn ? options.logins : undefined) ?? { files: [] };
   // The request's login is meant for the registry alone.
   const credentials = isMirror ? undefined : given.credentials;

@@ -1,6 +1,7 @@
 /** Interface of the connections to registries, direct or through a proxy. */
 import type { LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
+import type { NamedProxy } from "../../host/outgoing/proxies.ts";
 
 export interface HttpTimeouts {
   readonly connectMs: number;
@@ -13,6 +14,7 @@ export interface TransportOptions {
   readonly timeouts: HttpTimeouts;
   /** Resolves the names of direct connections. */
   readonly lookup?: LookupFunction;
+  readonly proxy?: NamedProxy | undefined;
   readonly tls: { readonly rejectUnauthorized: boolean; readonly secureContext?: SecureContext };
 }
 

@@ -9,12 +9,12 @@ import { createSecureContext, rootCertificates } from "node:tls";
 import type { SecureContext } from "node:tls";
 import { decodeText } from "../../../domain/index.ts";
 import type { Log } from "../../../domain/index.ts";
-import { parseCertificates, readCertificates } from "../../host/certificates.ts";
+import { parseCertificates, readCertificates, toPem } from "../../host/certificates.ts";
 
 export interface TrustPaths {
   /** File of the operator, which must have certificates. */
   readonly caFile?: string | undefined;
-  /** Files of the system. Those that do not exist are skipped. */
+  /** `ca_file`, and the files of the system. Those that do not exist are skipped. */
   readonly systemFiles: readonly string[];
   /** Folders with a folder for each `host[:port]`, as docker has them in `/etc/docker/certs.d`. */
   readonly hostDirs: readonly string[];
@@ -44,11 +44,10 @@ export class TrustStore {
    * @throws AppError config_invalid for the operator's file
    */
   async contextFor(host: string, withClientPair = true): Promise<SecureContext | undefined> {
-    const { caFile, systemFiles, hostDirs } = this.#paths;
-    const own = caFile === undefined ? [] : await readCertificates("registry_ca_file", caFile);
-    const system = await Promise.all(systemFiles.map((file) => this.#systemFile(file)));
+    const { hostDirs } = this.#paths;
+    const general = await this.listExtra();
     const folders = await Promise.all(hostDirs.map((dir) => this.#folder(join(dir, host))));
-    const all = [...own, ...system.flat(), ...folders.flatMap(({ ca }) => ca)];
+    const all = [...general, ...folders.flatMap(({ ca }) => ca)];
     const extra = [...new Set(all)];
     const pair = folders.find((folder) => withClientPair && folder.pair !== undefined)?.pair;
     if (extra.length === 0 && pair === undefined) return undefined;
@@ -60,6 +59,14 @@ export class TrustStore {
     return this.#made.context;
   }
 
+  /** Lists the authorities for all hosts that Node.js lacks. @throws AppError as `contextFor` */
+  async listExtra(): Promise<string[]> {
+    const { caFile, systemFiles } = this.#paths;
+    const own = caFile === undefined ? [] : await readCertificates("registry_ca_file", caFile);
+    const system = await Promise.all(systemFiles.map((file) => this.#systemFile(file)));
+    return [...own, ...system.flat()];
+  }
+
   /** Returns the certificates that Node.js does not have. */
   async #systemFile(path: string): Promise<readonly string[]> {
     try {
@@ -68,7 +75,7 @@ export class TrustStore {
       const known = this.#system.get(path);
       if (known?.stamp === stamp) return known.found;
       const usual = new Set(rootCertificates.map(compact));
-      const blocks = decodeText(await readFile(path), path).match(BLOCK) ?? [];
+      const blocks = toPem(await readFile(path), path, "config_invalid").match(BLOCK) ?? [];
       const found = blocks.filter((block) => !usual.has(compact(block)) && isReadable(block));
       this.#system.set(path, { stamp, found });
       return found;

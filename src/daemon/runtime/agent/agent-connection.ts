@@ -111,6 +111,8 @@ export class AgentConnection implements Sender {
   readonly ready: Promise<readonly Found[]>;
   /** Version of the agent's protocol. Known when the connection is ready. */
   protocol = 0;
+  /** `KEY=VALUE` that each command gets unless it has its own value. */
+  defaultVariables: readonly string[] = [];
   /** Resolves when the connection is closed by either side. */
   readonly closed: Promise<void>;
   #onClosed!: () => void;

@@ -63,10 +63,14 @@ export async function makeFolder(
 }
 
 /** Completes the environment; values of the command itself come last and win. */
-function buildEnvironment({ env, terminal }: GuestCommand, user: GuestUser): string[] {
+function buildEnvironment(
+  { env, terminal }: GuestCommand,
+  user: GuestUser,
+  defaults: readonly string[],
+): string[] {
   const all = new Map<string, string>();
   const own = [PATH, `HOME=${user.home}`, ...(terminal === undefined ? [] : ["TERM=xterm"])];
-  for (const pair of [...own, ...env]) {
+  for (const pair of [...own, ...defaults, ...env]) {
     const at = pair.indexOf("=");
     if (at > 0) all.set(pair.slice(0, at), pair.slice(at + 1));
   }
@@ -123,7 +127,7 @@ export async function startCommand(
     if (command.isMain === true) connection.noteCommandStart();
     return stream;
   };
-  const env = buildEnvironment(command, user);
+  const env = buildEnvironment(command, user, connection.defaultVariables);
   assertCommandSize(argv, env);
   const startAnyLength = (): Promise<GuestStream> => {
     const capacity = MAX_DESCRIPTION_BYTES - describe(flags, [], []).length;

@@ -13,7 +13,7 @@ import { makeFolder, startCommand, type Started } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { applyGuestOptions } from "./guest-options.ts";
 import type { StreamEnd } from "./guest-stream.ts";
-import { installTrust } from "./guest-trust.ts";
+import { trustAtStart } from "./guest-trust.ts";
 import { createIdentity } from "./identity.ts";
 
 /** Started beside the command if the image has it. */
@@ -61,7 +61,7 @@ export async function startMain(
   const argv = isIdle ? IDLE : [...guest.command, ...guest.args];
   const user = guest.user ?? "";
   const { options = {} } = guest;
-  if (guest.trust !== undefined) await installTrust(connection, guest.trust);
+  if (guest.trust !== undefined) await trustAtStart(guest.trust, async () => connection);
   await applyGuestOptions(connection, options, guest.containerFolder);
   const hostName = `HOSTNAME=${options.hostname ?? "sandbox"}`;
   const command = { argv, env: [hostName, ...guest.env], user, groups: options.groups, workingDir };

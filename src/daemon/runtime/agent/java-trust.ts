@@ -1,4 +1,4 @@
-/** Gives an authority to a guest's Java, which reads neither the system's bundle nor a variable. */
+/** Gives authorities to a guest's Java, which reads neither the system's bundle nor a variable. */
 import { constants } from "node:os";
 import { type GuestTrust, JAVA_TRUST_STORE, createLinkResolver } from "../../../domain/index.ts";
 import { createKeyStore, extendKeyStore } from "../../../formats/java-keystore.ts";
@@ -6,6 +6,7 @@ import type { AgentConnection } from "./agent-connection.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { readEntry, readSmallFile, tryOpen, workOn, writeBytes } from "./file-work.ts";
+import { selectOnRootDisk } from "./own-files.ts";
 
 /** Of Debian and Alpine, Red Hat, and SUSE. */
 const SYSTEM_STORES = [
@@ -61,24 +62,23 @@ async function findStores(
   return resolveAll([...ofHomes, ...ofSystem]);
 }
 
-/** The agent tells nothing of a file system but its sizes. */
-async function isOnRootDisk(connection: AgentConnection, path: string): Promise<boolean> {
-  const readSize = async (one: string) => (await workOn(connection, "d", one)).bytes.subarray(0, 8);
-  const [own, ofRoot] = await Promise.all([readSize(path), readSize("/")]);
-  return own.equals(ofRoot);
-}
+const extendStore = (store: Buffer, certificates: readonly string[]): Buffer | undefined =>
+  certificates.reduce<Buffer | undefined>(
+    (bytes, one) => bytes && extendKeyStore(bytes, one),
+    store,
+  );
 
 /** A store that cannot be changed stays as it is, which affects only that Java's requests. */
 export async function extendJavaStores(
   connection: AgentConnection,
   trust: GuestTrust,
+  certificates: readonly string[],
 ): Promise<void> {
   for (const path of await findStores(connection, trust)) {
     const file = await readSmallFile(connection, path, MAX_STORE_BYTES);
-    const extended = file && extendKeyStore(file.bytes, trust.certificate);
+    const extended = file && extendStore(file.bytes, certificates);
     if (file === undefined || extended === undefined || extended === file.bytes) continue;
-    // A volume or a host's folder has other users, who must not trust this authority.
-    if (!(await isOnRootDisk(connection, path))) continue;
+    if ((await selectOnRootDisk(connection, [path])).length === 0) continue;
     // Neither a running Java nor a full disk may find half a store.
     const next = `${path}.templatecenter`;
     const { mode, uid, gid } = file.entry;
@@ -90,18 +90,19 @@ export async function extendJavaStores(
 }
 
 /**
- * Writes the store that `withJavaTrustStore` names: the default Java's with the authority.
+ * Writes the store that `withJavaTrustStore` names: the default Java's with the certificates.
  * @param bundle the authorities for a Java that has yet to be installed
  * @throws AppError file_failed
  */
 export async function writeJavaStore(
   connection: AgentConnection,
   trust: GuestTrust,
+  certificates: readonly string[],
   bundle: string,
 ): Promise<void> {
   const [path] = await findStores(connection, trust);
   const file = path === undefined ? path : await readSmallFile(connection, path, MAX_STORE_BYTES);
-  const store = (file && extendKeyStore(file.bytes, trust.certificate)) ?? createKeyStore(bundle);
+  const store = (file && extendStore(file.bytes, certificates)) ?? createKeyStore(bundle);
   const error = await writeBytes(connection, JAVA_TRUST_STORE, store);
   if (error !== 0) throw fileError(JAVA_TRUST_STORE, error);
 }

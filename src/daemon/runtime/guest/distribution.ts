@@ -3,6 +3,7 @@ import { mkdir, mkdtemp, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
+import type { AptSettings } from "./apt-access.ts";
 
 /** Enough to download 35 MB over a slow line, or to unpack it on a slow disk. */
 const COMMAND_TIMEOUT_MS = 10 * 60_000;
@@ -22,6 +23,7 @@ export interface Packages {
   readonly architecture: string;
   /** Options for each call of apt. */
   readonly aptOptions: readonly string[];
+  readonly variables?: AptSettings["variables"] | undefined;
 }
 
 /** Runs work that needs apt's package lists. */
@@ -35,9 +37,11 @@ export function openPackages(
   scratch: string,
   architecture: string,
   signal: AbortSignal | undefined,
+  settings?: AptSettings,
 ): WithPackages {
   // As root, apt would switch to a user that cannot write here, and warn.
-  const host = { scratch, signal, architecture, aptOptions: ["-oAPT::Sandbox::User=root"] };
+  const aptOptions = ["-oAPT::Sandbox::User=root", ...(settings?.options ?? [])];
+  const host = { scratch, signal, architecture, aptOptions, variables: settings?.variables };
   let downloaded: Packages | undefined;
   return async (work) => {
     if (downloaded === undefined && architecture === HOST_ARCHITECTURE) {
@@ -73,7 +77,7 @@ async function downloadLists(host: Packages): Promise<Packages> {
     ],
   ];
   // Some sources may lack the architecture. A package that is missing then is reported later.
-  await run("apt-get", [...aptOptions, "update"], scratch, signal).catch((error: unknown) => {
+  await run("apt-get", [...aptOptions, "update"], scratch, host).catch((error: unknown) => {
     signal?.throwIfAborted();
     if ((error as NodeJS.ErrnoException).code === "ENOENT") throw new Error("this host has no apt");
   });
@@ -81,23 +85,21 @@ async function downloadLists(host: Packages): Promise<Packages> {
 }
 
 /** Returns the trimmed standard output. */
-async function run(program: string, args: string[], cwd: string, signal: AbortSignal | undefined) {
+async function run(program: string, args: string[], cwd: string, { signal, variables }: Packages) {
   const { stdout } = await execa(program, args, {
     cwd,
     timeout: COMMAND_TIMEOUT_MS,
-    env: { LC_ALL: "C" },
+    env: { ...variables, LC_ALL: "C" },
     ...(signal === undefined ? {} : { cancelSignal: signal }),
   });
   return stdout.trim();
 }
 
 /** Reads the dependencies of the version that apt would install. Blank for an unknown package. */
-async function readDepends(
-  name: string,
-  { scratch, signal, aptOptions }: Packages,
-): Promise<string> {
+async function readDepends(name: string, packages: Packages): Promise<string> {
+  const { scratch, signal, aptOptions } = packages;
   const args = [...aptOptions, "--no-all-versions", "show", name];
-  const output = await run("apt-cache", args, scratch, signal).catch((error: unknown) => {
+  const output = await run("apt-cache", args, scratch, packages).catch((error: unknown) => {
     if (signal?.aborted === true || (error as NodeJS.ErrnoException).code === "ENOENT") throw error;
     return "";
   });
@@ -128,12 +130,11 @@ export async function unpackPackages(
   names: readonly string[],
   packages: Packages,
 ): Promise<string> {
-  const { scratch, signal } = packages;
-  const folder = await mkdtemp(join(scratch, "packages-"));
+  const folder = await mkdtemp(join(packages.scratch, "packages-"));
   const args = [...packages.aptOptions, "download", ...names];
-  await run("apt-get", args, folder, signal);
+  await run("apt-get", args, folder, packages);
   const files = (await readdir(folder)).filter((file) => file.endsWith(".deb"));
   if (files.length < names.length) throw new Error(`apt-get did not download ${names.join(", ")}`);
-  for (const file of files) await run("dpkg-deb", ["-x", file, "files"], folder, signal);
+  for (const file of files) await run("dpkg-deb", ["-x", file, "files"], folder, packages);
   return join(folder, "files");
 }

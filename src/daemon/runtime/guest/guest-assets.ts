@@ -23,6 +23,7 @@ import { toGuestDir } from "../../host/architecture.ts";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
 import { agentProgram, agentVersion } from "./guest-agent.ts";
+import { type AptAccess, prepareApt } from "./apt-access.ts";
 import { type WithPackages, kernelPackages, openPackages, unpackPackages } from "./distribution.ts";
 import { INIT_SCRIPT, MODULE_ORDER_FILE } from "./guest-init.ts";
 import { MODULES_RECIPE, packOptionalModules } from "./guest-modules.ts";
@@ -85,6 +86,8 @@ export interface InstallOptions {
   readonly refresh?: boolean;
   /** The operator's own kernel. */
   readonly kernel?: KernelFiles;
+  /** Called only if the assets must be built. */
+  readonly readAccess?: () => Promise<AptAccess | undefined>;
   readonly signal?: AbortSignal;
 }
 
@@ -174,7 +177,9 @@ export async function installGuestAssets(
   }
   const scratch = await scratchBeside(dir);
   try {
-    const withPackages = openPackages(resolve(scratch), architecture, signal);
+    const access = await options.readAccess?.();
+    const settings = access && (await prepareApt(resolve(scratch), access));
+    const withPackages = openPackages(resolve(scratch), architecture, signal, settings);
     const busybox = await staticBusybox(withPackages, options);
     const unpacker = architecture === HOST_ARCHITECTURE ? busybox.path : "busybox";
     const kernel = await chooseKernel(withPackages, options, unpacker);

@@ -94,7 +94,8 @@ const toSet = (name: string, lines: readonly string[]): string =>
 const isExact = (one: Destination, host: HostAddresses): boolean =>
   "domain" in one || one.network.bits === 128 || host.isLoopback(one.network);
 
-export function formatNodeRules({ mode, allow, deny, hosts, proxy, subnet }: NodeNetwork): string {
+export function formatNodeRules(node: NodeNetwork): string {
+  const { mode, allow, deny, hosts, proxy, subnet, knownProxies = [] } = node;
   const { pass, isolated, deniedByNode, host, notPublic } = VERDICTS;
   if (mode === "isolated") return toSet("node", [`otherwise ${isolated} ${isolated}`]);
   const parse = (texts: readonly string[]) => texts.flatMap((one) => parseDestination(one) ?? []);
@@ -110,6 +111,7 @@ export function formatNodeRules({ mode, allow, deny, hosts, proxy, subnet }: Nod
   const deniesNames = denied.some((one) => "network" in one && deniesNameServer(one.network, own));
   return toSet("node", [
     ...(proxy === undefined ? [] : ["redirect 0"]),
+    ...new Set(knownProxies.map(({ port }) => `redirect ${port} guarded`)),
     ...denied.map((one) => destinationLine(one, deniedByNode, own)),
     ...denied
       .filter(

@@ -75,7 +75,11 @@ export class VmFilter {
   async change(dir: string, policy: NetworkPolicy, ports: readonly string[]): Promise<void> {
     const rules = formatPolicy(policy, this.subnet);
     if (this.isMissing) await this.connect(dir);
-    if ((await this.#connection?.send(rules).catch(() => undefined)) !== undefined) return;
+    if ((await this.#connection?.send(rules).catch(() => undefined)) !== undefined) {
+      // The proxy then reads the policy anew, and ends the connections that only a name had allowed.
+      if (this.#sandboxId !== undefined) this.assignTo(this.#sandboxId);
+      return;
+    }
     if (!(await canHaveFilter(this.#qmp))) {
       this.#isUnsupported = true;
       const what = "the sandbox was started by a release without network rules: start it again";

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readInjectionPlan } from "../../../../src/daemon/start/injected-files.ts";
-import { makeCertificate } from "../../../support/certificates.ts";
+import { makeCertificate, makePair } from "../../../support/certificates.ts";
 
 let dir: string;
 let files: { caFile: string; envdPath: string };
@@ -30,8 +30,10 @@ describe("the plan of what is injected into a root filesystem", () => {
     expect((await readInjectionPlan({}, files)).caFingerprint).toMatch(/^[0-9a-f]{64}$/);
     expect((await readInjectionPlan({ with_cube_ca: false }, files)).caFingerprint).toBe("");
   });
-  test("refuses a CA file with two certificates", async () => {
+  test("takes a CA file with two certificates, and refuses one with a key", async () => {
     await writeFile(files.caFile, makeCertificate("One") + makeCertificate("Two"));
+    expect((await readInjectionPlan({}, files)).caFingerprint).toMatch(/^[0-9a-f]{64}$/);
+    await writeFile(files.caFile, Object.values(makePair("One")).join(""));
     await expect(readInjectionPlan({ with_cube_ca: true }, files)).rejects.toMatchObject({
       code: "ca_invalid",
     });

@@ -3,7 +3,7 @@ import { untilAborted } from "../../../../domain/index.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { enterImage } from "../../agent/guest-machine.ts";
 import { applyGuestOptions, mountTmpfs } from "../../agent/guest-options.ts";
-import { installTrust } from "../../agent/guest-trust.ts";
+import { trustAtStart } from "../../agent/guest-trust.ts";
 import { mountVolumes } from "../../agent/guest-volumes.ts";
 import { roundTiming } from "../folders/snapshot-folders.ts";
 import { startImageCommand } from "../starts/image-start.ts";
@@ -48,11 +48,13 @@ export async function completeStart(
 ): Promise<Record<string, number>> {
   const { clock, signal, connect } = live;
   const timings: Record<string, number> = {};
-  const step = async (name: string, work: (connection: AgentConnection) => Promise<void>) => {
+  const timed = async (name: string, work: () => Promise<void>) => {
     const began = clock.monotonic();
-    await untilAborted(connect().then(work), signal);
+    await untilAborted(work(), signal);
     timings[`${name}_ms`] = roundTiming(clock.monotonic() - began);
   };
+  const step = (name: string, work: (connection: AgentConnection) => Promise<void>) =>
+    timed(name, () => connect().then(work));
   if (awaitsImage || sizing !== undefined)
     await step("size", () => resizeGuest(live, guest, { isNew: true }).finally(onResized));
   if (awaitsImage) await step("mount", enterImage);
@@ -84,7 +86,7 @@ export async function completeStart(
     return timings;
   }
   const { trust } = guest;
-  if (trust !== undefined) await step("trust", (connection) => installTrust(connection, trust));
+  if (trust !== undefined) await timed("trust", () => trustAtStart(trust, connect));
   if (newOptions !== undefined)
     await step("options", (connection) =>
       applyGuestOptions(connection, options, guest.containerFolder),

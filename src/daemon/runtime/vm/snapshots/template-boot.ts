@@ -111,7 +111,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     };
 
     vm = await boot.launcher.boot({ ...config, disk: boot.disk }, dir, boot.signal);
-    if (boot.sandboxId !== undefined) vm.assignTo(boot.sandboxId);
+    vm.assignTo(boot.sandboxId ?? templateId);
     endWatch = boot.watchDisk?.(dir, (reason) => stopped.abort(reason));
     const following = follow(boot, vm, attempt, (tail) => (console_tail = tail));
     const ports = await vm.forwardedPorts(guestPorts);

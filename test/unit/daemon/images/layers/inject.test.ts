@@ -1,7 +1,7 @@
 import { describe, expect, it } from "vitest";
 import { applyLayers } from "../../../../support/layers.ts";
 import { injectFiles } from "../../../../../src/daemon/images/layers/inject.ts";
-import { caFingerprint, parseCa } from "../../../../../src/daemon/images/layers/ca.ts";
+import { caFingerprint, parseCas } from "../../../../../src/daemon/images/layers/ca.ts";
 import { isAppError } from "../../../../../src/domain/index.ts";
 import { LAYER_LIMITS } from "../../../../../src/formats/tar/limits.ts";
 import { makeCertificate } from "../../../../support/certificates.ts";
@@ -53,6 +53,15 @@ describe("the CubeEgress CA in a root filesystem", () => {
     expect(again).toMatchObject({ ca_baked: true, ca_seeded: false, ca_targets_written: 0 });
   });
 
+  it("may be several certificates, of which a bundle gets those that it lacks", async () => {
+    const layer = tar().file(bundlePath, other).directory("usr/local/share/ca-certificates");
+    const { tree } = await injectInto(layer, { caPem: Buffer.from(ours + other) });
+    expect(await text(tree, bundlePath)).toBe(other + ours);
+    const anchor = "usr/local/share/ca-certificates/cube-egress-root.crt";
+    expect(await text(tree, anchor)).toBe(ours + other);
+    expect(caFingerprint(Buffer.from(ours + other))).not.toBe(caFingerprint(caPem));
+  });
+
   it("starts on a new line when the bundle does not end in one", async () => {
     const { tree } = await injectInto(tar().file(bundlePath, other.trimEnd()), { caPem });
     expect(await text(tree, bundlePath)).toBe(other + ours);
@@ -86,7 +95,6 @@ describe("the CubeEgress CA in a root filesystem", () => {
   });
 
   it.each([
-    ["two certificates", ours + other],
     ["no certificate", "hello"],
     [
       "a private key beside it",
@@ -108,7 +116,7 @@ describe("the CubeEgress CA in a root filesystem", () => {
     const commented = Buffer.from(`# our root\r\n${ours}\n`);
     expect(caFingerprint(commented)).toBe(caFingerprint(caPem));
     expect(caFingerprint(caPem)).toMatch(/^[0-9a-f]{64}$/);
-    expect(parseCa(commented).pem).toBe(ours);
+    expect(parseCas(commented)).toMatchObject([{ pem: ours }]);
   });
 });
 

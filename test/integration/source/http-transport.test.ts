@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { directTransport } from "../../../src/daemon/images/source/direct-transport.ts";
+import { httpTransport } from "../../../src/daemon/images/source/http-transport.ts";
 
 const NEVER = { connectMs: 600_000, headersMs: 600_000, idleMs: 600_000 };
 const head = (length: number) => `HTTP/1.1 200 OK\r\ncontent-length: ${length}\r\n\r\n`;
@@ -16,7 +16,7 @@ async function request(
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
   const tls = { rejectUnauthorized: true };
-  const transport = directTransport({ timeouts: { ...NEVER, ...timeouts }, tls });
+  const transport = httpTransport({ timeouts: { ...NEVER, ...timeouts }, tls });
   onTestFinished(async () => {
     await transport.close();
     server.close();

@@ -4,7 +4,7 @@
  */
 import http, { type ClientRequest, type IncomingMessage } from "node:http";
 import https from "node:https";
-import { createAgent } from "../../../system/http-agent.ts";
+import { createProxyAgent } from "../../host/outgoing/proxy-clients.ts";
 import type { HttpTimeouts, Transport, TransportOptions } from "./transport.ts";
 
 /** Unused connections are closed before the 5 s after which many servers do it. */
@@ -13,9 +13,10 @@ const KEEP = { keepAlive: true, timeout: 4_000 };
 const late = (what: string, ms: number): Error =>
   Object.assign(new Error(`no ${what} within ${ms} ms`), { code: "ETIMEDOUT" });
 
-export function directTransport({ timeouts, tls, lookup }: TransportOptions): Transport {
-  const plain = createAgent("http:", timeouts.connectMs, { ...KEEP, lookup });
-  const secure = createAgent("https:", timeouts.connectMs, { ...KEEP, ...tls, lookup });
+export function httpTransport({ timeouts, tls, lookup, proxy }: TransportOptions): Transport {
+  const settings = { ...KEEP, ...tls, lookup };
+  const plain = createProxyAgent(proxy, "http:", timeouts.connectMs, settings);
+  const secure = createProxyAgent(proxy, "https:", timeouts.connectMs, settings);
   return {
     async request({ url, method, headers, body, signal }) {
       signal.throwIfAborted();
