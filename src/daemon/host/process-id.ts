@@ -39,8 +39,9 @@ function parseStartTicks(stat: string): string | undefined {
 let mark: Promise<string> | undefined;
 
 /**
- * Changes when the host has booted again, or the daemon's container was started again: no process
- * from before is alive then. Blank when the system does not report.
+ * Changes when the host has booted again. It may change when the daemon's container was started
+ * again, but Linux reuses the numbers of namespaces. No process from before a change is alive.
+ * Blank when the system does not report.
  */
 export const bootMark = (): Promise<string> =>
   (mark ??= Promise.all([
@@ -50,6 +51,12 @@ export const bootMark = (): Promise<string> =>
     ([boot, processes]) => `${boot.trim()} ${processes}`,
     () => "",
   ));
+
+/** True for a process from before the start of the daemon's container, whatever `bootMark` says. */
+export async function predatesInit({ startTicks: ticks }: ProcessId): Promise<boolean> {
+  // The service manager may hide other users' processes.
+  return Number(ticks) < Number(await startTicks(1).catch(() => undefined));
+}
 
 export const isAlive = async ({ pid, startTicks: ticks }: ProcessId): Promise<boolean> =>
   (await startTicks(pid)) === ticks;

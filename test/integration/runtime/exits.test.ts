@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
+import { startTicks } from "../../../src/daemon/host/process-id.ts";
 import { toExitStatus } from "../../../src/daemon/runtime/vm/supervision/exits.ts";
 import type { DriverExit } from "../../../src/domain/index.ts";
 import { shareGuests } from "./guests.ts";
@@ -104,7 +105,12 @@ test("the next driver finds out as well, and what ended without one is unknown",
   expect(await on.driver.exitStatus?.("three")).toEqual({ reason: "unknown" });
   // As if the host had booted since.
   const path = join(on.sandboxDir("three"), "vm.json");
-  writeFileSync(path, readFileSync(path, "utf8").replace(/"boot":"[^"]*"/, '"boot":"earlier"'));
+  const record = readFileSync(path, "utf8");
+  writeFileSync(path, record.replace(/"boot":"[^"]*"/, '"boot":"earlier"'));
+  expect(await on.driver.exitStatus?.("three")).toEqual({ reason: "node_lost" });
+  // As if the daemon's container had started again, in a namespace with the same number.
+  const beforeInit = Number(await startTicks(1)) - 1;
+  writeFileSync(path, record.replace(/"startTicks":"\d+"/, `"startTicks":"${beforeInit}"`));
   expect(await on.driver.exitStatus?.("three")).toEqual({ reason: "node_lost" });
 });
 

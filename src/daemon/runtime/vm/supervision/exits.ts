@@ -6,7 +6,7 @@ import type { Clock, DriverExit } from "../../../../domain/index.ts";
 import { readCommandLog } from "../../agent/log-files.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import type { StreamEnd } from "../../agent/guest-stream.ts";
-import { bootMark, isAlive, type ProcessId } from "../../../host/process-id.ts";
+import { bootMark, isAlive, predatesInit, type ProcessId } from "../../../host/process-id.ts";
 import type { ConnectedAgent } from "../guests/initialization.ts";
 import type { Vm } from "../hypervisor.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
@@ -143,7 +143,9 @@ export class SandboxExits {
     const watched = this.#watched.get(sandboxId);
     if (watched !== undefined) return watched.over;
     const record = await readVmRecord(this.#folder(sandboxId));
-    const isLost = record?.boot !== undefined && record.boot !== (await bootMark());
+    const isLost =
+      record?.boot !== undefined &&
+      (record.boot !== (await bootMark()) || (await predatesInit(record.process)));
     return { reason: isLost ? "node_lost" : "unknown" };
   }
 
