@@ -80,6 +80,17 @@ groups:
             `templatecenter storage` shows the error. Free space or repair the disk; the daemon
             resumes by itself.
 
+      - alert: TemplatecenterWaitsForKvm
+        expr: >-
+          templatecenter_accelerator{state="waiting"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} waits for KVM, and starts or resumes no sandbox"
+          description: >-
+            `templatecenter doctor` on that host says why KVM does not work. Paused sandboxes keep
+            their memory, and the node continues by itself.
+
       - alert: TemplatecenterDiskFilling
         expr: >-
           templatecenter_storage_mode{mode="warn"} == 1

@@ -15,6 +15,9 @@ import { prepareArm64 } from "./lib/kvm-arm64.mjs";
 const PARTS = {
   /** Every operation of the driver, as a user without privileges. */
   operations: "init=/opt/scripts/kvm/init.sh PART=operations",
+  /** The guests' processor, and the loss and return of KVM. */
+  accelerator:
+    "init=/opt/scripts/kvm/init.sh PART=accelerator PART_USER=root TEMPLATECENTER_GUEST_DIR=/opt/guest",
   /** The bench for operators, with base snapshots and the warm pool. */
   bench: "init=/opt/scripts/kvm/init.sh PART=bench TEMPLATECENTER_GUEST_DIR=/opt/guest",
   /** The cgroups of sandboxes under the systemd unit. */

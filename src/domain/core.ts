@@ -47,6 +47,7 @@ export * from "./access/roles.ts";
 export * from "./access/usage-csv.ts";
 export * from "./sandbox/node-contents-text.ts";
 export * from "./sandbox/sandbox-end.ts";
+export * from "./node/accelerator.ts";
 export * from "./node/chunk-store-text.ts";
 export * from "./node/disk-consumers.ts";
 export * from "./node/disk-users.ts";

@@ -155,9 +155,11 @@ export class TestDaemon {
 
   /**
    * Starts the daemon and waits until it is ready.
+   * @param options.flags apply to this start only
+   * @param options.probe `/healthz` for a daemon that does not become ready
    * @returns the milliseconds that took
    */
-  async start(): Promise<number> {
+  async start({ flags = [] as readonly string[], probe = "/readyz" } = {}): Promise<number> {
     const began = performance.now();
     const { seenAt = this.dataDir, env = {} } = this.#around;
     const args = ["daemon", "--data-dir", seenAt, "--listen", "127.0.0.1:0"];
@@ -166,6 +168,7 @@ export class TestDaemon {
       this.#main,
       ...args,
       ...this.#flags,
+      ...flags,
     ];
     const mounts = { ...(seenAt !== this.dataDir && { [seenAt]: this.dataDir }), ...this.mounts };
     const binds = Object.entries(mounts).flatMap(([at, path]) => [...BIND, path, at]);
@@ -194,7 +197,7 @@ export class TestDaemon {
       const text = await readFile(join(this.dataDir, "daemon.json"), "utf8").catch(() => "{}");
       const { url, pid } = JSON.parse(text) as { url?: string; pid?: number };
       if (url === undefined || pid !== child.pid) return undefined;
-      const ready = await this.fetch(url, "/readyz").catch(() => undefined);
+      const ready = await this.fetch(url, probe).catch(() => undefined);
       return ready?.ok === true ? url : undefined;
     });
     return performance.now() - began;

@@ -131,6 +131,8 @@ export async function openDriver(
     guestDir?: string;
     log?: Log;
     ownTrial?: boolean;
+    accelerator?: DriverOptions["accelerator"];
+    trialMs?: number;
     kvmDevice?: string;
     cpu?: string;
     architecture?: string;
@@ -154,7 +156,8 @@ export async function openDriver(
     workers: options.workers ?? { count: 2 },
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,
-    trialMs: 10_000,
+    accelerator: options.accelerator ?? "auto",
+    trialMs: options.trialMs ?? 10_000,
     architectures: [options.architecture ?? HOST_ARCHITECTURE],
     cpu: options.cpu ?? "max",
     stateDir: dataDir,

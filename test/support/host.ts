@@ -1,6 +1,7 @@
 /** Reboots and updates the host of one test daemon, which sees the changes in its own mounts. */
 import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
+import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { HostCpu } from "../../src/daemon/runtime/qemu/host-cpu.ts";
@@ -47,6 +48,19 @@ export async function bootHost(daemon: TestDaemon, dir: string): Promise<void> {
   daemon.mounts["/proc/sys/kernel/random/boot_id"] = join(dir, id);
   await editTrial(daemon, (trial) => void (trial.key = trial.key.replace(/^\S+/, id)));
   await daemon.start();
+}
+
+/** Starts the daemon so that it demands KVM, and cannot open it. @param dir as for `bootHost` */
+export async function startWithoutKvm(daemon: TestDaemon, dir: string): Promise<void> {
+  const device = join(dir, randomUUID());
+  // No driver has this number.
+  execFileSync("mknod", [device, "c", "0", "0"]);
+  if (existsSync("/dev/kvm")) daemon.mounts["/dev/kvm"] = device;
+  await daemon.start({
+    flags: ["--accelerator", "kvm", "--log-level", "debug"],
+    probe: "/healthz",
+  });
+  delete daemon.mounts["/dev/kvm"];
 }
 
 /** Writes a copy of this host's QEMU in which texts are replaced by others of equal length. */

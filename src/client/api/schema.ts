@@ -5064,6 +5064,12 @@ export type Node = {
   guest_support?: {
     /** the processor features that it can give, encoded; absent during its trial boot */
     cpu_features?: string;
+    /** the same for arm64 guests with KVM */
+    arm_features?: string;
+    /** the widest physical addresses that it can give to amd64 guests */
+    cpu_address_bits?: number;
+    /** it starts and resumes no guest until KVM works; its versions are those with KVM */
+    waits_for_kvm?: boolean;
     /** the values of guest_cpu that it can run, beginning with the most features */
     cpu_models: Array<string>;
     /** releases of QEMU, such as 7.2, whose saved guests have failed its trial loads */
@@ -5074,6 +5080,12 @@ export type Node = {
       guest_support: {
         /** the processor features that it can give, encoded; absent during its trial boot */
         cpu_features?: string;
+        /** the same for arm64 guests with KVM */
+        arm_features?: string;
+        /** the widest physical addresses that it can give to amd64 guests */
+        cpu_address_bits?: number;
+        /** it starts and resumes no guest until KVM works; its versions are those with KVM */
+        waits_for_kvm?: boolean;
         /** the values of guest_cpu that it can run, beginning with the most features */
         cpu_models: Array<string>;
         /** releases of QEMU, such as 7.2, whose saved guests have failed its trial loads */

@@ -7,6 +7,7 @@ import { isAbsolute, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
 import { z } from "zod";
 import {
+  ACCELERATOR_SETTINGS,
   ARCHITECTURES,
   AppError,
   GUEST_NETWORK_MODES,
@@ -35,6 +36,7 @@ import {
   DEFAULT_GUEST_SUBNET,
   guestSubnetSchema,
 } from "../../domain/index.ts";
+import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 import { SYSTEM_DATA_DIR } from "../../system/data-folder.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
 import { isHttpUrl } from "./tracing/target.ts";
@@ -275,6 +277,13 @@ export const configSchema = z.strictObject({
     .describe(
       "whether each VM gets a cgroup below the daemon's; auto: if that is delegated to the " +
         "daemon's user; on: also for root and in containers; see docs/operate/isolation.md",
+    ),
+  accelerator: z
+    .enum(ACCELERATOR_SETTINGS)
+    .default("auto")
+    .describe(
+      "kvm: wait while KVM does not work; emulation: never use KVM, not for untrusted code; auto: " +
+        "emulate only if KVM has never worked here; see docs/start/hosts.md",
     ),
   kvm_trial_timeout: duration("10s or 1m", 1)
     .default("10s")
@@ -596,7 +605,14 @@ export function loadConfig(input: {
   if (parsed.data !== undefined && parsed.data.bucket_url !== "" && !parsed.data.bucket_key_file) {
     problems.push(`${origin("bucket_url")}: bucket_url needs bucket_key_file`);
   }
+  const foreign = parsed.data?.architectures.find((name) => name !== HOST_ARCHITECTURE);
+  if (parsed.data?.accelerator === "kvm" && foreign !== undefined) {
+    const why = `this host can only emulate ${foreign}, which architectures names`;
+    problems.push(`${origin("accelerator")}: accelerator = "kvm": ${why}`);
+  }
   if (parsed.data?.driver === "exec") {
+    if (parsed.data.accelerator !== "auto")
+      problems.push(`${origin("accelerator")}: driver = "exec" cannot enforce accelerator`);
     if (parsed.data.guest_proxy !== "")
       problems.push(`${origin("guest_proxy")}: driver = "exec" cannot use guest_proxy`);
     if (parsed.data.guest_subnet !== DEFAULT_GUEST_SUBNET)

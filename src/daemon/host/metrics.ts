@@ -4,9 +4,11 @@
  */
 import { Counter, Gauge, Histogram, Registry, collectDefaultMetrics } from "prom-client";
 import {
+  ACCELERATOR_STATES,
   DISK_CONSUMERS,
   SANDBOX_STATUSES,
   STORAGE_MODES,
+  findAccelerator,
   isActiveJob,
   type Catalog,
   type Clock,
@@ -274,6 +276,15 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
   );
   gauge("catalog_degraded", "1 while the catalog cannot be written", [], (it) =>
     it.set(catalog.health().writable ? 0 : 1),
+  );
+  gauge(
+    "accelerator",
+    "1 for how this node runs guests: `kvm`, `emulation`, `waiting` for KVM, or still `trying`",
+    ["state"],
+    (it) => {
+      const current = findAccelerator(services.nodes.get("self"));
+      for (const state of ACCELERATOR_STATES) it.set({ state }, state === current ? 1 : 0);
+    },
   );
   const storage = () => services.nodes.get("self").storage;
   gauge("state_free_bytes", "Free space of the data directory's filesystem", [], (it) =>

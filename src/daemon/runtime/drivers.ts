@@ -38,7 +38,7 @@ export { listExtents } from "./qemu/launcher.ts";
 
 export interface DriverOptions extends Pick<
   QemuDriverDeps,
-  "makeFileSystem" | "content" | "locks" | "workers"
+  "accelerator" | "makeFileSystem" | "content" | "locks" | "workers"
 > {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */
@@ -84,6 +84,10 @@ export interface SelectedDriver {
   readonly detail: () => string;
   /** Why the driver cannot be used at the moment. Undefined when it can. */
   readonly failure?: () => string | undefined;
+  /** Why the driver waits for KVM. Undefined when it does not. */
+  readonly kvmProblem?: () => string | undefined;
+  /** Calls the listener when a trial boot has ended, until the result is called. */
+  readonly watchTrials?: (listener: () => void) => () => void;
 }
 
 /**

@@ -100,6 +100,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
           state.catalog.subscribe(({ kind, owner }) => {
             if (kind === "replica" && owner === config.node_id) heartbeat.add();
           }),
+          ...(runtime.watchTrials ? [runtime.watchTrials(() => heartbeat.add())] : []),
         ],
         list: () => [""],
         // A failed round counts as a heartbeat. One that hangs in the catalog's queue does not.

@@ -112,7 +112,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const sandboxHistory = openSandboxHistory(state, runtime, opened);
   const webhooks = await openWebhooks(state, runtime, opened);
   await work.stepCache?.load();
-  health.opened(catalog, () => state.meter.latest());
+  health.opened(catalog, () => state.meter.latest(), runtime.kvmProblem);
   const hasQuorum = () => quorumView({ cluster }).available;
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   metrics.watchQueues(() => queues.status());

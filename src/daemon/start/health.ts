@@ -57,23 +57,32 @@ export function watchLoopLag(clock: Clock, observe: (lagMs: number) => void): ()
 }
 
 export interface Health extends HealthPort {
-  /** From now on, readiness includes the catalog's state and the disk's latest measurement. */
-  opened(catalog: Catalog, storage: () => NodeStorage | undefined): void;
+  /**
+   * From now on, readiness includes the catalog's state and the disk's latest measurement.
+   * @param kvmProblem returns why the node waits for KVM
+   */
+  opened(
+    catalog: Catalog,
+    storage: () => NodeStorage | undefined,
+    kvmProblem?: () => string | undefined,
+  ): void;
   drain(): void;
 }
 
 export function createHealth(loopLagMs: () => number): Health {
   let catalog: Catalog | undefined;
   let storage: () => NodeStorage | undefined = () => undefined;
+  let kvmProblem: (() => string | undefined) | undefined;
   let draining = false;
   const toResult = (checks: { name: string; ok: boolean; detail: string }[]) => ({
     ok: checks.every((check) => check.ok),
     checks,
   });
   return {
-    opened(open, latest) {
+    opened(open, latest, problem) {
       catalog = open;
       storage = latest;
+      kvmProblem = problem;
     },
     drain: () => (draining = true),
     live() {
@@ -85,6 +94,7 @@ export function createHealth(loopLagMs: () => number): Health {
     ready() {
       const health = catalog?.health();
       const disk = storage();
+      const kvm = kvmProblem?.();
       return toResult([
         {
           name: "catalog",
@@ -97,6 +107,7 @@ export function createHealth(loopLagMs: () => number): Health {
           ok: disk?.write_error === undefined,
           detail: disk === undefined ? "not measured yet" : `${disk.mode}: ${storageState(disk)}`,
         },
+        ...(kvm === undefined ? [] : [{ name: "kvm", ok: false, detail: kvm }]),
         { name: "drain", ok: !draining, detail: draining ? "the daemon is stopping" : "serving" },
       ]);
     },

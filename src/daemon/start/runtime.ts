@@ -12,6 +12,7 @@ import {
   type PacketForwarder,
   type RuntimeDriver,
   supportsMounts,
+  withoutFields,
 } from "../../domain/index.ts";
 import { readDescriptorLimit, usableCores } from "../host/effects/own-limits.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
@@ -26,7 +27,7 @@ import { readLayerManifest } from "../runtime/disk/layer-file.ts";
 import { enablePacks } from "./packed-images.ts";
 import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
-import { createDriver, createForeignSandboxes } from "../runtime/drivers.ts";
+import { createDriver, createForeignSandboxes, type SelectedDriver } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import { MemoryAdmission } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
@@ -51,6 +52,8 @@ interface DriverDeps {
   readonly detail: () => string;
   /** Why the driver does not respond; undefined while it does. */
   readonly failure?: () => string | undefined;
+  readonly kvmProblem?: SelectedDriver["kvmProblem"];
+  readonly watchTrials?: SelectedDriver["watchTrials"];
   readonly nodeIp: string;
   /** Absent where no connections are redirected. */
   readonly proxy?: EgressProxy;
@@ -139,6 +142,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
     execDriver: config.exec_driver,
     guestDir: config.guest_dir,
     architectures: config.architectures,
+    accelerator: config.accelerator,
     trialMs: config.kvm_trial_timeout_ms,
     cpu: config.guest_cpu,
     isNested: config.nested_virtualization === "on",
@@ -178,7 +182,9 @@ function traces({ catalog, facts }: Pick<State, "catalog" | "facts">) {
   };
   if (last === undefined) return { hasSnapshotsBy };
   const { guest_image_version, agent_version, kernel_version, versions_extra: extra } = last;
-  const support = last.guest_support && { guest_support: last.guest_support };
+  const support = last.guest_support && {
+    guest_support: withoutFields(last.guest_support, "waits_for_kvm"),
+  };
   const versions = { guest_image_version, agent_version, kernel_version, extra, ...support };
   return { hasSnapshotsBy, last: { driver: last.driver, versions } };
 }

@@ -3,7 +3,7 @@
  * a hypervisor that loads it and the processor's features, and talks to its original agent.
  */
 import type { GuestSupport } from "../node/guest-support.ts";
-import { listMissingFeatures } from "./cpu-features.ts";
+import { ARM_FEATURES, listMissingFeatures } from "./cpu-features.ts";
 import { DEFAULT_GUEST_SUBNET, SUBNET_VERSION, withSubnetVersion } from "./guest-subnet.ts";
 import { findMachineNeed } from "./machine-compat.ts";
 
@@ -126,9 +126,12 @@ export function evaluateCompat(
   return isUnknown ? "UNKNOWN" : "OK";
 }
 
+export const isFeatureSet = (name: string): boolean =>
+  name === "cpu_features" || name === "arm_features";
+
 /** Names the features of a set that the other set lacks, because nobody can read a set's text. */
-const listSurplus = (own: string, other: string): string =>
-  listMissingFeatures(own, other)
+const listSurplus = (set: string, own: string, other: string): string =>
+  (set === "arm_features" ? ARM_FEATURES.listMissing(own, other) : listMissingFeatures(own, other))
     .map((name) => `+${name}`)
     .join(" ") || "common";
 
@@ -157,10 +160,11 @@ export function versionDeltas(
     const isCompared = isStrict && findExtraNeed(name, bound, current) !== undefined;
     if (name === SUBNET_VERSION) {
       if (name in was) compare(name, isCompared, was[name], readNodeSubnet(host));
-    } else if (name !== "cpu_features" || !current?.guest_support)
+    } else if (!isFeatureSet(name) || !current?.guest_support)
       compare(name, isCompared, was[name], is[name]);
     else if (was[name] !== undefined && is[name] !== undefined) {
-      compare(name, isCompared, listSurplus(was[name], is[name]), listSurplus(is[name], was[name]));
+      const [left, right] = [was[name], is[name]];
+      compare(name, isCompared, listSurplus(name, left, right), listSurplus(name, right, left));
     }
   }
   return deltas;

@@ -1,10 +1,8 @@
-/**
- * Sets of processor features, by QEMU's names. Every replica has one, so its text is short: a
- * hexadecimal number with a bit for each name of the table, followed by any other names.
- */
+/** The tables by which sets of processor features are stored. They never change. */
+import { FeatureSets } from "./feature-sets.ts";
 
-/** Stored sets depend on these positions, so the table never changes. */
-const TABLE = `
+/** By QEMU's names. */
+const AMD64 = new FeatureSets(`
   3dnow 3dnowext 3dnowprefetch abm ace2 ace2-en acpi adx aes amd-no-ssb amd-psfd amd-ssbd amd-stibp
   amx-bf16 amx-complex amx-fp16 amx-int8 amx-tile apic arat arch-capabilities arch-lbr auto-ibrs
   avic avx avx-ifma avx-ne-convert avx-vnni avx-vnni-int16 avx-vnni-int8 avx10 avx10-128 avx10-256
@@ -51,33 +49,20 @@ const TABLE = `
   vmx-vnmi-pending vmx-vpid vmx-wbinvd-exit vmx-xsaves vmx-zero-len-inject vnmi vpclmulqdq waitpkg
   wbnoinvd wdt wrmsrns x2apic xcrypt xcrypt-en xfd xgetbv1 xop xsave xsavec xsaveerptr xsaveopt
   xsaves xstore xstore-en xtpr zero-fcs-fds
-`
-  .trim()
-  .split(/\s+/);
+`);
 
-/** Leaves out the names that would make the text longer than `maxLength`. */
-export function formatCpuFeatures(features: readonly string[], maxLength = Infinity): string {
-  const others = new Set(features);
-  const bits = TABLE.map((name) => Number(others.delete(name))).reverse();
-  let text = BigInt(`0b${bits.join("")}`).toString(16);
-  for (const name of [...others].sort())
-    if (text.length + name.length < maxLength) text += ` ${name}`;
-  return text;
-}
+export const formatCpuFeatures = AMD64.format.bind(AMD64);
+export const listMissingFeatures = AMD64.listMissing.bind(AMD64);
+export const parseCpuFeatures = AMD64.parse;
 
-/** A damaged number counts as a name, which no host has. */
-function splitSet(text: string): { readonly bits: bigint; readonly others: readonly string[] } {
-  const [number = "", ...others] = text.split(" ");
-  const isNumber = /^[0-9a-f]+$/.test(number);
-  return isNumber ? { bits: BigInt(`0x${number}`), others } : { bits: 0n, others: [text] };
-}
-
-/** Lists the features of the first set that the second lacks. */
-export function listMissingFeatures(needed: string, offered: string): string[] {
-  const [own, other] = [splitSet(needed), splitSet(offered)];
-  const bits = own.bits & ~other.bits;
-  const known = bits === 0n ? [] : TABLE.filter((_, at) => (bits >> BigInt(at)) & 1n);
-  return [...known, ...own.others.filter((name) => !other.others.includes(name))];
-}
-
-export const parseCpuFeatures = (text: string): string[] => listMissingFeatures(text, "0");
+/** By the names in Linux's `/proc/cpuinfo`. */
+export const ARM_FEATURES = new FeatureSets(`
+  fp asimd aes pmull sha1 sha2 crc32 atomics fphp asimdhp asimdrdm jscvt fcma lrcpc dcpop sha3 sm3
+  sm4 asimddp sha512 sve asimdfhm dit uscat ilrcpc flagm ssbs sb paca pacg gcs dcpodp sve2 sveaes
+  svepmull svebitperm svesha3 svesm4 flagm2 frint svei8mm svef32mm svef64mm svebf16 i8mm bf16 dgh
+  rng bti mte ecv afp rpres mte3 sme smei16i64 smef64f64 smei8i32 smef16f32 smeb16f32 smef32f32
+  smefa64 wfxt ebf16 sveebf16 cssc rprfm sve2p1 sme2 sme2p1 smei16i32 smebi32i32 smeb16b16 smef16f16
+  mops hbc sveb16b16 lrcpc3 lse128 fpmr lut faminmax f8cvt f8fma f8dp4 f8dp2 f8e4m3 f8e5m2 smelutv2
+  smef8f16 smef8f32 smesf8fma smesf8dp4 smesf8dp2 poe cmpbr fprcvt f8mm8 f8mm4 svef16mm sveeltperm
+  sveaes2 svebfscale sve2p2 sme2p2 smesbitperm smeaes smesfexpa smestmop smesmop4
+`);

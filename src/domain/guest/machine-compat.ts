@@ -1,6 +1,6 @@
 /** Decides whether a host's hypervisor and processor can continue a saved guest. */
 import type { GuestSupport } from "../node/guest-support.ts";
-import { listMissingFeatures } from "./cpu-features.ts";
+import { ARM_FEATURES, listMissingFeatures } from "./cpu-features.ts";
 import { DEFAULT_GUEST_SUBNET, SUBNET_VERSION } from "./guest-subnet.ts";
 
 type Extra = Readonly<Record<string, string>>;
@@ -10,6 +10,14 @@ export const toQemuRelease = (version = ""): string => version.replace(/(\d+\.\d
 
 /** `cpu_identity` has the vendor, then numbers such as the family, which a restore sets. */
 const toVendor = (identity: string): string => identity.split("/")[0] ?? "";
+
+/** On arm64, `cpu_identity` ends in a digest that changes when the kernel names another feature. */
+const toArmPart = (identity: string): string => identity.replace(/ [0-9a-f]{16}$/, "");
+
+function describeFeatures(missing: readonly string[]): string | undefined {
+  if (missing.length === 0) return undefined;
+  return `the processor feature${missing.length > 1 ? "s" : ""} ${missing.join(", ")}`;
+}
 
 /**
  * Explains why one of the driver's versions, in which guest and host differ, keeps the guest from
@@ -30,14 +38,18 @@ export function findMachineNeed(
       const isRefused = support.unloadable_qemu.includes(release);
       return isRefused ? `QEMU ${release}, whose saved guests QEMU ${is} cannot load` : undefined;
     }
-    case "cpu_features": {
-      const missing = listMissingFeatures(was, support.cpu_features ?? is);
-      const plural = missing.length > 1 ? "s" : "";
-      return missing.length > 0
-        ? `the processor feature${plural} ${missing.join(", ")}`
-        : undefined;
+    case "cpu_features":
+      return describeFeatures(listMissingFeatures(was, support.cpu_features ?? is));
+    case "arm_features":
+      return describeFeatures(ARM_FEATURES.listMissing(was, support.arm_features ?? is));
+    case "cpu_address_bits": {
+      const offered = support.cpu_address_bits ?? is;
+      if (/^[1-9]\d$/.test(was) && Number(was) <= Number(offered)) return undefined;
+      return `physical addresses of ${was} bits instead of ${offered}`;
     }
     case "cpu_identity":
+      // Nodes of 0.3.0 demand the digest. For their guests, KVM checks the rest at the load.
+      if (support.arm_features !== undefined && toArmPart(was) === toArmPart(is)) return undefined;
       // Under emulation the vendor is that of the guest's own model, on every host.
       if (saved["accelerator"] === "tcg" || toVendor(was) === toVendor(is)) return undefined;
       return `a processor of ${toVendor(was)} instead of ${toVendor(is)}`;
@@ -62,6 +74,7 @@ export const toMachineKey = (extra: Extra = {}): string =>
           extra["accelerator"],
           extra["cpu_identity"],
           extra["cpu_features"],
+          extra["cpu_address_bits"],
           ...[extra[SUBNET_VERSION]].filter(
             (one) => one !== undefined && one !== DEFAULT_GUEST_SUBNET,
           ),

@@ -3,6 +3,7 @@ import { nodeCapabilities } from "../guest/capabilities.ts";
 import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
+import { KVM_ADVICE, waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { Attention } from "../records/responses.ts";
 import { describeConsumers, consumersText } from "../node/disk-consumers.ts";
@@ -158,6 +159,7 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
   const { node_id: subject, started_at, driver, driver_error, driver_detail } = node;
   const about = { subject, kind: "node" } as const;
   if (driver_error !== undefined) {
+    if (waitsForKvm(node)) return [{ ...about, since: "", why: driver_error, next: KVM_ADVICE }];
     const why = `the ${driver} driver does not respond: ${driver_error}`;
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }

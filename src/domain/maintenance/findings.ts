@@ -4,6 +4,7 @@ import { shellWord } from "../base/text.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import { describeRegistryWait } from "../image/registry-wait.ts";
+import { KVM_ADVICE, waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { chunkStoreText } from "../node/chunk-store-text.ts";
 import { imagePacksText } from "../node/image-packs-text.ts";
@@ -127,9 +128,9 @@ function qemuFinding(found: Finding, extra: NodeFact["versions_extra"]): Finding
     ...found,
     result: "warn",
     fix:
-      "without KVM, guests are emulated, which is many times slower: enable virtualisation in " +
-      "the firmware or the hypervisor, on x86-64 load kvm_intel or kvm_amd, and add the daemon's user to " +
-      "the group kvm",
+      "without KVM, guests are emulated, which is many times slower and not for untrusted code: " +
+      "enable virtualisation in the firmware or the hypervisor, on x86-64 load kvm_intel or kvm_amd, " +
+      'add the daemon\'s user to the group kvm, and set accelerator = "kvm"',
   };
 }
 
@@ -140,7 +141,7 @@ export function driverFinding(node: NodeFact): Finding {
       check: "driver",
       result: "fail",
       detail: `${driver}: ${driver_error}`,
-      fix: driverAdvice(driver),
+      fix: waitsForKvm(node) ? KVM_ADVICE : driverAdvice(driver),
     };
   }
   const found = { check: "driver", detail: `${driver}: ${driver_detail}` };

@@ -8,6 +8,15 @@ const supportSchema = z.looseObject({
   cpu_features: textSchema
     .optional()
     .describe("the processor features that it can give, encoded; absent during its trial boot"),
+  arm_features: textSchema.optional().describe("the same for arm64 guests with KVM"),
+  cpu_address_bits: z
+    .number()
+    .optional()
+    .describe("the widest physical addresses that it can give to amd64 guests"),
+  waits_for_kvm: z
+    .boolean()
+    .optional()
+    .describe("it starts and resumes no guest until KVM works; its versions are those with KVM"),
   cpu_models: z
     .array(shortTextSchema)
     .max(MAX_CPU_MODELS)

@@ -5,6 +5,7 @@ import { isTooOld, supportsMounts, tooOldText } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
+import { waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { inScope } from "../template/resolve.ts";
@@ -14,7 +15,7 @@ export interface MoveNeeds {
   readonly driver?: string | undefined;
   /** Absent if there is no memory to resume. */
   readonly versions?: PublishedVersions | undefined;
-  /** Absent for a volume alone. */
+  /** Absent for a volume alone, and if the node only has to keep the files. */
   readonly architecture?: string | undefined;
   readonly hasVolumes: boolean;
   /** The node must know `mounts`, or fetch or hand over a volume at a sandbox's next start. */
@@ -69,6 +70,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
     return obstacle("template_has_no_ready_replica", "is not among the nodes of its template");
   }
   if (!node.healthy) return obstacle("peer_unreachable", "is down");
+  if (needs.architecture !== undefined && waitsForKvm(node, needs.architecture))
+    return obstacle("driver_unavailable", "waits for KVM");
   // Such a member is not disconnected, and would delete disks that it cannot read.
   if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
   if (needs.needsMounts === true && !supportsMounts(node))

@@ -29,6 +29,9 @@ export interface Candidate {
   readonly lacksMounts?: boolean;
   /** The node prefers another architecture than the sandbox's. */
   readonly isEmulated?: boolean;
+  /** The node would run the sandbox without KVM, which another member has. */
+  readonly yieldsToKvm?: boolean;
+  readonly waitsForKvm?: boolean;
   /** Its replica of the sandbox's template or snapshot. */
   readonly replica: "ready" | "stale" | "none";
   /** The template is on demand, and the node would first have to make its replica. */
@@ -105,6 +108,11 @@ const FILTERS: readonly Filter[] = [
     reason: () => "has a stale replica, whose memory cannot run there",
   },
   { passes: ({ isHealthy }) => isHealthy, code: "peer_unreachable", reason: () => "is down" },
+  {
+    passes: ({ waitsForKvm }) => waitsForKvm !== true,
+    code: "driver_unavailable",
+    reason: () => "waits for KVM",
+  },
   { passes: ({ isDrained }) => !isDrained, code: "no_capacity", reason: () => "is drained" },
 ];
 
@@ -117,7 +125,8 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
 function findTier(node: Candidate, { hasContainer }: PlacementNeeds): number {
   const { isEmulated, isTroubled, isCold, capabilities, lacksMounts } = node;
-  if (isEmulated === true) return 3;
+  if (isEmulated === true) return 4;
+  if (node.yieldsToKvm === true) return 3;
   if (lacksMounts === true && hasContainer === true) return 2;
   const mustDownload = isCold && !capabilities.onDemand;
   return isTroubled || mustDownload ? 1 : 0;

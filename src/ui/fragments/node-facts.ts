@@ -1,4 +1,4 @@
-import type { NodeFact } from "../../domain/index.ts";
+import { describeAccelerator, type NodeFact } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
@@ -33,6 +33,7 @@ export const nodeFacts = (node: NodeFact, now: number): Html =>
         ["Node", copyable(node.node_id)],
         ["Address", node.address === "" ? node.node_ip : copyable(node.address)],
         ["Driver", `${node.driver}${node.driver_detail === "" ? "" : ` · ${node.driver_detail}`}`],
+        ["Accelerator", describeAccelerator(node)],
         ["Disk", disk(node)],
         ["Processors", String(node.cpu_count)],
         ["Memory", formatSize(node.memory_bytes)],

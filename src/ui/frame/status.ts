@@ -2,6 +2,8 @@
  * Defines word, shape and colour of every state, so that colour is never the only sign. The word is
  * the state's name in the API and CLI, in sentence case.
  */
+import { waitsForKvm, type WithAccelerator } from "../../domain/index.ts";
+
 export type Tone = "ok" | "busy" | "warn" | "bad" | "idle";
 export type Shape =
   "ready" | "building" | "waiting" | "stale" | "failed" | "unknown" | "deleting" | "missing";
@@ -82,8 +84,9 @@ export function sandboxStatus(state: string): Status {
 }
 
 /** Returns a node's worst state. */
-export function nodeStatus(node: { healthy: boolean; drained: boolean }): Status {
+export function nodeStatus(node: { healthy: boolean; drained: boolean } & WithAccelerator): Status {
   if (!node.healthy) return status("UNHEALTHY");
+  if (waitsForKvm(node)) return { ...status("FAILED"), word: "Waiting for KVM" };
   return status(node.drained ? "DRAINED" : "HEALTHY");
 }
 

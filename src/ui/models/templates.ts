@@ -12,6 +12,7 @@ import {
   phaseOrdinal,
   reachedPercent,
   replicaState,
+  waitsForKvm,
 } from "../../domain/index.ts";
 import type {
   SleepSetting,
@@ -367,6 +368,8 @@ export const sentence = (message: string): string =>
 /** Explains whether a node accepts work. */
 export function nodeSentence(node: NodeFact): string {
   if (!node.healthy) return `Unhealthy: ${failure(node.driver_detail)}.`;
+  if (waitsForKvm(node))
+    return "Waiting for KVM. It starts and resumes no sandbox, and keeps their memory.";
   if (node.drained) return "Drained. It accepts no new work and keeps its data.";
   return nodeCapabilities(node).runsGuests
     ? `Healthy. It builds templates and runs sandboxes with the ${node.driver} driver.`

@@ -3,6 +3,7 @@ import type { Hono } from "hono";
 import {
   AppError,
   COMPAT_STATUSES,
+  isFeatureSet,
   knownStatus,
   parseUpgrade,
   upgradeQuerySchema,
@@ -126,7 +127,7 @@ const readUpgrade = (c: UiContext): UpgradeForm => {
 function currentVersions(services: Services): UpgradeForm {
   const node = services.nodes.get("self");
   const extra = Object.entries(node.versions_extra ?? {})
-    .filter(([name]) => name !== "cpu_features")
+    .filter(([name]) => !isFeatureSet(name))
     .map(([name, value]) => `${name}=${value}`);
   return {
     guest_image: node.guest_image_version,

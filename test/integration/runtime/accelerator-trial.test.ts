@@ -68,3 +68,65 @@ test("KVM is tried again as soon as this host's access to it changes", async () 
   expect(detail()).toContain("/dev/kvm cannot be opened");
   await driver.close({ keepSandboxes: false });
 });
+
+describe("a host on which KVM has worked", () => {
+  const missing = { ownTrial: true, kvmDevice: join(work, "no-kvm") } as const;
+  const waiting = { available: false, detail: expect.stringContaining("waiting for KVM") };
+
+  /** Has the result that 0.3.0 has stored before a reboot. */
+  async function prepareHost() {
+    const dir = mkdtempSync(join(work, "worked-"));
+    const path = join(dir, "qemu-trial.json");
+    await (await openDriver(dir)).driver.close({ keepSandboxes: false });
+    const { cpu, tsc_khz, key } = JSON.parse(readFileSync(path, "utf8")) as Record<string, unknown>;
+    const text = JSON.stringify({
+      key: `${String(key)} before`,
+      accelerator: "kvm",
+      detail: "",
+      cpu,
+      tsc_khz,
+    });
+    writeFileSync(path, text);
+    return { dir, isUnchanged: () => readFileSync(path, "utf8") === text };
+  }
+
+  test("waits without the device, and emulates only after the setting has said so", async () => {
+    const { dir, isUnchanged } = await prepareHost();
+    const { driver, failure } = await openDriver(dir, missing);
+    expect(await driver.probe()).toEqual(waiting);
+    expect(failure?.()).toBe("waiting for KVM, which has worked here: /dev/kvm cannot be opened");
+    expect(await driver.versions()).toMatchObject({
+      extra: { accelerator: "kvm", cpu_features: expect.any(String) },
+      guest_support: { waits_for_kvm: true },
+    });
+    await driver.close({ keepSandboxes: false });
+    expect(isUnchanged()).toBe(true);
+
+    for (const accelerator of ["emulation", "auto"] as const) {
+      const next = await openDriver(dir, { ...missing, accelerator });
+      expect(await next.driver.probe()).toMatchObject({ available: true, accelerator: "tcg" });
+      await next.driver.close({ keepSandboxes: false });
+    }
+  });
+
+  test("waits after a trial that was too slow, and tries again", async () => {
+    const { dir, isUnchanged } = await prepareHost();
+    const kvmDevice = join(dir, "kvm");
+    writeFileSync(kvmDevice, "");
+    const { driver, watchTrials } = await openDriver(dir, {
+      ownTrial: true,
+      kvmDevice,
+      trialMs: 1,
+    });
+    let trials = 0;
+    watchTrials?.(() => trials++);
+    await expect
+      .poll(async () => {
+        expect(await driver.probe()).toEqual(waiting);
+        return trials;
+      })
+      .toBeGreaterThan(1);
+    await driver.close({ keepSandboxes: false });
+    expect(isUnchanged()).toBe(true);
+  });
+});

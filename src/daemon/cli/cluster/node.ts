@@ -1,5 +1,5 @@
 import type { Command } from "commander";
-import { formatBytes } from "../../../domain/core.ts";
+import { describeAccelerator, formatBytes } from "../../../domain/core.ts";
 import type { NodeFact } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
@@ -38,7 +38,7 @@ const labelsText = ({ labels }: NodeFact): string | undefined =>
 
 const nodeTable = (items: readonly NodeFact[]): string =>
   table(
-    ["NODE_ID", "NODE_IP", "STATE", "DRIVER", "STORAGE", "VERSION"],
+    ["NODE_ID", "NODE_IP", "STATE", "DRIVER", "STORAGE", "VERSION", "ACCELERATOR"],
     items.map((one) => [
       one.node_id,
       one.node_ip,
@@ -46,6 +46,7 @@ const nodeTable = (items: readonly NodeFact[]): string =>
       one.driver,
       `${one.storage.mode} ${Math.round(one.storage.usage_pct)}%`,
       one.version,
+      describeAccelerator(one) ?? "-",
     ]),
   );
 
@@ -60,6 +61,7 @@ const nodeText = (node: NodeFact): string =>
     ["started_at", node.started_at],
     ["driver", node.driver],
     ["driver_detail", node.driver_detail],
+    ["accelerator", describeAccelerator(node)],
     ["guest_image_version", node.guest_image_version],
     ["agent_version", node.agent_version],
     ["kernel_version", node.kernel_version],

@@ -36,6 +36,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--guest-network <mode>", "internet, open, isolated or auto (internet in new data folders)"],
   ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],
   ["--guest-subnet <cidr>", "the /24 between each guest and this host (default 10.0.2.0/24)"],
+  ["--accelerator <mode>", "auto (default), kvm, or emulation, which is not for untrusted code"],
   [
     "--kvm-trial-timeout <duration>",
     "time in which a trial guest must boot with KVM (default 10s)",

@@ -74,11 +74,19 @@ export class SandboxSleep implements Reclaimer {
 
   /** Never waits for the lock: two wakes that need each other's memory would wait for ever. */
   async #attempt(sandbox: Sandbox, idleMs: number): Promise<void> {
-    const { driver, admission, clock } = this.#context;
+    const { driver, admission, clock, log } = this.#context;
     const { sleep } = driver;
     if (sleep === undefined || sandbox.operation !== undefined) return;
     await sandbox.run("sleep", async (signal) => {
       if (sandbox.stops > 0 || (await this.#idle.readIdleMs(sandbox)) < idleMs) return;
+      const { available, detail: reason } = await driver.probe({ signal });
+      if (!available) {
+        log.debug("an idle sandbox stays awake, because it could not be woken", {
+          sandbox_id: sandbox.id,
+          reason,
+        });
+        return sandbox.readings.idle?.idleness.noteUse(clock.monotonic());
+      }
       const save = async () => {
         signal.throwIfAborted();
         await sandbox.commit({ type: "fall_asleep" });

@@ -7,17 +7,20 @@ import {
   type ReplicaStatus,
   chooseVariant,
   effectiveCompat,
+  findAccelerator,
   findVariant,
   getArchitecture,
   getPreferredArchitecture,
   isOfImage,
   isWritable,
+  lacksKvm,
   listVariantIds,
   nodeCapabilities,
   requireVariant,
   runsArchitecture,
   startsOnDemand,
   supportsMounts,
+  waitsForKvm,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -42,9 +45,14 @@ export class Candidates {
   readonly #verdicts = new WeakMap<NodeFact, WeakMap<ReplicaStatus, "ready" | "stale">>();
   /** Monotonic time until which a node comes last. */
   readonly #avoided = new Map<string, number>();
+  /** Whether any member has KVM. Undefined after a node's fact has changed. */
+  #hasKvm: boolean | undefined;
 
   constructor(deps: CandidateDeps) {
     this.#deps = deps;
+    deps.catalog.subscribe(({ kind }) => {
+      if (kind === "node") this.#hasKvm = undefined;
+    });
   }
 
   nodeIds(): readonly string[] {
@@ -86,6 +94,8 @@ export class Candidates {
       lacksArchitecture: runsArchitecture(fact, needed) ? undefined : needed,
       lacksMounts: !supportsMounts(fact),
       isEmulated: needed !== getPreferredArchitecture(fact),
+      yieldsToKvm: this.#hasAnyKvm() && lacksKvm(fact, needed),
+      waitsForKvm: waitsForKvm(fact, needed),
       isTroubled:
         startsFromImage ||
         fact.driver_error !== undefined ||
@@ -116,6 +126,13 @@ export class Candidates {
   /** Call this when a node is full or silent, or has failed a start. */
   avoid(nodeId: string): void {
     this.#avoided.set(nodeId, this.#deps.clock.monotonic() + AVOID_MS);
+  }
+
+  /** Without this, each start in a cluster of emulators would search all nodes for a better one. */
+  #hasAnyKvm(): boolean {
+    return (this.#hasKvm ??= Array.from(this.#deps.catalog.list("node")).some(
+      ({ value }) => findAccelerator(value ?? {}) === "kvm",
+    ));
   }
 
   #isAvoided(nodeId: string): boolean {

@@ -4,6 +4,7 @@ import {
   AppError,
   isAppError,
   isWritable,
+  lacksKvm,
   nodeCapabilities,
   ownReference,
   type CallContext,
@@ -42,7 +43,10 @@ function assertReachable(nodeId: string, node: NodeFact | undefined): void {
   if (!node.healthy) throw new AppError("peer_unreachable", `node ${nodeId} is down`);
 }
 
-/** Lists the nodes to try: this node unless the request says otherwise, then by free disk space. */
+/**
+ * Lists the nodes to try: this node unless the request says otherwise, then those with KVM, then by
+ * free disk space.
+ */
 function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): string[] {
   if (wanted === "self" || wanted === nodes.self) return [nodes.self];
   if (wanted !== undefined && wanted !== ANY_NODE) {
@@ -53,6 +57,7 @@ function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): st
     .all()
     .filter(takesVolumes)
     .sort((a, b) => b.storage.free_bytes - a.storage.free_bytes)
+    .sort((a, b) => Number(lacksKvm(a)) - Number(lacksKvm(b)))
     .map(({ node_id }) => node_id);
   // When no node takes it, this node's error says why.
   return [...new Set(wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self])];

@@ -208,25 +208,42 @@ export class Scheduler {
     }
   }
 
-  #findPreferred(
-    { request, needs, mountsNode }: StartPlan,
-    options: StartOptions,
-  ): string | undefined {
+  #findPreferred(plan: StartPlan, options: StartOptions): string | undefined {
+    const { request, needs, mountsNode } = plan;
     const preferredNode = mountsNode ?? options.preferredNode;
     if (preferredNode === undefined || needs.nodeId !== undefined) return undefined;
     const { candidates, random } = this.#deps;
     const describe = (nodeId: string) =>
       candidates.describe(nodeId, request.template_id, request.platform);
     const [node] = sampleNodes({ nodeIds: [preferredNode], describe, needs, count: 1, random });
+    if (this.#findsKvmElsewhere(node, plan)) return undefined;
     return node?.lacksMounts === true && needs.hasContainer === true ? undefined : node?.nodeId;
   }
 
+  /** True if the node would emulate the sandbox, and a node with KVM fits. */
+  #findsKvmElsewhere(node: Candidate | undefined, { request, needs }: StartPlan): boolean {
+    if (node?.yieldsToKvm !== true || needs.nodeId !== undefined) return false;
+    const { candidates, random } = this.#deps;
+    const describe = (nodeId: string) =>
+      candidates.describe(nodeId, request.template_id, request.platform);
+    const [best] = sampleNodes({
+      nodeIds: candidates.nodeIds(),
+      describe,
+      needs,
+      count: 1,
+      random,
+    });
+    return best?.yieldsToKvm === false;
+  }
+
   /** The node's own checks are more recent than its facts, and their errors say more. */
-  #mayTryHere({ request, needs }: StartPlan, { capabilities = [] }: StartOptions): boolean {
+  #mayTryHere(plan: StartPlan, { capabilities = [] }: StartOptions): boolean {
+    const { request, needs } = plan;
     const { candidates, nodeId } = this.#deps;
     const isAnyNode = Object.keys(needs.labels).length === 0 && needs.among === undefined;
     const self = candidates.describe(nodeId, request.template_id, request.platform);
     if (self?.isEmulated === true && needs.nodeId === undefined) return false;
+    if (this.#findsKvmElsewhere(self, plan)) return false;
     if (capabilities.length === 0 && isAnyNode) return true;
     return self !== undefined && fitsNode(self, needs);
   }

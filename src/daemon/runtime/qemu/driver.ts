@@ -34,7 +34,7 @@ const ENTRY = import.meta.url.endsWith(".js")
 const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 6 };
 
 export interface QemuDriverDeps
-  extends HostsDeps, WorkerPoolDeps, Pick<HostServiceDeps, "disks" | "proxy"> {
+  extends Omit<HostsDeps, "onTried">, WorkerPoolDeps, Pick<HostServiceDeps, "disks" | "proxy"> {
   readonly nodeNetwork?: NodeNetworkSource;
   readonly cgroups?: CgroupMode;
   readonly workers: {
@@ -109,7 +109,9 @@ export async function openQemuDriver(
     }),
   ]);
   const closing = new AbortController();
-  const hosts = new QemuHosts(deps, found, closing.signal);
+  const listeners = new Set<() => void>();
+  const onTried = () => listeners.forEach((listener) => listener());
+  const hosts = new QemuHosts({ ...deps, onTried }, found, closing.signal);
   const { subnet, mode } = deps.nodeNetwork?.current() ?? {};
   const describeConflict = () => {
     const subnet_conflict = mode === "isolated" ? undefined : findSubnetConflict(subnet);
@@ -146,5 +148,10 @@ export async function openQemuDriver(
     detail: () => hosts.detail(),
     /** Why no guest can be started now. Undefined when guests can be started. */
     failure: () => hosts.first.failure(),
+    kvmProblem: hosts.kvmProblem,
+    watchTrials(listener: () => void) {
+      listeners.add(listener);
+      return () => void listeners.delete(listener);
+    },
   };
 }

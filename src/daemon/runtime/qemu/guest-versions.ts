@@ -1,5 +1,6 @@
 /** The versions that a guest depends on when one installed QEMU boots or restores it. */
 import {
+  ARM_FEATURES,
   AppError,
   type GuestSupport,
   describeArchitecture,
@@ -7,15 +8,21 @@ import {
   formatCpuFeatures,
   getArchitecture,
 } from "../../../domain/index.ts";
-import {} from "./command.ts";
 import { cpuModel } from "./cpu-model.ts";
-import { describeGuestCpu, findModelProblem, toCpuArgument } from "./guest-cpu.ts";
+import {
+  CPU_VERSIONS,
+  describeGuestCpu,
+  describeUnrecordedCpu,
+  findModelProblem,
+  listAccepted,
+  toCpuArgument,
+} from "./guest-cpu.ts";
 import type { Chosen } from "./trial.ts";
 
 type Extra = Readonly<Record<string, string>>;
 
 /** A restore checks these. Whether QEMU's release fits is decided by the load itself. */
-const CHECKED = ["machine", "accelerator", "cpu_identity", "cpu_features"];
+const CHECKED = ["machine", "accelerator", ...CPU_VERSIONS];
 
 export class GuestVersions {
   /** As the node's fact has them. */
@@ -25,7 +32,7 @@ export class GuestVersions {
   readonly support: GuestSupport;
   /** Why no guest can boot. Saved guests may still run. */
   readonly bootProblem: string | undefined;
-  readonly #chosen: Chosen;
+  readonly #chosen: Pick<Chosen, "accelerator" | "cpu">;
 
   constructor(
     qemu: {
@@ -33,7 +40,7 @@ export class GuestVersions {
       readonly cpuinfo: string;
       readonly architecture?: string;
     },
-    chosen: Chosen,
+    chosen: Pick<Chosen, "accelerator" | "cpu">,
     isNested: boolean,
   ) {
     const { accelerator, cpu } = chosen;
@@ -45,12 +52,14 @@ export class GuestVersions {
       accelerator,
       // Earlier releases compare this version, and its first word names the model.
       ...(accelerator === "kvm" ? { guest_cpu: cpu.digest } : { cpu_model }),
-      ...describeGuestCpu(cpu, isNested),
+      ...describeGuestCpu(cpu, accelerator, isNested),
     };
     // The flags of the host's kernel are only published for snapshots of 0.1.0.
     this.published = { ...this.ofBoot, cpu_model };
     this.support = {
-      cpu_features: formatCpuFeatures(cpu.offered),
+      cpu_features: formatCpuFeatures(listAccepted(cpu, accelerator)),
+      ...(cpu.arm !== undefined && { arm_features: ARM_FEATURES.format(cpu.arm.features) }),
+      ...(cpu.address_bits !== undefined && { cpu_address_bits: cpu.address_bits }),
       cpu_models: cpu.models,
       unloadable_qemu: [],
     };
@@ -64,18 +73,28 @@ export class GuestVersions {
   ofRestore(saved: Extra, model: string): Extra {
     const { cpu } = this.#chosen;
     if (model !== cpu.model) return { ...saved, qemu_version: this.ofBoot["qemu_version"] ?? "" };
-    const { cpu_identity = cpu.identity, cpu_features } = saved;
-    // Earlier releases recorded no features, and gave their guests all that the model has.
-    const own =
-      cpu_features === undefined ? describeGuestCpu(cpu, true) : { cpu_identity, cpu_features };
-    return { ...this.ofBoot, ...own };
+    const ofHost = Object.entries(this.ofBoot).filter(([name]) => !CPU_VERSIONS.includes(name));
+    const ofGuest = Object.entries(saved).filter(([name]) => CPU_VERSIONS.includes(name));
+    return {
+      ...Object.fromEntries(ofHost),
+      ...describeUnrecordedCpu(cpu),
+      ...Object.fromEntries(ofGuest),
+    };
+  }
+
+  /** @throws AppError size_unavailable */
+  assertAddressable(memoryMib: number): void {
+    // The machine has devices between 3 and 4 GiB.
+    const maxMib = 2 ** (Number(this.ofBoot["cpu_address_bits"] ?? Infinity) - 20) - 1_024;
+    if (memoryMib > maxMib)
+      throw new AppError("size_unavailable", `a guest here can address at most ${maxMib} MiB`);
   }
 
   /** @throws AppError snapshot_incompatible */
   assertFits(saved: Extra): void {
     const needs = CHECKED.flatMap((name) => {
       const [was = "", is = ""] = [saved[name], this.ofBoot[name]];
-      return was === "" || was === is
+      return was === "" || is === "" || was === is
         ? []
         : (findMachineNeed({ name, was, is }, saved, this.support) ?? []);
     });

@@ -1,15 +1,17 @@
-/** Queries QEMU for the processors that this host can give to amd64 guests. */
+/** Finds the processors that this host can give to guests. For amd64, it queries QEMU. */
 import { createHash } from "node:crypto";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { MAX_CPU_MODELS, type Clock } from "../../../domain/index.ts";
+import { AppError, MAX_CPU_MODELS, type Clock } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { endProcess } from "../../host/process-id.ts";
 import { VM_FDS, machineArguments } from "./command.ts";
 import type { Accelerator } from "./machines/machine-type.ts";
+import { findMachineType } from "./machines/machine-types.ts";
 import { MICROVM } from "./machines/microvm.ts";
 import { Qmp } from "./qmp.ts";
+import { describeEnd, type TrialDeps } from "./trial-vm.ts";
 import { spawnVm } from "./vm-process.ts";
 
 const DIGESTED = ["vendor", "family", "model", "stepping"];
@@ -20,6 +22,8 @@ const DIGESTED = ["vendor", "family", "model", "stepping"];
 export const IDENTITY_NUMBERS = ["family", "model", "stepping", "level", "xlevel"];
 /** A host that has just booted may be very busy. */
 const QUERY_TIMEOUT_MS = 60_000;
+/** QEMU's error with `enforce`. */
+const REFUSAL = "doesn't support requested features";
 
 const names = z.array(z.string());
 export const hostCpuSchema = z.object({
@@ -38,6 +42,10 @@ export const hostCpuSchema = z.object({
   models: names,
   /** The model with a digest of its features, by which earlier releases compare processors. */
   digest: z.string(),
+  /** Width of the widest physical addresses that an amd64 guest can get. */
+  address_bits: z.number().optional(),
+  /** The processor that arm64 guests get with KVM. */
+  arm: z.object({ revision: z.string(), features: names }).optional(),
   /** With `enforce`, QEMU refuses even the features that it has listed for this host. */
   refuses_enforce: z.boolean().optional(),
 });
@@ -56,18 +64,41 @@ export interface HostCpuDeps {
 type Query = <T>(command: string, request?: Record<string, unknown>) => Promise<T>;
 type Properties = Readonly<Record<string, unknown>>;
 
-/** @throws AppError driver_unavailable when QEMU does not know the model or does not respond */
-export const queryHostCpu = (deps: HostCpuDeps, signal?: AbortSignal): Promise<HostCpu> =>
-  withMachine(deps, 1, signal, (query) => describeHost(query, deps.cpu));
+/** @throws AppError as `queryHostCpu` */
+export async function findHostCpu(
+  deps: TrialDeps,
+  accelerator: Accelerator,
+  signal: AbortSignal,
+): Promise<HostCpu> {
+  const type = findMachineType(deps.assets.record.architecture);
+  const whole = type.identifyCpu?.(await readFile("/proc/cpuinfo", "utf8"));
+  if (whole === undefined) return queryHostCpu({ ...deps, accelerator }, signal);
+  const { cpu: model } = deps;
+  const { identity, ...arm } = whole;
+  const lists = { features: [], missing: [], nested: [], offered: [], models: [] };
+  return accelerator === "kvm"
+    ? { model, identity, digest: `${model} ${identity}`, ...lists, arm }
+    : { model, identity: model, digest: `${model} ${model}`, ...lists };
+}
 
-/** Reports whether QEMU creates a machine with several processors of the kind `deps.cpu`. */
+/** @throws AppError driver_unavailable when QEMU does not know the model or does not respond */
+export function queryHostCpu(deps: HostCpuDeps, signal?: AbortSignal): Promise<HostCpu> {
+  // A named model would report 40 bits on every host.
+  const cpu = deps.accelerator === "kvm" ? `${deps.cpu},host-phys-bits=on` : deps.cpu;
+  return withMachine({ ...deps, cpu }, 1, signal, (query) => describeHost(query, deps.cpu));
+}
+
+/**
+ * Reports whether QEMU gives the features of `deps.cpu` to a machine with several processors.
+ * @throws AppError driver_unavailable when QEMU does not respond, or ends for another reason
+ */
 export async function acceptsCpu(deps: HostCpuDeps, signal?: AbortSignal): Promise<boolean> {
   try {
     await withMachine(deps, 2, signal, (query) => query("query-cpus-fast"));
     return true;
-  } catch {
-    signal?.throwIfAborted();
-    return false;
+  } catch (error) {
+    if (error instanceof AppError && error.message.includes(REFUSAL)) return false;
+    throw error;
   }
 }
 
@@ -94,12 +125,15 @@ async function withMachine<Result>(
   try {
     const access = { usesKvm: accelerator === "kvm" };
     const vm = await spawnVm({ command: [program, args], cwd: dir, access });
+    const qmp = new Qmp(vm.qmp, clock);
     try {
-      const qmp = new Qmp(vm.qmp, clock);
       const query = <T>(command: string, request = {}) =>
         qmp.execute(command, request, { signal, timeoutMs: QUERY_TIMEOUT_MS }) as Promise<T>;
       await query("qmp_capabilities");
       return await work(query);
+    } catch (cause) {
+      if (signal?.aborted === true || !qmp.closed.aborted) throw cause;
+      throw new AppError("driver_unavailable", await describeEnd("QEMU ended", dir), { cause });
     } finally {
       await endProcess(vm.id, clock);
       for (const channel of [vm.console, vm.qmp]) channel.destroy();
@@ -165,6 +199,7 @@ async function describeHost(query: Query, model: string): Promise<HostCpu> {
     nested: requested.filter((name) => withoutNesting[name] !== true),
     offered: [...new Set(all.flat())].filter((name) => !unavailable.includes(name)),
     models: models.slice(0, MAX_CPU_MODELS).map(({ name }) => name),
+    address_bits: await read<number>("phys-bits"),
     digest: `${model} ${createHash("sha256").update(described).digest("hex").slice(0, 16)}`,
   };
 }

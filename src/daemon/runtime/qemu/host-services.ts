@@ -42,6 +42,7 @@ function createTrialSource(hosts: QemuHosts): TrialSource {
     needsTrialLoad: async (saved) =>
       hosts.find(findSavedArchitecture(saved.extra))?.needsTrialLoad(saved) ?? false,
     noteLoad: async (architecture, ...load) => hosts.find(architecture)?.noteLoad(...load),
+    doubtKvm: async (architecture) => hosts.find(architecture)?.doubtKvm(),
   };
 }
 

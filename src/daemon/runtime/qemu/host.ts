@@ -8,11 +8,13 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import {
+  type AcceleratorSetting,
   AppError,
   type Clock,
   type ComponentVersions,
   type DriverProbe,
   type Log,
+  backoffMs,
   describeArchitecture,
   errorText,
 } from "../../../domain/index.ts";
@@ -21,7 +23,7 @@ import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";
 import { LoadResults } from "./load-results.ts";
-import { canOpenKvm, chooseAccelerator, type Chosen } from "./trial.ts";
+import { KvmMissing, chooseAccelerator, mayOpenKvm, type Chosen } from "./trial.ts";
 
 /** Minimum time between two searches for a missing QEMU, however often callers ask. */
 const SEARCH_INTERVAL_MS = 2_000;
@@ -29,6 +31,10 @@ const SEARCH_INTERVAL_MS = 2_000;
 const TRY_AGAIN_MS = 10 * 60_000;
 /** Time until a trial is repeated that has ended with an error. */
 const RETRY_MS = 60_000;
+/** Pauses between the trials of a host that waits for KVM. */
+const KVM_RETRY = { firstMs: 2_000, maxMs: 60_000 };
+/** Each of those trials gets twice the time of the last, up to this multiple of the setting. */
+const MAX_TRIAL_FACTOR = 8;
 
 export interface FoundQemu {
   readonly architecture: string;
@@ -99,6 +105,7 @@ export interface HostDeps {
   readonly stateDir: string;
   /** Time limit of a trial boot. */
   readonly trialMs: number;
+  readonly accelerator: AcceleratorSetting;
   readonly kvmDevice?: string;
   /** Name of QEMU's CPU model for guests. */
   readonly cpu: string;
@@ -109,6 +116,8 @@ export interface HostDeps {
    * The versions that this node last reported. Other nodes keep using them while QEMU is missing.
    */
   readonly lastVersions?: ComponentVersions;
+  /** Called when a trial has ended. */
+  readonly onTried: () => void;
 }
 
 /** QEMU after its trial boot. */
@@ -129,6 +138,16 @@ interface Present extends FoundQemu {
   readonly triedMs: number;
 }
 
+interface KvmWait {
+  readonly error: KvmMissing;
+  /** Those with which KVM has last worked, so that no saved guest counts as stale. */
+  readonly versions: GuestVersions | undefined;
+  /** Trials in a row that have failed although `/dev/kvm` opened. */
+  readonly failures: number;
+  /** Monotonic time of the last failure. */
+  readonly failedMs: number;
+}
+
 const UNKNOWN = { guest_image_version: "", agent_version: "", kernel_version: "", extra: {} };
 
 export class QemuHost {
@@ -140,12 +159,17 @@ export class QemuHost {
   #searching: Promise<void> | undefined;
   #again: Promise<void> | undefined;
   #searchedAt: number;
+  #hasKvmWorked: boolean;
+  /** KVM has failed since the stored result of a trial. */
+  #isInDoubt = false;
+  #wait: KvmWait | undefined;
 
   /** @param found QEMU and the guest assets, or why guests cannot be started now */
   constructor(deps: HostDeps, found: FoundQemu | AppError, closing: AbortSignal) {
     this.#deps = deps;
     this.#closing = closing;
     this.#searchedAt = deps.clock.monotonic();
+    this.#hasKvmWorked = deps.lastVersions?.extra["accelerator"] === "kvm";
     if (found instanceof AppError) this.#missing = found;
     else this.#take(found);
   }
@@ -159,17 +183,56 @@ export class QemuHost {
     this.#present = present;
     this.#missing = undefined;
     this.#assets = found.assets;
-    trial.then(
-      (tried) => (present.tried = tried),
-      (error: unknown) => {
-        present.hasFailed = true;
-        if (!this.#closing.aborted) log.error("the trial boot failed", { err: error });
-      },
-    );
+    void trial
+      .then(
+        (tried) => {
+          present.tried = tried;
+          if (this.#present === present) this.#noteResult(tried);
+        },
+        (error: unknown) => {
+          present.hasFailed = true;
+          if (this.#closing.aborted || this.#present !== present) return;
+          if (error instanceof KvmMissing) this.#waitForKvm(found, error);
+          else log.error("the trial boot failed", { err: error });
+        },
+      )
+      .finally(this.#deps.onTried);
+  }
+
+  #noteResult({ chosen }: TriedQemu): void {
+    if (this.#wait !== undefined) this.#deps.log.info("KVM works, and guests are started again");
+    this.#hasKvmWorked = chosen.accelerator === "kvm";
+    this.#isInDoubt = false;
+    this.#wait = undefined;
+  }
+
+  #waitForKvm(found: FoundQemu, error: KvmMissing): void {
+    const { clock, log, isNested = false } = this.#deps;
+    if (this.#wait?.error.message !== error.message)
+      log.error("no guest is started or resumed until KVM works", { reason: error.message });
+    const { cpu, hasKvm } = error;
+    this.#isInDoubt = true;
+    this.#wait = {
+      error,
+      versions: cpu && new GuestVersions(found, { accelerator: "kvm", cpu }, isNested),
+      failures: hasKvm ? (this.#wait?.failures ?? 0) + 1 : 0,
+      failedMs: clock.monotonic(),
+    };
+  }
+
+  /** Call this when QEMU could not use KVM. Starts wait for the new trial. */
+  doubtKvm(): void {
+    const present = this.#present;
+    if (present?.tried?.chosen.accelerator !== "kvm" || this.#closing.aborted) return;
+    this.#isInDoubt = true;
+    this.#take(present);
   }
 
   async #try(found: FoundQemu): Promise<TriedQemu> {
-    const chosen = await chooseAccelerator({ ...this.#deps, ...found }, this.#closing);
+    const trialMs =
+      this.#deps.trialMs * Math.min(MAX_TRIAL_FACTOR, 2 ** (this.#wait?.failures ?? 0));
+    const known = { hasKvmWorked: this.#hasKvmWorked, isInDoubt: this.#isInDoubt, trialMs };
+    const chosen = await chooseAccelerator({ ...this.#deps, ...found, ...known }, this.#closing);
     const versions = new GuestVersions(found, chosen, this.#deps.isNested === true);
     return { found, chosen, versions };
   }
@@ -185,22 +248,27 @@ export class QemuHost {
   /** Why no guest can be started, as of the last check. Undefined when guests can be started. */
   failure(): string | undefined {
     if (this.#missing !== undefined) return errorText(this.#missing);
-    return this.#present?.tried?.versions.bootProblem;
+    return this.kvmProblem() ?? this.#present?.tried?.versions.bootProblem;
   }
+
+  /** Why this host waits for KVM. Undefined if it does not. */
+  kvmProblem = (): string | undefined => this.#wait?.error.message;
 
   /** Describes QEMU without waiting for the trial boot. */
   detail(): string {
     if (this.#present === undefined) return this.failure() ?? "";
     const { tried, qemuVersion } = this.#present;
     return tried === undefined
-      ? `QEMU ${qemuVersion}; a trial guest is being booted`
+      ? `QEMU ${qemuVersion}; ${this.kvmProblem() ?? "a trial guest is being booted"}`
       : `QEMU ${qemuVersion} with ${tried.chosen.detail}`;
   }
 
   /** True until the trial boot has ended, while its guest may be running. */
   get isTrying(): boolean {
     if (this.#again !== undefined) return true;
-    return this.#present !== undefined && this.#present.tried === undefined;
+    return (
+      this.#present !== undefined && this.#present.tried === undefined && !this.#present.hasFailed
+    );
   }
 
   async probe(): Promise<DriverProbe> {
@@ -224,10 +292,10 @@ export class QemuHost {
     const { clock, log } = this.#deps;
     const present = this.#present;
     if (present === undefined || this.#closing.aborted) return;
-    if (present.hasFailed && clock.monotonic() - present.triedMs >= RETRY_MS) this.#take(present);
+    if (present.hasFailed && this.#isRetryDue(present)) this.#take(present);
     if (present.tried === undefined) return;
     const { accelerator, hasKvm } = present.tried.chosen;
-    if (canOpenKvm(present.architecture, this.#deps.kvmDevice) !== hasKvm) {
+    if (mayOpenKvm(this.#deps, present.architecture) !== hasKvm) {
       log.info("this host's access to KVM has changed", { had_kvm: hasKvm });
       if (this.#present === present) this.#take(present);
       return;
@@ -239,11 +307,22 @@ export class QemuHost {
         (tried) => {
           const triedMs = clock.monotonic();
           const trial = Promise.resolve(tried);
-          if (this.#present === present) this.#present = { ...present, trial, tried, triedMs };
+          if (this.#present !== present) return;
+          this.#present = { ...present, trial, tried, triedMs };
+          this.#noteResult(tried);
+          this.#deps.onTried();
         },
         (error: unknown) => log.debug("another trial boot failed", { err: error }),
       )
       .finally(() => (this.#again = undefined));
+  }
+
+  #isRetryDue({ architecture, triedMs }: Present): boolean {
+    const now = this.#deps.clock.monotonic();
+    if (this.#wait === undefined) return now - triedMs >= RETRY_MS;
+    const { error, failures, failedMs } = this.#wait;
+    if (mayOpenKvm(this.#deps, architecture) !== error.hasKvm) return true;
+    return error.hasKvm && now - failedMs >= backoffMs(KVM_RETRY, failures);
   }
 
   /** Searches for QEMU again if it was missing, or if a package update has replaced it. */
@@ -284,9 +363,12 @@ export class QemuHost {
       const what = `no guest can be started now: ${this.failure() ?? ""}`;
       throw new AppError("driver_unavailable", what, { cause: this.#missing });
     }
+    // Further trials of a KVM that hangs take long, and no request should wait for them.
+    if (this.#wait?.error.hasKvm === true) throw this.#wait.error;
     try {
       return await present.trial;
     } catch (cause) {
+      if (cause instanceof KvmMissing) throw cause;
       throw new AppError("driver_unavailable", "no trial guest could be booted", { cause });
     }
   }
@@ -314,19 +396,23 @@ export class QemuHost {
     // Without assets no guest can boot; other nodes then keep seeing the last known versions.
     this.#assets = await this.assets().catch(() => this.#assets);
     const { qemuVersion, tried, loads } = this.#present;
+    const wait = this.#wait;
+    const versions = tried?.versions ?? wait?.versions;
     const untried = {
       qemu_version: qemuVersion,
       machine: describeArchitecture(this.#deps.architecture).machine,
       cpu_model: "",
-      accelerator: "",
+      // The next daemon reads from the node's fact that KVM has worked.
+      accelerator: wait?.error.hasWorked === true ? "kvm" : "",
     };
     return {
       ...UNKNOWN,
       ...this.#assets?.versions,
-      extra: tried?.versions.published ?? untried,
+      extra: versions?.published ?? untried,
       guest_support: {
         cpu_models: [],
-        ...tried?.versions.support,
+        ...versions?.support,
+        ...(wait !== undefined && { waits_for_kvm: true }),
         unloadable_qemu: loads.listUnloadable(),
       },
     };

@@ -51,6 +51,9 @@ export class QemuHosts {
     throw notRunHere(architecture);
   }
 
+  /** Why the host's own architecture waits for KVM. Undefined if it does not. */
+  kvmProblem = (): string | undefined => this.find(HOST_ARCHITECTURE)?.kvmProblem();
+
   detail = (): string =>
     [
       this.first.detail(),

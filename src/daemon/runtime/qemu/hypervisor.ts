@@ -119,7 +119,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   async #boot(
-    { type, program, chosen, versions }: UsableQemu,
+    { type, program, chosen, versions, noteFailure }: UsableQemu,
     config: BootConfig,
     dir: string,
     signal: AbortSignal,
@@ -144,6 +144,7 @@ export class QemuHypervisor implements Hypervisor {
       },
       config.maxSize,
     );
+    versions.assertAddressable(machine.memoryMib);
     const files = hasOfflineMemory(machine)
       ? await type.prepareOfflineMemory(machine, assets.initramfs, dir)
       : toBootFiles(assets.initramfs);
@@ -174,8 +175,9 @@ export class QemuHypervisor implements Hypervisor {
     // Only a snapshot's own volumes are booted with, so no other VM can ask for their writer.
     const started = await withVolumeDrives(this.layeredDisks, config.volumes ?? [], (volumes) =>
       startMachine(program, { ...options, volumes }, dir, undefined, clock, signal),
-    ).catch((error: unknown) => {
+    ).catch(async (error: unknown) => {
       options.cgroup?.release();
+      await noteFailure(error);
       throw error;
     });
     this.#own(started.process);
@@ -188,7 +190,7 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   async #prepare(
-    { type, program, chosen, versions, noteLoad }: UsableQemu,
+    { type, program, chosen, versions, noteLoad, noteFailure }: UsableQemu,
     config: RestoreConfig,
     dir: string,
   ) {
@@ -250,8 +252,9 @@ export class QemuHypervisor implements Hypervisor {
           throw error;
         }
       },
-    ).catch((error: unknown) => {
+    ).catch(async (error: unknown) => {
       options.cgroup?.release();
+      await noteFailure(error);
       throw error;
     });
     const vm = new OwnQemuVm(

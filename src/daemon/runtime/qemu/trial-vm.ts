@@ -1,10 +1,11 @@
 /** Runs a VM without devices other than its console, for as long as a trial needs it. */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { Clock } from "../../../domain/index.ts";
+import type { Clock, Log } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { endProcess } from "../../host/process-id.ts";
-import { VM_FDS } from "./command.ts";
+import type { GuestAssets } from "../guest/guest-assets.ts";
+import { VM_FDS, VM_FILES } from "./command.ts";
 import type { Access } from "./launcher.ts";
 import { spawnVm, type Spawned } from "./vm-process.ts";
 
@@ -12,6 +13,23 @@ export interface TrialVmDeps {
   readonly program: string;
   readonly stateDir: string;
   readonly clock: Clock;
+}
+
+export interface TrialDeps extends TrialVmDeps {
+  readonly assets: GuestAssets;
+  /** Time limit of a trial boot. */
+  readonly trialMs: number;
+  /** Name of QEMU's CPU model for guests. */
+  readonly cpu: string;
+  readonly isNested?: boolean;
+  readonly log: Log;
+}
+
+/** Adds the first error of the QEMU that has ended in `dir`. */
+export async function describeEnd(what: string, dir: string): Promise<string> {
+  const lines = (await readFile(join(dir, VM_FILES.log), "utf8").catch(() => "")).split("\n");
+  const error = lines.find((line) => line.trim() !== "" && !line.includes("warning: "));
+  return error === undefined ? what : `${what} (${error.trim().slice(0, 200)})`;
 }
 
 interface TrialVm {

@@ -1,42 +1,36 @@
 /**
- * Boots a trial guest to find out what this host supports, and stores the result as long as the
- * host does not reboot and its access to KVM does not change. For KVM: `/dev/kvm` may open and
- * still hang every guest, so the trial has a time limit. For TCG: guests need the frequency of the
- * time stamp counter.
+ * Chooses the accelerator by trials, and stores the result. It holds as long as the host does not
+ * reboot and its access to KVM does not change. Emulation isolates less, and cannot resume memory
+ * that was saved with KVM, so a host on which KVM has worked emulates only by its setting.
  */
 import { readFile } from "node:fs/promises";
-import { accessSync, constants, existsSync } from "node:fs";
 import { join } from "node:path";
-import { finished } from "node:stream";
 import { z } from "zod";
-import type { Clock, Log } from "../../../domain/index.ts";
+import { AppError, KVM_ADVICE, type AcceleratorSetting } from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
-import type { GuestAssets } from "../guest/guest-assets.ts";
-import { TRIAL_MARK } from "../guest/guest-init.ts";
-import { getMinMemoryMib } from "../guest/kernel-memory.ts";
-import { VM_FILES, kernelCommandLine, machineArguments, verboseParameters } from "./command.ts";
-import { awaitProcessTime } from "../vm/guests/boot-progress.ts";
-import { quoteConsole, readConsole } from "../vm/guests/console.ts";
-import { describeGuestCpu, toCpuArgument } from "./guest-cpu.ts";
-import { hostCpuSchema, queryHostCpu, acceptsCpu, type HostCpu } from "./host-cpu.ts";
+import { findHostCpu, hostCpuSchema, type HostCpu } from "./host-cpu.ts";
+import { canOpenKvm, tryKvm } from "./kvm-trial.ts";
 import type { Accelerator } from "./machines/machine-type.ts";
 import { findMachineType } from "./machines/machine-types.ts";
-import { withTrialVm } from "./trial-vm.ts";
+import type { TrialDeps } from "./trial-vm.ts";
 import { measureTscKhz } from "./tsc-frequency.ts";
 
 /**
- * File in the data folder with the trial's result. It also shows that QEMU was used on this host.
+ * File in the data folder with the trial's result. It also shows that QEMU was used on this host,
+ * and that KVM has worked: only `accelerator = "emulation"` replaces such a result with `tcg`.
  */
 export const TRIAL_FILE = "qemu-trial.json";
 /** Each foreign architecture has files of its own. */
 export const toResultFile = (name: string, architecture: string): string =>
   architecture === HOST_ARCHITECTURE ? name : name.replace(".", `-${architecture}.`);
 
-const getType = ({ assets }: TrialDeps) => findMachineType(assets.record.architecture);
+/** Results of earlier releases describe the processor less completely. */
+const FORMAT = 2;
 
 const outcomeSchema = z.object({
   key: z.string(),
+  format: z.number().optional(),
   accelerator: z.enum(["kvm", "tcg"]),
   tsc_khz: z.number().optional(),
   detail: z.string(),
@@ -45,169 +39,122 @@ const outcomeSchema = z.object({
   /** Absent if an earlier release has made the trial. */
   cpu: hostCpuSchema.optional(),
 });
+type Outcome = Omit<z.infer<typeof outcomeSchema>, "key">;
 
 export interface Chosen {
   readonly accelerator: Accelerator;
   /** Absent with KVM, which provides the frequency to its guests itself. */
   readonly tscKhz: number | undefined;
   readonly detail: string;
-  /** True if `/dev/kvm` could be opened. */
+  /** True if `/dev/kvm` could be opened, and the setting allows its use. */
   readonly hasKvm: boolean;
   readonly cpu: HostCpu;
 }
 
-export interface TrialDeps {
-  readonly program: string;
+export interface ChoiceDeps extends TrialDeps {
   readonly qemuVersion: string;
-  readonly assets: GuestAssets;
-  /** Folder for `TRIAL_FILE`. */
-  readonly stateDir: string;
-  /** Time limit of a trial boot. */
-  readonly trialMs: number;
+  readonly accelerator: AcceleratorSetting;
   /** Device that must be accessible for KVM; `/dev/kvm` unless a test replaces it. */
   readonly kvmDevice?: string;
-  /** Name of QEMU's CPU model for guests. */
-  readonly cpu: string;
-  readonly clock: Clock;
-  readonly log: Log;
+  /** The caller knows that KVM has worked, even if the stored result is lost. */
+  readonly hasKvmWorked: boolean;
+  /** KVM has failed since the stored result. */
+  readonly isInDoubt: boolean;
 }
 
-/** Reports whether this process may use KVM. Groups, permissions and modules can change that. */
-export function canOpenKvm(architecture: string, device = "/dev/kvm"): boolean {
-  // Each start asks, and a synchronous call costs the least.
-  if (architecture !== HOST_ARCHITECTURE || !existsSync(device)) return false;
-  try {
-    accessSync(device, constants.R_OK | constants.W_OK);
-    return true;
-  } catch {
-    return false;
+/** KVM does not work, and this host may not emulate. */
+export class KvmMissing extends AppError {
+  readonly hasKvm: boolean;
+  readonly hasWorked: boolean;
+  /** The processor with which KVM has last worked. */
+  readonly cpu: HostCpu | undefined;
+
+  constructor(why: string, host: Pick<KvmMissing, "hasKvm" | "hasWorked" | "cpu">) {
+    const reason = host.hasWorked ? "which has worked here" : 'as accelerator = "kvm" demands';
+    super("driver_unavailable", `waiting for KVM, ${reason}: ${why}`, {
+      meta: { hint: KVM_ADVICE },
+    });
+    ({ hasKvm: this.hasKvm, hasWorked: this.hasWorked, cpu: this.cpu } = host);
   }
 }
 
-/** Takes seconds the first time after the host's boot. Later calls use the stored result. */
-export async function chooseAccelerator(deps: TrialDeps, signal: AbortSignal): Promise<Chosen> {
+export const mayOpenKvm = (
+  { accelerator, kvmDevice }: Pick<ChoiceDeps, "accelerator" | "kvmDevice">,
+  architecture: string,
+): boolean => accelerator !== "emulation" && canOpenKvm(architecture, kvmDevice);
+
+/**
+ * Takes seconds the first time after the host's boot. Later calls use the stored result.
+ * @throws KvmMissing
+ */
+export async function chooseAccelerator(deps: ChoiceDeps, signal: AbortSignal): Promise<Chosen> {
   const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
   const { architecture } = deps.assets.record;
-  const hasKvm = canOpenKvm(architecture, deps.kvmDevice);
-  const { guest_image_version: image } = deps.assets.versions;
-  const key = [boot, deps.qemuVersion, image, hasKvm ? "kvm" : "no-kvm", deps.cpu].join(" ");
+  const hasKvm = mayOpenKvm(deps, architecture);
+  const key = toKey(deps, boot, hasKvm);
   const path = join(deps.stateDir, toResultFile(TRIAL_FILE, architecture));
   const known = await readFile(path, "utf8")
     .then((text) => outcomeSchema.parse(JSON.parse(text)))
     .catch(() => undefined);
-  const last = known?.key === key ? known : undefined;
+  const hasWorked = deps.hasKvmWorked || known?.accelerator === "kvm";
+  const needsKvm =
+    architecture === HOST_ARCHITECTURE &&
+    (deps.accelerator === "kvm" || (deps.accelerator === "auto" && hasWorked));
   // The counter's frequency is the host's, whatever QEMU and guest are installed.
   const knownKhz = known?.key.startsWith(boot) === true ? known.tsc_khz : undefined;
-  // Earlier releases stored a result even if their measurement had failed.
-  const lacksKhz =
-    last?.accelerator === "tcg" && getType(deps).needsTscKhz && knownKhz === undefined;
-  const isFinal = last !== undefined && last.kvm_failed !== true && !lacksKhz;
-  const outcome = isFinal ? last : await tryHost(deps, hasKvm, knownKhz, signal);
-  const { accelerator, tsc_khz: tscKhz, detail } = outcome;
-  const cpu = outcome.cpu ?? (await tryCpu(deps, accelerator, signal));
-  if (outcome.cpu === undefined) {
-    const stored = {
-      key,
-      ...outcome,
-      cpu,
+
+  const tryHost = async (): Promise<Outcome> => {
+    const found = hasKvm ? await tryKvm(deps, signal) : explainClosedKvm(deps);
+    if (typeof found !== "string")
+      return { accelerator: "kvm", detail: "kvm: a trial guest booted with it", cpu: found };
+    const cpu = known?.accelerator === "kvm" ? known.cpu : undefined;
+    if (needsKvm) throw new KvmMissing(found, { hasKvm, hasWorked, cpu });
+    const tsc_khz = findMachineType(architecture).needsTscKhz
+      ? (knownKhz ?? (await measureTscKhz({ ...deps, signal })))
+      : undefined;
+    return {
+      accelerator: "tcg",
+      tsc_khz,
+      detail: `tcg: ${found}`,
+      ...(hasKvm && { kvm_failed: true }),
     };
-    await replaceFile(path, `${JSON.stringify(stored)}\n`, { mode: 0o640, flush: "none" });
+  };
+  const last = known?.key === key && isFinal(deps, known, needsKvm) ? known : undefined;
+  const outcome = last === undefined ? await tryHost() : withCurrentCpu(last);
+  const { accelerator, tsc_khz: tscKhz, detail } = outcome;
+  const cpu = outcome.cpu ?? (await findHostCpu(deps, accelerator, signal));
+  if (cpu !== last?.cpu) {
+    const text = `${JSON.stringify({ key, ...outcome, format: FORMAT, cpu })}\n`;
+    // A power cut must not make the host forget KVM, and a full disk must not keep it from its use.
+    const flush = accelerator === "kvm" ? "file-and-folder" : "none";
+    await replaceFile(path, text, { mode: 0o640, flush }).catch((err: unknown) =>
+      deps.log.warn("the result of the trial boot was not stored", { err }),
+    );
   }
   return { accelerator, tscKhz, detail, hasKvm, cpu };
 }
 
-/**
- * QEMU requests some features by itself, and no option turns them off: QEMU 10 adds cmp-legacy to
- * AMD guests with several processors. With `enforce`, a host that lacks it could run no such guest.
- */
-async function tryCpu(
-  deps: TrialDeps,
-  accelerator: Accelerator,
-  signal: AbortSignal,
-): Promise<HostCpu> {
-  const identified = getType(deps).identifyCpu?.(await readFile("/proc/cpuinfo", "utf8"));
-  if (identified !== undefined) {
-    const identity = accelerator === "kvm" ? identified : deps.cpu;
-    const lists = { features: [], missing: [], nested: [], offered: [], models: [] };
-    return { model: deps.cpu, identity, digest: `${deps.cpu} ${identity}`, ...lists };
-  }
-  const host = await queryHostCpu({ ...deps, accelerator }, signal);
-  if (accelerator !== "kvm") return host;
-  for (const isNested of [false, true]) {
-    const cpu = toCpuArgument(host.model, describeGuestCpu(host, isNested), host, accelerator);
-    if (await acceptsCpu({ ...deps, accelerator, cpu }, signal)) continue;
-    deps.log.warn("QEMU refuses enforce here, so only the daemon checks guests' features", { cpu });
-    return { ...host, refuses_enforce: true };
-  }
-  return host;
+function toKey(deps: ChoiceDeps, boot: string, hasKvm: boolean): string {
+  const { qemuVersion, assets, accelerator, cpu, isNested } = deps;
+  const access = hasKvm ? "kvm" : accelerator === "emulation" ? accelerator : "no-kvm";
+  const nested = hasKvm && isNested === true ? ["nested"] : [];
+  return [boot, qemuVersion, assets.versions.guest_image_version, access, cpu, ...nested].join(" ");
 }
 
-async function tryHost(
-  deps: TrialDeps,
-  hasKvm: boolean,
-  knownKhz: number | undefined,
-  signal: AbortSignal,
-): Promise<Omit<z.infer<typeof outcomeSchema>, "key">> {
-  const { architecture, needsTscKhz } = getType(deps);
-  let why =
-    architecture === HOST_ARCHITECTURE
-      ? "/dev/kvm cannot be opened"
-      : `${architecture} is emulated on this host`;
-  if (hasKvm) {
-    const problem = await findKvmProblem(deps, signal);
-    if (problem === undefined)
-      return { accelerator: "kvm", detail: "kvm: a trial guest booted with it" };
-    why = problem;
-  }
-  const tscKhz = needsTscKhz ? (knownKhz ?? (await measureTscKhz({ ...deps, signal }))) : undefined;
-  return {
-    accelerator: "tcg",
-    tsc_khz: tscKhz,
-    detail: `tcg: ${why}`,
-    ...(hasKvm && { kvm_failed: true }),
-  };
+function isFinal({ assets, isInDoubt }: ChoiceDeps, stored: Outcome, needsKvm: boolean): boolean {
+  if (stored.accelerator === "kvm")
+    return !isInDoubt && stored.format === FORMAT && stored.cpu !== undefined;
+  // Earlier releases stored a result even if their measurement had failed.
+  const lacksKhz =
+    findMachineType(assets.record.architecture).needsTscKhz && stored.tsc_khz === undefined;
+  return !needsKvm && stored.kvm_failed !== true && !lacksKhz;
 }
 
-/**
- * Boots the kernel and the initial root without a disk. Progress does not extend the time limit,
- * because nested KVM can be slower than emulation. host.ts repeats a trial that has failed.
- */
-function findKvmProblem(deps: TrialDeps, signal: AbortSignal): Promise<string | undefined> {
-  const { assets, clock, trialMs } = deps;
-  const type = getType(deps);
-  const parameters = [...verboseParameters(type), "templatecenter.trial"];
-  const args = [
-    ...machineArguments(type, "kvm", deps.cpu),
-    ...[
-      "-m",
-      `${getMinMemoryMib(assets.record)}M`,
-      "-kernel",
-      assets.kernel,
-      "-initrd",
-      assets.initramfs,
-    ],
-    ...["-append", kernelCommandLine(type, "kvm", undefined, ...parameters)],
-  ];
-  const access = { read: [assets.kernel, assets.initramfs], usesKvm: true };
-  signal.throwIfAborted();
-  return withTrialVm(deps, { args, access }, async (vm, dir) => {
-    const [booted, closed] = [new AbortController(), new AbortController()];
-    const console = readConsole(vm.console, (line) => {
-      if (line.includes(TRIAL_MARK)) booted.abort();
-    });
-    // The process may end before its last output has been read.
-    finished(vm.console, { writable: false }, () => closed.abort());
-    const ended = AbortSignal.any([signal, booted.signal, closed.signal]);
-    await awaitProcessTime({ pid: vm.id.pid, limitMs: trialMs, clock, signal: ended }).catch(
-      () => undefined,
-    );
-    signal.throwIfAborted();
-    if (booted.signal.aborted) return undefined;
-    deps.log.info("a trial guest did not boot with KVM", { detail: quoteConsole(console.tail()) });
-    if (!closed.signal.aborted)
-      return `/dev/kvm did not boot a trial guest in ${trialMs / 1_000} s (kvm_trial_timeout)`;
-    const [line = ""] = (await readFile(join(dir, VM_FILES.log), "utf8")).split("\n");
-    const output = line.trim().slice(0, 200);
-    return `QEMU ended in a trial boot with /dev/kvm${output === "" ? "" : ` (${output})`}`;
-  });
+const withCurrentCpu = (stored: Outcome): Outcome =>
+  stored.format === FORMAT ? stored : { ...stored, cpu: undefined };
+
+function explainClosedKvm({ assets, accelerator }: ChoiceDeps): string {
+  const { architecture } = assets.record;
+  if (architecture !== HOST_ARCHITECTURE) return `${architecture} is emulated on this host`;
+  return accelerator === "emulation" ? 'accelerator = "emulation"' : "/dev/kvm cannot be opened";
 }

@@ -3,6 +3,7 @@ import {
   AppError,
   EMULATION_HINT,
   describeUnrun,
+  isAppError,
   toQemuRelease,
   type ComponentVersions,
 } from "../../../domain/index.ts";
@@ -20,6 +21,8 @@ export interface TrialSource {
   readAssets(architecture?: string): Promise<GuestAssets>;
   needsTrialLoad(saved: ComponentVersions): Promise<boolean>;
   noteLoad(architecture: string, savedBy: string | undefined, isLoaded: boolean): Promise<void>;
+  /** Repeats the trial of an architecture that uses KVM. */
+  doubtKvm(architecture: string): Promise<void>;
 }
 
 export interface UsableQemu extends Omit<TriedQemu, "found"> {
@@ -27,7 +30,13 @@ export interface UsableQemu extends Omit<TriedQemu, "found"> {
   readonly program: string;
   /** @param savedBy the version of QEMU that has saved the guest */
   readonly noteLoad: (savedBy: string | undefined, isLoaded: boolean) => Promise<void>;
+  /** Call this with the error of a QEMU that did not start. */
+  readonly noteFailure: (error: unknown) => Promise<void>;
 }
+
+/** `/dev/kvm` may open and create no VM, as while another hypervisor has the processor. */
+const isKvmFailure = (error: unknown): boolean =>
+  isAppError(error) && String(error.meta["qemu"]).includes("failed to initialize kvm");
 
 export const notRunHere = (architecture: string): AppError =>
   new AppError("driver_unavailable", `this node ${describeUnrun(architecture)}`, {
@@ -84,6 +93,9 @@ export class TriedQemus {
       noteLoad: async (savedBy, isLoaded) => {
         if (toQemuRelease(savedBy) === toQemuRelease(qemuVersion)) return;
         await this.#source.noteLoad(architecture, savedBy, isLoaded);
+      },
+      noteFailure: async (error) => {
+        if (isKvmFailure(error)) await this.#source.doubtKvm(architecture);
       },
     };
   }

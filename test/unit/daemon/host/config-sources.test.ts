@@ -24,6 +24,15 @@ describe("the configuration", () => {
     expect(load({ upload_limit: "0" }).upload_limit).toBe(0);
   });
 
+  it("refuses to demand KVM with a foreign architecture, or of a driver that chooses by itself", () => {
+    expect(load({ accelerator: "kvm" }).accelerator).toBe("kvm");
+    expect(() => load({ accelerator: "kvm", architectures: "amd64,arm64" })).toThrow(
+      '--accelerator: accelerator = "kvm": this host can only emulate',
+    );
+    const exec = { driver: "exec", exec_driver: "/bin/true" };
+    expect(() => load({ accelerator: "kvm", ...exec })).toThrow("cannot enforce accelerator");
+  });
+
   it("has no time limit for jobs with the deadline 0", () => {
     const { job_deadline_ms: limitMs } = load({ job_deadline: "0s" });
     const at = { node: "a", nowMs: 1_700_000_000_000, limitMs };
@@ -37,6 +46,7 @@ describe("the configuration", () => {
   it.each([
     ["job_deadline", "30"],
     ["job_deadline", "99999999h"],
+    ["accelerator", "tcg"],
     ["kvm_trial_timeout", "0s"],
     ["session_term", "0"],
     ["upload_limit", "fast"],

@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  assertStartsGuests,
   commitTakeover,
   isAppError,
   timestampNow,
@@ -51,6 +52,8 @@ export function takeOverHere(
     const copy = await withAnyHolder(deps, order, record.saved.holders, ({ saved, source }) =>
       held.store(saved, { source, ...options }),
     );
+    if (order.needs !== "storage" && copy.saved.checkpoint.versions !== undefined)
+      await assertStartsGuests(deps.driver, options.signal);
     if (order.needs === "memory") await assertRoom(deps, copy.saved);
     const { epoch, node_id: from } = record;
     await arrive(

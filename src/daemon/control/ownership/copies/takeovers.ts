@@ -9,13 +9,14 @@ import {
   isSandboxSummary,
   itemKeys,
   mayTakeOver,
+  misfit,
   toErrorCode,
   qualifiedName,
   volumeKey,
   type InventoryItem,
 } from "../../../../domain/index.ts";
 import { itemRecordId, type SavedRecord, type SubjectKind } from "../../inventory/saved-index.ts";
-import { filterNodes, orderNodes } from "../moves/choose-target.ts";
+import { compareByKvm, filterNodes, orderNodes } from "../moves/choose-target.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
 import type { TakeoverOrder } from "./copy-rpc.ts";
 import type { CopyDeps } from "./deps.ts";
@@ -137,8 +138,8 @@ export class Takeovers implements WorkKind {
   }
 
   /**
-   * Orders the possible new owners. Holders come first, because they have the files. A node without
-   * free memory can still keep the sandbox paused.
+   * Orders the possible new owners. Nodes with KVM come first, and among them holders, because
+   * they have the files. A node without free memory can still keep the sandbox paused.
    */
   async #plan(record: SavedRecord, saved: SavedCheckpoint, options: TakeoverOptions) {
     const { nodes, driver } = this.#deps;
@@ -149,6 +150,7 @@ export class Takeovers implements WorkKind {
       ids
         .filter((id) => id === (named ?? id))
         .sort((a, b) => Number(holders.includes(b)) - Number(holders.includes(a)))
+        .sort(compareByKvm(this.#deps, subject))
         .slice(0, MAX_TARGETS)
         .map((nodeId) => ({ nodeId, needs }));
     const { fitting, obstacles } = filterNodes(this.#deps, subject, {}, checkpoint.versions, {
@@ -172,13 +174,16 @@ export class Takeovers implements WorkKind {
       scope: [],
     };
     const able = nodes.all().filter((node) => findMoveObstacle(node, needs) === undefined);
-    return {
-      attempts: limit(
-        able.map(({ node_id }) => node_id),
+    // A node that waits for KVM may resume the memory later.
+    const saver = checkpoint.versions && { ...checkpoint.versions, driver: driver.name };
+    const later = able.filter((node) => saver !== undefined && misfit(saver, node) === undefined);
+    const keepers = [later, able.filter((node) => !later.includes(node))].flatMap((group) =>
+      limit(
+        group.map(({ node_id }) => node_id),
         "storage",
       ),
-      obstacles,
-    };
+    );
+    return { attempts: keepers, obstacles };
   }
 
   #explain({ node_id, saved: { item, taken_at } }: SavedRecord): AppError {

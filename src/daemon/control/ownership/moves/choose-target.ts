@@ -12,6 +12,7 @@ import {
   findMoveObstacle,
   getArchitecture,
   hasRestartPolicy,
+  lacksKvm,
   leastLoaded,
   reaches,
   templateScope,
@@ -93,21 +94,33 @@ export function filterNodes(
   };
 }
 
-/** Nodes with a replica come first, because they have the image, and mostly the full memory. */
+/** Sorts nodes that would run the subject with KVM before the others. */
+export function compareByKvm({ nodes }: Pick<Deps, "nodes">, { sandbox }: MoveSubject) {
+  const architecture = sandbox && getArchitecture(sandbox.info);
+  const rank = (nodeId: string) => Number(lacksKvm(nodes.get(nodeId) ?? {}, architecture));
+  return (a: string, b: string): number => rank(a) - rank(b);
+}
+
+/**
+ * Nodes with KVM come first. Among them, those with a replica do, because they have the image, and
+ * mostly the full memory.
+ */
 export async function orderNodes(
-  { catalog, fetchLoad }: Deps,
+  deps: Deps,
   subject: MoveSubject,
   fitting: readonly NodeFact[],
 ): Promise<string[]> {
+  const { catalog, fetchLoad } = deps;
   const { info } = subject.sandbox ?? {};
+  const byKvm = compareByKvm(deps, subject);
   const ids = (nodes: readonly NodeFact[]) => nodes.map(({ node_id }) => node_id);
   if (info === undefined || fitting.length === 1) {
-    return ids(fitting.toSorted((a, b) => b.storage.free_bytes - a.storage.free_bytes));
+    return ids(fitting.toSorted((a, b) => b.storage.free_bytes - a.storage.free_bytes)).sort(byKvm);
   }
   const lacks = (nodeId: string): number =>
     Number(catalog.get(nodeId, "replica", info.template_id)?.value?.status !== "READY");
   const byReplica = (a: string, b: string): number => lacks(a) - lacks(b);
-  const all = candidateOrder(identify(subject).record_id, ids(fitting)).sort(byReplica);
+  const all = candidateOrder(identify(subject).record_id, ids(fitting)).sort(byReplica).sort(byKvm);
   const loads = new Map<string, NodeLoad>();
   for (const entry of await Promise.all(
     all.slice(0, MAX_COMPARED).map(async (nodeId) => {
@@ -119,5 +132,5 @@ export async function orderNodes(
   }
   const ranked: string[] = [];
   for (let best; (best = leastLoaded(loads)) !== undefined; loads.delete(best)) ranked.push(best);
-  return [...new Set([...ranked.sort(byReplica), ...all])];
+  return [...new Set([...ranked.sort(byReplica), ...all])].sort(byKvm);
 }

@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  assertStartsGuests,
   allEnded,
   groupImageFiles,
   isAppError,
@@ -172,12 +173,12 @@ export class IncomingMove {
     await fetchRootfs(artifact, { signal: this.#signal, onProgress: () => this.#progress++ });
   }
 
-  /** @throws AppError snapshot_incompatible */
+  /** @throws AppError driver_unavailable, snapshot_incompatible */
   async #assertFits(versions: Checkpoint["versions"]): Promise<void> {
     const { driver } = this.#deps;
     if (versions === undefined) return;
     // A driver knows all its versions only after its trial boot.
-    await driver.probe({ signal: this.#signal });
+    await assertStartsGuests(driver, this.#signal);
     const host = { ...toReplicaVersions(await driver.versions()), driver: driver.name };
     const why = misfit({ ...versions, driver: driver.name }, host);
     if (why !== undefined) throw new AppError("snapshot_incompatible", `cannot resume it: ${why}`);

@@ -12,6 +12,14 @@ export interface BootFiles {
   readonly parameters: readonly string[];
 }
 
+export interface WholeCpu {
+  /** Nodes of 0.3.0 take each other's guests if this is equal. */
+  readonly identity: string;
+  /** Maker, part and revision, which KVM gives to a guest unchanged. */
+  readonly revision: string;
+  readonly features: string[];
+}
+
 export interface MachineType {
   readonly architecture: string;
   /** Follow the type's name in `-M`. */
@@ -27,11 +35,8 @@ export interface MachineType {
   toCpuOption(cpu: string, accelerator: Accelerator): string;
   /** Completes `-device` for the virtio device with this index. */
   placeDevice(device: string, index: number): string;
-  /**
-   * Present if guests get the processor as a whole, and not by a list of features. Hosts with equal
-   * results can run each other's guests.
-   */
-  identifyCpu?(cpuinfo: string): string;
+  /** Present if guests get the processor as a whole, and not by a list of features. */
+  identifyCpu?(cpuinfo: string): WholeCpu;
   /** Writes into `dir` what a guest needs to boot with a part of its memory offline. */
   prepareOfflineMemory(machine: MachineConfig, initramfs: string, dir: string): Promise<BootFiles>;
 }

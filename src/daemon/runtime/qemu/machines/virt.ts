@@ -6,6 +6,8 @@ import { BOOT_FILES, type MachineType } from "./machine-type.ts";
 import { VIRT_MEMORY_ADDRESS, makeVirtFirmware } from "./virt-firmware.ts";
 
 const CPU_FIELDS = /^(CPU (implementer|variant|part|revision)|Features)\s*:.*/gm;
+/** These describe the host's kernel, and not its processor. */
+const KERNEL_FEATURES = ["evtstrm", "cpuid"];
 
 export const VIRT: MachineType = {
   architecture: "arm64",
@@ -30,7 +32,16 @@ export const VIRT: MachineType = {
   identifyCpu(cpuinfo) {
     const fields = [...new Set(cpuinfo.match(CPU_FIELDS))].sort();
     const part = /^CPU part\s*: (\w+)/m.exec(cpuinfo)?.[1] ?? "unknown";
-    return `Arm part ${part} ${hash("sha256", fields.join()).slice(0, 16)}`;
+    const read = (name: string) =>
+      fields.flatMap((line) => (line.startsWith(name) ? (line.split(":")[1]?.trim() ?? []) : []));
+    const features = new Set(read("Features").flatMap((line) => line.split(/\s+/)));
+    return {
+      identity: `Arm part ${part} ${hash("sha256", fields.join()).slice(0, 16)}`,
+      revision: ["implementer", "part", "variant", "revision"]
+        .map((name) => read(`CPU ${name}`).join("+"))
+        .join("/"),
+      features: [...features].filter((name) => !KERNEL_FEATURES.includes(name)),
+    };
   },
   async prepareOfflineMemory(machine, initramfs, dir) {
     const { address, content, deviceTree } = makeVirtFirmware(machine, await readFile(initramfs));

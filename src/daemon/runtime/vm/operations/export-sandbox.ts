@@ -34,7 +34,7 @@ import {
   vmDisk,
 } from "../folders/vm-folder.ts";
 import { listWrittenVolumes, type WrittenVolume } from "../guests/volumes.ts";
-import { settleDisks, snapshotLive } from "../snapshots/live-snapshot.ts";
+import { readVersions, settleDisks, snapshotLive } from "../snapshots/live-snapshot.ts";
 import { Supervisor, type LiveSandbox } from "../supervision/supervisor.ts";
 
 const listOwn = async (dir: string, isWanted: (name: string) => boolean): Promise<SandboxFile[]> =>
@@ -123,9 +123,9 @@ export const exportRunning = (
   options: ExportOptions,
 ): Promise<SandboxExport> =>
   withScratch(vms, id, async (dir, images) => {
-    const { hypervisor } = vms.deps;
     const save = async (live: LiveSandbox) => {
-      await hypervisor.launcher();
+      // Fails before the guest is suspended.
+      await readVersions(live);
       const volumes = listWrittenVolumes(live.vm.dir, live.record.sandbox);
       const wanted = { snapshotId: "move", dir, sync: volumes.length > 0, volumes };
       const holdPolicy = purpose === "checkpoint" ? "optional" : "none";

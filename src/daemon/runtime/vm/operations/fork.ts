@@ -36,7 +36,7 @@ async function saveOriginal(live: LiveSandbox, dir: string, wanted: readonly Cop
   const { record, vm, hypervisor } = live;
   const copies = wanted.map((copy) => withDriveOrder(record.sandbox, copy));
   const volumes = listWrittenVolumes(vm.dir, record.sandbox);
-  // The snapshot's versions are known only when VMs can be started.
+  // Nothing is saved while no copy can be started.
   await hypervisor.launcher();
   const taken = await snapshotLive(live, {
     snapshotId: "fork",

@@ -13,7 +13,7 @@ import { workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
 import { roomToGrow } from "../guests/machine-size.ts";
 import { listWrittenVolumes, refuseVolumes, type WrittenVolume } from "../guests/volumes.ts";
-import { snapshotLive } from "../snapshots/live-snapshot.ts";
+import { readVersions, snapshotLive } from "../snapshots/live-snapshot.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
 import type { RestoreDeps, WatchBoot } from "../hypervisor.ts";
@@ -39,8 +39,8 @@ export function snapshotSandbox(
           const wanted = { snapshotId, dir, takenDir, guest, watchDisk, volumes };
           return await snapshotFiles(await vms.restoreDeps(), live, wanted);
         }
-        // The snapshot's versions are known only when VMs can be started.
-        await vms.deps.hypervisor.launcher();
+        // Fails before the guest is suspended.
+        await readVersions(live);
         const holdPolicy = input.isNeverRestored === true ? "none" : "required";
         const wanted = { snapshotId, dir, sync, volumes, savesVolumes: true, holdPolicy } as const;
         return await snapshotLive(live, wanted);

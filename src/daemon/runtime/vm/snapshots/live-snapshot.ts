@@ -84,8 +84,11 @@ export async function snapshotLive(
   }
 }
 
-/** A VM that an earlier release has started lacks the record of what it runs with. */
-async function readVersions({ record: { origin }, hypervisor }: LiveSandbox) {
+/**
+ * A VM that an earlier release has started lacks the record of what it runs with.
+ * @throws AppError driver_unavailable for such a VM, while no VM can be started
+ */
+export async function readVersions({ record: { origin }, hypervisor }: LiveSandbox) {
   if ("cpu_features" in origin.versions.extra) return origin.versions;
   return (await hypervisor.launcher()).restoreVersions(origin.versions, origin);
 }

@@ -162,3 +162,36 @@ describe("starts of an on-demand template", () => {
     expect(await spread([whole, { isDown: true }], 1)).toEqual([1, 0]);
   });
 });
+
+describe("starts in a cluster with KVM and emulation", () => {
+  // Nodes of 0.3.0 publish the same.
+  const kvm = { fact: { versions_extra: { accelerator: "kvm" } } };
+  const emulator = { fact: { versions_extra: { accelerator: "tcg" } } };
+  const guest_support = { cpu_models: [], unloadable_qemu: [], waits_for_kvm: true };
+  const waiting = { fact: { ...kvm.fact, guest_support } };
+  const place = async (members: SimulatedMember[], request = {}, options = {}) =>
+    (await (await simulateScheduler(members)).run(request, options)).node_id;
+
+  it("go to KVM, however busy it is, and whichever node is asked or preferred", async () => {
+    const members = [...many(20, emulator), { ...kvm, load: { busy_cpus: 30 } }];
+    expect((await spread(members, 5)).at(-1)).toBe(5);
+    expect(await place(members)).toBe("n20");
+    expect(await place(members, {}, { preferredNode: "n3" })).toBe("n20");
+  });
+
+  it("are emulated if the request names the node, or no node with KVM can take them", async () => {
+    expect(await place([kvm, emulator], { node: "n1" })).toBe("n1");
+    expect(await place([emulator, kvm], { node: "self" })).toBe("n0");
+    expect(await place([{ ...kvm, ...full }, emulator], { node: "any" })).toBe("n1");
+    const busy = { ...emulator, load: { busy_cpus: 30 } };
+    expect(await place([busy, emulator, { ...kvm, isDown: true }])).toBe("n0");
+  });
+
+  it("leave out a node that waits for KVM, and say so", async () => {
+    expect(await spread([waiting, waiting, emulator], 5)).toEqual([0, 0, 5]);
+    await expect(place([kvm, waiting], { node: "n1" })).rejects.toMatchObject({
+      code: "driver_unavailable",
+      message: expect.stringContaining("node n1 waits for KVM"),
+    });
+  });
+});

@@ -15,8 +15,8 @@ test("Arm hosts exchange guests if their processors are equal, however many they
   const core = (part: string, number: number) =>
     `processor\t: ${number}\nFeatures\t: fp asimd\nCPU implementer\t: 0x41\nCPU part\t: ${part}\n\n`;
   const identity = VIRT.identifyCpu?.(core("0xd0c", 0));
-  expect(VIRT.identifyCpu?.(core("0xd0c", 0) + core("0xd0c", 1))).toBe(identity);
-  expect(VIRT.identifyCpu?.(core("0xd40", 0))).not.toBe(identity);
+  expect(VIRT.identifyCpu?.(core("0xd0c", 0) + core("0xd0c", 1))).toEqual(identity);
+  expect(VIRT.identifyCpu?.(core("0xd40", 0))?.identity).not.toBe(identity?.identity);
 });
 
 test("the tables of the largest arm64 guest fit before its initial root", () => {

@@ -1,7 +1,8 @@
 /** Hosts with KVM and unlike processors, from QEMU's answers to the command line and to compat. */
-import { expect, it } from "vitest";
+import { describe, expect, it } from "vitest";
 import { GuestVersions } from "../../../../../src/daemon/runtime/qemu/guest-versions.ts";
 import type { HostCpu } from "../../../../../src/daemon/runtime/qemu/host-cpu.ts";
+import { VIRT } from "../../../../../src/daemon/runtime/qemu/machines/virt.ts";
 import {
   formatCpuFeatures,
   groupByGuests,
@@ -123,5 +124,106 @@ it("groups nodes by the guests that they can take, and finds the best common mod
       },
     ],
     best_guest_cpu: "Haswell-v4",
+  });
+});
+
+/** The versions that 0.3.0 has recorded for a guest with these features. */
+const toReleased = (one: GuestVersions, features: string[]) => ({
+  ...Object.fromEntries(
+    Object.entries(one.ofBoot).filter(([name]) => !/^(arm_|cpu_address|cpu_counters)/.test(name)),
+  ),
+  cpu_features: formatCpuFeatures(features),
+});
+const toRestoreArgument = (one: GuestVersions, saved: Record<string, string>) =>
+  one.toCpuArgument("max", one.ofRestore(saved, "max"));
+
+describe("performance counters and the width of addresses", () => {
+  const [server, desktop, old] = [46, 39, 36].map((address_bits) =>
+    host(["pdcm", "arch-lbr"], { address_bits }),
+  ) as [GuestVersions, GuestVersions, GuestVersions];
+
+  it("are the same for a new guest on every host that is wide enough", () => {
+    expect(server.ofBoot).toMatchObject({ cpu_address_bits: "39", cpu_counters: "off" });
+    expect(judge(server.ofBoot, toNode(desktop))).toBeUndefined();
+    expect(toRestoreArgument(desktop, server.ofBoot)).toMatch(
+      /,pdcm=off,arch-lbr=off,pmu=off,host-phys-bits=on,host-phys-bits-limit=39,enforce=on$/,
+    );
+    expect(judge(old.ofBoot, toNode(server))).toBeUndefined();
+    expect(toRestoreArgument(server, old.ofBoot)).toContain("host-phys-bits-limit=36");
+  });
+
+  it("keep a guest from a narrower host, and its memory within its addresses", () => {
+    const reason = "it needs physical addresses of 39 bits instead of 36";
+    expect(judge(server.ofBoot, toNode(old))).toBe(reason);
+    expect(() => old.assertFits(server.ofBoot)).toThrow(reason);
+    expect(() => old.assertFits({ cpu_address_bits: "1,vmx=on" })).toThrow("it needs");
+    expect(() => old.assertAddressable(65_536)).toThrow("at most 64512 MiB");
+    expect(() => server.assertAddressable(65_536)).not.toThrow();
+  });
+
+  it("stay as they were for a guest of 0.3.0", () => {
+    const saved = toReleased(server, ["lm", "avx2", "pdcm", "arch-lbr"]);
+    expect(judge(saved, toNode(old))).toBeUndefined();
+    expect(old.ofRestore(saved, "max")).toEqual(saved);
+    expect(toRestoreArgument(old, saved)).toMatch(/xlevel=8,vmx=off,enforce=on$/);
+  });
+});
+
+describe("arch-capabilities", () => {
+  const imitated = ["arch-capabilities", "rdctl-no", "gds-no"];
+  const amd = { identity: "AuthenticAMD/25/1/1/16/33" };
+  const [before, after] = [host(imitated, amd), host([], amd, "10.1.0")];
+
+  it("is withheld from new guests on AMD, so that both QEMUs give the same processor", () => {
+    expect(before.ofBoot["cpu_features"]).toBe(after.ofBoot["cpu_features"]);
+    expect(before.toCpuArgument("max", before.ofBoot)).toContain("arch-capabilities=off");
+  });
+
+  it("strands no saved guest on AMD, which gets it where QEMU still has it", () => {
+    const saved = toReleased(before, ["lm", "avx2", ...imitated]);
+    expect(judge(saved, toNode(after))).toBeUndefined();
+    expect(() => after.assertFits(saved)).not.toThrow();
+    for (const one of [before, after])
+      expect(toRestoreArgument(one, saved)).toMatch(/xlevel=33,vmx=off,enforce=on$/);
+  });
+
+  it("is still given and needed on Intel", () => {
+    expect(judge(host(imitated).ofBoot, toNode(host()))).toContain("arch-capabilities");
+  });
+});
+
+describe("an arm64 guest with KVM", () => {
+  function armHost(names: string, { part = "0xd4f", revision = 1 } = {}) {
+    const cpuinfo = `Features\t: fp asimd evtstrm ${names}\nCPU implementer\t: 0x41\nCPU variant\t: 0x0\nCPU part\t: ${part}\nCPU revision\t: ${revision}\n`;
+    const { identity, ...arm } = VIRT.identifyCpu!(cpuinfo);
+    return host([], { identity, arm, features: [], offered: [], digest: `max ${identity}` });
+  }
+  const [before, after] = [armHost("sve"), armHost("sve gcs future")];
+
+  it("continues under a kernel that names more features, also if 0.3.0 has saved it", () => {
+    for (const saved of [before.ofBoot, toReleased(before, [])]) {
+      expect(judge(saved, toNode(after))).toBeUndefined();
+      expect(() => after.assertFits(saved)).not.toThrow();
+      expect(judge(after.ofRestore(saved, "max"), toNode(before))).toBeUndefined();
+    }
+  });
+
+  it("is refused without one of its features, and on another processor", () => {
+    expect(judge(after.ofBoot, toNode(before))).toBe("it needs the processor features gcs, future");
+    expect(judge(before.ofBoot, toNode(armHost("sve", { revision: 2 })))).toBe(
+      "it needs arm_revision 0x41/0xd4f/0x0/1 instead of 0x41/0xd4f/0x0/2",
+    );
+    const other = toNode(armHost("sve", { part: "0xd0c" }));
+    expect(judge(toReleased(before, []), other)).toContain("a processor of Arm part 0xd4f");
+  });
+
+  it("goes to a node of 0.3.0 only if that node would take it", () => {
+    const toReleasedNode = (one: GuestVersions) => ({
+      ...toNode(one),
+      versions_extra: toReleased(one, []),
+      guest_support: { cpu_features: "0", cpu_models: [], unloadable_qemu: [] },
+    });
+    expect(judge(before.ofBoot, toReleasedNode(before))).toBeUndefined();
+    expect(judge(before.ofBoot, toReleasedNode(after))).toContain("a processor of Arm part");
   });
 });
