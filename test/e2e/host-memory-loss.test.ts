@@ -36,6 +36,34 @@ it("keeps the disk of a sandbox whose memory cannot be saved at a shutdown", asy
   expect(await readNotes("work")).toBe("disk\nunsynced\n");
 });
 
+it("keeps the disk of a sandbox whose project is above its quota at a shutdown", async () => {
+  await cli(daemon, "project create acme");
+  const { body } = await daemon.request("POST", "/v1/tokens", { project: "acme", role: "write" });
+  const started = await daemon.fetch(daemon.url, "/v1/sandboxes", {
+    method: "POST",
+    headers: {
+      authorization: `Bearer ${String(body["token"])}`,
+      "content-type": "application/json",
+    },
+    body: JSON.stringify({ template_id: "web" }),
+  });
+  const { sandbox_id: id } = (await started.json()) as { sandbox_id: string };
+  // With a token in the cluster, only the socket takes changes without one.
+  const exec = async (script: string) =>
+    (await daemon.cli(["exec", id, "sh", "-c", script])).stdout;
+  await exec("head -c 2000000 /dev/urandom > /large; busybox sync");
+  await cli(daemon, "project update acme --max-disk 1m");
+  await exec("echo unsynced > /note");
+  await shutDown(daemon);
+  await bootHost(daemon, dir);
+  await expect.poll(() => cli(daemon, `sandbox info ${id} --json`)).not.toContain("shutdown_pause");
+  expect(await cli(daemon, `sandbox info ${id}`)).toMatch(
+    /PAUSED[^]*its memory was not saved.*max_disk_bytes/,
+  );
+  await cli(daemon, `sandbox resume ${id}`);
+  expect(await exec("cat /note")).toBe("unsynced\n");
+});
+
 it("names a feature that the host has lost, and boots every disk", async () => {
   await run({ template_id: snapshot, sandbox_id: "sleeper", sleep_after_s: 1 });
   await run({ template_id: snapshot, sandbox_id: "service", restart: "always" });

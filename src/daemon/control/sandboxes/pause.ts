@@ -9,6 +9,7 @@ import {
   type SaveSize,
 } from "../../../domain/index.ts";
 import { estimateSave, toSaveSize, type BigWrite } from "../disk/space.ts";
+import { NO_CLAIM } from "../quotas/quotas.ts";
 import type { SandboxContext } from "./context.ts";
 import { wakeSandbox } from "./resume.ts";
 import type { Sandbox } from "./sandbox.ts";
@@ -51,7 +52,8 @@ export async function pauseLocally(
   const isSaved = sandbox.state.kind === "asleep";
   const { bytes, newBytes } =
     isDiskOnly || isSaved ? toSaveSize(0) : await measureSave(context, sandbox);
-  const claim = await admission.claimPause(sandbox, bytes);
+  // Like a stop, a pause without memory stores nothing more. A shutdown relies on that.
+  const claim = isDiskOnly ? NO_CLAIM : await admission.claimPause(sandbox, bytes);
   try {
     if (isSaved) {
       // Only the row tells a paused sandbox from a sleeping sandbox.
