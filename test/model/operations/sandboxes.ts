@@ -76,7 +76,11 @@ const definePause = (name: string, weight: number, memory: boolean) =>
     isRepeatable: true,
     prefers: isRunning,
     plan: (paused, { route, model }) => ({
-      need: needs.save(paused, model),
+      need: {
+        ...needs.save(paused, model),
+        // Without memory, only a checkpoint takes more of the quota.
+        ...(!memory && !paused.isDurable && { project: undefined }),
+      },
       body: isSdkRoute(route) ? { memory } : { mode: memory ? "full" : "filesystem" },
       refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
       apply(sandbox) {

@@ -248,7 +248,12 @@ const createFromArtifact = onSource<string>({
       const command = ["/bin/sleep", "1000000"];
       const containers = [{ image: { image }, command, resources: RESOURCES }];
       const body = { containers, ...(toDialect(route) === "cube" && { requestID: key }) };
-      return String((await api.send(route, { body }))["template_id"]);
+      const created = await api.send(route, { body }).catch(async (error: unknown) => {
+        const [, failed] = /template (\S+) creation failed/.exec(String(error)) ?? [];
+        if (failed !== undefined) await deleteFailed(api, failed);
+        throw error;
+      });
+      return String(created["template_id"]);
     },
     apply: ({ project, disk, largeFiles }, model, id) =>
       addTemplate(model, { key, id, project, disk, largeFiles }),
