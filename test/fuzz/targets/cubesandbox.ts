@@ -1,5 +1,6 @@
 /** The address and the responses of the service in `import cubesandbox`. */
 import assert from "node:assert/strict";
+import { Response } from "undici";
 import type { Client } from "../../../src/client/api/client.ts";
 import { planFor, toRebuildRequest } from "../../../src/daemon/cli/import-cubesandbox/plan.ts";
 import { toSandboxRequest } from "../../../src/daemon/cli/import-cubesandbox/request.ts";
@@ -44,17 +45,12 @@ const client = {
       : Promise.reject(new AppError("template_not_found")),
 } as unknown as Client;
 
-/** Lets `use` call a service that runs in this thread. */
-async function served<T>(respond: (url: URL) => Response, use: () => Promise<T>): Promise<T> {
-  const real = globalThis.fetch;
-  globalThis.fetch = (url) => Promise.resolve(respond(new URL(url as string)));
-  return use().finally(() => (globalThis.fetch = real));
-}
+/** Opens a service that runs in this thread. */
+const open = (respond: (url: URL) => Response) =>
+  openCubeService("a.test", new AbortController().signal, async (url) => respond(new URL(url)));
 
-const open = () => openCubeService("a.test", new AbortController().signal);
-
-async function planFirst(): Promise<unknown> {
-  const service = open();
+async function planFirst(respond: (url: URL) => Response): Promise<unknown> {
+  const service = open(respond);
   const [first] = await service.templates();
   const { signal } = new AbortController();
   const plan = first && (await planFor({ client, service, rebuild: true, signal }, first, true));
@@ -68,20 +64,19 @@ export const cubesandbox: Target = () => ({
     samples: [sample],
     refuses: codes("config_invalid", "fetch_failed", "template_not_found"),
     read: ({ bytes }) =>
-      served(({ pathname, search }) => {
+      planFirst(({ pathname, search }) => {
         const name =
           search === "" ? "list" : (pathname.split("/").at(-1) as keyof typeof RESPONSES);
         return new Response(name === changed ? bytes : toBytes(RESPONSES[name]));
-      }, planFirst),
+      }),
   })),
   range: shortText(
     async (text) => {
       const range = text.replaceAll(/[^ -~]/g, "ü");
       const headers = { "content-type": "application/octet-stream", "content-range": range };
-      const { start } = await served(
-        () => new Response("bytes", { status: 206, headers }),
-        () => open().download({ id: "rfs-a", token: "t" }, 10, new AbortController().signal),
-      );
+      const service = open(() => new Response("bytes", { status: 206, headers }));
+      const { signal } = new AbortController();
+      const { start } = await service.download({ id: "rfs-a", token: "t" }, 10, signal);
       assert.ok(start >= 0);
       return start || undefined;
     },

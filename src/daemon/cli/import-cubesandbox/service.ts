@@ -137,7 +137,11 @@ const parsed = (body: string): unknown => {
 };
 
 /** @param interrupted aborts every call */
-export function openCubeService(given: string, interrupted: AbortSignal): CubeService {
+export function openCubeService(
+  given: string,
+  interrupted: AbortSignal,
+  sendRequest = fetchWith,
+): CubeService {
   const { base: name, authorization } = serviceAddress(given);
   const headers = {
     "accept-encoding": "identity",
@@ -159,7 +163,7 @@ export function openCubeService(given: string, interrupted: AbortSignal): CubeSe
     const search = new URLSearchParams(query).toString();
     const url = `${name}/cube/${path}${search === "" ? "" : `?${search}`}`;
     const sent = range === undefined ? headers : { ...headers, range };
-    return fetchWith(url, { headers: sent, signal, dispatcher });
+    return sendRequest(url, { headers: sent, signal, dispatcher });
   };
 
   /** Every response has status 200 and says in its body whether it is an error. */
