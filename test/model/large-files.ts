@@ -16,7 +16,10 @@ import { MIB } from "./space.ts";
 /** A file repeats random bytes, which is fast. With this period, no two of its blocks are equal. */
 const PERIOD_BYTES = MIB + 1;
 const PERIOD_FILE = "/dev/shm/period";
-/** A writer syncs and reports after this much. */
+/**
+ * A writer syncs, reports and sleeps after this much. Without the sleep, a fast guest would fill the
+ * small reserve between two of its node's measurements.
+ */
 export const PART_MIB = 8;
 const SAMPLE_BYTES = 65_536;
 
@@ -63,6 +66,7 @@ export async function writeLargeFile(
   const script = `set -e; busybox mkdir -p ${dir}
 for part in $(busybox seq ${mib / PART_MIB}); do
   cat ${`${PERIOD_FILE} `.repeat(PART_MIB)} >> ${dir}/${name}; busybox sync; echo synced
+  sleep 0.1
 done; busybox rm ${PERIOD_FILE}`;
   let output = "";
   async function* watch() {

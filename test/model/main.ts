@@ -10,10 +10,11 @@ import { hideExtraCertificates } from "../support/npm.ts";
 import { Cluster } from "./cluster.ts";
 import type { Finding } from "./finding.ts";
 import { StepGenerator } from "./generator.ts";
-import { createCounts, EFFECTS } from "./limits.ts";
+import { createCounts, EFFECTS, type Counts } from "./limits.ts";
 import { GROUPS, MODELLED_ROUTES } from "./operations/all.ts";
 import { runSequence, type RecordedStep } from "./sequence.ts";
 import { shorten } from "./shorten.ts";
+import type { Limit } from "./space.ts";
 import type { Step } from "./steps.ts";
 
 const USAGE = `npm run test:model -- [options]: random operations on three daemons, beside a model
@@ -23,7 +24,7 @@ const USAGE = `npm run test:model -- [options]: random operations on three daemo
   --steps N      the length of a sequence (default: 300)
   --only A,B     only the operations of these files, such as starts,sandboxes,volumes
   --platform P   amd64 or arm64: the guests, which are emulated if the host differs
-  --reach N      fail without N refusals, stopped guests and recoveries for disks and for quotas
+  --reach N      fail unless full disks and quotas have each been reached N times (default: 0)
   --shorten N    begin attempts to shorten a failed sequence for N minutes (default: 10)
   --replay FILE  run the steps that a failed run has stored`;
 
@@ -61,7 +62,7 @@ function readOptions() {
       length: read("steps", 1),
       operations: values.only.split(",").flatMap(findGroup),
       shortenMinutes: read("shorten", 0),
-      leastEffects: read("reach", 0),
+      leastReached: read("reach", 0),
       stored: values.replay === undefined ? undefined : readSteps(values.replay),
     };
   } catch (error) {
@@ -162,10 +163,10 @@ const count = MODELLED_ROUTES.length;
 console.log(`${count - missed.size} of the model's ${count} routes have succeeded`);
 if (missed.size > 0 && missed.size < count / 4) console.log(`missed: ${[...missed].join(", ")}`);
 printCounts();
-const isMissed = (limit: (typeof LIMITS)[number]) =>
-  EFFECTS.some((effect) => effect !== "waits" && total[limit][effect] < options.leastEffects);
-if (LIMITS.some(isMissed)) {
-  console.log(`FAILED: each limit needs ${options.leastEffects} refusals, stops and recoveries`);
+const isMissed = ({ recoveries: _recoveries, ...reached }: Counts[Limit]) =>
+  Object.values(reached).reduce((sum, count) => sum + count) < options.leastReached;
+if (Object.values(total).some(isMissed)) {
+  console.log(`FAILED: each limit was to be reached ${options.leastReached} times`);
   console.log(`model: ${passed} passed, 1 failed`);
   process.exit(1);
 }

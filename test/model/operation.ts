@@ -33,7 +33,7 @@ export interface Action<Result = unknown> {
   readonly changes?: readonly (string | undefined)[];
   readonly uses?: readonly (string | undefined)[];
   readonly need?: Need;
-  /** While the need may not be met: reads what the cluster was free to decide for that reason. */
+  /** Under a limit that concerns the need: reads what the cluster may decide otherwise then. */
   readonly follow?: (api: Api, model: Model) => Promise<void>;
   send(api: Api, cluster: Cluster): Promise<Result>;
   refusals(model: Model): Refusals;

@@ -38,7 +38,9 @@ const collectGarbage = ({ cluster }: Runner) => cluster.api(NODES[0]).send("POST
 function measureDiskFiles(dir: string): number {
   const paths = readdirSync(dir, { recursive: true, encoding: "utf8" });
   const files = paths.filter((path) => /(^|\/)disk\//.test(path));
-  return files.reduce((mib, path) => mib + (statSync(join(dir, path)).blocks * 512) / MIB, 0);
+  const found = files.map((path) => statSync(join(dir, path)));
+  const blocksByInode = new Map(found.map(({ ino, blocks }) => [ino, blocks]));
+  return [...blocksByInode.values()].reduce((mib, blocks) => mib + (blocks * 512) / MIB, 0);
 }
 
 /**
@@ -99,13 +101,13 @@ function listStages(runner: Runner, isChosen: (object: Sandbox | Source | Volume
     }
   };
   return {
-    async files() {
+    files: async () => {
       for (const sandbox of Object.values(runner.model.sandboxes).filter(isChosen))
         if (hasLargeFiles(sandbox, runner.model)) await freeLargeFiles(runner, sandbox.key, false);
     },
     sandboxes: () => deleteSandboxes(Object.values(runner.model.sandboxes).filter(isChosen)),
     snapshots: () => deleteSources("snapshot"),
-    async volumes() {
+    volumes: async () => {
       for (const { key } of Object.values(runner.model.volumes).filter(isChosen)) {
         await deleteSandboxes(listNeeding(runner.model, key));
         await runner.perform(deleteVolume, key);

@@ -88,7 +88,8 @@ export class StepRunner implements Runner {
     for (const { action, error } of outcomes) {
       const limit = findLimit(error?.message ?? "");
       if (limit !== undefined) limits.counts[limit].refusals++;
-      if (action.need === undefined || !this.isShort(action.need)) continue;
+      const { need } = action;
+      if (!need || !(this.isShort(need) || (need.project ?? "") in limits.room.quotaMib)) continue;
       for (const model of models) await action.follow?.(this.cluster.api(NODES[0]), model);
     }
     await this.check(models, changed, isDisturbed);

@@ -114,6 +114,10 @@ async function writeUntilStopped(
   const { cluster, model } = runner;
   const { id, key, project } = sandbox;
   const api = cluster.api(node, project);
+  // The node needs its reserve to stop the guest in time.
+  const before = cluster.limits.measure(sandbox.node);
+  const lackingMib = Math.max(0, measureReserve(runner, sandbox.node) - before.freeMib);
+  cluster.limits.setFiller(sandbox.node, before.fillerMib - lackingMib);
   const error = await writeLargeFile(api, sandbox, place, newKey, ENDLESS_MIB);
   if (error === undefined) throw new Finding("stop", `no limit has stopped ${key}`);
   const { freeMib, quotaMib } = cluster.limits.room;
