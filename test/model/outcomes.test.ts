@@ -38,3 +38,15 @@ it("accepts a conflict only between actions on one object, and never an internal
   expect(() => explain(create("new"), create("other", "wrong_status"))).toThrow("wrong_status");
   expect(() => explain(create("new"), create("new", "internal"))).toThrow("internal");
 });
+
+it("accepts a taken name beside a start of that name that was refused for another reason", () => {
+  const start = (name: string, code: string, isPredicted = false): Outcome => {
+    const { action, ...outcome } = create(code, code);
+    const refusals = () => [isPredicted && code];
+    return { ...outcome, action: { ...action, changes: [`name ${name}`], refusals } };
+  };
+  const taken = start("one", "sandbox_already_exists");
+  expect(explain(taken, start("one", "quota_exceeded", true))).toHaveLength(2);
+  expect(() => explain(taken, start("two", "quota_exceeded", true))).toThrow("expected a success");
+  expect(() => explain(taken, taken)).toThrow("expected a success");
+});

@@ -53,6 +53,14 @@ const areOneDeletion = (one: Outcome, other: Outcome): boolean =>
   one.action.subject === other.action.subject &&
   one.action.caller === other.action.caller;
 
+/** A start holds its name while it waits for quota and space, even if it is refused in the end. */
+function isNameHeld({ action, error }: Outcome, outcomes: readonly Outcome[]): boolean {
+  const name = action.changes?.find((key) => key?.startsWith("name "));
+  const isHolder = (other: Outcome) =>
+    other.action.changes?.includes(name) && other.error && other.error.code !== error?.code;
+  return error?.code === "sandbox_already_exists" && name !== undefined && outcomes.some(isHolder);
+}
+
 function applyInOrder(
   before: Model,
   outcomes: readonly Outcome[],
@@ -62,7 +70,9 @@ function applyInOrder(
   const alsoAllowed = mayConflict ? BUSY_CODES : [];
   const model = structuredClone(before);
   const neededMib = outcomes.reduce((sum, { action }) => sum + (action.need?.mib ?? 0), 0);
-  for (const { name, action, result, error } of outcomes) {
+  for (const outcome of outcomes) {
+    if (isNameHeld(outcome, outcomes)) continue;
+    const { name, action, result, error } = outcome;
     const { need } = action;
     const refusals = listRefusals(action, model);
     const lacksRoom = error !== undefined && findLimit(error.message) !== undefined;
