@@ -5,12 +5,18 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import fs from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
+import { MessagePort } from "node:worker_threads";
 import { Qmp } from "../../src/daemon/runtime/qemu/qmp.ts";
 
 export type Fault = "kill" | "full disk";
 type Methods = Record<string, (...input: unknown[]) => Promise<unknown>>;
 
-const current = new AsyncLocalStorage<{ readonly fault: Fault; left: number }>();
+interface Run {
+  readonly fault: Fault;
+  left: number;
+}
+
+const current = new AsyncLocalStorage<Run>();
 
 function intercept(target: object, names: readonly string[], needsSpace: boolean): void {
   for (const name of names) {
@@ -30,6 +36,27 @@ function intercept(target: object, names: readonly string[], needsSpace: boolean
   }
 }
 
+/** The driver's workers run in this thread, but behind messages, which carry no context. */
+function followCalls(): void {
+  const runs: (Run | undefined)[] = [];
+  const port = MessagePort.prototype as unknown as Record<string, (...input: unknown[]) => unknown>;
+  const [post, on] = [port["postMessage"]!, port["on"]!];
+  const isCall = (message: unknown): message is unknown[] =>
+    Array.isArray(message) && message[0] === "call";
+  port["postMessage"] = function (message, ...rest) {
+    const sent = isCall(message) ? [...message, runs.push(current.getStore()) - 1] : message;
+    return post.call(this, sent, ...rest);
+  };
+  port["on"] = function (event, listener) {
+    const hear = listener as (message: unknown) => void;
+    const inContext = (message: unknown) => {
+      const run = isCall(message) ? runs[Number(message.at(-1))] : undefined;
+      return run === undefined ? hear(message) : current.run(run, hear, message);
+    };
+    return on.call(this, event, event === "message" ? inContext : listener);
+  };
+}
+
 /** For a test file with a process of its own. */
 export async function interceptSteps(): Promise<void> {
   const file = await fs.open(import.meta.filename);
@@ -41,6 +68,7 @@ export async function interceptSteps(): Promise<void> {
   intercept(fs, ["rm"], false);
   intercept(Qmp.prototype, ["execute"], false);
   syncBuiltinESMExports();
+  followCalls();
 }
 
 /** @returns false if the work has ended before that step */

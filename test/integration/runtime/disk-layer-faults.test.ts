@@ -17,13 +17,14 @@ import { failAtStep, interceptSteps, type Fault } from "../../support/step-fault
 import { shareGuests, shell } from "./guests.ts";
 import { scaled } from "../../support/time-scale.ts";
 
+// Before the driver starts its workers.
+beforeAll(interceptSteps);
+
 const on = shareGuests();
 const [sandboxId, { guest }] = ["box", on];
 const path = join(on.dataDir, "volumes/data.ext4");
 const volumes = [{ name: "data", path, mountPath: "/data", readOnly: false }];
 let lines = "";
-
-beforeAll(interceptSteps);
 
 beforeEach(async () => {
   mkdirSync(dirname(path), { recursive: true });
