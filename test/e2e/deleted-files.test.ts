@@ -80,6 +80,20 @@ test("a snapshot needs the quota of its sandbox's disk and saved memory only onc
   await operate(daemon, `rm -f ${id}`);
 });
 
+test("a stopped sandbox gives up the memory that it has started from", async () => {
+  const { run, call, quota } = await customer("stopper", 400);
+  const id = await run();
+  await succeed(id, `${writeData("/dev/shm/large", 20)}; echo kept >/note; busybox sync`);
+  for (const action of ["pause", "resume"]) await operate(daemon, `sandbox ${action} ${id}`);
+  const measureMib = async () => (await quota()).used.disk_bytes / MIB;
+  expect(await measureMib()).toBeGreaterThan(20);
+  await operate(daemon, `stop -t 0 ${id}`);
+  await expect.poll(measureMib, SLOW).toBeLessThan(10);
+  expect(await call(0, "POST", `/v1/sandboxes/${id}/start`, {})).toMatchObject({ status: 200 });
+  expect(await succeed(id, "cat /note")).toBe("kept\n");
+  await operate(daemon, `rm -f ${id}`);
+});
+
 test("far above its quota, a sandbox still starts without its command", async () => {
   const { run, call, limit } = await customer("lowered", 4_096);
   const id = await run();

@@ -1,10 +1,20 @@
 /** The disk that a sandbox leaves in its folder when its VM ends. */
-import { AppError, explainFailure, type GuestSpec } from "../../../../domain/index.ts";
+import { readdir, rm, stat } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import {
+  AppError,
+  explainFailure,
+  noneIfMissing,
+  type GuestSpec,
+} from "../../../../domain/index.ts";
 import type { DiskLocation } from "../../disk/disk-folder.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import { bootMark } from "../../../host/process-id.ts";
+import { BASES_FOLDER, foldersIn } from "./sandbox-folders.ts";
 import {
+  FLAT_DISK,
+  backingFile,
   findSandboxDisk,
   findVmProcesses,
   isPaused,
@@ -49,6 +59,39 @@ export async function checkSandboxDisk(
   // After a power cut, the files that the VM was writing to may lack their last clusters.
   await disks.check(location, { mayBeCut: !(await isPaused(dir)) && boot !== (await bootMark()) });
   return location;
+}
+
+const findInode = (path: string): Promise<bigint | undefined> =>
+  stat(path, { bigint: true }).then(
+    ({ ino }) => ino,
+    () => undefined,
+  );
+
+/**
+ * Removes the memory and devices from which an ended VM had started, because no start uses them
+ * again. Links to a base snapshot stay: they keep that snapshot for the next start.
+ * @returns whether a file was removed
+ */
+export async function removeEndedMemory(
+  { stateFiles }: Hypervisor["format"],
+  vmDir: string,
+): Promise<boolean> {
+  const names = (await readdir(vmDir).catch(noneIfMissing)).filter(
+    (name) => name.startsWith(backingFile("")) && name !== backingFile(FLAT_DISK),
+  );
+  if (names.length === 0) return false;
+  const basesDir = join(dirname(vmDir), BASES_FOLDER);
+  const baseFiles = (await foldersIn(basesDir)).flatMap((base) =>
+    stateFiles.map((name) => join(basesDir, base, name)),
+  );
+  const kept = new Set(await Promise.all(baseFiles.map(findInode)));
+  let isRemoved = false;
+  for (const path of names.map((name) => join(vmDir, name))) {
+    if (kept.has(await findInode(path))) continue;
+    await rm(path, { force: true });
+    isRemoved = true;
+  }
+  return isRemoved;
 }
 
 /** The guest without its programs. It needs nothing that the disk's content could have broken. */

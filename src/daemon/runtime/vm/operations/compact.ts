@@ -33,6 +33,7 @@ import { MergeSpace, ignoreRefusal } from "../../disk/merge-space.ts";
 import { trimLayer } from "../../disk/trim-layer.ts";
 import { scratchImage, volumeDisk } from "../../disk/volume-images.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
+import { removeEndedMemory } from "../folders/stopped-disk.ts";
 import { findSandboxDisk, findVmProcesses, readVmRecord, vmDisk } from "../folders/vm-folder.ts";
 import { listWrittenVolumes } from "../guests/volumes.ts";
 import type { WrittenDisk } from "../hypervisor.ts";
@@ -72,8 +73,11 @@ function toSandboxTarget(vms: Supervisor, id: string, signal: AbortSignal): Targ
     change: (work) =>
       vms.running.withFolderLock(id, signal, async (either) => {
         if (isLeftAlone(vms, id)) throw busyError(id);
-        if ((await findVmProcesses(hypervisor, dir)).length === 0)
+        if ((await findVmProcesses(hypervisor, dir)).length === 0) {
+          if (await removeEndedMemory(hypervisor.format, dir))
+            hypervisor.layeredDisks.deps.content.noteRelease();
           return work(await findSandboxDisk(dir), either);
+        }
         return vms.running.withControl(id, either, (control) =>
           work(vmDisk(dir), either, vms.live(control)),
         );
