@@ -30,6 +30,9 @@ const PARTS = {
 const LIMIT_MS = 40 * 60_000;
 /** Even an idle kernel serves its timers, so a host without any work for this long is frozen. */
 const FROZEN_MS = 60_000;
+/** init.sh prints this twice a minute, because a frozen host may also spin. */
+const HEARTBEAT = "kvm: the host runs";
+const MAX_SILENT_MS = 3 * 60_000;
 
 /**
  * Boots the host, and prints its console.
@@ -42,11 +45,11 @@ function boot([program, args]) {
     console.error(`the host did not end within ${LIMIT_MS / 60_000} min`);
     vm.kill();
   }, LIMIT_MS);
-  let [usedS, isFrozen] = [0, false];
+  let [usedS, heardMs, isFrozen] = [0, Infinity, false];
   const watch = setInterval(() => {
     const before = usedS;
     usedS = readCpuS(vm.pid);
-    isFrozen = usedS === before;
+    isFrozen = usedS === before || performance.now() - heardMs > MAX_SILENT_MS;
     if (isFrozen) vm.kill();
   }, FROZEN_MS);
   vm.on("exit", () => clearInterval(watch));
@@ -54,6 +57,7 @@ function boot([program, args]) {
   vm.stdout.setEncoding("utf8").on("data", (text) => {
     process.stdout.write(text);
     output = (output + text).slice(-10_000);
+    if (output.includes(HEARTBEAT)) heardMs = performance.now();
   });
   return new Promise((resolve, reject) => {
     vm.on("error", reject);
@@ -79,7 +83,7 @@ try {
     const command = toCommand(part, PARTS[part]);
     let result = await boot(command);
     if (result === "frozen") {
-      // QEMU's emulation of virtualization sometimes halts the processor without a timer.
+      // QEMU's emulation of virtualization sometimes stops serving the host's timers.
       console.error("the emulated host has frozen, and is booted once more");
       result = await boot(command);
     }
