@@ -6,7 +6,6 @@ import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { readCpuS } from "./bench/processor-time.mjs";
 import { PASSED } from "./kvm/host.mjs";
 import { prepareAmd64 } from "./lib/kvm-amd64.mjs";
 import { prepareArm64 } from "./lib/kvm-arm64.mjs";
@@ -28,42 +27,39 @@ const PARTS = {
   arm64: "PART=arm64 TEMPLATECENTER_GUEST_DIR=/opt/guest",
 };
 const LIMIT_MS = 40 * 60_000;
-/** Even an idle kernel serves its timers, so a host without any work for this long is frozen. */
-const FROZEN_MS = 60_000;
-/** init.sh prints this twice a minute, because a frozen host may also spin. */
-const HEARTBEAT = "kvm: the host runs";
-const MAX_SILENT_MS = 3 * 60_000;
+/**
+ * QEMU's emulation of virtualization sometimes leaves the host's timer interrupt pending for good.
+ * Any other interrupt delivers it, so the host gets a key press at this interval.
+ */
+const KEY_INTERVAL_MS = 500;
 
 /**
  * Boots the host, and prints its console.
- * @returns "passed", "failed", or "frozen" if the emulated processor has stopped for good
+ * @returns whether the part has passed
  */
 function boot([program, args]) {
   const plain = ["-nodefaults", "-no-reboot", "-display", "none", "-serial", "stdio"];
-  const vm = spawn(program, [...plain, ...args], { stdio: ["ignore", "pipe", "inherit"] });
+  const monitored = ["-chardev", "socket,id=monitor,fd=3", "-mon", "monitor"];
+  const stdio = ["ignore", "pipe", "inherit", "pipe"];
+  const vm = spawn(program, [...plain, ...monitored, ...args], { stdio });
   const limit = setTimeout(() => {
     console.error(`the host did not end within ${LIMIT_MS / 60_000} min`);
     vm.kill();
   }, LIMIT_MS);
-  let [usedS, heardMs, isFrozen] = [0, Infinity, false];
-  const watch = setInterval(() => {
-    const before = usedS;
-    usedS = readCpuS(vm.pid);
-    isFrozen = usedS === before || performance.now() - heardMs > MAX_SILENT_MS;
-    if (isFrozen) vm.kill();
-  }, FROZEN_MS);
-  vm.on("exit", () => clearInterval(watch));
+  // A write fails when the host has just ended.
+  const monitor = vm.stdio[3].on("error", () => undefined).resume();
+  const keys = setInterval(() => monitor.write("sendkey shift\n"), KEY_INTERVAL_MS);
+  vm.on("exit", () => clearInterval(keys));
   let output = "";
   vm.stdout.setEncoding("utf8").on("data", (text) => {
     process.stdout.write(text);
     output = (output + text).slice(-10_000);
-    if (output.includes(HEARTBEAT)) heardMs = performance.now();
   });
   return new Promise((resolve, reject) => {
     vm.on("error", reject);
     vm.on("close", () => {
       clearTimeout(limit);
-      resolve(isFrozen ? "frozen" : output.includes(PASSED) ? "passed" : "failed");
+      resolve(output.includes(PASSED));
     });
   });
 }
@@ -80,15 +76,7 @@ try {
   for (const part of wanted) {
     const toCommand =
       part === "arm64" ? prepareArm64(work) : (amd64 ??= await prepareAmd64(work, wanted));
-    const command = toCommand(part, PARTS[part]);
-    let result = await boot(command);
-    if (result === "frozen") {
-      // QEMU's emulation of virtualization sometimes stops serving the host's timers.
-      console.error("the emulated host has frozen, and is booted once more");
-      result = await boot(command);
-    }
-    if (result === "frozen") console.error("the emulated host has frozen again");
-    if (result !== "passed") process.exitCode = 1;
+    if (!(await boot(toCommand(part, PARTS[part])))) process.exitCode = 1;
   }
 } finally {
   rmSync(work, { recursive: true, force: true });

@@ -16,7 +16,6 @@ busybox hostname kvm-host
 chmod 666 /dev/kvm
 echo 1 >/proc/sys/kernel/yama/ptrace_scope
 [ ! -d /boot ] || chmod 644 /boot/vmlinuz-*
-while echo "kvm: the host runs"; do busybox sleep 30; done &
 su "${PART_USER:-fleet}" -c "cd && node /opt/scripts/kvm/$PART.mjs"
 sync
 exec busybox poweroff -f
