@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  KeyedLock,
   type RuntimeDriver,
   type SandboxSummary,
   type VolumeInfo,
@@ -37,7 +38,7 @@ import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
 
 export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsDeps, "sandboxes"> {
-  readonly inventory: Pick<Inventory, "updateVolume" | "volumes"> & ClusterNeedsDeps["inventory"];
+  readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes"> & ClusterNeedsDeps["inventory"];
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
   /**
    * Lists a node's volumes, or only the one of that name.
@@ -75,6 +76,16 @@ export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
 export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const { nodeId: self, volumes, inventory, sandboxes, driver } = deps;
   const needs = new ClusterNeeds(deps);
+  const creations = new KeyedLock();
+  /**
+   * Clients take `volume_already_exists` for a usable volume. So a request waits for another that
+   * may still fail, and a node without space claims no new name from the other nodes.
+   */
+  const withName = <T>(key: string, work: () => Promise<T>): Promise<T> =>
+    creations.run(key, async () => {
+      if (inventory.findVolumes(key).length === 0) await deps.space.assertWritable();
+      return deps.claimName(key, work);
+    });
   /** Deletions and rollbacks under way. Their volumes accept no new users. */
   const losses = new Set<{ readonly keys: readonly string[]; readonly loss: VolumeLoss }>();
   /** @param check surveys the volumes' users, and throws if they forbid the work */
@@ -279,7 +290,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const what = `volume ${name} exists: its node is lost, and other nodes have copies`;
         throw new AppError("volume_already_exists", what);
       }
-      const created = await deps.claimName(key, async () => {
+      const created = await withName(key, async () => {
         await deps.space.assertWritable();
         const demand = { holdings: [volumeHolding({ name, size_bytes })] };
         const made = await deps.quotas.within(caller?.project, demand, async () =>
