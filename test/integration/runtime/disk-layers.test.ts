@@ -121,6 +121,8 @@ test("a guest reads on, and resumes, after a daemon has died within a trim", asy
 
 test("a merge that meets a half deleted sandbox has nothing to do", async () => {
   await on.restore("leaving");
+  // A worker reports only a log that has content.
+  writeFileSync(join(on.sandboxDir("leaving"), "command-0.log"), "ended\n");
   let result: boolean | undefined;
   await on.driver.remove("leaving", {
     // This is the last step before the folder is removed, file by file.

@@ -51,6 +51,7 @@ async function start(images: Partial<VolumeImages> = {}) {
     log: recordingLog(),
   });
   await volumes.load();
+  const claimed = new Set<string>();
   const service = createVolumeService({
     nodeId: "a",
     volumes,
@@ -71,7 +72,11 @@ async function start(images: Partial<VolumeImages> = {}) {
         return work();
       },
     },
-    claimName: (_key, create) => create(),
+    async claimName(key, create) {
+      if (claimed.has(key)) throw new AppError("volume_already_exists");
+      claimed.add(key);
+      return create().finally(() => claimed.delete(key));
+    },
     sandboxes: { listByVolume: () => sandboxes, handOver: { lock: (_id, work) => work() } },
     driver: { name: "qemu", capabilities: toCapabilities(["volumes"]) },
     space: {
@@ -102,6 +107,17 @@ async function mark(name: string, text?: string): Promise<string> {
     );
   return (await readFirstCluster(diskIo, readDisk(disk))).toString("utf8", 0, 3);
 }
+
+test("a creation that is refused does not make another of its name fail", async () => {
+  const { service } = await start();
+  limits.quota = 32 * MIB;
+  const create = (mib: number) => service.create({ name: "new", size_bytes: mib * MIB }, context);
+  expect(await Promise.allSettled([create(64), create(16), create(16)])).toMatchObject([
+    { reason: { code: "quota_exceeded" } },
+    { value: { name: "new" } },
+    { reason: { code: "volume_already_exists" } },
+  ]);
+});
 
 test("a snapshot gives its files to a rollback and to a new volume, also after a restart", async () => {
   const { service: first } = await start();
