@@ -38,7 +38,8 @@ import { snapshotImageName, type StoredVolume } from "./volume-record.ts";
 import { assertUnused, volumeUsers } from "./volume-use.ts";
 
 export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsDeps, "sandboxes"> {
-  readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes"> & ClusterNeedsDeps["inventory"];
+  readonly inventory: Pick<Inventory, "updateVolume" | "volumes" | "findVolumes"> &
+    ClusterNeedsDeps["inventory"];
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities" | "volumes">;
   /**
    * Lists a node's volumes, or only the one of that name.
