@@ -75,7 +75,9 @@ function applyInOrder(
     const { name, action, result, error } = outcome;
     const { need } = action;
     const refusals = listRefusals(action, model);
-    const lacksRoom = error !== undefined && findLimit(error.message) !== undefined;
+    // The error of a stopped sandbox repeats the limit that has stopped it earlier.
+    const isKnownStop = error?.code === "wrong_status" && refusals.includes(error.code);
+    const lacksRoom = error !== undefined && !isKnownStop && findLimit(error.message) !== undefined;
     const besideMib = neededMib - (need?.mib ?? 0);
     const objection = lacksRoom && objectToRefusal(error, need, model, room, besideMib);
     if (objection) return new Finding(`refusal of "${name}"`, `${objection}, but ${error.message}`);
