@@ -17,7 +17,7 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
     "registry_mirrors",
     "nested_virtualization",
   ],
-  ...["architectures", "no_proxy", "accelerator"],
+  ...["architectures", "no_proxy", "accelerator", "cluster_secret_file", "peers"],
   ...["log_level", "log_format", "api_token_file", "tls_cert_file", "tls_key_file", "ca_file"],
   ...["envd_path", "insecure_registries", "registry_ca_file", "registry_auth_file"],
   ...["image_registries", "image_digests", "image_keys", "build_cache_size", "memory_reserve"],

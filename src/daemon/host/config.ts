@@ -38,6 +38,7 @@ import {
 } from "../../domain/index.ts";
 import { HOST_ARCHITECTURE } from "../../system/architecture.ts";
 import { SYSTEM_DATA_DIR } from "../../system/data-folder.ts";
+import { parseMemberAddress } from "../../system/member-address.ts";
 import { SYSTEM_GUEST_DIR, defaultGuestDir } from "./guest-folder.ts";
 import { isHttpUrl } from "./tracing/target.ts";
 
@@ -190,6 +191,21 @@ export const configSchema = z.strictObject({
     .default("auto")
     .describe("port on which members fetch artifacts' chunks; auto: the p2p port + 10"),
   join: z.string().default("").describe("join token of a cluster, used only at the first start"),
+  cluster_secret_file: z
+    .string()
+    .default("")
+    .describe(
+      "file with a text of at least 32 characters; nodes with the same text form one cluster; " +
+        "read at each use; see docs/operate/clusters.md",
+    ),
+  peers: listSchema(parseMemberAddress)
+    .default([])
+    .describe(
+      "HOST[:PORT] of the nodes with that secret, by default on port 7331; a name may have many addresses",
+    ),
+  bootstrap_expect: count(0, 1_000)
+    .default(0)
+    .describe("number of peers that must respond before they found a cluster; 0: only join one"),
   session_term: seconds
     .pipe(z.number(TERM_RANGE).min(0.5, TERM_RANGE).max(600, TERM_RANGE))
     .default(LIMITS.sessionTermMs / 1_000)
@@ -546,6 +562,29 @@ function parseFile(text: string, path: string): Record<string, unknown> {
   }
 }
 
+/** Lists the keys for forming a cluster that do not fit the others, each with the reason. */
+function formationProblems(config: z.output<typeof configSchema>): [key: string, text: string][] {
+  const { cluster_secret_file: file, peers, bootstrap_expect: expected } = config;
+  if (file === "") {
+    if (peers.length > 0) return [["peers", "peers needs cluster_secret_file"]];
+    if (expected === 0) return [];
+    return [["bootstrap_expect", "bootstrap_expect needs cluster_secret_file and peers"]];
+  }
+  if (config.join !== "") {
+    const text = "join and cluster_secret_file exclude each other: with a secret, remove join";
+    return [["join", text]];
+  }
+  if (peers.length === 0) {
+    const text = "cluster_secret_file needs peers, the names or addresses of the cluster's nodes";
+    return [["cluster_secret_file", text]];
+  }
+  const addresses = peers.map(parseMemberAddress);
+  const { size } = new Set(addresses.map(({ host, port }) => `${host} ${port}`));
+  if (size >= expected || addresses.some(({ kind }) => kind === "dns")) return [];
+  const text = `bootstrap_expect = ${expected} exceeds the ${size} of peers, which must include this node`;
+  return [["bootstrap_expect", text]];
+}
+
 /**
  * @param input.file the configuration file, if there is one
  * @throws AppError config_invalid with every problem in meta.problems
@@ -604,6 +643,9 @@ export function loadConfig(input: {
   }
   if (parsed.data !== undefined && parsed.data.bucket_url !== "" && !parsed.data.bucket_key_file) {
     problems.push(`${origin("bucket_url")}: bucket_url needs bucket_key_file`);
+  }
+  for (const [key, text] of parsed.data === undefined ? [] : formationProblems(parsed.data)) {
+    problems.push(`${origin(key)}: ${text}`);
   }
   const foreign = parsed.data?.architectures.find((name) => name !== HOST_ARCHITECTURE);
   if (parsed.data?.accelerator === "kvm" && foreign !== undefined) {

@@ -21,6 +21,9 @@ const FLAGS: readonly [flags: string, description: string][] = [
     "addresses under which others reach it, if different; comma-separated",
   ],
   ["--join <token>", "at the first start, join the cluster that made this token"],
+  ["--cluster-secret-file <file>", "nodes with the same text in this file form one cluster"],
+  ["--peers <list>", "HOST[:PORT],… of those nodes; a name may have many addresses"],
+  ["--bootstrap-expect <count>", "peers that must respond to found a cluster (default: only join)"],
   ["--session-term <seconds>", "time until another node replaces a lost leader (default 8)"],
   ["--upload-limit <MiB/s>", "limit for sending artifacts to other nodes (default: none)"],
   [
