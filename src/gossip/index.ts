@@ -4,6 +4,8 @@ export { START_STANDALONE } from "./members/advice.ts";
 export { addressToDial } from "./members/addresses.ts";
 export { createCluster, type Cluster, type ClusterOptions } from "./cluster.ts";
 export { connectPeers, type PeerOptions } from "./connect.ts";
+export { createFormation } from "./formation/formation.ts";
+export type { Discovery, Formation, MembershipActions, ResolvedPeers } from "./formation/ports.ts";
 export { requestPeer } from "./ports/request.ts";
 export { decodeJson, encodeJson } from "./ports/json-body.ts";
 export type { IdentityInput } from "./libp2p/identity.ts";
