@@ -72,6 +72,7 @@ export * from "./catalog/layer-states.ts";
 export * from "./catalog/status-counts.ts";
 export * from "./cluster/cluster.ts";
 export * from "./cluster/liveness.ts";
+export * from "./cluster/losses.ts";
 export * from "./cluster/quorum.ts";
 export * from "./cluster/reach.ts";
 export * from "./cluster/session.ts";

@@ -8,7 +8,8 @@ import type { AppError, Catalog, Clock, Entry, Holding, Log, Random } from "../d
 import { createAdmission, type Admission } from "./members/admission.ts";
 import { createMaintenance } from "./maintenance.ts";
 import { createLeadership } from "./leaders/leaders.ts";
-import { createLiveness } from "./members/liveness.ts";
+import { createRemoveDownMember, type RemoveDownMember } from "./members/down-members.ts";
+import { createLiveness, type Downtimes } from "./members/liveness.ts";
 import { createMembers } from "./members/members.ts";
 import type {
   Leadership,
@@ -68,6 +69,8 @@ export interface Cluster {
   readonly leadership: Leadership;
   readonly replication: Replication;
   readonly admission: Admission;
+  readonly downMs: Downtimes["downMs"];
+  readonly removeDownMember: RemoveDownMember;
   readonly swarm: Swarm;
   readonly warnings: Warnings;
   /** Addresses of this node that are not in the cluster's record yet. Its fact contains them. */
@@ -173,6 +176,8 @@ export function createCluster(options: ClusterOptions): Cluster {
     leadership,
     replication,
     admission,
+    downMs: (member) => liveness.downMs(member),
+    removeDownMember: createRemoveDownMember({ ...options, members, registers, liveness }),
     swarm,
     warnings,
     unpublishedAddresses: () => welcome.unpublished(),

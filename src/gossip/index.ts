@@ -1,5 +1,6 @@
 /** Public interface of the cluster code. libp2p is loaded only by nodes in a cluster. */
 export type { Admission } from "./members/admission.ts";
+export type { Removal } from "./members/admit.ts";
 export { START_STANDALONE } from "./members/advice.ts";
 export { addressToDial } from "./members/addresses.ts";
 export { createCluster, type Cluster, type ClusterOptions } from "./cluster.ts";

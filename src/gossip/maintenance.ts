@@ -1,13 +1,14 @@
 /**
  * Maintains the cluster, on one node at a time: chooses and replaces voters, and deletes tokens,
- * sessions and leaderships that are no longer of use. Leadership is claimed only when there is
- * work.
+ * reports, sessions and leaderships that are no longer of use. Leadership is claimed only when
+ * there is work.
  */
 import {
   CLUSTER_MAINTENANCE,
   CONFIG_ID,
   LIMITS,
   errorText,
+  keptLosses,
   nextVoters,
   untilTick,
   type ClusterConfig,
@@ -72,12 +73,16 @@ export function createMaintenance(deps: MaintenanceDeps): { start(): void; stop(
   const next = (config: ClusterConfig): ClusterConfig | undefined => {
     const nodes = nextVoters(candidates(config), config.voters.nodes);
     const tokens = keptTokens(config.tokens, clock.now());
-    const isSame = Object.keys(tokens).length === Object.keys(config.tokens).length;
+    const losses = config.losses && keptLosses(config.losses, clock.now());
+    const isSame =
+      Object.keys(tokens).length === Object.keys(config.tokens).length &&
+      losses?.length === config.losses?.length;
     if (nodes === undefined && isSame) return undefined;
     const { number, nodes: previous } = config.voters;
     return {
       ...config,
       tokens,
+      ...(losses && { losses }),
       voters:
         nodes === undefined ? config.voters : { number: number + 1, nodes: [...nodes], previous },
     };

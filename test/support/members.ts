@@ -12,6 +12,8 @@ import { memoryDatabase, recordedLog, type MemoryDatabase, type RecordedLog } fr
 
 export interface Member {
   readonly name: string;
+  /** Equals the name, unless the host has replaced another one of that name. */
+  readonly identity: string;
   readonly catalog: Catalog;
   readonly cluster: Cluster;
   readonly log: RecordedLog;
@@ -72,9 +74,9 @@ export class MemberNet extends Net {
     };
   }
 
-  /** Creates a host that is not in a cluster. Its peer id is `p` and its name. */
-  async host(name: string, database = memoryDatabase()): Promise<Member> {
-    const { transport, clock, random: chance } = hostDeps(this, name, [name]);
+  /** Creates a host that is not in a cluster. Its peer id is `p` and its identity. */
+  async host(name: string, database = memoryDatabase(), identity = name): Promise<Member> {
+    const { transport, clock, random: chance } = hostDeps(this, identity, [identity]);
     // A node must draw different ids after each restart.
     const random = { ...chance, uuid: () => `${++this.#uuids}-${name}` };
     const log = recordedLog();
@@ -95,6 +97,7 @@ export class MemberNet extends Net {
     });
     const member: Member = {
       name,
+      identity,
       catalog,
       cluster,
       clock,
@@ -145,12 +148,12 @@ export class MemberNet extends Net {
   /**
    * Has the cluster admit a node that wants to join. `enter` makes the node act on the response.
    */
-  async admit(at: Member, name: string) {
+  async admit(at: Member, name: string, identity = name) {
     const { token } = await this.run(
       at.cluster.admission.createToken({ ttlSeconds: 600, uses: 1 }),
     );
-    const member = await this.host(name);
-    const self = { nodeId: name, peerId: `p${name}`, addresses: member.addresses };
+    const member = await this.host(name, memoryDatabase(), identity);
+    const self = { nodeId: name, peerId: `p${identity}`, addresses: member.addresses };
     const entry = await this.run(member.cluster.admission.join(token, self));
     const enter = async () => {
       await member.catalog.merge([entry]);
@@ -159,8 +162,8 @@ export class MemberNet extends Net {
     return { member, enter };
   }
 
-  async join(at: Member, name: string): Promise<Member> {
-    const { member, enter } = await this.admit(at, name);
+  async join(at: Member, name: string, identity = name): Promise<Member> {
+    const { member, enter } = await this.admit(at, name, identity);
     await enter();
     return member;
   }
@@ -169,14 +172,14 @@ export class MemberNet extends Net {
   async halt(member: Member): Promise<void> {
     await this.run(member.cluster.stop());
     await member.catalog.close();
-    this.down.add(`p${member.name}`);
+    this.down.add(`p${member.identity}`);
     this.members.splice(this.members.indexOf(member), 1);
   }
 
   /** Starts the member in a new process, on its own disk or another one. */
-  async again({ name, database }: Member, disk = database): Promise<Member> {
-    this.down.delete(`p${name}`);
-    const member = await this.host(name, disk);
+  async again({ name, identity, database }: Member, disk = database): Promise<Member> {
+    this.down.delete(`p${identity}`);
+    const member = await this.host(name, disk, identity);
     await this.start(member);
     return member;
   }

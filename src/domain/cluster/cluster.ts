@@ -46,6 +46,31 @@ export const joinTokenSchema = z.looseObject({
   revoked_at: timestampSchema.optional(),
 });
 
+/** What the cluster has lost with a member. */
+export const lossReportSchema = z.looseObject({
+  node_id: shortTextSchema,
+  at: timestampSchema,
+  cause: shortTextSchema.describe("replaced: a new member took the name; removed: by an operator"),
+  counts: z
+    .record(shortTextSchema, count)
+    .describe("by kind; `outdated` counts the objects of which an older copy is left"),
+  items: z
+    .array(
+      z.looseObject({
+        kind: shortTextSchema.describe("sandbox, volume, snapshot or template"),
+        id: shortTextSchema.describe("of a volume: its name"),
+        name: textSchema.optional(),
+        project: shortTextSchema.optional(),
+        copied_at: timestampSchema
+          .optional()
+          .describe("a copy of this time is left, so only later changes are lost"),
+      }),
+    )
+    .describe("all reports together name at most 500 objects"),
+});
+export type LossReport = z.infer<typeof lossReportSchema>;
+export type LostItem = LossReport["items"][number];
+
 /** The record `cluster/config`; its id is always CONFIG_ID. */
 export const clusterConfigSchema = z.looseObject({
   cluster_id: shortTextSchema,
@@ -55,6 +80,10 @@ export const clusterConfigSchema = z.looseObject({
   voters: voterConfigSchema,
   /** Removed nodes by peer id, so that a refused node learns why. */
   removed: z.record(shortTextSchema, z.object({ node_id: shortTextSchema, at: timestampSchema })),
+  /** By peer id: those of `removed` that were only absent, and may return with their disks. */
+  absent: z.record(shortTextSchema, z.looseObject({ drained: z.boolean() })).optional(),
+  /** Oldest first. They are part of this record, so that no removal can lack its report. */
+  losses: z.array(lossReportSchema).optional(),
   /** By token id. */
   tokens: z.record(shortTextSchema, joinTokenSchema),
   /** The lost cluster that this one continues, and the survivors whose records it has. */

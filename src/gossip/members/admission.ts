@@ -26,9 +26,13 @@ import {
   admit,
   awaitedSurvivors,
   checkSkew,
+  forgetAbsent,
   keptTokens,
+  readmit,
   removeMember,
+  removeVoter,
   revokeToken,
+  type Removal,
 } from "./admit.ts";
 import { requestPeer } from "../ports/request.ts";
 import {
@@ -58,8 +62,13 @@ const joinSchema = z.looseObject({
   record_level: z.number().optional(),
   now: z.number(),
 });
-export const requestSchema = z.discriminatedUnion("type", [joinSchema, helloSchema]);
+/** Needs no token, because the connection proves the identity of the former member. */
+const returnSchema = joinSchema
+  .pick({ v: true, addresses: true, wire: true, record_level: true, now: true })
+  .extend({ type: z.literal("return"), is_emptied: z.boolean() });
+export const requestSchema = z.discriminatedUnion("type", [joinSchema, returnSchema, helloSchema]);
 type JoinBody = z.infer<typeof joinSchema>;
+type ReturnBody = z.infer<typeof returnSchema>;
 export const joinedSchema = z.looseObject({
   v: z.literal(1),
   version: z.number().int().positive(),
@@ -97,8 +106,19 @@ export interface Admission {
   hello(peer: PeerId, options?: RequestOptions): Promise<HelloResponse>;
   /** Calls `listener` with the problem of a member that said hello, or undefined. */
   onHello(listener: Hello["onHeard"]): void;
+  /**
+   * Asks a member to admit this node again, after it was removed for its absence. The cluster may
+   * have forgotten deletions since, so the node is admitted only once it has emptied its catalog.
+   * Until then, the response only confirms that it may return.
+   * @throws AppError node_removed, clock_skew, no_quorum, peer_unreachable
+   */
+  requestReturn(peer: PeerId, isEmptied: boolean): Promise<ConfigEntry>;
   leave(): Promise<void>;
-  removeMember(nodeId: string): Promise<void>;
+  removeMember(nodeId: string, removal?: Removal): Promise<void>;
+  /** Keeps out a node that was removed for its absence. @throws AppError node_not_found */
+  forgetAbsent(nodeId: string): Promise<void>;
+  /** Ends the reports of what was lost with that node. */
+  acknowledgeLosses(nodeId: string): Promise<void>;
   setDrained(nodeId: string, drained: boolean): Promise<void>;
   /** @throws AppError already_clustered */
   bootstrap(
@@ -134,27 +154,40 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       return { ...config, members: { ...config.members, [nodeId]: { ...member, ...edit } } };
     });
   };
-  const takeOut = async (nodeId: string) => {
+  const takeOut = async (nodeId: string, removal?: Removal) => {
     // A voter first stops voting. Once it is no longer a member, nobody can request its vote or its
     // part of what the next voters must read, and with two voters both are needed.
     await change((config) => {
       const member = config.members[nodeId];
       if (member === undefined) throw new AppError("node_not_found", `node ${nodeId} not found`);
-      const { number, nodes: previous } = config.voters;
-      const nodes = previous.filter((node) => node !== nodeId);
-      if (nodes.length === 0 || nodes.length === previous.length) return undefined;
       const members = { ...config.members, [nodeId]: { ...member, drained: true } };
-      return { ...config, members, voters: { number: number + 1, nodes, previous } };
+      return removeVoter({ ...config, members }, nodeId);
     });
-    await change((config) => removeMember(config, nodeId, stamp()));
+    await change((config) => removeMember(config, nodeId, removal ?? { at: stamp() }));
   };
 
-  const onJoin = async (from: PeerId, body: JoinBody): Promise<Uint8Array> => {
+  const assertCompatible = (nodeId: string, body: JoinBody | ReturnBody): void => {
     if (body.wire.min > WIRE.max || body.wire.max < WIRE.min) {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
-    if (isTooOld(body)) throw tooOldRefusal(body.node_id);
+    if (isTooOld(body)) throw tooOldRefusal(nodeId);
     checkSkew(clock.now(), body.now);
+  };
+
+  const onReturn = async (from: PeerId, body: ReturnBody): Promise<Uint8Array> => {
+    const node = members.config()?.removed[from]?.node_id ?? members.findNode(from);
+    if (node === undefined) throw new AppError("not_a_member", `${from} has never been a member`);
+    assertCompatible(node, body);
+    const entry = await change((config) => {
+      const next = readmit(config, { peerId: from, addresses: body.addresses }, stamp());
+      return body.is_emptied ? next : undefined;
+    });
+    if (body.is_emptied) log.info("an absent node has returned", { node, peer: from });
+    return encodeAdmission({ version: entry.version, config: entry.value, now: clock.now() });
+  };
+
+  const onJoin = async (from: PeerId, body: JoinBody): Promise<Uint8Array> => {
+    assertCompatible(body.node_id, body);
     const applicant = {
       clusterId: body.cluster_id,
       peerId: from,
@@ -183,6 +216,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   transport.handle("join", async (from, bytes) => {
     const body = decodeAdmission(requestSchema, bytes);
     if (body.type === "hello") return hello.respond(from, body);
+    if (body.type === "return") return onReturn(from, body);
     try {
       return await onJoin(from, body);
     } catch (error) {
@@ -209,6 +243,20 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       const text = `the join token expired at ${token.expires_at}, and no member accepts this node`;
       throw new AppError("join_token_expired", text, { cause: error });
     }
+  };
+
+  const requestAdmission = async (
+    peer: PeerId,
+    fields: object,
+    options: RequestOptions,
+  ): Promise<ConfigEntry> => {
+    const about = { wire: WIRE, record_level: RECORD_LEVEL, now: clock.now() };
+    const body = encodeAdmission({ ...fields, ...about });
+    const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);
+    const request = { to: peer, protocol: "join", body, read } as const;
+    const { version, config, now } = await requestPeer(transport, request, options);
+    checkSkew(clock.now(), now);
+    return { owner: CLUSTER, kind: "cluster", id: CONFIG_ID, version, value: config };
   };
 
   return {
@@ -258,31 +306,38 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     async join(text, self, options = { timeoutMs: JOIN_TIMEOUT_MS }) {
       const token = decodeJoinToken(text, sha256Hex);
       const peer = await knock(token, options);
-      const body = encodeAdmission({
+      const fields = {
         type: "join",
         cluster_id: token.cluster_id,
         token_id: token.token_id,
         secret: token.secret,
         node_id: self.nodeId,
         addresses: addressesToPublish(self.addresses),
-        wire: WIRE,
-        record_level: RECORD_LEVEL,
-        now: clock.now(),
-      });
-      const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);
-      const joined = await requestPeer(
-        transport,
-        { to: peer, protocol: "join", body, read },
-        options,
-      );
-      checkSkew(clock.now(), joined.now);
-      const { version, config } = joined;
-      return { owner: CLUSTER, kind: "cluster", id: CONFIG_ID, version, value: config };
+      };
+      return requestAdmission(peer, fields, options);
+    },
+    requestReturn(peer, is_emptied) {
+      const addresses = addressesToPublish(transport.addresses());
+      const fields = { type: "return", addresses, is_emptied };
+      return requestAdmission(peer, fields, { timeoutMs: JOIN_TIMEOUT_MS });
     },
     hello: (peer, options = { timeoutMs: JOIN_TIMEOUT_MS }) => hello.request(peer, options),
     onHello: (listener) => void (hello.onHeard = listener),
     leave: () => takeOut(members.self),
     removeMember: takeOut,
+    async forgetAbsent(nodeId) {
+      await change((config) => {
+        const next = forgetAbsent(config, nodeId);
+        if (next === config) throw new AppError("node_not_found", `node ${nodeId} not found`);
+        return next;
+      });
+    },
+    async acknowledgeLosses(nodeId) {
+      await change((config) => {
+        const losses = config.losses?.filter(({ node_id }) => node_id !== nodeId);
+        return losses?.length === config.losses?.length ? undefined : { ...config, losses };
+      });
+    },
     setDrained: (nodeId, drained) => editMember(nodeId, { drained }),
     async bootstrap({ clusterId, nodeId, peerId, addresses, inherited }) {
       const at = stamp();

@@ -1,5 +1,11 @@
 /** Pure changes of `cluster/config` for joining, removal and tokens. */
-import { AppError, LIMITS, type ClusterConfig } from "../../domain/index.ts";
+import {
+  AppError,
+  LIMITS,
+  addLoss,
+  type ClusterConfig,
+  type LossReport,
+} from "../../domain/index.ts";
 import type { PeerId } from "../ports/ports.ts";
 
 type Tokens = ClusterConfig["tokens"];
@@ -18,6 +24,14 @@ export interface Applicant {
   readonly addresses: readonly string[];
   readonly tokenId: string;
   readonly secretSha256: string;
+}
+
+/** What is recorded together with the removal of a member. */
+export interface Removal {
+  readonly at: string;
+  readonly loss?: LossReport | undefined;
+  /** The member is only absent, and may return with its disk. */
+  readonly mayReturn?: boolean;
 }
 
 /** @throws AppError clock_skew with both times, in milliseconds since the epoch */
@@ -86,7 +100,7 @@ export function admit(
     drained: false,
   };
   return {
-    ...config,
+    ...forgetAbsent(config, nodeId),
     members: { ...config.members, [nodeId]: member },
     removed: without(config.removed, peerId),
     tokens: { ...config.tokens, [tokenId]: { ...token, uses_left: token.uses_left - 1 } },
@@ -118,7 +132,11 @@ export function awaitedSurvivors({
 }
 
 /** Removes the member from the configuration. @throws AppError node_not_found */
-export function removeMember(config: ClusterConfig, nodeId: string, at: string): ClusterConfig {
+export function removeMember(
+  config: ClusterConfig,
+  nodeId: string,
+  { at, loss, mayReturn = false }: Removal,
+): ClusterConfig {
   const member = config.members[nodeId];
   if (member === undefined) throw new AppError("node_not_found", `node ${nodeId} not found`);
   const removed = [
@@ -127,10 +145,64 @@ export function removeMember(config: ClusterConfig, nodeId: string, at: string):
   ]
     .sort(([, a], [, b]) => (a.at < b.at ? -1 : a.at > b.at ? 1 : 0))
     .slice(-REMOVED_KEPT);
+  const absent = [
+    ...Object.entries(config.absent ?? {}).filter(([peer]) => removed.some(([id]) => id === peer)),
+    ...(mayReturn ? [[member.peer_id, { drained: member.drained }] as const] : []),
+  ];
   return {
     ...config,
     members: without(config.members, nodeId),
     removed: Object.fromEntries(removed),
+    ...((mayReturn || config.absent) && { absent: Object.fromEntries(absent) }),
+    ...(loss && { losses: addLoss(config.losses ?? [], loss) }),
+  };
+}
+
+/** Begins the next configuration of voters. Returns undefined unless others vote with the node. */
+export function removeVoter(config: ClusterConfig, nodeId: string): ClusterConfig | undefined {
+  const { number, nodes: previous } = config.voters;
+  const nodes = previous.filter((node) => node !== nodeId);
+  if (nodes.length === 0 || nodes.length === previous.length) return undefined;
+  return { ...config, voters: { number: number + 1, nodes, previous } };
+}
+
+/** Returns the name of a node that was removed for its absence, while that name is still free. */
+export function findAbsent(config: ClusterConfig, peerId: PeerId): string | undefined {
+  const nodeId = config.removed[peerId]?.node_id;
+  const isAbsent = nodeId !== undefined && config.absent?.[peerId] !== undefined;
+  return isAbsent && config.members[nodeId] === undefined ? nodeId : undefined;
+}
+
+/** Makes the removal of the absent nodes of that name final. */
+export function forgetAbsent(config: ClusterConfig, nodeId: string): ClusterConfig {
+  const all = Object.entries(config.absent ?? {});
+  const others = all.filter(([peer]) => config.removed[peer]?.node_id !== nodeId);
+  return others.length === all.length ? config : { ...config, absent: Object.fromEntries(others) };
+}
+
+/**
+ * Adds a node again that was removed for its absence. Returns undefined if it is a member already.
+ * @throws AppError node_removed if its removal is final
+ */
+export function readmit(
+  config: ClusterConfig,
+  { peerId, addresses }: Pick<Applicant, "peerId" | "addresses">,
+  at: string,
+): ClusterConfig | undefined {
+  if (Object.values(config.members).some(({ peer_id }) => peer_id === peerId)) return undefined;
+  const nodeId = findAbsent(config, peerId);
+  if (nodeId === undefined) throw new AppError("node_removed");
+  const member = {
+    node_id: nodeId,
+    peer_id: peerId,
+    addresses: [...addresses],
+    joined_at: at,
+    drained: config.absent?.[peerId]?.drained === true,
+  };
+  return {
+    ...forgetAbsent(config, nodeId),
+    members: { ...config.members, [nodeId]: member },
+    removed: without(config.removed, peerId),
   };
 }
 

@@ -4,8 +4,8 @@
  * together, and how far the clocks differ.
  */
 import { z } from "zod";
-import { AppError, isTooOld, tooOldText } from "../../domain/index.ts";
-import { checkSkew } from "./admit.ts";
+import { AppError, isTooOld, tooOldText, type ClusterConfig } from "../../domain/index.ts";
+import { checkSkew, findAbsent } from "./admit.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import { requestPeer } from "../ports/request.ts";
 import type { Deps, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
@@ -28,6 +28,8 @@ type HelloBody = z.infer<typeof helloSchema>;
 export const responseSchema = z.looseObject({
   v: z.literal(1),
   status: z.enum(["member", "removed", "unknown"]),
+  /** With `removed`: the node was only absent, or a new member has its name. */
+  removal: z.enum(["absent", "replaced"]).optional().catch(undefined),
   cluster_id: z.string(),
   boot_id: z.string(),
   /** Decides which of two daemons with one identity stays. The first release sends none. */
@@ -63,6 +65,18 @@ export interface Hello {
 /** The error for a node that is too old. 0.1.0 shows the messages of only a few codes. */
 export const tooOldRefusal = (nodeId: string): AppError =>
   new AppError("cluster_mismatch", tooOldText(`node ${nodeId}`));
+
+const REMOVALS = {
+  absent: "this node was removed from the cluster because it was away for too long",
+  replaced: "this node was removed from the cluster, and a new member has its name",
+} as const;
+
+function findRemoval(config: ClusterConfig | undefined, peer: PeerId): HelloResponse["removal"] {
+  const removed = config?.removed[peer];
+  if (config === undefined || removed === undefined) return undefined;
+  if (config.members[removed.node_id] !== undefined) return "replaced";
+  return findAbsent(config, peer) === undefined ? undefined : "absent";
+}
 
 export function createHello(deps: HelloDeps): Hello {
   const { transport, members, clock } = deps;
@@ -119,7 +133,9 @@ export function createHello(deps: HelloDeps): Hello {
     async request(peer, options) {
       const response = await exchange(peer, options);
       if (response.status === "removed") {
-        throw new AppError("node_removed", "this node was removed from the cluster");
+        const { removal } = response;
+        const text = removal ? REMOVALS[removal] : "this node was removed from the cluster";
+        throw new AppError("node_removed", text, { meta: { removal } });
       }
       if (response.cluster_id === "") {
         // The node was admitted a moment ago and is restarting.
@@ -155,6 +171,7 @@ export function createHello(deps: HelloDeps): Hello {
       const isRemoved = config?.removed[from] !== undefined;
       return encodeAdmission({
         status: isKnown ? "member" : isRemoved ? "removed" : "unknown",
+        removal: findRemoval(config, from),
         cluster_id: config?.cluster_id ?? "",
         boot_id: deps.bootId,
         uptime_ms: uptimeMs(),

@@ -10,6 +10,7 @@ import {
   AppError,
   errorText,
   LIVENESS_STATES,
+  majoritySize,
   overrides,
   retransmits,
   suspicionMs,
@@ -73,6 +74,8 @@ export const ackSchema = z.looseObject({
   v: z.literal(1),
   /** For an indirect probe: whether the target responded. */
   ok: z.boolean(),
+  /** For an indirect probe: who the target is here, and its `downMs`. Absent in 0.3.0. */
+  down: z.object({ peer_id: z.string().max(256), ms: z.number().nonnegative() }).optional(),
   state: stateResponseSchema.optional(),
   incarnation: z
     .number()
@@ -83,11 +86,29 @@ export const ackSchema = z.looseObject({
 });
 export const newsSchema = z.looseObject({ v: z.literal(1), claims: z.array(claimSchema).max(8) });
 
+/** What this node and the voters know about a member that does not respond. */
+export interface Downtimes {
+  /**
+   * For how long the member has been dead without a break; 0 if it is not dead. Only time counts in
+   * which this node was running and reached a majority of the voters.
+   */
+  downMs(nodeId: string): number;
+  /**
+   * Has each voter probe the member.
+   * @returns the voters for which it has been down for `ms`, or none if one of them reaches it
+   */
+  findWitnesses(nodeId: string, ms: number): Promise<readonly string[]>;
+}
+
 interface Peer {
+  /** A new member with the name of a former one inherits nothing from it. */
+  readonly peerId: PeerId | undefined;
   state: LivenessState;
   incarnation: number;
   since: number;
   knownAt: number;
+  /** Monotonic time of the last change of `state`. */
+  changedAt: number;
   heard: boolean;
   origins: Set<string>;
   suspectedAt: number;
@@ -98,7 +119,7 @@ const encode = (body: object) => encodeJson({ v: 1, ...body });
 const decode = <T>(schema: z.ZodType<T>, body: Uint8Array): T =>
   decodeJson(schema, body, "a liveness message", BODY_BYTES);
 
-class Detector implements Liveness {
+class Detector implements Liveness, Downtimes {
   readonly #deps: Deps;
   readonly #peers = new Map<string, Peer>();
   readonly #listeners = new Set<(nodeId: string, state: LivenessState) => void>();
@@ -111,6 +132,8 @@ class Detector implements Liveness {
   #health = 0;
   #round = 0;
   #lastTick = 0;
+  /** The last monotonic time at which this node lacked a majority, or did not run. */
+  #cutOffAt = 0;
   #running = false;
   #ready = false;
   #timer: { cancel(): void } | undefined;
@@ -147,6 +170,38 @@ class Detector implements Liveness {
     this.#load = load;
   }
 
+  downMs(nodeId: string): number {
+    const peer = this.#peers.get(nodeId);
+    const now = this.#deps.clock.monotonic();
+    if (peer?.state !== "dead" || !this.#ready || now - this.#lastTick > STOOD_STILL_MS) return 0;
+    return this.#hasMajority() ? now - Math.max(peer.changedAt, this.#cutOffAt) : 0;
+  }
+
+  async findWitnesses(nodeId: string, ms: number): Promise<readonly string[]> {
+    const { members, clock } = this.#deps;
+    const peerId = members.findPeer(nodeId);
+    const ask = async (voter: string): Promise<number | "reached"> => {
+      if (voter === members.self) {
+        return (await this.#ping(nodeId, RESPONSE_MS)) ? "reached" : this.downMs(nodeId);
+      }
+      const ack = await this.#send(voter, nodeId, 2 * RESPONSE_MS);
+      if (ack === undefined) return 0;
+      if (ack.ok) return "reached";
+      if (ack.down !== undefined) return ack.down.peer_id === peerId ? ack.down.ms : 0;
+      // 0.3.0 does not tell. While it was up, it would have passed on any sign of the member.
+      const { changedAt = Infinity } = this.#peers.get(voter) ?? {};
+      return Math.min(this.downMs(nodeId), clock.monotonic() - changedAt);
+    };
+    const voters = (members.voters()?.nodes ?? []).filter((voter) => voter !== nodeId);
+    const times = await Promise.all(voters.map(ask));
+    return times.includes("reached") ? [] : voters.filter((_, at) => Number(times[at]) >= ms);
+  }
+
+  #hasMajority(): boolean {
+    const voters = this.#deps.members.voters()?.nodes ?? [];
+    return voters.filter((voter) => this.isUp(voter)).length >= majoritySize(voters.length);
+  }
+
   start(): void {
     if (this.#running) return;
     this.#running = true;
@@ -166,7 +221,7 @@ class Detector implements Liveness {
     this.#restore()
       .then(() => {
         this.#ready = true;
-        this.#lastTick = clock.monotonic();
+        this.#lastTick = this.#cutOffAt = clock.monotonic();
         if (!this.#running) return;
         this.#tickLater();
         this.#announceStart();
@@ -208,7 +263,7 @@ class Detector implements Liveness {
     const { members, clock } = this.#deps;
     const others = new Set(members.others());
     for (const [node, peer] of this.#peers) {
-      if (others.has(node)) continue;
+      if (others.has(node) && peer.peerId === members.findPeer(node)) continue;
       peer.timer?.cancel();
       this.#peers.delete(node);
       this.#queue.delete(node);
@@ -216,10 +271,12 @@ class Detector implements Liveness {
     for (const node of others) {
       if (this.#peers.has(node)) continue;
       this.#peers.set(node, {
+        peerId: members.findPeer(node),
         state: "alive",
         incarnation: 0,
         since: clock.now(),
         knownAt: clock.monotonic(),
+        changedAt: clock.monotonic(),
         heard: false,
         origins: new Set(),
         suspectedAt: 0,
@@ -244,6 +301,7 @@ class Detector implements Liveness {
       });
     }
     this.#lastTick = clock.monotonic();
+    if (gapMs > STOOD_STILL_MS || !this.#hasMajority()) this.#cutOffAt = this.#lastTick;
     this.#round++;
     const next = this.#next();
     if (next !== undefined) void this.#probe(next);
@@ -364,8 +422,10 @@ class Detector implements Liveness {
     const target = probe.target;
     const known = target === undefined || this.#peers.has(target);
     const ok = target === undefined || (known && (await this.#ping(target, HELPER_MS / 2)));
+    const peer_id = this.#peers.get(target ?? "")?.peerId ?? "";
     return encode({
       ok,
+      down: ok ? undefined : { peer_id, ms: Math.round(this.downMs(target)) },
       incarnation: this.#incarnation,
       claims,
       state: this.#load?.report(),
@@ -462,7 +522,7 @@ class Detector implements Liveness {
     peer.state = state;
     peer.since = this.#deps.clock.now();
     peer.origins = new Set();
-    peer.suspectedAt = this.#deps.clock.monotonic();
+    peer.changedAt = peer.suspectedAt = this.#deps.clock.monotonic();
     for (const listener of this.#listeners) listener(node, state);
   }
 
@@ -503,6 +563,6 @@ class Detector implements Liveness {
 /**
  * Creates the failure detector. Registers the handlers of protocol "probe" and topic "liveness".
  */
-export function createLiveness(deps: Deps): Liveness & { start(): void; stop(): void } {
+export function createLiveness(deps: Deps): Liveness & Downtimes & { start(): void; stop(): void } {
   return new Detector(deps);
 }

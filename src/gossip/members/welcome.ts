@@ -43,6 +43,14 @@ const ADVICE: Partial<Record<ErrorCode, string>> = {
   upgrade_incomplete: "stop that node, and start it again with 0.3.0 or this release",
 };
 
+const REMOVAL_ADVICE = new Map<unknown, string>([
+  ["absent", "it joins again by itself, with its sandboxes and volumes, once there is a quorum"],
+  [
+    "replaced",
+    `it keeps its data. ${LEAVE}. Then start it with another --node-id, and let it join`,
+  ],
+]);
+
 const isSameSet = (a: readonly string[], b: readonly string[]): boolean =>
   a.length === b.length && a.every((one) => b.includes(one));
 
@@ -149,7 +157,7 @@ export function createWelcome(deps: WelcomeDeps): {
   const judge = (side: "asked" | "heard", node: string, error: unknown): boolean => {
     if (!isAppError(error)) return false;
     const { code, message: detail } = error;
-    const advice = ADVICE[code];
+    const advice = REMOVAL_ADVICE.get(error.meta["removal"]) ?? ADVICE[code];
     // The node was removed meanwhile. It would get no further hello, and the warning would never
     // end.
     if (advice === undefined || !members.has(node)) return false;
@@ -161,14 +169,22 @@ export function createWelcome(deps: WelcomeDeps): {
     }
     return true;
   };
+  let isMember = true;
+  const followMembers = (): void => {
+    // The warnings about this node's removal end with its return.
+    const hasReturned = !isMember && members.has(members.self);
+    isMember = members.has(members.self);
+    warnings.keepOnly((node) => !hasReturned && members.has(node));
+  };
   return {
     unpublished,
     start() {
+      isMember = members.has(members.self);
       off = [
         transport.onConnection((peer, connected) => {
           if (connected) void sendHello(peer);
         }),
-        members.onChange(() => warnings.keepOnly((node) => members.has(node))),
+        members.onChange(followMembers),
         // A member's fact shows its release, and may arrive after the first hello.
         deps.catalog.subscribe(({ kind, owner }) => {
           const fact = kind === "node" ? deps.catalog.get(owner, kind, owner)?.value : undefined;

@@ -156,6 +156,7 @@ class NodeRegisters implements OpenedRegisters {
     this.#acceptor.onAccepted = (key) => this.#learner.later(key);
     transport.handle("register", async (from, body) => {
       const request = decodeMessage(requestSchema, body);
+      if (request.dump !== undefined) this.#assertNotRemoved(from);
       return encodeMessage(await this.#serve(members.findNode(from) ?? from, request));
     });
   }
@@ -271,6 +272,16 @@ class NodeRegisters implements OpenedRegisters {
     // Updates this node's catalog before the caller gets the result.
     if ((held?.version ?? 0) < entry.version) await catalog.merge([entry]);
     return entry;
+  }
+
+  /**
+   * A removed node that still runs must not become active as the next voter of its name. This voter
+   * may have accepted the removal without having learned of it.
+   */
+  #assertNotRemoved(peer: string): void {
+    if (!this.#acceptor.isUnlearned(CONFIG_KEY)) return;
+    const accepted = this.#acceptor.row(CONFIG_KEY).accepted.value as ClusterConfig | undefined;
+    if (accepted?.removed[peer] !== undefined) throw new AppError("node_removed");
   }
 
   #isMajorityUp(): boolean {

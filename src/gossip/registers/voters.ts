@@ -21,6 +21,10 @@
  * over a higher value, so a reader has a majority of k accept it first. A voter that lost its disk
  * lost its catalog's name too and does not start as that voter again; for a voter whose disk is an
  * older copy see recovery.ts.
+ *
+ * A new member may have the name of a voter of k − 1 that k lacks, and responds in its place with
+ * empty registers. That is harmless: it was admitted by a majority that is active in k, and the
+ * rest of any majority of k − 1 overlaps with that one. It votes only from k + 1 on.
  */
 import {
   backoffMs,

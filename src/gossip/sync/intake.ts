@@ -116,8 +116,10 @@ export class Intake {
   /** Handles an own fact that others have in a later version. */
   forgotten(heard: Heard): void {
     const nowMs = this.#deps.clock.monotonic();
+    // Oldest first. A new member hears of all facts that a former member of its name has left.
     for (const [key, atMs] of this.#restated) {
-      if (nowMs - atMs >= RESTATE_MS) this.#restated.delete(key);
+      if (nowMs - atMs < RESTATE_MS) break;
+      this.#restated.delete(key);
     }
     const key = `${heard.kind}\0${heard.id}`;
     if (this.#restated.has(key)) return;
