@@ -1,9 +1,9 @@
 # The daemon with QEMU and the guest's files, for the architecture of the base image.
 # The context is the root of the repository: docker build -f container/Dockerfile .
-ARG BASE=docker.io/library/debian:13-slim
+# BASE is a Debian image with Node.js and npm on the PATH.
+ARG BASE=docker.io/library/node:24-trixie-slim
 
 FROM $BASE AS package
-RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends ca-certificates nodejs npm
 COPY . /source
 WORKDIR /source
 RUN npm pack --silent && npm install --global --prefix /opt/templatecenter ./templatecenter-*.tgz
@@ -14,9 +14,11 @@ ENV TEMPLATECENTER_DATA_DIR=/var/lib/templatecenter \
     TEMPLATECENTER_GUEST_DIR=/usr/local/share/templatecenter/guest
 RUN apt-get update -qq \
  && qemu=$([ "$(dpkg --print-architecture)" = arm64 ] && echo arm || echo x86) \
- && apt-get install -y -qq --no-install-recommends busybox-static ca-certificates nodejs tini "qemu-system-$qemu" \
+ && apt-get install -y -qq --no-install-recommends busybox-static ca-certificates tini "qemu-system-$qemu" \
  && templatecenter guest install \
- && useradd --system --uid 733 --home-dir "$TEMPLATECENTER_DATA_DIR" templatecenter \
+ && groupadd --system --gid 733 templatecenter \
+ && useradd --system --uid 733 --gid 733 --home-dir "$TEMPLATECENTER_DATA_DIR" templatecenter \
+ && install -d -o 733 -g 733 -m 750 "$TEMPLATECENTER_DATA_DIR" \
  && apt-get clean && rm -rf /var/lib/apt/lists/*
 COPY container/entrypoint.sh /usr/local/bin/templatecenter-entrypoint
 VOLUME /var/lib/templatecenter
@@ -25,3 +27,4 @@ EXPOSE 7330 7331 7341
 STOPSIGNAL SIGUSR2
 HEALTHCHECK --start-period=2m CMD ["busybox", "wget", "-qO/dev/null", "http://127.0.0.1:7330/readyz"]
 ENTRYPOINT ["tini", "--", "templatecenter-entrypoint"]
+CMD []

@@ -1,7 +1,7 @@
 // An emulated Debian 13 host with KVM: QEMU's emulated AMD processor has virtualization.
 import { cpSync, mkdirSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { assembleDebianImage } from "./debian-image.mjs";
+import { buildContainerImage } from "./container-image.mjs";
 import { openRoot } from "./debian-root.mjs";
 import { assembleDemoImage } from "./demo-image.mjs";
 import { cache, install, run, source, writeDisk } from "./kvm-disk.mjs";
@@ -10,34 +10,6 @@ const dir = join(cache, "kvm");
 const PACKAGES =
   "nodejs qemu-system-x86 e2fsprogs busybox-static kmod linux-image-cloud-amd64 initramfs-tools " +
   "systemd dbus";
-
-/** Builds the daemon's image, on a base from Debian's packages so that no registry is needed. */
-async function buildImage(work, archive) {
-  const trust = "echo cafile=/etc/ssl/certs/ca-certificates.crt >/root/.npmrc";
-  const base = await assembleDebianImage("container-base", [], trust, "trixie");
-  const buildah = (...args) =>
-    run(
-      "buildah",
-      [`--root=${work}/storage`, `--runroot=${work}/run`, "--storage-driver=vfs", ...args],
-      work,
-    );
-  // buildah names an image after its path, which may have parts that no name can have.
-  run("cp", ["-a", base.replace("oci:", ""), join(work, "base")]);
-  const name = "localhost/templatecenter";
-  buildah("pull", "oci:base");
-  buildah(
-    "build",
-    "--isolation=chroot",
-    "--format=docker",
-    "--build-arg=BASE=localhost/base",
-    "-f",
-    join(source, "container/Dockerfile"),
-    "-t",
-    name,
-    source,
-  );
-  buildah("push", name, `docker-archive:${archive}:${name}`);
-}
 
 async function makeDisk(work, withContainer) {
   const root = openRoot(dir, "trixie");
@@ -72,7 +44,7 @@ async function makeDisk(work, withContainer) {
 
   if (withContainer) {
     cpSync(join(source, "container"), join(copy, "opt/container"), { recursive: true });
-    await buildImage(work, join(copy, "opt/container/image.tar"));
+    await buildContainerImage(join(copy, "opt/container/image.tar"));
   }
   return writeDisk(copy);
 }

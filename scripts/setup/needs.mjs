@@ -8,6 +8,7 @@ import { unpackDockerd } from "../lib/dockerd.mjs";
 import { unpackSquid } from "../lib/squid.mjs";
 import {
   BUILDX,
+  CONTAINER_NODE,
   CURRENT_DOCKER,
   SEAWEEDFS,
   findChromium,
@@ -110,6 +111,7 @@ export const NEEDS = {
     withProgram("xz-utils", "xz"),
   ),
   buildah: packages(withProgram("buildah")),
+  "container-node": { provide: (say) => installFromConda(CONTAINER_NODE, say) },
   chromium: packages({
     apt: "chromium-headless-shell",
     isPresent: () => findChromium() !== undefined,
