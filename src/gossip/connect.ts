@@ -1,7 +1,7 @@
 /** Loads libp2p only for nodes in a cluster, which saves time and memory on others. */
 import type { Clock, Log, Random } from "../domain/index.ts";
 import type { IdentityInput } from "./libp2p/identity.ts";
-import type { Transport } from "./ports/ports.ts";
+import type { SharedPort, Transport } from "./ports/ports.ts";
 
 export interface PeerOptions extends IdentityInput {
   /** 64 hex digits. */
@@ -9,6 +9,7 @@ export interface PeerOptions extends IdentityInput {
   readonly listen: readonly string[];
   readonly announce: readonly string[];
   readonly admitUnauthenticated: () => boolean;
+  readonly sharedPort?: SharedPort | undefined;
   readonly log: Log;
   readonly clock: Clock;
   readonly random: Random;

@@ -1,7 +1,8 @@
 /**
  * Manages connections: keeps those to members by dialling again, and finds one for each new stream.
  */
-import type { Connection, PeerId as Libp2pPeerId } from "@libp2p/interface";
+import type { Server, Socket } from "node:net";
+import type { Connection, Listener, PeerId as Libp2pPeerId } from "@libp2p/interface";
 import { peerIdFromString } from "@libp2p/peer-id";
 import { tcp } from "@libp2p/tcp";
 import { multiaddr, type Multiaddr } from "@multiformats/multiaddr";
@@ -15,7 +16,7 @@ import {
   type Random,
 } from "../../domain/index.ts";
 import { KEEP_ALIVE_MS, connectTcp } from "../../system/tcp.ts";
-import type { PeerId } from "../ports/ports.ts";
+import type { PeerId, SharedPort } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 
 /** Number of addresses that a member record can have. */
@@ -44,18 +45,35 @@ function connectTo(address: Multiaddr, { signal }: { readonly signal: AbortSigna
   return connectTcp({ ...target, timeoutMs: DIAL_MS.connect, signal });
 }
 
+/** The listener has no option for seeing its connections first. */
+function share(listener: Listener, sharedPort: SharedPort): Listener {
+  const { server } = listener as unknown as { server: Server };
+  const [accept] = server.listeners("connection") as [(socket: Socket) => void];
+  // A listener that has stopped meanwhile would throw.
+  const passOn = (socket: Socket) => (server.listening ? accept(socket) : void socket.destroy());
+  server.off("connection", accept).on("connection", (socket) => sharedPort.accept(socket, passOn));
+  return listener;
+}
+
 /**
  * Creates the TCP transport. Two members of a large cluster may be silent for many minutes, so only
  * keepalive detects that a peer was rebooted.
  */
-export function tcpForMembers(): ReturnType<typeof tcp> {
+export function tcpForMembers(sharedPort?: SharedPort): ReturnType<typeof tcp> {
   const create = tcp({
     inboundSocketInactivityTimeout: 0,
     outboundSocketInactivityTimeout: 0,
     listenOpts: { keepAliveInitialDelay: KEEP_ALIVE_MS },
   });
-  // The transport has no option for opening its connections.
-  return (components) => Object.assign(create(components), { _connect: connectTo });
+  return (components) => {
+    const transport = create(components);
+    if (sharedPort !== undefined) {
+      const createListener = transport.createListener.bind(transport);
+      transport.createListener = (options) => share(createListener(options), sharedPort);
+    }
+    // The transport has no option for opening its connections.
+    return Object.assign(transport, { _connect: connectTo });
+  };
 }
 
 export const withoutPeer = (address: Multiaddr): string =>

@@ -106,14 +106,15 @@ class Libp2pTransport implements Transport {
   }
 
   async start(): Promise<void> {
-    const { privateKey, presharedKey, listen, announce, log } = this.#options;
+    const { privateKey, presharedKey, listen, announce, sharedPort, log } = this.#options;
     if (!cipherWarm) warmCipher();
     cipherWarm = true;
+    sharedPort?.release();
     try {
       this.#node = await createLibp2p({
         privateKey,
         addresses: { listen: [...listen], announce: [...announce] },
-        transports: [tcpForMembers()],
+        transports: [tcpForMembers(sharedPort)],
         connectionProtector: networkKey(presharedKey, (address, direction) => {
           this.#counts.add(`connection:foreign:${direction}`);
           this.#links.onForeign(address, direction);
@@ -140,6 +141,7 @@ class Libp2pTransport implements Transport {
         },
       });
     } catch (cause) {
+      sharedPort?.reclaim();
       throw new AppError(
         "config_invalid",
         `p2p_listen = ${listen.join(", ")}: this node cannot listen there`,
@@ -325,6 +327,7 @@ class Libp2pTransport implements Transport {
     this.#links.stop();
     const stopped = Promise.resolve(this.#node?.stop());
     await Promise.race([stopped, this.#options.clock.sleep(2_000)]).catch(() => undefined);
+    this.#options.sharedPort?.reclaim();
   }
 
   /* ---- gossip ------------------------------------------------------------------------------ */

@@ -2,6 +2,7 @@
  * Interfaces between the parts of this folder, and to the outside. Only `libp2p/` knows libp2p;
  * everything else runs against these interfaces, in the simulator as in the daemon.
  */
+import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import type {
   ArtifactRecord,
@@ -136,6 +137,16 @@ export interface DialOptions extends RequestOptions {
 export interface PeerRequestOptions extends RequestOptions {
   /** Restricts the request to one of `connectionsTo`. */
   readonly connection?: string;
+}
+
+/** Another protocol on the transport's port, which listens there while no transport does. */
+export interface SharedPort {
+  /** The transport is about to listen. */
+  release(): void;
+  /** The transport has stopped, or has failed to start. */
+  reclaim(): void;
+  /** Gets each incoming connection first, and passes on those of the transport. */
+  accept(socket: Socket, passOn: (socket: Socket) => void): void;
 }
 
 /** Connections that carry any bytes in both directions, with backpressure. */
