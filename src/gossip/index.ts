@@ -6,7 +6,8 @@ export { addressToDial } from "./members/addresses.ts";
 export { createCluster, type Cluster, type ClusterOptions } from "./cluster.ts";
 export { connectPeers, type PeerOptions } from "./connect.ts";
 export { createFormation } from "./formation/formation.ts";
-export type { Discovery, Formation, MembershipActions, ResolvedPeers } from "./formation/ports.ts";
+export type { MembershipActions } from "./formation/ports.ts";
+export { createDiscovery, type TcpDiscovery } from "./discovery/discovery.ts";
 export { requestPeer } from "./ports/request.ts";
 export { decodeJson, encodeJson } from "./ports/json-body.ts";
 export type { IdentityInput } from "./libp2p/identity.ts";
@@ -23,6 +24,7 @@ export type {
   Members,
   Registers,
   Replication,
+  SharedPort,
   Swarm,
   Transport,
 } from "./ports/ports.ts";

@@ -2280,6 +2280,7 @@ export type ErrorCode =
   | "daemon_draining"
   | "quota_exceeded"
   | "too_many_requests"
+  | "waiting_for_cluster"
   | "no_quorum"
   | "voter_restored"
   | "not_leader"
@@ -3359,6 +3360,8 @@ export type ChangedEgress = {
 
 export type Cluster = {
   clustered: boolean;
+  /** what a node with a cluster secret waits for, until it is in a cluster */
+  waiting_for?: string;
   cluster_id: string;
   node_id: string;
   peer_id: string;

@@ -7,6 +7,7 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { AppError, imagePolicy, isAppError } from "../../domain/index.ts";
 import { readCertificates } from "../host/certificates.ts";
+import { readClusterSecret } from "../host/cluster-secret.ts";
 import { readPublicKeys } from "../host/public-keys.ts";
 import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
@@ -20,11 +21,19 @@ async function checkDataDir({ data_dir: path }: Config): Promise<void> {
   throw new AppError("config_invalid", `data_dir: ${path} is a file, not a folder`);
 }
 
+async function isMember(dataDir: string): Promise<boolean> {
+  const { readClusterFile } = await import("../control/cluster/cluster-file.ts");
+  return (await readClusterFile(dataDir)) !== undefined;
+}
+
+/** A member does not depend on the secret, so it starts without a usable file. */
+async function checkClusterSecret({ cluster_secret_file: path, data_dir }: Config): Promise<void> {
+  if (path !== "" && !(await isMember(data_dir))) await readClusterSecret(path);
+}
+
 /** The token is used only until the node is a member for the first time. */
 async function checkJoin({ join: token, data_dir }: Config): Promise<void> {
-  if (token === "") return;
-  const { readClusterFile } = await import("../control/cluster/cluster-file.ts");
-  if ((await readClusterFile(data_dir)) !== undefined) return;
+  if (token === "" || (await isMember(data_dir))) return;
   const { decodeJoinToken } = await import("../../gossip/index.ts");
   decodeJoinToken(token, (text) => createHash("sha256").update(text).digest("hex"));
 }
@@ -42,7 +51,7 @@ async function checkImageKeys(config: Config): Promise<void> {
 export async function checkConfig(config: Config): Promise<void> {
   const problems: string[] = [];
   const secrets = [readTokens, sourceOptions, readCertificate, checkImageKeys];
-  for (const check of [...secrets, checkDataDir, checkJoin]) {
+  for (const check of [...secrets, checkDataDir, checkJoin, checkClusterSecret]) {
     try {
       await check(config);
     } catch (error) {
@@ -77,6 +86,7 @@ export async function unusableFiles({ config, sources }: LoadedConfig): Promise<
     ["ca_file", (path) => readCertificates("ca_file", path)],
     ["envd_path", (path) => readBytes(path, "envd_path:", "config_invalid")],
     ["registry_auth_file", (path) => readTextFile(path, "registry_auth_file:", "config_invalid")],
+    ["cluster_secret_file", readClusterSecret],
     ["bucket_key_file", readBucketKey],
     ["bucket_credentials_file", (path) => readBucketCredentials(path, {})],
   ];

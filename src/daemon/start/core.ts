@@ -3,6 +3,7 @@
  * driver of its own. The simulation runs exactly this.
  */
 import { parseNodeLabel } from "../../domain/index.ts";
+import type { SharedPort } from "../../gossip/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
@@ -28,6 +29,7 @@ export interface HostDeps extends HostLoad, HistoryHost {
   /** URL of the API; blank until it listens. */
   readonly address: () => string;
   readonly certificateEnd: () => number | undefined;
+  readonly sharedPort?: SharedPort | undefined;
   readonly bucket?: BucketWork | undefined;
 }
 

@@ -25,6 +25,7 @@ import { openBuilds } from "./builds.ts";
 import { createCore } from "./core.ts";
 import { createDebugReport } from "./debug.ts";
 import { createDisk, guardDisk } from "./disk.ts";
+import { createSecretChannel, startFormation } from "./formation.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
 import { readTokens } from "./secrets.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
@@ -88,7 +89,10 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const bucket =
     state.openedBucket &&
     (await import("./bucket.ts")).createBucketWork(state, runtime, state.openedBucket);
+  const channel = createSecretChannel(deps);
+  opened.push(async () => channel?.discovery.close());
   const core = createCore(state, runtime, work, {
+    sharedPort: channel?.discovery.sharedPort,
     bucket,
     isDraining: () => draining,
     restart,
@@ -205,7 +209,10 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   );
   const uploadCopies = work.uploads && keepUploads({ ...state, uploads: work.uploads });
   opened.push(async () => void uploadCopies?.stop());
+  if (channel !== undefined) await startFormation(state, channel, core, opened);
   const status = () => {
+    const obstacle = state.formation.waitingFor();
+    if (obstacle !== undefined) return `in no cluster yet; waits for ${obstacle}`;
     const active = queues
       .status()
       .filter(({ name }) => ["builds", "replicas", "sandbox-jobs"].includes(name))

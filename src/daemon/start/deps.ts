@@ -1,5 +1,6 @@
 /** Parts of a daemon that the process provides. */
 import type { Clock, Log, Random, Tracer } from "../../domain/index.ts";
+import type { Departure } from "../control/cluster/formation-state.ts";
 import type { ReportDeps } from "../debug/report.ts";
 import type { Bulk } from "../host/bulk/bulk.ts";
 import type { Config } from "../host/config.ts";
@@ -17,6 +18,8 @@ export interface DaemonDeps {
   readonly bulk: Bulk;
   /** Absent when tracing is off. */
   readonly tracer?: Tracer;
+  /** Absent in the simulation. */
+  readonly departure?: Departure;
   /** Absent in the simulation. */
   readonly debug?: Pick<ReportDeps, "loaded" | "environment" | "recentLog">;
 }

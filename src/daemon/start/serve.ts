@@ -82,11 +82,12 @@ export async function serve(
   const reader = createBulk(clock);
   const bulk = { ...reader, readManifest: skipHoles(reader.readManifest, listExtents) };
   const tracer = await openTracer({ config, version, clock, log }, env);
+  const departure = { hasLeft: false };
   const begin = async (running: Config) => {
     const health = createHealth(lag);
     metrics = createMetrics(version, process.version);
     metrics.watchLog(() => output.lostLines());
-    const own = { version, log, clock, random, bulk, tracer };
+    const own = { version, log, clock, random, bulk, tracer, departure };
     const debug = { loaded, environment: env, recentLog: recent.lines };
     return startDaemon({ ...own, debug, config: running, metrics, health });
   };

@@ -60,7 +60,7 @@ import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { guestNetworkMode } from "./guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
-import type { Transport } from "../../gossip/index.ts";
+import type { MembershipActions, SharedPort, Transport } from "../../gossip/index.ts";
 import { type Mounts, createMounts } from "../control/mounts/mounts.ts";
 
 /** The services, and the workers that they share with the timers. */
@@ -68,6 +68,7 @@ export interface Control {
   readonly services: Services;
   /** Connects to the cluster of that key. */
   readonly connect: (presharedKey: string) => Promise<Transport>;
+  readonly membershipActions: MembershipActions;
   readonly deletions: Deletions;
   readonly mountWork: MountWork;
   readonly packets: PacketSwitch;
@@ -88,6 +89,7 @@ interface Lifecycle extends HostLoad, HistoryHost {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   readonly publishNode: () => Promise<unknown>;
+  readonly sharedPort?: SharedPort | undefined;
   readonly bucket?: BucketWork | undefined;
 }
 
@@ -95,7 +97,7 @@ export function createControl(
   state: State,
   runtime: Runtime,
   work: Work,
-  { isDraining, restart, publishNode, bucket, ...host }: Lifecycle,
+  { isDraining, restart, publishNode, bucket, sharedPort, ...host }: Lifecycle,
 ): Control {
   const { artifacts, builds, cleanup, files, inspectImage } = work;
   const { config, clock, metrics, catalog, records, cluster, membership, nodes, members } = state;
@@ -103,7 +105,7 @@ export function createControl(
   const policy = imagePolicy(config);
   const outOfTouch = () => whyOutOfTouch(state);
   const admitUnauthenticated = () => admitsUnauthenticated(members.config());
-  const connect = (key: string) => membership.connect(key, admitUnauthenticated);
+  const connect = (key: string) => membership.connect(key, admitUnauthenticated, sharedPort);
   const collection = createCollection({
     ...state,
     cleanup,
@@ -257,12 +259,14 @@ export function createControl(
     nodes: nodeService,
     sandboxes: scheduling.sandboxes,
   });
-  const clusterService = createClusterService({
+  const { membershipActions, ...clusterService } = createClusterService({
     ...forModule(state, "cluster"),
     connect,
     restart,
     view: () => clusterView({ ...state, coverage: state.coverage.read }),
     contents: scheduling.contents,
+    replaceMember: (id) =>
+      Promise.reject(new AppError("node_name_taken", `the node name ${id} is taken`)),
     evacuate: (id) => scheduling.moves.evacuate(id),
     catalogId: membership.catalogId,
     renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
@@ -341,6 +345,7 @@ export function createControl(
   return {
     services,
     connect,
+    membershipActions,
     deletions,
     resnapshot,
     retention,

@@ -52,6 +52,7 @@ import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
 import { Inventory } from "../control/inventory/inventory.ts";
 import { createLeases } from "../control/records/leases.ts";
+import { FormationState } from "../control/cluster/formation-state.ts";
 import { openMembership, type Membership } from "../control/cluster/membership.ts";
 import { createPackageLists, type PackageLists } from "../control/artifacts/package-lists.ts";
 import { createProvenances, type Provenances } from "../control/artifacts/provenance.ts";
@@ -148,6 +149,7 @@ export interface ClusterState {
   readonly provenances: Provenances;
   readonly packageLists: PackageLists;
   readonly membership: Membership;
+  readonly formation: FormationState;
   /** The sandboxes and volumes of all members, also of those that are down. */
   readonly inventory: Inventory;
   readonly onDemand: OnDemandIndex;
@@ -374,7 +376,13 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });
   opened.push(async () => inventory.stop());
   const registers = holdBackNewKinds(cluster.registers, nodes);
-  const records = withJobTraces(createRecords(catalog, registers), deps.tracer);
+  const formation = new FormationState({
+    nodeId: config.node_id,
+    members,
+    hasSecret: config.cluster_secret_file !== "",
+    departure: deps.departure ?? { hasLeft: false },
+  });
+  const records = withJobTraces(formation.guard(createRecords(catalog, registers)), deps.tracer);
   const node: DaemonDeps & AllNodeDeps = {
     ...deps,
     nodeId: config.node_id,
@@ -449,6 +457,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     paceUpload: (receiver, bytes) => cluster.swarm.paceUpload(receiver, bytes),
     cluster,
     membership,
+    formation,
     inventory,
     jobRpc,
     diskRpc,

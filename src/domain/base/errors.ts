@@ -147,6 +147,7 @@ export const ERRORS = {
   daemon_draining: row(503, 75, "the daemon is stopping", "info", true),
   quota_exceeded: row(429, 8, "the project's quota does not allow it"),
   too_many_requests: row(429, 75, "too many requests", "info", true),
+  waiting_for_cluster: row(503, 75, "this node waits for its cluster", "info", true),
   no_quorum: row(503, 75, "no majority of the voters can be reached", "warn", true),
   voter_restored: row(503, 75, "a voter was restored from an older copy of its disk", "warn", true),
   not_leader: row(409, 75, "another node leads this template", "info", true),

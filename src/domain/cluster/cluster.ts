@@ -44,6 +44,8 @@ export const joinTokenSchema = z.looseObject({
   uses_left: count,
   /** A revoked token admits no node. Its record stays, so that a node using it learns why. */
   revoked_at: timestampSchema.optional(),
+  /** A member has issued it to a node that has proved the cluster's secret. */
+  internal: z.boolean().optional(),
 });
 
 /** What the cluster has lost with a member. */
@@ -210,6 +212,10 @@ export type RefusedMessage = z.infer<typeof refusedMessageSchema>;
 export const clusterViewSchema = z.object({
   /** False for a lone node, which is its own quorum. */
   clustered: z.boolean(),
+  waiting_for: z
+    .string()
+    .optional()
+    .describe("what a node with a cluster secret waits for, until it is in a cluster"),
   cluster_id: z.string(),
   node_id: z.string(),
   peer_id: z.string(),
@@ -255,7 +261,7 @@ export const clusterViewSchema = z.object({
   sessions: z.array(sessionSchema),
   divergence: z.array(divergenceSchema),
   warnings: z.array(clusterWarningSchema),
-  tokens: z.array(joinTokenSchema.omit({ secret_sha256: true })),
+  tokens: z.array(joinTokenSchema.omit({ secret_sha256: true, internal: true })),
   /** Gossip messages and requests since start, by outcome: accepted, rejected:<reason>, … */
   messages: z.record(z.string(), count),
 });

@@ -88,8 +88,15 @@ export const warningAttention = ({ warnings }: ClusterView): readonly Attention[
 /** A node that joins a large catalog may differ from the others for this long. */
 const MAX_SYNC_MS = 120_000;
 
-/** Reports a lost quorum, dead members and lasting divergence. A lone node has none of them. */
+export const WAITING_ADVICE =
+  "start the nodes of `peers` with the same secret, and let them reach each other on the port of `p2p_listen`";
+
+/** Reports a lost quorum, dead members and lasting divergence, or that the node waits. */
 export function clusterAttention(view: ClusterView, now = Infinity): readonly Attention[] {
+  if (view.waiting_for !== undefined) {
+    const why = `it is in no cluster yet, and waits for ${view.waiting_for}`;
+    return [{ subject: view.node_id, kind: "cluster", since: "", why, next: WAITING_ADVICE }];
+  }
   if (!view.clustered) return [];
   const down = view.members.filter((member) => member.liveness === "dead");
   const dead = down.map((member): Attention => ({

@@ -19,6 +19,7 @@ import {
   driverAdvice,
   storageAdvice,
   storageDetail,
+  WAITING_ADVICE,
 } from "./attention.ts";
 import type { GcReport } from "./collection.ts";
 import type { Finding } from "./finding.ts";
@@ -159,6 +160,10 @@ export function driverFinding(node: NodeFact): Finding {
 
 /** The problems of a cluster that need an operator. */
 export function clusterFindings(view: ClusterView): Finding[] {
+  if (view.waiting_for !== undefined) {
+    const detail = `this node is in no cluster yet, and waits for ${view.waiting_for}`;
+    return [{ check: "cluster", result: "fail", detail, fix: WAITING_ADVICE }];
+  }
   if (!view.clustered) {
     return [{ check: "cluster", result: "ok", detail: "this node is not in a cluster" }];
   }

@@ -91,7 +91,12 @@ export interface AdmissionDeps extends HelloDeps {
 }
 
 export interface Admission {
-  createToken(options: { ttlSeconds: number; uses: number }): Promise<CreatedToken>;
+  /** @param options.isInternal for a node that has proved the secret; no list shows the token */
+  createToken(options: {
+    ttlSeconds: number;
+    uses: number;
+    isInternal?: boolean;
+  }): Promise<CreatedToken>;
   /** @throws AppError join_token_not_found */
   revokeToken(tokenId: string): Promise<void>;
   /**
@@ -260,7 +265,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   };
 
   return {
-    async createToken({ ttlSeconds, uses }) {
+    async createToken({ ttlSeconds, uses, isInternal = false }) {
       const addresses = addressesToPublish(transport.addresses()).map(
         (at) => `${at}/p2p/${transport.peerId}`,
       );
@@ -277,6 +282,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
         created_at: stamp(),
         expires_at: expires,
         uses_left: uses,
+        ...(isInternal && { internal: true }),
       };
       const entry = await change((config) => ({
         ...config,

@@ -220,16 +220,20 @@ export function revokeToken(
 
 /**
  * Keeps valid tokens, and expired tokens for some time, so that a node that joins with an expired
- * token learns why it was refused. Their number is limited to keep the record small.
+ * token learns why it was refused. Their number is limited to keep the record small. Internal
+ * tokens stay until they expire, and displace none of an operator's.
  */
 export function keptTokens(tokens: Tokens, nowMs: number): Tokens {
   const isDead = ({ revoked_at, uses_left, expires_at }: Token) =>
     revoked_at !== undefined || uses_left < 1 || Date.parse(expires_at) <= nowMs;
-  const all = Object.entries(tokens);
+  const all = Object.entries(tokens).filter(([, token]) => token.internal !== true);
+  const internal = Object.entries(tokens).filter(
+    ([, token]) => token.internal === true && Date.parse(token.expires_at) > nowMs,
+  );
   const dead = all
     .filter(([, token]) => isDead(token))
     .filter(([, { expires_at }]) => Date.parse(expires_at) + LIMITS.joinTokenKeptMs > nowMs)
     .sort(([, a], [, b]) => (a.expires_at < b.expires_at ? -1 : 1))
     .slice(-LIMITS.deadJoinTokensKept);
-  return Object.fromEntries([...dead, ...all.filter(([, token]) => !isDead(token))]);
+  return Object.fromEntries([...dead, ...all.filter(([, token]) => !isDead(token)), ...internal]);
 }

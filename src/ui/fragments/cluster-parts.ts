@@ -133,17 +133,19 @@ const MEMBER_HEADS = [
 export const memberTable = (view: ClusterView, now: number): Html =>
   html`<div id="members">
     ${
-      view.members.length === 0
-        ? emptyState(
-            "This node is not in a cluster",
-            "Everything works, but only on this host.",
-            howToCluster,
-          )
-        : table(
-            "Members",
-            MEMBER_HEADS,
-            view.members.map((member) => memberRow(member, now)),
-          )
+      view.waiting_for !== undefined
+        ? emptyState("This node is in no cluster yet", `It waits for ${view.waiting_for}.`)
+        : view.members.length === 0
+          ? emptyState(
+              "This node is not in a cluster",
+              "Everything works, but only on this host.",
+              howToCluster,
+            )
+          : table(
+              "Members",
+              MEMBER_HEADS,
+              view.members.map((member) => memberRow(member, now)),
+            )
     }
   </div>`;
 

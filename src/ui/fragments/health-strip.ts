@@ -23,8 +23,12 @@ export const healthStrip = (view: ClusterView, now: number): Html =>
     ? html`<div id="cluster-health" class="tiles">
         ${join(healthItems(view).map((item) => itemTile(item, now)))}
       </div>`
-    : html`<div id="cluster-health" class="card">
-        <b>This node is alone</b>, its own quorum. To make a cluster,
-        <a href="/ui/cluster/tokens/new">make a join token</a> and use it on another host.
-        ${commandBox(commandLines.makeToken(3_600, 1), "Or")}
-      </div>`;
+    : view.waiting_for !== undefined
+      ? html`<div id="cluster-health" class="card">
+          <b>This node is in no cluster yet</b>, and waits for ${view.waiting_for}.
+        </div>`
+      : html`<div id="cluster-health" class="card">
+          <b>This node is alone</b>, its own quorum. To make a cluster,
+          <a href="/ui/cluster/tokens/new">make a join token</a> and use it on another host.
+          ${commandBox(commandLines.makeToken(3_600, 1), "Or")}
+        </div>`;

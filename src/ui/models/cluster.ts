@@ -24,6 +24,7 @@ export function memberStatus(member: MemberView): Status {
 
 /** Summarises which nodes are up, and whether changes are possible. */
 export function clusterSentence(view: ClusterView): string {
+  if (view.waiting_for !== undefined) return "This node waits for its cluster.";
   if (!view.clustered) return "This node is not in a cluster.";
   const alive = view.members.filter((member) => member.liveness === "alive").length;
   const quorum = view.quorum.available ? "changes are possible" : "changes are refused: no quorum";

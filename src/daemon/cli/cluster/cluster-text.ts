@@ -10,6 +10,9 @@ import type { ClusterView, Divergence, MemberView, SwarmView } from "../../../do
 import { table } from "../kit/table.ts";
 
 export function statusText(view: ClusterView): string {
+  if (view.waiting_for !== undefined) {
+    return `${view.node_id} is in no cluster yet, and waits for ${view.waiting_for}\n`;
+  }
   if (!view.clustered) {
     return `${view.node_id} is not in a cluster; start one with: templatecenter cluster token\n`;
   }

@@ -23,6 +23,8 @@ const schema = z.looseObject({
   preshared_key: z.string().regex(/^[0-9a-f]{64}$/),
   /** Id of the catalog that belongs to this membership; blank until it is prepared. */
   catalog_id: z.string(),
+  /** Set until the first configuration of a new cluster is in the catalog. */
+  founding: z.boolean().optional(),
   /** Configuration entry from the admission, until it is in the catalog. */
   admission: z.unknown().optional(),
   /** While `surviving`: records of the other survivors, until they are in the catalog. */

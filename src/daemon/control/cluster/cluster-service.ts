@@ -25,6 +25,7 @@ import {
   decodeJoinToken,
   salvageOthers,
   type JoinToken,
+  type MembershipActions,
   type Salvage,
   type Cluster,
   type Transport,
@@ -32,7 +33,9 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { readClusterFile, removeClusterFile, writeClusterFile } from "./cluster-file.ts";
 import { refusedMessages } from "./cluster-view.ts";
+import type { FormationState } from "./formation-state.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
+import { hasOwnRecords, listSettings } from "./own-records.ts";
 
 export interface ClusterServiceDeps extends NodeDeps<
   "nodeId" | "clock" | "random" | "log" | "catalog" | "records" | "dataDir"
@@ -44,6 +47,7 @@ export interface ClusterServiceDeps extends NodeDeps<
   /** Tells a drained node to move everything away. */
   readonly evacuate: (nodeId: string) => Promise<void>;
   readonly cluster: Cluster;
+  readonly formation: Pick<FormationState, "waitingFor" | "hasLeft" | "noteLeft">;
   /** Id of this node's catalog, see cluster-file.ts. */
   readonly catalogId: string;
   /** See `Membership`. */
@@ -52,10 +56,13 @@ export interface ClusterServiceDeps extends NodeDeps<
   readonly connect: (presharedKey: string) => Promise<Transport>;
   /** Restarts everything in the process, soon after the response was sent. */
   readonly restart: (reason: string) => void;
+  readonly replaceMember: MembershipActions["replaceMember"];
   readonly view: () => ClusterView;
 }
 
 const CONNECT_TIMEOUT_MS = 10_000;
+/** A node that has proved the secret uses its token at once. */
+const INTERNAL_TOKEN = { ttlSeconds: 120, uses: 1, isInternal: true } as const;
 const DRAIN_KNOWN = { waitMs: 3_000, pollMs: 50 } as const;
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
@@ -70,14 +77,33 @@ const withWayOut = (error: AppError): AppError =>
     { cause: error, meta: error.meta },
   );
 
-export function createClusterService(deps: ClusterServiceDeps): ClusterService {
-  const { records, cluster, dataDir, nodeId, log } = deps;
+/** Refuses a join that nobody has requested, if it would drop something. */
+function assertNoSettingsLost(nodeId: string, lost: readonly string[]): void {
+  if (lost.length === 0) return;
+  const more = lost.length > 3 ? ` and ${lost.length - 3} more` : "";
+  throw new AppError(
+    "node_has_templates",
+    `${nodeId} has records of its own, which a join would drop (${lost.slice(0, 3).join(", ")}${more}): ` +
+      "delete them, or join with `templatecenter cluster join TOKEN`",
+  );
+}
+
+export function createClusterService(
+  deps: ClusterServiceDeps,
+): ClusterService & { readonly membershipActions: MembershipActions } {
+  const { records, cluster, formation, dataDir, nodeId, log } = deps;
   const lock = new KeyedLock();
   /** Serializes joining and leaving. */
   const withLock = <T>(work: () => Promise<T>): Promise<T> => lock.run("membership", work);
 
+  const assertAlone = async (): Promise<void> => {
+    if (cluster.members.config() !== undefined || (await readClusterFile(dataDir)) !== undefined) {
+      throw new AppError("already_clustered", `${nodeId} is in a cluster already: leave it first`);
+    }
+  };
+
   const found = async (): Promise<void> => {
-    if (cluster.members.config() !== undefined) return;
+    await assertAlone();
     const file = {
       format: 1,
       state: "member",
@@ -86,9 +112,9 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
       catalog_id: deps.catalogId,
     } as const;
     const transport = await deps.connect(file.preshared_key);
+    cluster.attach(transport);
     try {
-      await writeClusterFile(dataDir, file);
-      cluster.attach(transport);
+      await writeClusterFile(dataDir, { ...file, founding: true });
       await cluster.admission.bootstrap({
         clusterId: file.cluster_id,
         inherited: await inheritance(deps.catalog, timestampNow(deps.clock)),
@@ -101,13 +127,13 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
       await removeClusterFile(dataDir);
       throw error;
     }
+    // The next start completes the file, if this fails.
+    await writeClusterFile(dataDir, file).catch(() => undefined);
     log.info("this node is now a cluster of its own", { cluster_id: file.cluster_id });
   };
 
   const assertMayJoin = async (token: JoinToken, request: JoinRequest): Promise<void> => {
-    if (cluster.members.config() !== undefined || (await readClusterFile(dataDir)) !== undefined) {
-      throw new AppError("already_clustered", `${nodeId} is in a cluster already: leave it first`);
-    }
+    await assertAlone();
     const known = await leftBehind(deps.catalog, token, nodeId);
     // Snapshots of sandboxes move to the new cluster. Only the records of templates are dropped.
     const isDropped = (one: Pick<OnlyCopy, "kind" | "template_id">) =>
@@ -174,9 +200,19 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
     return (await Promise.all(checks)).includes(true);
   };
 
+  const stopWaiting = (isForced: boolean): void => {
+    const isWaiting = formation.waitingFor() !== undefined;
+    if (!isWaiting || !isForced) {
+      const hint = isWaiting ? "; `templatecenter cluster leave --force` ends its waiting" : "";
+      throw new AppError("not_clustered", `${nodeId} is in no cluster${hint}`);
+    }
+    formation.noteLeft();
+    deps.restart("this node no longer waits for a cluster");
+  };
+
   const leave: ClusterService["leave"] = async ({ force, accept_data_loss }) => {
     const file = await readClusterFile(dataDir);
-    if (file === undefined) throw new AppError("not_clustered", `${nodeId} is in no cluster`);
+    if (file === undefined) return stopWaiting(force === true);
     const hasOthers = cluster.members.others().length > 0;
     const isChecked = hasOthers && accept_data_loss !== true;
     const copies = isChecked ? deps.onlyCopies(nodeId) : [];
@@ -204,6 +240,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
       }
     }
     await writeClusterFile(dataDir, { ...file, state, salvage, admission: undefined });
+    formation.noteLeft();
     log.info("this node has left the cluster", { cluster_id: file.cluster_id, state });
     deps.restart("this node has left its cluster");
   };
@@ -249,7 +286,49 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
     await untilKnown(wanted, drained);
   };
 
+  /** Behind a load balancer, a request for a token would otherwise found a second cluster. */
+  const foundByHand = async (): Promise<void> => {
+    if (cluster.members.config() !== undefined) return;
+    const obstacle = formation.waitingFor();
+    if (obstacle === undefined) return found();
+    throw new AppError(
+      "waiting_for_cluster",
+      `${nodeId} is in no cluster yet, and waits for ${obstacle}`,
+      {
+        meta: {
+          hint: "to found a cluster by hand, run `templatecenter cluster leave --force` first",
+        },
+      },
+    );
+  };
+
+  /** An operator may have ended the waiting while the work waited for the lock. */
+  const whileWaiting = (work: () => Promise<void>): Promise<void> =>
+    withLock(async () => {
+      if (formation.hasLeft) throw new AppError("not_clustered", `${nodeId} has left`);
+      await work();
+    });
+
+  const membershipActions: MembershipActions = {
+    hasRecords: () => hasOwnRecords(records),
+    found: () => whileWaiting(found),
+    issueToken: async () => (await cluster.admission.createToken(INTERNAL_TOKEN)).token,
+    join: (token) =>
+      whileWaiting(async () => {
+        const wanted = decodeJoinToken(token, sha256Hex);
+        await assertMayJoin(wanted, { token });
+        const known = await leftBehind(deps.catalog, wanted, nodeId);
+        assertNoSettingsLost(
+          nodeId,
+          listSettings(records).filter((name) => !known.has(name)),
+        );
+        await join({ token });
+      }),
+    replaceMember: deps.replaceMember,
+  };
+
   return {
+    membershipActions,
     view: deps.view,
     onlyCopies: deps.onlyCopies,
     contents: (wanted) => deps.contents(wanted === "self" ? nodeId : wanted),
@@ -257,7 +336,7 @@ export function createClusterService(deps: ClusterServiceDeps): ClusterService {
     connectMember: ({ address }) => connectMember(address),
     createJoinToken: (request) =>
       withLock(async () => {
-        await found();
+        await foundByHand();
         return cluster.admission.createToken({
           ttlSeconds: request.ttl_seconds ?? 3_600,
           uses: request.uses ?? 1,

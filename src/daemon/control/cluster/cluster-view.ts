@@ -9,16 +9,18 @@ import {
 import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Coverage } from "../replicas/coverage.ts";
+import type { FormationState } from "./formation-state.ts";
 
 export interface ClusterViewDeps extends NodeDeps<"clock" | "catalog" | "nodes"> {
   readonly cluster: Cluster;
+  readonly formation?: Pick<FormationState, "waitingFor" | "secretWarning">;
   readonly coverage: () => ReadonlyMap<string, Coverage>;
 }
 
 const iso = (milliseconds: number): string => new Date(milliseconds).toISOString();
 
 export function clusterView(deps: ClusterViewDeps): ClusterView {
-  const { catalog, cluster } = deps;
+  const { catalog, cluster, formation } = deps;
   const { transport, members, replication } = cluster;
   const config = members.config();
   const leaders = [...catalog.list("leader", { owner: CLUSTER })].flatMap(({ value }) =>
@@ -32,8 +34,10 @@ export function clusterView(deps: ClusterViewDeps): ClusterView {
   );
   const isValid = (leader: (typeof leaders)[number]) =>
     live.get(leader.node_id) === leader.incarnation;
+  const waiting_for = formation?.waitingFor();
   return {
     clustered: config !== undefined,
+    ...(waiting_for !== undefined && { waiting_for }),
     cluster_id: config?.cluster_id ?? "",
     node_id: members.self,
     peer_id: transport.peerId,
@@ -51,10 +55,13 @@ export function clusterView(deps: ClusterViewDeps): ClusterView {
     })),
     sessions,
     divergence: [...replication.divergence()],
-    warnings: [...cluster.warnings.list()],
-    tokens: Object.values(config?.tokens ?? {}).map(
-      ({ secret_sha256: _secret, ...token }) => token,
-    ),
+    warnings: [
+      ...cluster.warnings.list(),
+      ...(formation?.secretWarning ? [formation.secretWarning] : []),
+    ],
+    tokens: Object.values(config?.tokens ?? {})
+      .filter(({ internal }) => internal !== true)
+      .map(({ secret_sha256: _secret, ...token }) => token),
     messages: { ...transport.counters() },
   };
 }

@@ -9,12 +9,16 @@ import {
   type ClusterConfig,
   type LocalWrite,
 } from "../../../domain/index.ts";
+import { readRecords } from "../records/records.ts";
+import { listSettings } from "./own-records.ts";
 
 const KEY = "left-behind";
 
 interface LeftBehind {
   readonly cluster_id: string;
   readonly templates: readonly string[];
+  /** See `listSettings`. */
+  readonly settings?: readonly string[];
   readonly members?: readonly { readonly node_id: string; readonly peer_id: string }[];
   /** Members whose records this node has taken along as well. */
   readonly salvaged?: readonly string[];
@@ -32,7 +36,9 @@ export function leaveBehind(catalog: Catalog, salvaged: readonly string[]): Loca
     node_id,
     peer_id,
   }));
-  const value: LeftBehind = { cluster_id: config.cluster_id, templates, members, salvaged };
+  const settings = listSettings(readRecords(catalog));
+  const { cluster_id } = config;
+  const value: LeftBehind = { cluster_id, templates, settings, members, salvaged };
   return [{ table: "setting", key: KEY, value }];
 }
 
@@ -40,8 +46,8 @@ const read = async (catalog: Pick<Catalog, "table">) =>
   (await catalog.table("setting").get(KEY)) as LeftBehind | undefined;
 
 /**
- * Ids of the templates that the cluster had at that time, if the token is of that cluster, or of
- * one that has taken over this node's records of it.
+ * Ids of the templates, and names of the settings, that the cluster had at that time, if the token
+ * is of that cluster, or of one that has taken over this node's records of it.
  */
 export async function leftBehind(
   catalog: Pick<Catalog, "table">,
@@ -50,7 +56,8 @@ export async function leftBehind(
 ): Promise<ReadonlySet<string>> {
   const left = await read(catalog);
   const known = [cluster_id, ...(took_over?.nodes.includes(self) ? [took_over.cluster_id] : [])];
-  return new Set(left !== undefined && known.includes(left.cluster_id) ? left.templates : []);
+  if (left === undefined || !known.includes(left.cluster_id)) return new Set();
+  return new Set([...left.templates, ...(left.settings ?? [])]);
 }
 
 /**

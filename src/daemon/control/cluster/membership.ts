@@ -21,6 +21,7 @@ import {
   openSigner,
   salvageOwn,
   type IdentityInput,
+  type SharedPort,
   type Signer,
   type Transport,
 } from "../../../gossip/index.ts";
@@ -65,7 +66,11 @@ export interface Membership {
    */
   renewIdentity(clusterId: string): Promise<void>;
   /** Starts libp2p with that key. @throws AppError config_invalid, identity_copied */
-  connect(presharedKey: string, admitUnauthenticated: () => boolean): Promise<Transport>;
+  connect(
+    presharedKey: string,
+    admitUnauthenticated: () => boolean,
+    sharedPort?: SharedPort,
+  ): Promise<Transport>;
   /**
    * False while another daemon may run with this node's identity: the data folder comes from
    * elsewhere, and no member has confirmed yet that it is the only one.
@@ -163,6 +168,20 @@ async function standAlone(catalog: Catalog, self: string, { salvage }: ClusterFi
   await catalog.merge([], { local: forgotten });
 }
 
+/** Completes a founding that a crash has interrupted, or undoes it if no cluster exists yet. */
+async function settleFounding(
+  catalog: Catalog,
+  dataDir: string,
+  { founding: _founding, ...file }: ClusterFile,
+): Promise<ClusterFile | undefined> {
+  if (catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value === undefined) {
+    await removeClusterFile(dataDir);
+    return undefined;
+  }
+  await writeClusterFile(dataDir, file);
+  return file;
+}
+
 /**
  * @throws AppError identity_copied when cluster.json and the catalog do not belong together, and
  * errors of `openCatalog`
@@ -199,6 +218,7 @@ export async function openMembership(
           `cluster.json, or move cluster.json out of the data folder: ${START_STANDALONE}`,
       );
     }
+    if (file?.founding === true) file = await settleFounding(catalog, dataDir, file);
     let key = file?.preshared_key ?? "";
     let isVerified = true;
     const identity = async (): Promise<IdentityInput> => ({
@@ -224,7 +244,7 @@ export async function openMembership(
         await rm(join(dataDir, IDENTITY), { force: true });
         await settings.put(KNOCKED_AT, entrance);
       },
-      connect: async (presharedKey, admitUnauthenticated) => {
+      connect: async (presharedKey, admitUnauthenticated, sharedPort) => {
         key = presharedKey;
         return connectPeers({
           ...(await identity()),
@@ -232,6 +252,7 @@ export async function openMembership(
           listen: [config.p2p_listen],
           announce: config.p2p_announce,
           admitUnauthenticated,
+          sharedPort,
           log: log.child({ module: "p2p" }),
           clock,
           random,

@@ -127,7 +127,7 @@ export const holdBackNewKinds = (
   },
 });
 
-export function createRecords(catalog: Catalog, registers: Pick<Registers, "update">): Records {
+export function readRecords(catalog: Catalog): Pick<Records, "get" | "list"> {
   const get = (kind: LogicalKind, id: string) =>
     isCarriedKind(kind) ? getCarried(catalog, kind, id) : catalog.get(CLUSTER, kind, id)?.value;
   function* list(kind: LogicalKind) {
@@ -135,6 +135,11 @@ export function createRecords(catalog: Catalog, registers: Pick<Registers, "upda
       yield* listCarriedIds(catalog, kind).flatMap((id) => get(kind, id) ?? []);
     else for (const { value } of catalog.list(kind, { owner: CLUSTER })) if (value) yield value;
   }
+  // The compiler cannot narrow the type of a record by the value of `kind`.
+  return { get, list } as Pick<Records, "get" | "list">;
+}
+
+export function createRecords(catalog: Catalog, registers: Pick<Registers, "update">): Records {
   async function update(
     kind: LogicalKind,
     id: string,
@@ -146,8 +151,7 @@ export function createRecords(catalog: Catalog, registers: Pick<Registers, "upda
     const entry = await registers.update("cluster", toCarrierId(kind, id), carried, options);
     return parseCarrier(kind, entry?.value);
   }
-  // The compiler cannot narrow the type of a record by the value of `kind`.
-  return { get, list, read: update, update } as Records;
+  return { ...readRecords(catalog), read: update, update } as Records;
 }
 
 /**
