@@ -265,8 +265,7 @@ export function createControl(
     restart,
     view: () => clusterView({ ...state, coverage: state.coverage.read }),
     contents: scheduling.contents,
-    replaceMember: (id) =>
-      Promise.reject(new AppError("node_name_taken", `the node name ${id} is taken`)),
+    replaceMember: (id) => cluster.removeDownMember(id),
     evacuate: (id) => scheduling.moves.evacuate(id),
     catalogId: membership.catalogId,
     renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
