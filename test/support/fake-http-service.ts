@@ -814,6 +814,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
       async leave(options, context) {
         enter("leaveCluster", options, context);
       },
+      async moveAndLeave(options, context) {
+        enter("moveAndLeave", options, context);
+      },
       async removeNode(id, options, context) {
         enter("removeNode", { id, ...options }, context);
         services.nodes.get(id);

@@ -1833,13 +1833,17 @@ export interface Routes {
     };
     response: Connected;
   };
-  /** Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only its snapshots of sandboxes. With `force` it leaves even without a quorum, and keeps everything */
+  /** Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only its snapshots of sandboxes. With `force` it leaves even without a quorum, and keeps everything. With `move` it first gives all its data to other nodes */
   "POST /v1/cluster/leave": {
     request: {
       query?: {
         force?: boolean | undefined;
         /** continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a template that no image can make again */
         accept_data_loss?: boolean | undefined;
+        /** first drain the node, and move away all that only it has; the response comes at the end, and the node's contents have the progress. Safe to repeat */
+        move?: boolean | ReadonlyArray<boolean> | undefined;
+        /** with move: fail after this time; default: 3600 */
+        timeout_s?: number | string | undefined;
       };
     };
     response: undefined;
@@ -2290,6 +2294,7 @@ export type ErrorCode =
   | "not_clustered"
   | "already_clustered"
   | "data_would_be_lost"
+  | "leave_incomplete"
   | "node_has_templates"
   | "join_token_invalid"
   | "join_token_expired"
@@ -5249,6 +5254,11 @@ export type NodeContents = {
       code: string;
       reason: string;
     }>;
+  };
+  /** present while the node moves everything away in order to leave */
+  leaving?: {
+    /** why it could not leave so far */
+    obstacles: Array<string>;
   };
   sandboxes: Array<{
     sandbox_id: string;

@@ -114,7 +114,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
   const disk = createDisk(state, runtime, work);
   const sandboxHistory = openSandboxHistory(state, runtime, opened);
-  const webhooks = await openWebhooks(state, runtime, opened);
+  const { service: webhooks, waitingEvents } = await openWebhooks(state, runtime, opened);
   await work.stepCache?.load();
   health.opened(catalog, () => state.meter.latest(), runtime.kvmProblem);
   const hasQuorum = () => quorumView({ cluster }).available;
@@ -182,6 +182,15 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     bucket: bucket?.service,
     ...uploads,
   };
+  await core.leaving.start({
+    ...core.usage,
+    ...uploads,
+    swarm: state.swarm,
+    durability: core.durability,
+    secretKeys: runtime.secretKeys,
+    waitingEvents,
+    sandboxHistory,
+  });
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
   const listening = await openListeners(
     deps,
@@ -189,6 +198,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     opened,
   );
   http.listening = listening;
+  // Stops before the listeners, which would wait for the request to leave.
+  opened.push(() => core.leaving.stop());
   await core.publishNode();
   await writeDaemonFile(config, version, listening);
   const limitHeap = limitHeapGrowth(catalog);

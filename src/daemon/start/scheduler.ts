@@ -4,6 +4,7 @@ import {
   assertMayRun,
   isAppError,
   qualifiedName,
+  type NodeContents,
   type SandboxService,
   type TemplateService,
   type VolumeService,
@@ -39,6 +40,7 @@ interface SchedulingDeps {
   readonly local: LocalSandboxService;
   readonly templates: Pick<TemplateService, "get" | "resolve">;
   readonly host: HostLoad;
+  readonly leaving: () => NodeContents["leaving"];
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
 }
@@ -55,7 +57,7 @@ export interface Scheduling {
 export function createScheduling(
   state: State,
   runtime: Runtime,
-  { local: untraced, templates, host, refuseWhenDraining, bucket }: SchedulingDeps,
+  { local: untraced, templates, host, refuseWhenDraining, bucket, leaving }: SchedulingDeps,
 ): Scheduling {
   const { clock, tracer, catalog, nodes, members, liveness, nodeId } = state;
   const { service: local, awaitResponse } = traceSandboxes(tracer, untraced, runtime.sandboxes);
@@ -178,6 +180,7 @@ export function createScheduling(
     listLocal,
     starts,
     evacuation: moves.evacuation,
+    leaving,
   });
   return { sandboxes, volumes, contents, moves, durability, awaitResponse };
 }

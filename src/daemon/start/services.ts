@@ -18,6 +18,7 @@ import { createArtifactService } from "../control/artifacts/artifact-service.ts"
 import { createCollection } from "../control/artifacts/collection.ts";
 import { createClusterService } from "../control/cluster/cluster-service.ts";
 import { clusterView } from "../control/cluster/cluster-view.ts";
+import { Leaving } from "../control/cluster/leaving/leaving.ts";
 import { createNodeService } from "../control/cluster/node-service.ts";
 import type { HistoryRecorder } from "../control/history/recorder.ts";
 import { createCancelJob } from "../control/jobs/job-cancel.ts";
@@ -40,6 +41,7 @@ import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSecretService } from "../control/secrets/secret-service.ts";
 import { SecretUserFinder } from "../control/secrets/secret-users.ts";
+import { listStranded } from "../control/snapshots/snapshot-copies.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
@@ -79,6 +81,7 @@ export interface Control {
   readonly retention: Retention;
   readonly usage: Usage;
   readonly history: HistoryRecorder;
+  readonly leaving: Leaving;
   readonly moves: Scheduling["moves"];
   readonly durability: Scheduling["durability"];
   readonly awaitResponse: Scheduling["awaitResponse"];
@@ -242,6 +245,7 @@ export function createControl(
     host,
     refuseWhenDraining,
     bucket,
+    leaving: () => leaving.status(),
   });
   const environments = new Environments({
     ...forModule(state, "networks"),
@@ -275,6 +279,13 @@ export function createControl(
         (one) => members.others().length === 0 || bucket?.holds(one.template_id) !== true,
       ),
   });
+  const leaving: Leaving = new Leaving({
+    ...forModule(state, "cluster"),
+    service: clusterService,
+    evacuate: (continues) => scheduling.moves.evacuateSelf(continues),
+    listSnapshots: () => listStranded(state),
+    refuseWhenDraining,
+  });
   const services: Services = {
     nodeId: state.nodeId,
     templates: templateService,
@@ -307,7 +318,7 @@ export function createControl(
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
     storage: state.storage,
     nodes: nodeService,
-    cluster: clusterService,
+    cluster: { ...clusterService, moveAndLeave: ({ timeout_s }) => leaving.run(timeout_s) },
     accessTokens: state.accessTokens,
     projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
     usage: usage.service,
@@ -355,6 +366,7 @@ export function createControl(
     volumeMounts,
     networkMembers,
     environments,
+    leaving,
     moves,
     durability,
     awaitResponse,

@@ -11,6 +11,7 @@ import type { State } from "./state.ts";
 
 export interface Usage {
   readonly service: UsageService;
+  readonly ledger: Ledger;
   readonly meter: UsageMeter;
   readonly reports: Pick<UsageReports, "history" | "restore">;
   /** Counts up to now, copies other members' usage, and deletes old rows. */
@@ -52,6 +53,7 @@ export function createUsage(state: State, runtime: Runtime, work: Work): Usage {
   const reports = createUsageReports({ ...state, ledger, meter });
   const began = { at: clock.now(), monotonic: clock.monotonic() };
   return {
+    ledger,
     meter,
     reports,
     service: {

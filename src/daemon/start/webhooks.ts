@@ -1,8 +1,8 @@
 /** Joins the webhooks to this node's state, its metrics and the network. */
-import { errorText, type WebhookService } from "../../domain/index.ts";
+import { errorText } from "../../domain/index.ts";
 import { findReach } from "../control/records/project-reach.ts";
 import { SandboxHistory } from "../control/webhooks/sandbox-history.ts";
-import { startWebhooks } from "../control/webhooks/webhooks.ts";
+import { startWebhooks, type Webhooks } from "../control/webhooks/webhooks.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
@@ -31,7 +31,7 @@ export async function openWebhooks(
   state: State,
   { sandboxes }: Pick<Runtime, "sandboxes">,
   opened: Closers,
-): Promise<WebhookService> {
+): Promise<Pick<Webhooks, "service" | "waitingEvents">> {
   const { config, clock, metrics, version, records } = state;
   const deps = forModule(state, "webhooks");
   const { log } = deps;
@@ -56,5 +56,5 @@ export async function openWebhooks(
     await webhooks.stop();
     await client?.close();
   });
-  return webhooks.service;
+  return webhooks;
 }

@@ -157,6 +157,7 @@ export const ERRORS = {
   not_clustered: row(409, 4, "this node is not in a cluster"),
   already_clustered: row(409, 4, "this node is already in a cluster"),
   data_would_be_lost: row(409, 4, "data would be lost"),
+  leave_incomplete: row(409, 7, "the node could not move everything away and leave in time"),
   node_has_templates: row(409, 4, "this node has templates of its own"),
   join_token_invalid: row(401, 8, "the join token is not valid"),
   join_token_expired: row(401, 8, "the join token has expired"),

@@ -22,6 +22,7 @@ export const FEATURES = [
   "step_restrictions",
   "volume_backups",
   "network_operations",
+  "handovers",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */

@@ -1,6 +1,9 @@
 /** Judges and describes a node's contents. Without their schema, so that commands load no zod. */
 import type { NodeContents } from "./node-contents.ts";
 
+/** Time for which a node tries to move everything away and leave. */
+export const DEFAULT_LEAVE_TIMEOUT_S = 3_600;
+
 type Lists = Pick<NodeContents, "sandboxes" | "volumes">;
 
 export const hasContents = ({ sandboxes, volumes }: Lists): boolean =>

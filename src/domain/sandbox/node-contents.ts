@@ -35,6 +35,10 @@ export const nodeContentsSchema = z.object({
   evacuation: evacuationSchema
     .optional()
     .describe("progress of a drain with move; absent without one, and after a restart of the node"),
+  leaving: z
+    .object({ obstacles: z.array(z.string()).describe("why it could not leave so far") })
+    .optional()
+    .describe("present while the node moves everything away in order to leave"),
   sandboxes: z.array(
     z.object({
       sandbox_id: z.string(),

@@ -57,6 +57,13 @@ export interface ClusterService {
     context: CallContext,
   ): Promise<void>;
   /**
+   * Drains this node, moves away all that only it has, and leaves. Retries until the timeout, also
+   * if the caller has gone. Succeeds on a node that is in no cluster and has nothing to move.
+   * @throws AppError leave_incomplete; not_clustered, data_would_be_lost without another member;
+   *   wrong_status if somebody ends the drain; daemon_draining
+   */
+  moveAndLeave(options: { timeout_s: number }, context: CallContext): Promise<void>;
+  /**
    * Removes a member, whether it is running or not.
    * @param options.accept_data_loss also if only that node has some data
    * @throws AppError node_not_found, no_quorum, data_would_be_lost

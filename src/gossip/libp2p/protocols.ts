@@ -36,6 +36,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "base",
   "layers",
   "layer-states",
+  "handover",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

@@ -27,6 +27,7 @@ import {
   awaitedSurvivors,
   checkSkew,
   forgetAbsent,
+  handOverVote,
   keptTokens,
   readmit,
   removeMember,
@@ -118,6 +119,12 @@ export interface Admission {
    * @throws AppError node_removed, clock_skew, no_quorum, peer_unreachable
    */
   requestReturn(peer: PeerId, isEmptied: boolean): Promise<ConfigEntry>;
+  /**
+   * Ends the vote of this drained node. Resolves when the other voters decide without it.
+   * @param responding voters that have just responded
+   * @throws AppError no_quorum, also if too few voters would be left that respond
+   */
+  handOverVote(responding: readonly string[]): Promise<void>;
   leave(): Promise<void>;
   removeMember(nodeId: string, removal?: Removal): Promise<void>;
   /** Keeps out a node that was removed for its absence. @throws AppError node_not_found */
@@ -165,6 +172,10 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     await change((config) => {
       const member = config.members[nodeId];
       if (member === undefined) throw new AppError("node_not_found", `node ${nodeId} not found`);
+      if (config.voters.nodes.join() === nodeId) {
+        const text = `${nodeId} is the only voter: try again when another member votes`;
+        throw new AppError("no_quorum", text);
+      }
       const members = { ...config.members, [nodeId]: { ...member, drained: true } };
       return removeVoter({ ...config, members }, nodeId);
     });
@@ -329,7 +340,17 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     },
     hello: (peer, options = { timeoutMs: JOIN_TIMEOUT_MS }) => hello.request(peer, options),
     onHello: (listener) => void (hello.onHeard = listener),
-    leave: () => takeOut(members.self),
+    async handOverVote(responding) {
+      const step = (config: ClusterConfig) => handOverVote(config, members.self, responding);
+      while ((await change(step)).value?.voters.nodes.includes(members.self) === true);
+      // Only the new voters can answer this, and only when they have read the previous ones.
+      await registers.read("cluster", CONFIG_ID);
+    },
+    leave: () =>
+      takeOut(members.self).catch((error: unknown) => {
+        // An earlier attempt has removed this node, and its response was lost.
+        if (!isAppError(error, "node_not_found")) throw error;
+      }),
     removeMember: takeOut,
     async forgetAbsent(nodeId) {
       await change((config) => {

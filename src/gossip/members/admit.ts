@@ -3,6 +3,7 @@ import {
   AppError,
   LIMITS,
   addLoss,
+  majoritySize,
   type ClusterConfig,
   type LossReport,
 } from "../../domain/index.ts";
@@ -204,6 +205,35 @@ export function readmit(
     members: { ...config.members, [nodeId]: member },
     removed: without(config.removed, peerId),
   };
+}
+
+/**
+ * Takes one step towards voters without a leaving node. Drained voters that are silent go first,
+ * because they may have been switched off while they were leaving.
+ * @returns undefined if the node does not vote
+ * @throws AppError no_quorum if the other voters could not decide without it now
+ */
+export function handOverVote(
+  config: ClusterConfig,
+  nodeId: string,
+  responding: readonly string[],
+): ClusterConfig | undefined {
+  const { nodes } = config.voters;
+  if (!nodes.includes(nodeId)) return undefined;
+  const isStaying = (node: string): boolean => config.members[node]?.drained === false;
+  const others = nodes.filter((node) => node !== nodeId);
+  const silent = others.filter((node) => !responding.includes(node));
+  const up = others.filter((node) => responding.includes(node));
+  const dropped = silent.find((node) => !isStaying(node)) ?? nodeId;
+  const hasMajority = dropped !== nodeId || up.length >= majoritySize(others.length);
+  if (!hasMajority || !up.some(isStaying)) {
+    const awaited =
+      silent.length > 0
+        ? `${silent.join(" or ")} responds`
+        : "a node that stays has become a voter";
+    throw new AppError("no_quorum", `the cluster needs the vote of ${nodeId} until ${awaited}`);
+  }
+  return removeVoter(config, dropped);
 }
 
 /** Returns undefined if the token was already revoked. @throws AppError join_token_not_found */

@@ -78,6 +78,8 @@ export type Protocol =
   | "history"
   /** The sandboxes and volumes of a node that is drained or removed. */
   | "contents"
+  /** What a leaving node gives to the others, besides its sandboxes and volumes. */
+  | "handover"
   /** Moves of sandboxes and volumes, with the chunks of their checkpoints. */
   | "move"
   /** Copies of checkpoints for the loss of a node, and takeovers. */

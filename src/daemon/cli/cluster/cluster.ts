@@ -4,6 +4,7 @@ import { AppError, isAppError } from "../../../domain/core.ts";
 import type { ClusterView, SwarmView } from "../../../domain/index.ts";
 import { leadersText, reachText, statusText, swarmsText } from "./cluster-text.ts";
 import { registerDrain } from "./drain.ts";
+import { registerLeave } from "./leave.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { wholeSeconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
@@ -190,28 +191,7 @@ function registerNodes(group: Command, context: CliContext): void {
         io.out(flags.json === true ? json(found) : `connected to ${found.node_id}\n`);
       }),
     );
-  group
-    .command("leave")
-    .description("hand over this node's work, and leave the cluster")
-    .addHelpText(
-      "after",
-      "\nThe node keeps its snapshots of sandboxes, or everything if it was the last member.",
-    )
-    .option(
-      "--force",
-      "leave without a quorum, when the other nodes are lost for good; keeps all data",
-    )
-    .option(
-      ACCEPT,
-      "even if the cluster loses sandboxes, volumes, or snapshots and templates that only this node has",
-    )
-    .action(async (flags: { force?: boolean; acceptDataLoss?: boolean }, command: Command) =>
-      context.withClient(command, async (client) => {
-        const query = { force: flags.force, accept_data_loss: flags.acceptDataLoss };
-        await client.call("POST /v1/cluster/leave", { query });
-        io.out("this node has left the cluster; the daemon restarts on its own\n");
-      }),
-    );
+  registerLeave(group, context);
   group
     .command("remove")
     .description("remove another node, running or not, from the cluster")

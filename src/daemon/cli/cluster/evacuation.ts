@@ -12,7 +12,7 @@ import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 const POLL_MS = 250;
 export const TIMED_OUT = 7;
 
-function progressText(contents: NodeContents): string {
+export function progressText(contents: NodeContents): string {
   const { node_id, evacuation } = contents;
   if (evacuation === undefined) return `waiting: ${node_id} does not respond`;
   const { moved, sent_bytes, moving } = evacuation;

@@ -13,7 +13,12 @@ import { activeJobIds } from "../records/records.ts";
 import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import { listUploads } from "./upload-copies.ts";
-import { UPLOAD_KEPT_MS, type ClusterUploads, type Uploads } from "./uploads.ts";
+import {
+  UPLOAD_KEPT_MS,
+  uploadOriginSchema,
+  type ClusterUploads,
+  type Uploads,
+} from "./uploads.ts";
 
 const PAGE = 2_000;
 
@@ -21,7 +26,7 @@ const storedSchema = z.object({
   id: uploadHash,
   bytes: z.number().nonnegative(),
   usedMs: z.number(),
-  origin: z.object({ name: z.string(), project: z.string().optional() }).optional(),
+  origin: uploadOriginSchema.optional(),
 });
 
 const uploadProtocol = defineProtocol({

@@ -59,7 +59,7 @@ export interface ClusterUploads {
   delete(id: string, label: string): Promise<Pick<UploadList, "unanswered">>;
 }
 
-const originSchema = z.object({ name: z.string(), project: z.string().optional() });
+export const uploadOriginSchema = z.object({ name: z.string(), project: z.string().optional() });
 
 /** An upload on this node. */
 export interface StoredUpload {
@@ -68,7 +68,7 @@ export interface StoredUpload {
   readonly bytes: number;
   readonly usedMs: number;
   /** Who has uploaded it, and under which name. Absent for the copy of another node's upload. */
-  readonly origin?: z.infer<typeof originSchema> | undefined;
+  readonly origin?: z.infer<typeof uploadOriginSchema> | undefined;
 }
 
 export interface ReceiveOptions {
@@ -90,6 +90,9 @@ export interface ReceivedUpload {
 const RESERVE_BYTES = 64 * 1_048_576;
 const PART = ".part";
 const ORIGIN = ".json";
+
+const writeOrigin = (path: string, origin: StoredUpload["origin"]): Promise<void> =>
+  writeFile(path + ORIGIN, JSON.stringify(origin), { mode: 0o640, flush: true });
 
 export class Uploads {
   readonly #deps: UploadDeps;
@@ -119,7 +122,7 @@ export class Uploads {
       const found = await stat(path).catch(() => undefined);
       if (found === undefined) continue;
       const origin = await readFile(path + ORIGIN, "utf8")
-        .then((text) => originSchema.parse(JSON.parse(text)))
+        .then((text) => uploadOriginSchema.parse(JSON.parse(text)))
         .catch(() => undefined);
       this.#stored.set(id, { id, bytes: found.size, usedMs: found.mtimeMs, origin });
     }
@@ -219,9 +222,7 @@ export class Uploads {
       await file.sync();
       verify?.(seen.digest("hex"));
       // The record comes first, so that no crash leaves an upload without its owner.
-      if (origin !== undefined) {
-        await writeFile(path + ORIGIN, JSON.stringify(origin), { mode: 0o640, flush: true });
-      }
+      if (origin !== undefined) await writeOrigin(path, origin);
       await rename(part, path);
       const known = origin ?? this.#stored.get(id)?.origin;
       this.#stored.set(id, { id, bytes: size, usedMs: clock.now(), origin: known });
@@ -250,6 +251,15 @@ export class Uploads {
     const fetching = this.#fetching.get(hash) ?? this.#fetch(hash);
     this.#fetching.set(hash, fetching);
     await fetching.finally(() => this.#fetching.delete(hash));
+  }
+
+  /** Takes an upload over from a leaving node. It counts in its quota already, so none is claimed. */
+  async adopt(id: string, origin: StoredUpload["origin"]): Promise<void> {
+    await this.keep(id);
+    const stored = this.#stored.get(id);
+    if (origin === undefined || stored === undefined) return;
+    await writeOrigin(this.#path(id), origin);
+    this.#stored.set(id, { ...stored, origin });
   }
 
   async #fetch(hash: string): Promise<void> {

@@ -90,7 +90,7 @@ function assertNoSettingsLost(nodeId: string, lost: readonly string[]): void {
 
 export function createClusterService(
   deps: ClusterServiceDeps,
-): ClusterService & { readonly membershipActions: MembershipActions } {
+): Omit<ClusterService, "moveAndLeave"> & { readonly membershipActions: MembershipActions } {
   const { records, cluster, formation, dataDir, nodeId, log } = deps;
   const lock = new KeyedLock();
   /** Serializes joining and leaving. */

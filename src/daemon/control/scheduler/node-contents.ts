@@ -22,6 +22,7 @@ export interface ContentsDeps extends NodeDeps<"catalog" | "transport" | "member
   readonly inventory: Pick<Inventory, "sandboxes" | "volumes" | "isStarted" | "saved">;
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];
+  readonly leaving: () => NodeContents["leaving"];
   readonly starts: Pick<LocalStarts, "pending">;
   /** Counts the images that other nodes still have to take over from this drained node. */
   readonly countHandovers: () => number;
@@ -56,7 +57,8 @@ export function createReadContents(deps: ContentsDeps): ReadContents {
     }
     const sandboxes = deps.listLocal().filter(isLasting);
     const handovers = members.isDrained(members.self) ? deps.countHandovers() : 0;
-    const work = { pending: starts.pending + handovers, evacuation: deps.evacuation() };
+    const pending = starts.pending + handovers;
+    const work = { pending, evacuation: deps.evacuation(), leaving: deps.leaving() };
     const contents = { ...lastKnown(members.self), responds: true, ...work, sandboxes };
     // A drain arrives unflushed. A node that confirms it must still know it after a power cut.
     if (contents.drained) await deps.catalog.merge([]).catch(() => (contents.drained = false));

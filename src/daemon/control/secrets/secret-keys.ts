@@ -132,6 +132,18 @@ export class SecretKeys {
     );
   }
 
+  /** Lists the ids of the keys in use that this node has. */
+  async listOwnUsed(): Promise<string[]> {
+    const used = this.#listUsed();
+    const keys = await Promise.all(used.map((keyId) => this.#readOwn(keyId)));
+    return used.filter((_, index) => keys[index] !== undefined);
+  }
+
+  /** Resolves when the member has stored the key. */
+  async give(nodeId: string, keyId: string): Promise<void> {
+    await this.#rpc.call(nodeId, "put", { key: await this.#require(keyId) });
+  }
+
   #listUsed(): string[] {
     const { records } = this.#deps;
     return [

@@ -37,7 +37,7 @@ const COPIED_RESTORE = "usage-copied-restore/";
 const word = z.string().max(512);
 const keyPart = word.regex(/^[^/]*$/);
 /** In a sum, `hour` is the start of the period. */
-const rowsSchema = z.array(
+export const usageRowsSchema = z.array(
   z.object({ hour: keyPart, ledger: keyPart, project: keyPart, counters: usageCountersSchema }),
 );
 const querySchema = z.object({
@@ -53,11 +53,15 @@ const usageProtocol = defineProtocol({
   subject: "a question about usage",
   methods: {
     /** Sums of every ledger that the node has. */
-    sums: { request: querySchema, response: z.object({ rows: rowsSchema }), timeoutMs: 30_000 },
+    sums: {
+      request: querySchema,
+      response: z.object({ rows: usageRowsSchema }),
+      timeoutMs: 30_000,
+    },
     /** A page of the node's own ledger, or of all ledgers of a node that has a `restore_id`. */
     rows: {
       request: z.object({ after: word, all: z.boolean().optional() }),
-      response: z.object({ ledger: word, rows: rowsSchema, restore_id: word.optional() }),
+      response: z.object({ ledger: word, rows: usageRowsSchema, restore_id: word.optional() }),
       timeoutMs: 30_000,
     },
   },

@@ -57,6 +57,10 @@ export class Recorder {
     });
   }
 
+  get hasPending(): boolean {
+    return this.#pending.size > 0;
+  }
+
   /** @param isSilent the state is older than the webhooks, so it is noted without an event */
   observe(subject: string, seen: Observation, isSilent = false): void {
     const { outboxes, clock } = this.#deps;

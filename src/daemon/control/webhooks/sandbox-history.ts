@@ -25,8 +25,10 @@ const ROW = "sandbox-event/";
 const KEPT_MS = 7 * 24 * 3_600_000;
 /** Events within this time share one write. */
 const SAVE_MS = 1_000;
+/** A request between members has at most 4 MiB, and labels can make an event large. */
+const PAGE_CHARACTERS = 512 * 1_024;
 
-const rowSchema = z.object({
+export const keptEventSchema = z.object({
   id: z.string(),
   type: z.string(),
   timestamp: z.string(),
@@ -34,7 +36,7 @@ const rowSchema = z.object({
   /** The access token that started the sandbox. */
   token_id: z.string().optional(),
 });
-export type KeptEvent = z.infer<typeof rowSchema>;
+export type KeptEvent = z.infer<typeof keptEventSchema>;
 
 export type SandboxHistoryDeps = NodeDeps<"nodeId" | "clock" | "random" | "log" | "catalog">;
 
@@ -84,7 +86,7 @@ export class SandboxHistory {
     const found: KeptEvent[] = [];
     const table = this.#deps.catalog.table("setting");
     for await (const [, row] of table.range({ prefix: ROW, reverse: !isOldestFirst })) {
-      const event = rowSchema.safeParse(row).data;
+      const event = keptEventSchema.safeParse(row).data;
       if (event !== undefined && fits(event) && found.push(event) >= limit) break;
     }
     return found;
@@ -103,6 +105,39 @@ export class SandboxHistory {
       });
     }
     await this.#saved;
+  }
+
+  /** Passes all events to `send`, and deletes each page of them when that has resolved. */
+  async handOver(send: (events: readonly KeptEvent[]) => Promise<void>): Promise<void> {
+    const { catalog } = this.#deps;
+    await this.save();
+    const page = new Map<string, KeptEvent>();
+    let characters = 0;
+    const sendPage = async (): Promise<void> => {
+      await send([...page.values()]);
+      await catalog.merge([], {
+        local: [...page.keys()].map((key) => ({ table: "setting", key })),
+      });
+      page.clear();
+      characters = 0;
+    };
+    for await (const [key, row] of catalog.table("setting").range({ prefix: ROW })) {
+      const event = keptEventSchema.safeParse(row).data;
+      if (event === undefined) continue;
+      page.set(key, event);
+      characters += JSON.stringify(event).length;
+      if (characters >= PAGE_CHARACTERS) await sendPage();
+    }
+    if (page.size > 0) await sendPage();
+  }
+
+  /** Stores another node's events. A repeated call writes the same rows. */
+  async adopt(events: readonly KeptEvent[]): Promise<void> {
+    const local = events.map((value, index) => {
+      const key = `${ROW}${value.timestamp}/${String(index).padStart(12, "0")}/${value.id}`;
+      return { table: "setting", key, value } as const;
+    });
+    await this.#deps.catalog.merge([], { local });
   }
 
   /** Deletes the events that are too old, or above their project's share. */

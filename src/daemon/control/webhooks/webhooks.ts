@@ -18,6 +18,7 @@ import { shareProgress } from "./progress.ts";
 import { SandboxWatch, type SandboxWatchDeps } from "./sandbox-watch.ts";
 import { createWebhookService } from "./service.ts";
 import { TemplateWatch, type TemplateWatchDeps } from "./template-watch.ts";
+import { WaitingEvents } from "./waiting-events.ts";
 
 const SWEEP_MS = 5 * 60_000;
 /** Time for running requests at the daemon's shutdown. Their events are sent again otherwise. */
@@ -32,6 +33,7 @@ export interface WebhooksDeps
 
 export interface Webhooks {
   readonly service: WebhookService;
+  readonly waitingEvents: WaitingEvents;
   /** Events that wait for each webhook, in the cluster's records and on this node. */
   backlog(): (WebhookProgress & { webhook: string; scope: string })[];
   stop(): Promise<void>;
@@ -83,6 +85,7 @@ export async function startWebhooks(given: WebhooksDeps): Promise<Webhooks> {
   const progress = shareProgress({ ...deps, shared, local });
   return {
     service: createWebhookService({ ...deps, templates, progress }),
+    waitingEvents: new WaitingEvents(local),
     backlog: () =>
       Object.entries({ cluster: shared, node: local }).flatMap(([scope, { dispatchers }]) =>
         webhooks.flatMap(({ webhook_id, name }) => {

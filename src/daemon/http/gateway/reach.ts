@@ -72,12 +72,16 @@ export class SandboxPorts {
 
   /** Connects to the gateway of the node that has the sandbox. @throws AppError peer_unreachable */
   async connectNode(sandboxId: string, nodeId: string): Promise<Duplex> {
+    const { relay } = this.#deps;
+    if (relay === undefined) throw notFound(sandboxId);
     try {
-      if (this.#deps.relay === undefined) throw notFound(sandboxId);
-      return await this.#deps.relay.connect(nodeId);
+      return await relay.connect(nodeId);
     } catch (error) {
-      this.#nodes.delete(sandboxId);
-      throw error;
+      // The remembered node may have moved the sandbox away, and left the cluster.
+      const wasRemembered = this.#nodes.delete(sandboxId);
+      const now = wasRemembered ? await relay.findNode(sandboxId) : undefined;
+      if (now === undefined || now === nodeId) throw error;
+      return relay.connect(now);
     }
   }
 

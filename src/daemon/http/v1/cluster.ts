@@ -1,7 +1,7 @@
 import { z } from "zod";
-import { nodeContentsSchema } from "../../../domain/index.ts";
+import { DEFAULT_LEAVE_TIMEOUT_S, nodeContentsSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { flag, param, route, type Route } from "../kit/route.ts";
+import { count, flag, param, route, type Route } from "../kit/route.ts";
 import {
   ClusterState,
   Connect,
@@ -17,6 +17,7 @@ import {
 import { callContext } from "./templates.ts";
 
 const tag = "cluster";
+const MAX_LEAVE_TIMEOUT_S = 7 * 24 * 3_600;
 /** Without this flag a request is rejected if it would lose data that nobody can make again. */
 const acceptDataLoss = flag
   .optional()
@@ -127,6 +128,29 @@ const connect = route(
     json(await services.cluster.connectMember(body, callContext(c))),
 );
 
+const leaveQuery = z
+  .strictObject({
+    force: flag.optional(),
+    accept_data_loss: acceptDataLoss,
+    move: flag
+      .optional()
+      .describe(
+        "first drain the node, and move away all that only it has; the response comes at the end, " +
+          "and the node's contents have the progress. Safe to repeat",
+      ),
+    timeout_s: count(1, MAX_LEAVE_TIMEOUT_S)
+      .optional()
+      .describe(`with move: fail after this time; default: ${DEFAULT_LEAVE_TIMEOUT_S}`),
+  })
+  .refine((query) => query.move !== true || ![query.force, query.accept_data_loss].includes(true), {
+    path: ["move"],
+    error: "cannot be combined with force or accept_data_loss",
+  })
+  .refine(({ move, timeout_s }) => move === true || timeout_s === undefined, {
+    path: ["timeout_s"],
+    error: "needs move",
+  });
+
 const leave = route(
   {
     method: "post",
@@ -137,13 +161,15 @@ const leave = route(
     summary:
       "Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only " +
       "its snapshots of sandboxes. With `force` it leaves even without a quorum, and " +
-      "keeps everything",
+      "keeps everything. With `move` it first gives all its data to other nodes",
     tag,
-    query: z.strictObject({ force: flag.optional(), accept_data_loss: acceptDataLoss }),
+    query: leaveQuery,
     responses: { 202: { description: "the node has left" } },
   },
   async ({ services }, c, { query }) => {
-    await services.cluster.leave(query, callContext(c));
+    const { move, timeout_s = DEFAULT_LEAVE_TIMEOUT_S, ...options } = query;
+    if (move === true) await services.cluster.moveAndLeave({ timeout_s }, callContext(c));
+    else await services.cluster.leave(options, callContext(c));
     return new Response(null, { status: 202 });
   },
 );

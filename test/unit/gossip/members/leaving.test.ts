@@ -51,3 +51,50 @@ test("another node can lead a member's templates as soon as it has left", async 
   expect(leaders[0]?.epoch).toBe((before?.epoch ?? 0) + 1);
   await net.stop();
 });
+
+/** Drains the member, and ends its vote as `cluster leave --move` does. */
+async function handOverVote({ name, cluster }: Member, responding: string[]): Promise<void> {
+  await cluster.admission.setDrained(name, true);
+  await cluster.admission.handOverVote(responding);
+}
+
+test("two of three voters hand over their votes at once, and the third decides alone", async () => {
+  const { net, a, b, c } = await three();
+  const stop = async (member: Member) => {
+    await handOverVote(member, ["a", "b", "c"]);
+    await member.cluster.stop();
+  };
+  await net.run(Promise.all([stop(b), stop(c)]));
+  await net.run(a.cluster.admission.removeMember("b"));
+  expect(a.config().voters.nodes).toEqual(["a"]);
+  await net.stop();
+});
+
+test("a voter keeps its vote while the others have no majority that responds", async () => {
+  const { net, a, b, c } = await three();
+  await net.halt(b);
+  await expect(net.run(handOverVote(c, ["a", "c"]))).rejects.toThrow("until b responds");
+  expect(a.config().voters.nodes).toEqual(["a", "b", "c"]);
+  await net.stop();
+});
+
+test("a leaving voter first ends the vote of one that was switched off while leaving", async () => {
+  const { net, a, b, c } = await three();
+  await net.run(b.cluster.admission.setDrained("b", true));
+  await net.halt(b);
+  await net.run(handOverVote(c, ["a", "c"]));
+  await net.halt(c);
+  await net.run(a.cluster.admission.setDrained("a", false));
+  expect(a.config().voters.nodes).toEqual(["a"]);
+  await net.stop();
+});
+
+test("the only voter cannot leave a member behind that does not vote yet", async () => {
+  const net = new MemberNet();
+  const a = await net.found("a");
+  await net.admit(a, "b");
+  await expect(net.run(a.cluster.admission.leave())).rejects.toThrow("a is the only voter");
+  await expect(net.run(handOverVote(a, ["a"]))).rejects.toThrow("has become a voter");
+  expect(Object.keys(a.config().members)).toEqual(["a", "b"]);
+  await net.stop();
+});

@@ -17,7 +17,7 @@ import type { CopyDeps, DurabilityDeps } from "./deps.ts";
 import { DurableSandboxes } from "./durable-sandboxes.ts";
 import { DurableVolumes } from "./durable-volumes.ts";
 import { HeldCopies } from "./held-copies.ts";
-import type { CheckpointRef } from "./holder.ts";
+import type { CheckpointRef, SavedCheckpoint } from "./holder.ts";
 import { LostSandboxes } from "./lost-sandboxes.ts";
 import { LostVolumes } from "./lost-volumes.ts";
 import { Outages } from "./outages.ts";
@@ -79,6 +79,12 @@ export class Durability {
         await this.copies.forgetHolder(ref, nodes.self);
     });
   }
+
+  /** Lists the checkpoints that this node holds. */
+  listHeld = (): SavedCheckpoint[] => this.#held.listSaved();
+
+  replaceHolder: HeldCopies["replaceHolder"] = (...input) =>
+    this.#started().replaceHolder(...input);
 
   /** Call this when the node knows its sandboxes and volumes. */
   start(): void {

@@ -89,6 +89,31 @@ export class HeldCopies implements WorkKind {
     return this.exclusively(saved.record_id, () => this.store(saved, { source, ...options }));
   }
 
+  listSaved = (): SavedCheckpoint[] => [...this.#held.values()].flat().map(({ saved }) => saved);
+
+  /**
+   * Fetches the checkpoint from a holder that is leaving, and takes its place in the owner record.
+   * The lock keeps the copy from being collected before the record names this node.
+   */
+  replaceHolder(
+    saved: SavedCheckpoint,
+    from: string,
+    options: Omit<Transfer, "source">,
+  ): Promise<unknown> {
+    const { owners, nodes } = this.#deps;
+    const source = toNodeSource(this.#deps, from, saved, options.signal);
+    return this.exclusively(saved.record_id, async () => {
+      await this.store(saved, { source, ...options });
+      await owners.update(saved.record_id, (now) => {
+        if (now?.saved?.checkpoint_id !== saved.checkpoint_id) return undefined;
+        // Two leaving holders may choose the same node.
+        const others = withoutHolder(now.saved, from).holders;
+        const holders = [...new Set([...others, nodes.self])].sort();
+        return { ...now, saved: { ...now.saved, holders } };
+      });
+    });
+  }
+
   /** Runs work while no transfer and no collection uses the subject's copies. */
   exclusively = <T>(recordId: string, work: () => Promise<T>): Promise<T> =>
     this.#lock.run(recordId, work);

@@ -49,6 +49,7 @@ const toUrgency = ({ status, volumes = [] }: SandboxInfo): number =>
 export class Evacuator {
   readonly #deps: EvacuationDeps;
   #state: Evacuation | undefined;
+  #done = Promise.resolve();
   /** Where this evacuation has sent the first sandbox of each group, by the group's volumes. */
   readonly #groupNodes = new Map<string, string>();
 
@@ -62,10 +63,19 @@ export class Evacuator {
     return this.#state;
   }
 
-  /** Does nothing while an evacuation is under way. Ends when the node is no longer drained. */
-  async run(): Promise<void> {
-    if (this.#state?.is_active === true) return;
-    const state: Evacuation = { is_active: true, moved: 0, sent_bytes: 0, moving: [], failed: [] };
+  /**
+   * Waits for the evacuation that is under way, if there is one. Ends when the node is no longer
+   * drained.
+   * @param continues adds to the counts of the last evacuation
+   */
+  run(continues = false): Promise<void> {
+    if (this.#state?.is_active !== true) this.#done = this.#run(continues);
+    return this.#done;
+  }
+
+  async #run(continues: boolean): Promise<void> {
+    const { moved = 0, sent_bytes = 0 } = (continues ? this.#state : undefined) ?? {};
+    const state: Evacuation = { is_active: true, moved, sent_bytes, moving: [], failed: [] };
     this.#state = state;
     this.#groupNodes.clear();
     const { pending, clock, closing: signal } = this.#deps;

@@ -223,6 +223,14 @@ export class Moves {
     await this.#deps.client.call(nodeId, "evacuate", {});
   }
 
+  /** Like `evacuate` for this node, but resolves when it has tried to move everything. */
+  evacuateSelf(continues: boolean): Promise<void> {
+    this.#assertStarted();
+    const evacuating = this.#evacuator.run(continues);
+    this.#background(evacuating);
+    return evacuating;
+  }
+
   /** What a takeover shares with moves, so that neither begins while the other is unsettled. */
   get shared(): SideDeps {
     return this.#deps;
