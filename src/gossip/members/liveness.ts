@@ -254,9 +254,15 @@ class Detector implements Liveness, Downtimes {
     }
   }
 
+  /** A full disk must not stop the detector. After a lost write, a refutation raises the number. */
   async #persist(): Promise<void> {
+    const { catalog, log } = this.#deps;
     const write = { table: "setting", key: INCARNATION_KEY, value: this.#incarnation } as const;
-    await this.#deps.catalog.merge([], { local: [write], sync: true });
+    try {
+      await catalog.merge([], { local: [write], sync: true });
+    } catch (error) {
+      log.warn("the incarnation could not be stored", { reason: errorText(error) });
+    }
   }
 
   #syncMembers(): void {
@@ -506,11 +512,9 @@ class Detector implements Liveness, Downtimes {
 
   #refute(claim: LivenessClaim): void {
     if (claim.state === "alive" || claim.incarnation < this.#incarnation) return;
-    const { members, log } = this.#deps;
+    const { members } = this.#deps;
     this.#incarnation = claim.incarnation + 1;
-    this.#persist().catch((error: unknown) =>
-      log.warn("the incarnation could not be stored", { reason: errorText(error) }),
-    );
+    void this.#persist();
     const alive = { node: members.self, state: "alive", origin: members.self } as const;
     this.#spread({ ...alive, incarnation: this.#incarnation }, true);
   }

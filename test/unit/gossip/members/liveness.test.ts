@@ -1,4 +1,5 @@
 import { expect, test } from "vitest";
+import { AppError } from "../../../../src/domain/index.ts";
 import { cluster } from "./liveness-cluster.ts";
 
 test.each([4, 40])("all of %i nodes notice when one is dead, and when it returns", async (size) => {
@@ -28,6 +29,17 @@ test.each(["connects again", "starts again"])(
     expect(new Set(states("n1"))).toEqual(new Set(["alive"]));
   },
 );
+
+test("a node that starts with a full disk still notices a dead member", async () => {
+  const { net, hosts } = await cluster(3);
+  const { liveness, parts } = hosts[0]!;
+  liveness.stop();
+  parts.catalog.merge = () => Promise.reject(new AppError("catalog_degraded"));
+  liveness.start();
+  for (const peer of ["pn1", "pn2"]) net.down.add(peer);
+  await net.line.run(30_000);
+  expect([liveness.getState("n1"), liveness.getState("n2")]).toEqual(["dead", "dead"]);
+});
 
 test("a link that fails in one direction makes no node dead", async () => {
   const { net, states } = await cluster(5);
