@@ -22,6 +22,8 @@ export const SCENARIOS = [
   "fencing",
   "spread",
   "purge",
+  "founding",
+  "formation",
 ];
 const CHUNK = 100;
 

@@ -28,6 +28,8 @@ describe("the simulation", { timeout: scaled(20 * MINUTES) }, () => {
       "voter changes",
       "purged tombstones",
       "copies put back",
+      "clusters founded",
+      "lost disks",
     ]) {
       expect(totals[name], name).toBeGreaterThan(10);
     }

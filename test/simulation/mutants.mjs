@@ -293,4 +293,20 @@ export const MUTANTS = [
     scenario: "durable",
     seeds: 40,
   },
+  {
+    name: "empty nodes found a cluster while a peer does not respond",
+    file: "src/gossip/formation/obstacles.ts",
+    find: "if (silent !== undefined) return",
+    replace: "if (silent === '') return",
+    scenario: "formation",
+    seeds: 150,
+  },
+  {
+    name: "a node promises an attempt without the founder of an earlier attempt",
+    file: "src/gossip/formation/obstacles.ts",
+    find: "if (missing.length === 0) continue;",
+    replace: "continue;",
+    scenario: "founding",
+    seeds: 1_500,
+  },
 ];

@@ -41,6 +41,14 @@ describe("the simulation", () => {
     expect(missing).toEqual([]);
   });
 
+  it("forms one cluster from empty nodes, through partitions and lost disks", async () => {
+    const { found, totals } = await runSeeds("formation", 1, 30);
+    expect(found, JSON.stringify(found)).toBeUndefined();
+    for (const name of ["empty nodes cut off from their cluster", "members replaced", "joins"]) {
+      expect(totals[name], name).toBeGreaterThan(0);
+    }
+  });
+
   it("shares the memory of templates, and collects the artifacts that carry it", async () => {
     const { found, totals } = await runSeeds("bases", 1, 2);
     expect(found, JSON.stringify(found)).toBeUndefined();

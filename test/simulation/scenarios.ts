@@ -17,6 +17,7 @@ import { operations } from "./daemon/operations.ts";
 import { ondemand } from "./daemon/on-demand.ts";
 import { scheduling } from "./daemon/scheduling.ts";
 import { volumeCopies } from "./daemon/volume-copies.ts";
+import { formation, founding } from "./formation/scenario.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
   NAMES,
@@ -492,6 +493,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   fencing,
   spread,
   purge,
+  founding,
+  formation,
   operations,
   scheduling,
   ondemand,

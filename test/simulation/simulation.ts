@@ -27,6 +27,8 @@ export interface Scenario {
   /** Kind of the members. By default only the cluster's protocols run, without a daemon. */
   readonly node?: (sim: Simulation, name: string, config: ClusterConfig) => SimNode;
   readonly work: Work;
+  /** Duration of the faults. */
+  readonly runMs?: number;
   /** Time from the last fault until everything has settled. */
   readonly calmMs?: number;
   /** A failed start is repeated, as by a supervisor. */
@@ -97,8 +99,9 @@ export class Simulation {
       if (this.broken === "") this.scenario.check?.(this);
       if (this.broken !== "") throw new Violation(this.broken);
     };
+    const { runMs = RUN_MS, calmMs = CALM_MS } = this.scenario;
     try {
-      await this.world.runUntil(RUN_MS, check);
+      await this.world.runUntil(runMs, check);
       this.calm = true;
       this.network.calm = true;
       this.scenario.calm?.(this);
@@ -108,7 +111,7 @@ export class Simulation {
         node.host.wake();
         if (!node.host.up) this.boot(node);
       }
-      await this.world.runUntil(RUN_MS + (this.scenario.calmMs ?? CALM_MS), check);
+      await this.world.runUntil(runMs + calmMs, check);
       const ended = this.scenario.end?.(this) ?? Promise.resolve();
       let isOver = false;
       void ended.finally(() => (isOver = true)).catch(() => undefined);
