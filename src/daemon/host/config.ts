@@ -581,7 +581,7 @@ function formationProblems(config: z.output<typeof configSchema>): [key: string,
   const addresses = peers.map(parseMemberAddress);
   const { size } = new Set(addresses.map(({ host, port }) => `${host} ${port}`));
   if (size >= expected || addresses.some(({ kind }) => kind === "dns")) return [];
-  const text = `bootstrap_expect = ${expected} exceeds the ${size} of peers, which must include this node`;
+  const text = `bootstrap_expect = ${expected} exceeds the ${size} addresses of peers`;
   return [["bootstrap_expect", text]];
 }
 

@@ -28,7 +28,10 @@ async function isMember(dataDir: string): Promise<boolean> {
 
 /** A member does not depend on the secret, so it starts without a usable file. */
 async function checkClusterSecret({ cluster_secret_file: path, data_dir }: Config): Promise<void> {
-  if (path !== "" && !(await isMember(data_dir))) await readClusterSecret(path);
+  if (path === "") return;
+  await readClusterSecret(path).catch(async (error: unknown) => {
+    if (!(await isMember(data_dir))) throw error;
+  });
 }
 
 /** The token is used only until the node is a member for the first time. */

@@ -4,22 +4,25 @@
  */
 import { constants, scrypt } from "node:crypto";
 import type { Duplex } from "node:stream";
+import type { SecureContextOptions } from "node:tls";
 import { FrameAssembler, frameHead, type Frame } from "../channels/frames.ts";
 
 /**
- * Both sides of a connection of libp2p begin with a random nonce of the same 24 bytes' length, so
- * neither protocol waits for the other, or is mistaken for it.
+ * Both sides of a connection of libp2p begin with a random nonce. The greeting has the same length
+ * of 24 bytes, so neither protocol waits for the other, or is mistaken for it.
  */
 export const GREETING = Buffer.from("templatecenter/secret/1\n");
 
 /** The pre-shared key authenticates both sides, and the key exchange gives forward secrecy. */
-export const TLS = {
+export const TLS: SecureContextOptions = {
   ciphers: "ECDHE-PSK-CHACHA20-POLY1305",
   // Node supports pre-shared keys only up to this version.
   maxVersion: "TLSv1.2",
   // A resumed session would prove a former secret.
   secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
-} as const;
+  // Saves loading the system's certificates.
+  ca: [],
+};
 
 const MAX_BODY_BYTES = 256 * 1024;
 

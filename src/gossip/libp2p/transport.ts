@@ -106,7 +106,7 @@ class Libp2pTransport implements Transport {
   }
 
   async start(): Promise<void> {
-    const { privateKey, presharedKey, listen, announce, sharedPort, log } = this.#options;
+    const { privateKey, presharedKey, listen, announce, sharedPort } = this.#options;
     if (!cipherWarm) warmCipher();
     cipherWarm = true;
     sharedPort?.release();
@@ -171,7 +171,6 @@ class Libp2pTransport implements Transport {
       this.#onPeer(event.detail.toString(), false),
     );
     followTopics(node.services.pubsub, (topic, from, body) => this.#judge(topic, from, body));
-    log.info("listening for members", { addresses: this.addresses().join(", ") });
   }
 
   get node(): Node {

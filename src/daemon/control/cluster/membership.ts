@@ -221,6 +221,7 @@ export async function openMembership(
     if (file?.founding === true) file = await settleFounding(catalog, dataDir, file);
     let key = file?.preshared_key ?? "";
     let isVerified = true;
+    let logged: string | undefined;
     const identity = async (): Promise<IdentityInput> => ({
       dataDir,
       nodeId: config.node_id,
@@ -246,7 +247,7 @@ export async function openMembership(
       },
       connect: async (presharedKey, admitUnauthenticated, sharedPort) => {
         key = presharedKey;
-        return connectPeers({
+        const transport = await connectPeers({
           ...(await identity()),
           presharedKey,
           listen: [config.p2p_listen],
@@ -257,6 +258,11 @@ export async function openMembership(
           clock,
           random,
         });
+        const addresses = transport.addresses().join(", ");
+        // A waiting node connects for each attempt to join.
+        if (addresses !== logged) log.info("listening for members", { module: "p2p", addresses });
+        logged = addresses;
+        return transport;
       },
       isVerified: () => isVerified,
       async markVerified() {
