@@ -3,6 +3,7 @@ import { access, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import {
+  readClusterFile,
   writeClusterFile,
   type ClusterFile,
 } from "../../src/daemon/control/cluster/cluster-file.ts";
@@ -155,3 +156,28 @@ test("a lone node keeps its key when it is renamed; a member is refused", () =>
     expect(await readKey(dir, "b")).toBe(key);
     await expect(readKey(dir, "a")).rejects.toMatchObject({ code: "identity_copied" });
   }));
+
+test.each([
+  { entries: [], isMember: false },
+  { entries: [createConfig("a")], isMember: true },
+])("after a crash during the founding, the node is a member: $isMember", ({ entries, isMember }) =>
+  withFolder(async (dir) => {
+    const first = await open(dir);
+    const file: ClusterFile = {
+      format: 1,
+      state: "member",
+      cluster_id: "c1",
+      preshared_key: "ab".repeat(32),
+      catalog_id: first.membership.catalogId,
+    };
+    await writeClusterFile(dir, { ...file, founding: true });
+    await first.catalog.merge([templateEntry("t1", 1), ...entries]);
+    await first.catalog.close();
+    const { catalog, membership } = await open(dir);
+    const template = catalog.get("@cluster", "template", "t1");
+    await catalog.close();
+    expect(template?.value?.template_id).toBe("t1");
+    expect(membership.file).toEqual(isMember ? file : undefined);
+    expect(await readClusterFile(dir)).toEqual(membership.file);
+  }),
+);

@@ -58,6 +58,15 @@ export class TestCluster {
     this.#flags = flags;
   }
 
+  /** Creates the bridge, without hosts. */
+  static empty(flags: readonly string[] | ((index: number) => readonly string[])): TestCluster {
+    const cluster = new TestCluster(typeof flags === "function" ? flags : () => flags);
+    ip("netns", "add", cluster.#bridgeSpace);
+    ip("-n", cluster.#bridgeSpace, "link", "add", "br0", "type", "bridge");
+    ip("-n", cluster.#bridgeSpace, "link", "set", "br0", "up");
+    return cluster;
+  }
+
   /**
    * Starts `count` daemons as one cluster and waits until they are in sync. `flags` apply to all,
    * or to each by its index. The nodes start and join in parallel, because that is where most of
@@ -68,10 +77,7 @@ export class TestCluster {
     flags: readonly string[] | ((index: number) => readonly string[]) = [],
     around: (index: number) => Surroundings = () => ({}),
   ): Promise<TestCluster> {
-    const cluster = new TestCluster(typeof flags === "function" ? flags : () => flags);
-    ip("netns", "add", cluster.#bridgeSpace);
-    ip("-n", cluster.#bridgeSpace, "link", "add", "br0", "type", "bridge");
-    ip("-n", cluster.#bridgeSpace, "link", "set", "br0", "up");
+    const cluster = TestCluster.empty(flags);
     try {
       for (let index = 0; index < count; index++) await cluster.#startNode([], around(index));
       await Promise.all(cluster.nodes.map((node) => node.start()));
@@ -116,6 +122,11 @@ export class TestCluster {
     const index = await this.#startNode(flags, around);
     await this.node(index).start();
     return index;
+  }
+
+  /** Adds a host whose daemon does not run yet. */
+  addStopped(): Promise<number> {
+    return this.#startNode([], {});
   }
 
   async #startNode(flags: readonly string[], around: Surroundings): Promise<number> {

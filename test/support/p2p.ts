@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Log, Random } from "../../src/domain/index.ts";
 import { connectPeers } from "../../src/gossip/connect.ts";
-import type { PeerId, Transport } from "../../src/gossip/ports/ports.ts";
+import type { PeerId, SharedPort, Transport } from "../../src/gossip/ports/ports.ts";
 import { realClock } from "./real-clock.ts";
 
 export const KEY = "ab".repeat(32);
@@ -28,6 +28,7 @@ export interface PeerChoices {
   readonly admitUnauthenticated?: () => boolean;
   readonly listen?: readonly string[];
   readonly announce?: readonly string[];
+  readonly sharedPort?: SharedPort;
   readonly log?: Log;
 }
 
@@ -51,6 +52,7 @@ export class PeerWorld {
       listen: choices.listen ?? ["/ip4/127.0.0.1/tcp/0"],
       announce: choices.announce ?? [],
       admitUnauthenticated: choices.admitUnauthenticated ?? (() => false),
+      sharedPort: choices.sharedPort,
       log: choices.log ?? quietLog,
       clock: realClock,
       random,

@@ -24,13 +24,14 @@ export const launch = (node: TestDaemon, flags: readonly string[] = []) =>
   node.start({ flags, probe: "/healthz" });
 
 /** Waits until the node says that it waits for something with that text, and returns all of it. */
-export const waitsFor = (node: TestDaemon, text: string): Promise<string> =>
+export const waitsFor = (node: TestDaemon, text: string | RegExp): Promise<string> =>
   waitFor(
-    `a node to wait for "${text}"`,
+    `a node to wait for "${String(text)}"`,
     async () => {
       const view = await node.get("/v1/cluster").catch(() => undefined);
       const reason = view?.["waiting_for"];
-      return typeof reason === "string" && reason.includes(text) && reason;
+      if (typeof reason !== "string") return undefined;
+      return (typeof text === "string" ? reason.includes(text) : text.test(reason)) && reason;
     },
     WAIT_MS,
   );
@@ -56,7 +57,7 @@ export const formed = (nodes: readonly TestDaemon[], timeoutMs = WAIT_MS): Promi
   );
 
 /** The ports lie below those that the system gives out, so they stay free until a node starts. */
-async function findFreePorts(count: number): Promise<number[]> {
+export async function findFreePorts(count: number): Promise<number[]> {
   const ports = new Set<number>();
   while (ports.size < count) {
     const port = randomInt(20_000, 30_000);

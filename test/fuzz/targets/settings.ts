@@ -1,6 +1,7 @@
 /** Files and values that people write. */
 import assert from "node:assert/strict";
 import { readLabels } from "../../../src/daemon/cli/kit/pair-files.ts";
+import { readClusterSecret } from "../../../src/daemon/host/cluster-secret.ts";
 import { describeConfig, exampleConfig, loadConfig } from "../../../src/daemon/host/config.ts";
 import { traceTarget } from "../../../src/daemon/host/tracing/target.ts";
 import { findLogin } from "../../../src/daemon/images/source/credentials.ts";
@@ -30,6 +31,7 @@ export const configuration: Target = () => ({
   file: {
     samples: [
       (exampleConfig().match(/(?<=^# )\w+ = .*\n/gm) ?? []).join(""),
+      'cluster_secret_file = "/s"\npeers = ["a.test", "[::1]:7331"]\nbootstrap_expect = 3\n',
       'image_keys = ["a.test/*=/k.pub"] # ü\r\nupload_limit = "1g/s"\r\njob_deadline = 0\r\n',
     ],
     refuses: codes("config_invalid"),
@@ -43,6 +45,11 @@ export const configuration: Target = () => ({
       const pairs = text.split("\n").map((line) => `TEMPLATECENTER_${line}`.split("=", 2));
       return load({ environment: Object.fromEntries(pairs) as Record<string, string> });
     },
+  },
+  clusterSecret: {
+    samples: [`\ufeff${"é".repeat(20)}\r\n ${"a".repeat(20)}\r\n`],
+    read: ({ bytes }) => readClusterSecret(writeInputFile(bytes)),
+    refuses: codes("config_invalid"),
   },
   pairs: {
     samples: ["# text\nA=b=c\r\n  D=\n"],
