@@ -79,8 +79,8 @@ describe("nodes with the same secret", () => {
     for (const hidden of [SECRET, await deriveKey(SECRET), "private", "PRIVATE"]) {
       expect(all.includes(hidden)).toBe(false);
     }
-    // The server's key exchange names the curve X25519 or P-256, and then has a public key.
-    const keys = all.toString("hex").match(/03(001d20|001741).{64}/g);
+    // The server's key exchange names the curve X25519, and then has a public key.
+    const keys = all.toString("hex").match(/03001d20.{64}/g);
     expect(new Set(keys).size).toBe(2);
   });
 

@@ -16,6 +16,7 @@ export const GREETING = Buffer.from("templatecenter/secret/1\n");
 /** The pre-shared key authenticates both sides, and the key exchange gives forward secrecy. */
 export const TLS: SecureContextOptions = {
   ciphers: "ECDHE-PSK-CHACHA20-POLY1305",
+  ecdhCurve: "X25519",
   // Node supports pre-shared keys only up to this version.
   maxVersion: "TLSv1.2",
   // A resumed session would prove a former secret.
