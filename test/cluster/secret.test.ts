@@ -48,6 +48,7 @@ it("a node says which peers it waits for, and refuses changes until then", async
     ["/v1/tokens", { role: "read" }],
     ["/v1/webhooks", { name: "ci", url: `http://${site.registry.host}/hook` }],
     ["/v1/networks", { name: "backend" }],
+    ["/v1/volumes", { name: "data" }],
     ["/v1/cluster/join-tokens", {}],
   ] as const) {
     const response = await node.request("POST", path, body);

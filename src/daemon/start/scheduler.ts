@@ -166,6 +166,8 @@ export function createScheduling(
     move: (name, request, context) => moves.moveVolume(name, toOrder(request, context)),
     async create(request, context) {
       refuseWhenDraining();
+      // The cluster may have a volume of that name.
+      state.formation.assertTakesChanges(state.records);
       return placeVolume(
         { nodes, find: (name) => runtime.volumeService.find(name), createOn: rpc.createVolume },
         request,

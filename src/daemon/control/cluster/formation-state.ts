@@ -41,19 +41,22 @@ export class FormationState {
   }
 
   /**
-   * Refuses a waiting node its first own record, which would keep it from joining. A node that has
-   * such records continues as the lone node that it was, because it never drops them by itself.
+   * A waiting node that has own records continues as the lone node that it was, because it never
+   * drops them by itself.
+   * @throws AppError waiting_for_cluster on any other waiting node
    */
+  assertTakesChanges(records: Records): void {
+    const obstacle = this.waitingFor();
+    if (obstacle === undefined || hasOwnRecords(records)) return;
+    throw new AppError(
+      "waiting_for_cluster",
+      `${this.#deps.nodeId} takes no changes until it is in a cluster, and waits for ${obstacle}`,
+    );
+  }
+
+  /** Refuses a waiting node its first own record, which would keep it from joining. */
   guard(records: Records): Records {
     if (!this.#deps.hasSecret) return records;
-    const assertMayKeep = (): void => {
-      const obstacle = this.waitingFor();
-      if (obstacle === undefined || hasOwnRecords(records)) return;
-      throw new AppError(
-        "waiting_for_cluster",
-        `${this.#deps.nodeId} takes no changes until it is in a cluster, and waits for ${obstacle}`,
-      );
-    };
     return {
       ...records,
       update: (kind, id, change, options) =>
@@ -62,7 +65,8 @@ export class FormationState {
           id,
           (current) => {
             const next = change(current);
-            if (next && (kind === "tag" || isOwnRecord(kind, next))) assertMayKeep();
+            if (next && (kind === "tag" || isOwnRecord(kind, next)))
+              this.assertTakesChanges(records);
             return next;
           },
           options,
