@@ -46,6 +46,17 @@ groups:
             `templatecenter cluster status` names them. Bring the host back, or remove it with
             `templatecenter cluster remove NODE`.
 
+      - alert: TemplatecenterDataLost
+        expr: >-
+          max by (job) (templatecenter_lost_objects) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has lost data with a member"
+          description: >-
+            `templatecenter cluster status` names what was lost. Restore what a backup has, then
+            run `templatecenter cluster acknowledge`.
+
       - alert: TemplatecenterClusterProblem
         expr: >-
           templatecenter_cluster_warnings > 0

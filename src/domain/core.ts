@@ -5,6 +5,7 @@
 export * from "./records/artifact.ts";
 export * from "./maintenance/attention.ts";
 export * from "./maintenance/findings.ts";
+export * from "./maintenance/loss-reports.ts";
 export * from "./base/architectures.ts";
 export * from "./base/backoff.ts";
 export * from "./base/bytes.ts";

@@ -141,6 +141,7 @@ export type * from "./maintenance/finding.ts";
 export type { WorkQueueStatus } from "./maintenance/work-findings.ts";
 export * from "./maintenance/findings.ts";
 export * from "./maintenance/gc.ts";
+export * from "./maintenance/loss-reports.ts";
 export * from "./maintenance/resnapshot.ts";
 export * from "./node/eviction.ts";
 export * from "./node/history.ts";

@@ -49,6 +49,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   remove("/v1/cluster/join-tokens/{id}", 204, { path: { id: "$tokenId" } }),
   get("/v1/cluster", 200),
   get("/v1/cluster/refused", 200),
+  remove("/v1/cluster/losses", 200),
   post("/v1/cluster/connect", 200, { body: { address: "$address" } }),
   get("/v1/nodes", 200, { query: { limit: 1 } }),
   get("/v1/debug", 200, { query: { guest_output: false } }),

@@ -795,6 +795,11 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         volumes: [],
       }),
       view: () => service.cluster,
+      losses: () => service.cluster.losses ?? [],
+      async acknowledgeLosses(context) {
+        enter("acknowledgeLosses", {}, context);
+        return service.cluster.losses ?? [];
+      },
       refusedMessages: () => [aRefusedMessage()],
       async createJoinToken(request, context) {
         enter("createJoinToken", request, context);

@@ -248,6 +248,7 @@ const CLUSTER = {
 
   "GET /v1/cluster": refused(),
   "GET /v1/cluster/refused": refused(),
+  "DELETE /v1/cluster/losses": refused(),
   "POST /v1/cluster/join-tokens": refused(),
   "DELETE /v1/cluster/join-tokens/{id}": refused(),
   "POST /v1/cluster/join": refused(),

@@ -1803,6 +1803,13 @@ export interface Routes {
       items: Array<RefusedMessage>;
     };
   };
+  /** Acknowledge the reports of what was lost with members, which ends them on all nodes */
+  "DELETE /v1/cluster/losses": {
+    request: unknown;
+    response: {
+      items: Array<LossReport>;
+    };
+  };
   /** Create a join token. A node outside of a cluster becomes a cluster of one */
   "POST /v1/cluster/join-tokens": {
     request: {
@@ -3449,6 +3456,8 @@ export type Cluster = {
     advice: string;
     since: string;
   }>;
+  /** what was lost with members, for a week or until it is acknowledged; oldest first */
+  losses?: Array<LossReport>;
   tokens: Array<{
     token_id: string;
     created_at: string;
@@ -4917,6 +4926,28 @@ export type LoggedRequest = {
   error?: string;
   /** how the proxy has changed the response: `decompressed`, `masked` */
   response_changes?: Array<string>;
+};
+
+export type LossReport = {
+  node_id: string;
+  at: string;
+  /** replaced: a new member took the name; removed: by an operator */
+  cause: string;
+  /** by kind; `outdated` counts the objects of which an older copy is left */
+  counts: Record<string, number>;
+  /** all reports together name at most 500 objects */
+  items: Array<{
+    /** sandbox, volume, snapshot or template */
+    kind: string;
+    /** of a volume: its name */
+    id: string;
+    name?: string;
+    project?: string;
+    /** a copy of this time is left, so only later changes are lost */
+    copied_at?: string;
+    [field: string]: unknown;
+  }>;
+  [field: string]: unknown;
 };
 
 export type Move = {

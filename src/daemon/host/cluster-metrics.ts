@@ -4,7 +4,7 @@
  * there are as many values as hosts, and those of removed members disappear.
  */
 import { Counter, Gauge, type Registry } from "prom-client";
-import { LIVENESS_STATES } from "../../domain/index.ts";
+import { LIVENESS_STATES, LOST_KINDS } from "../../domain/index.ts";
 import type { Cluster } from "../../gossip/index.ts";
 
 export interface ClusterMeters {
@@ -140,6 +140,17 @@ const GAUGES: readonly Meter[] = [
     read({ warnings }) {
       const codes = warnings.list().map(({ code }) => code);
       return tally("code", [...new Set(codes)], codes);
+    },
+  },
+  {
+    name: "lost_objects",
+    help: "Objects that were lost with members, until the reports are acknowledged or a week old",
+    labels: ["kind"],
+    read({ members }) {
+      const reports = members.config()?.losses ?? [];
+      const total = (kind: string) =>
+        reports.reduce((sum, one) => sum + (one.counts[kind] ?? 0), 0);
+      return LOST_KINDS.map((kind) => [{ kind }, total(kind)]);
     },
   },
   {

@@ -206,6 +206,9 @@ export const configSchema = z.strictObject({
   bootstrap_expect: count(0, 1_000)
     .default(0)
     .describe("number of peers that must respond before they found a cluster; 0: only join one"),
+  remove_absent_after: duration("0s, 30m or 24h")
+    .default("0s")
+    .describe("a member that is down for this long is removed, unless data is lost; 0s: never"),
   session_term: seconds
     .pipe(z.number(TERM_RANGE).min(0.5, TERM_RANGE).max(600, TERM_RANGE))
     .default(LIMITS.sessionTermMs / 1_000)
@@ -509,6 +512,7 @@ export type Config = z.output<typeof configSchema> & {
   readonly orphan_grace_ms: number;
   readonly on_demand_repair_after_ms: number;
   readonly durable_repair_after_ms: number;
+  readonly remove_absent_after_ms: number;
   readonly bucket_grace_ms: number;
   readonly resnapshot_interval_ms: number;
   readonly retention_unused_ttl_ms: number;
@@ -693,6 +697,7 @@ export function loadConfig(input: {
       orphan_grace_ms,
       on_demand_repair_after_ms: durationMs(parsed.data.on_demand_repair_after),
       durable_repair_after_ms: durationMs(parsed.data.durable_repair_after),
+      remove_absent_after_ms: durationMs(parsed.data.remove_absent_after),
       bucket_grace_ms: durationMs(parsed.data.bucket_grace),
       resnapshot_interval_ms,
       retention_unused_ttl_ms,

@@ -32,7 +32,6 @@ import { clockWarning, whyOutOfTouch } from "../control/records/agreement.ts";
 import { createRefService } from "../control/refs/ref-service.ts";
 import { createCompatService } from "../control/replicas/compat-service.ts";
 import { createCompat } from "../control/replicas/compat.ts";
-import { onlyCopies } from "../control/replicas/only-copies.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
@@ -49,6 +48,7 @@ import { templateNames } from "../control/templates/template-names.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
+import type { WorkQueue } from "../control/work/work-queue.ts";
 import { normalizedReference, parseReference } from "../../formats/oci/reference.ts";
 import { checkReference } from "../images/source/source.ts";
 import type { BucketWork } from "./bucket.ts";
@@ -57,6 +57,7 @@ import { createBundleService } from "./bundles.ts";
 import { forModule } from "./deps.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
 import { type MountWork, createMountWork } from "./mounts.ts";
+import { createRemovalWork } from "./removals.ts";
 import type { Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { guestNetworkMode } from "./guest-network.ts";
@@ -79,6 +80,7 @@ export interface Control {
   readonly environments: Environments;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
+  readonly removalQueues: readonly WorkQueue[];
   readonly usage: Usage;
   readonly history: HistoryRecorder;
   readonly leaving: Leaving;
@@ -263,21 +265,17 @@ export function createControl(
     nodes: nodeService,
     sandboxes: scheduling.sandboxes,
   });
+  const { removalQueues, ...removalWork } = createRemovalWork(state, runtime, { bucket, restart });
   const { membershipActions, ...clusterService } = createClusterService({
     ...forModule(state, "cluster"),
+    ...removalWork,
     connect,
     restart,
     view: () => clusterView({ ...state, coverage: state.coverage.read }),
     contents: scheduling.contents,
-    replaceMember: (id) => cluster.removeDownMember(id),
     evacuate: (id) => scheduling.moves.evacuate(id),
     catalogId: membership.catalogId,
     renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
-    onlyCopies: (nodeId) =>
-      onlyCopies(state, nodeId).filter(
-        // The bucket helps only while other nodes keep the records.
-        (one) => members.others().length === 0 || bucket?.holds(one.template_id) !== true,
-      ),
   });
   const leaving: Leaving = new Leaving({
     ...forModule(state, "cluster"),
@@ -359,6 +357,7 @@ export function createControl(
     deletions,
     resnapshot,
     retention,
+    removalQueues,
     usage,
     history: history.recorder,
     mountWork,

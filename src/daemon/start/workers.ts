@@ -55,6 +55,7 @@ export async function startWorkers(
     startCopyRepair({ ...forModule(shared, "snapshot-copies"), listOwn: replicas.ofSandboxes }),
   );
   awaitAtStop(startRemovedNodes({ ...forModule(shared, "removed-nodes"), release }));
+  for (const queue of control.removalQueues) leaveAtStop(queue.start());
   awaitAtStop(startGc(forModule(shared, "gc")));
   const { scrubContent, ...contentWork } = startContentWork(state, runtime, { durability, moves });
   awaitAtStop(contentWork);

@@ -261,6 +261,10 @@ export const clusterViewSchema = z.object({
   sessions: z.array(sessionSchema),
   divergence: z.array(divergenceSchema),
   warnings: z.array(clusterWarningSchema),
+  losses: z
+    .array(lossReportSchema)
+    .optional()
+    .describe("what was lost with members, for a week or until it is acknowledged; oldest first"),
   tokens: z.array(joinTokenSchema.omit({ secret_sha256: true, internal: true })),
   /** Gossip messages and requests since start, by outcome: accepted, rejected:<reason>, … */
   messages: z.record(z.string(), count),

@@ -2,6 +2,7 @@
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
+import { lossAdvice, lossSummary } from "./loss-reports.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
 import { KVM_ADVICE, waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
@@ -91,7 +92,7 @@ const MAX_SYNC_MS = 120_000;
 export const WAITING_ADVICE =
   "start the nodes of `peers` with the same secret, and let them reach each other on the port of `p2p_listen`";
 
-/** Reports a lost quorum, dead members and lasting divergence, or that the node waits. */
+/** Reports a lost quorum, dead members, lost data and lasting divergence, or that the node waits. */
 export function clusterAttention(view: ClusterView, now = Infinity): readonly Attention[] {
   if (view.waiting_for !== undefined) {
     const why = `it is in no cluster yet, and waits for ${view.waiting_for}`;
@@ -116,7 +117,14 @@ export function clusterAttention(view: ClusterView, now = Infinity): readonly At
       "the nodes keep synchronizing; if it lasts, `templatecenter cluster refused` on both names " +
       "what they cannot read of each other",
   }));
-  return [...noQuorum(view), ...dead, ...differing];
+  const lost = (view.losses ?? []).map((report): Attention => ({
+    subject: report.node_id,
+    kind: "cluster",
+    since: report.at,
+    why: lossSummary(report),
+    next: lossAdvice(report),
+  }));
+  return [...noQuorum(view), ...dead, ...lost, ...differing];
 }
 
 /** Advises on a dead member. It may be running, but listening at a new address. */

@@ -24,6 +24,7 @@ import {
 import type { GcReport } from "./collection.ts";
 import type { Finding } from "./finding.ts";
 import { isolationFindings } from "./isolation-findings.ts";
+import { lossAdvice, lossSummary } from "./loss-reports.ts";
 
 /** A job without a change for this long is reported. */
 const STUCK_MS = 10 * 60_000;
@@ -179,6 +180,10 @@ export function clusterFindings(view: ClusterView): Finding[] {
   for (const { code, node_id, detail, advice, since } of view.warnings) {
     const text = `${node_id}: ${detail} (${code}, since ${since})`;
     findings.push({ check: "peers", result: "fail", detail: text, fix: advice });
+  }
+  for (const report of view.losses ?? []) {
+    const detail = `${report.at}: ${lossSummary(report)}; \`templatecenter cluster status\` has the names`;
+    findings.push({ check: "lost data", result: "warn", detail, fix: lossAdvice(report) });
   }
   const warming = view.members.filter((member) => member.liveness === "alive" && !member.warm);
   for (const { node_id, coverage_pct } of warming) {

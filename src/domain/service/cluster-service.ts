@@ -7,6 +7,7 @@ import type {
   ConnectRequest,
   Connected,
   JoinRequest,
+  LossReport,
   RefusedMessage,
 } from "../cluster/cluster.ts";
 import type { NodeContents } from "../sandbox/node-contents.ts";
@@ -25,6 +26,10 @@ export interface ClusterService {
    * @throws AppError node_not_found
    */
   contents(nodeId: string): Promise<NodeContents>;
+  /** What was lost with members, oldest first. */
+  losses(): readonly LossReport[];
+  /** Ends these reports on all nodes, and returns them. @throws AppError no_quorum */
+  acknowledgeLosses(context: CallContext): Promise<readonly LossReport[]>;
   /** The last malformed messages that this node refused, newest first. */
   refusedMessages(): readonly RefusedMessage[];
   /** Turns a standalone node into a cluster of one first. @throws AppError no_quorum */
@@ -64,7 +69,7 @@ export interface ClusterService {
    */
   moveAndLeave(options: { timeout_s: number }, context: CallContext): Promise<void>;
   /**
-   * Removes a member, whether it is running or not.
+   * Removes a member, whether it is running or not, or keeps out one that was removed as absent.
    * @param options.accept_data_loss also if only that node has some data
    * @throws AppError node_not_found, no_quorum, data_would_be_lost
    */

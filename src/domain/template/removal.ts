@@ -21,6 +21,8 @@ export interface CopySight {
   readonly listHolders: (artifactId: string) => readonly string[];
   /** Ids of templates that are known as imported only from a job. */
   readonly imported: ReadonlySet<string>;
+  /** Also lists the templates that a new build might bring back. */
+  readonly includesRebuildable?: boolean;
 }
 
 const isServedOnDemand = ({ on_demand, status }: TemplateRecord): boolean =>
@@ -47,10 +49,11 @@ export function findOnlyCopies(nodeId: string, sight: CopySight): OnlyCopy[] {
         .filter((one) => one.status === "READY" || (one.kept === true && one.node_id === nodeId))
         .map((one) => one.node_id);
     const isCommitted = () => sight.findBuildKey(artifact_id).startsWith(COMMITTED);
+    const isListed = sight.includesRebuildable === true && template.status !== "FAILED";
     const isLost =
       kind === "snapshot"
         ? isOnlyHere(copies())
-        : (isServedOnDemand(template) || isImported(template) || isCommitted()) &&
+        : (isListed || isServedOnDemand(template) || isImported(template) || isCommitted()) &&
           isOnlyHere(sight.listHolders(artifact_id));
     const onDemand = template.on_demand === true ? { on_demand: true } : {};
     if (isLost) found.push({ kind, template_id, display_name, ...onDemand });

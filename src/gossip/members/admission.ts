@@ -19,6 +19,7 @@ import {
   type ClusterConfig,
   type CreatedToken,
   type Entry,
+  type LossReport,
 } from "../../domain/index.ts";
 import { addressesToPublish } from "./addresses.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
@@ -129,8 +130,7 @@ export interface Admission {
   removeMember(nodeId: string, removal?: Removal): Promise<void>;
   /** Keeps out a node that was removed for its absence. @throws AppError node_not_found */
   forgetAbsent(nodeId: string): Promise<void>;
-  /** Ends the reports of what was lost with that node. */
-  acknowledgeLosses(nodeId: string): Promise<void>;
+  endLossReports(ended: readonly LossReport[]): Promise<void>;
   setDrained(nodeId: string, drained: boolean): Promise<void>;
   /** @throws AppError already_clustered */
   bootstrap(
@@ -359,9 +359,11 @@ export function createAdmission(deps: AdmissionDeps): Admission {
         return next;
       });
     },
-    async acknowledgeLosses(nodeId) {
+    async endLossReports(ended) {
+      const isEnded = ({ node_id, at }: LossReport) =>
+        ended.some((one) => one.node_id === node_id && one.at === at);
       await change((config) => {
-        const losses = config.losses?.filter(({ node_id }) => node_id !== nodeId);
+        const losses = config.losses?.filter((one) => !isEnded(one));
         return losses?.length === config.losses?.length ? undefined : { ...config, losses };
       });
     },

@@ -5,6 +5,9 @@
 import {
   differingOn,
   guestGroupTexts,
+  lossAdvice,
+  lossSummary,
+  lostNames,
   type ClusterView,
   type MemberView,
   type SwarmView,
@@ -29,6 +32,7 @@ import { shareBars } from "./swarm-bars.ts";
 import { table } from "./tables.ts";
 
 const MAX_LEADERS = 50;
+const MAX_LOST_NAMES = 20;
 
 export const quorumCard = (view: ClusterView): Html =>
   html`<div id="quorum" class="card">
@@ -49,6 +53,7 @@ export const quorumCard = (view: ClusterView): Html =>
       ["Cluster", view.cluster_id === "" ? undefined : copyable(view.cluster_id)],
       ["Guests", guestGroupTexts(view).map(sentence).join(" ") || undefined],
       ["Problems", view.warnings.length === 0 ? undefined : warningList(view)],
+      ["Lost data", (view.losses ?? []).length === 0 ? undefined : lossList(view)],
       ["State here", html`<code title="${view.state_hash}">${view.state_hash.slice(0, 12)}</code>`],
     ])}
   </div>`;
@@ -69,6 +74,18 @@ const warningList = (view: ClusterView): Html =>
         </p>`,
     ),
   );
+
+const lossList = ({ losses = [] }: ClusterView): Html =>
+  html`${join(
+    losses.map(
+      (one) =>
+        html`<p>
+          ${one.at}: ${lossSummary(one)}: ${lostNames(one, MAX_LOST_NAMES).join(", ")}.
+          ${prose(sentence(lossAdvice(one)))}
+        </p>`,
+    ),
+  )}
+  ${confirmLink("/ui/cluster/losses/acknowledge", "Acknowledge", "small")}`;
 
 const voter = (view: ClusterView, name: string): Html =>
   view.quorum.alive.includes(name) ? html`${name}` : html`<del>${name}</del>`;

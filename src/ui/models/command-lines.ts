@@ -73,6 +73,7 @@ export const commandLines = {
   cluster: (): string => line("cluster", "status"),
   makeToken: (ttlSeconds: number, uses: number): string =>
     line("cluster", "token", "--ttl", String(ttlSeconds), "--uses", String(uses)),
+  acknowledge: (): string => line("cluster", "acknowledge"),
   revokeToken: (id: string): string => line("cluster", "revoke", id),
   join: (token: string): string => line("cluster", "join", token),
   daemonJoin: (token: string): string => line("daemon", "--join", token),

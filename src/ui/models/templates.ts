@@ -430,6 +430,7 @@ const NOTICES = {
   "garbage-collected": "Everything due was removed. The rest is shown below.",
   "node-undrained": "The node is no longer drained.",
   "node-removed": "The node was removed from the cluster.",
+  "losses-acknowledged": "The reports of lost data have ended.",
   "token-revoked": "The token was revoked.",
   "compat-scanned": "The nodes have checked their replicas again.",
   "baseline-adopted": "The versions of the nodes were adopted.",

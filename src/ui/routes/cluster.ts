@@ -6,6 +6,7 @@ import {
   hasContents,
   isAppError,
   isReadyOnlyAt,
+  lossSummary,
   removalCost,
 } from "../../domain/index.ts";
 import type { CreatedToken, TemplateInfo } from "../../domain/index.ts";
@@ -28,6 +29,7 @@ export function registerClusterActions(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   registerTokenForm(app, ui);
   registerRevoke(app, ui, submissions);
+  registerAcknowledge(app, ui, submissions);
   registerRemove(app, ui, submissions);
   registerDrain(app, ui, submissions);
 }
@@ -108,6 +110,31 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     act(c, submissions, async (_form, context) => {
       await ui.services.cluster.revokeJoinToken(c.req.param("id"), context);
       return withNotice("/ui/cluster", "token-revoked");
+    }),
+  );
+}
+
+function registerAcknowledge(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
+  app.get("/cluster/losses/acknowledge", (c) => {
+    const losses = ui.services.cluster.losses();
+    return showConfirmation(ui, c, "cluster", {
+      title: "Acknowledge the lost data?",
+      effects: [
+        ...losses.map((report) => `${lossSummary(report)}.`),
+        "These reports and their alert end on all nodes. The audit trail keeps its rows.",
+      ],
+      action: "/ui/cluster/losses/acknowledge",
+      verb: "Acknowledge",
+      kind: "primary",
+      command: commandLines.acknowledge(),
+      back: "/ui/cluster",
+      ...(losses.length === 0 ? { blocked: "No loss is reported." } : {}),
+    });
+  });
+  app.post("/cluster/losses/acknowledge", (c) =>
+    act(c, submissions, async (_form, context) => {
+      await ui.services.cluster.acknowledgeLosses(context);
+      return withNotice("/ui/cluster", "losses-acknowledged");
     }),
   );
 }

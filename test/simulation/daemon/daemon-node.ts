@@ -160,6 +160,7 @@ export class DaemonNode extends SimNode {
       membership: {
         file: undefined,
         catalogId: this.name,
+        wasEmptied: false,
         presharedKey: () => "",
         renewIdentity: async () => undefined,
         connect: () => Promise.reject(new Error("membership is not simulated")),

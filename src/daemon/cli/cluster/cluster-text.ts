@@ -3,11 +3,23 @@ import {
   deadAdvice,
   differingOn,
   formatBytes,
+  lossAdvice,
+  lossSummary,
+  lostNames,
   reachTexts,
   guestGroupTexts,
 } from "../../../domain/core.ts";
-import type { ClusterView, Divergence, MemberView, SwarmView } from "../../../domain/index.ts";
+import type {
+  ClusterView,
+  Divergence,
+  LossReport,
+  MemberView,
+  SwarmView,
+} from "../../../domain/index.ts";
 import { table } from "../kit/table.ts";
+
+/** `--json` has more of them. */
+const MAX_LOST_NAMES = 20;
 
 export function statusText(view: ClusterView): string {
   if (view.waiting_for !== undefined) {
@@ -36,9 +48,22 @@ export function statusText(view: ClusterView): string {
   for (const { node_id, detail, advice, since } of view.warnings) {
     lines.push("", `WARNING ${node_id}: ${detail} (since ${since})`, `  ${advice}`);
   }
+  for (const report of view.losses ?? []) {
+    lines.push("", ...lossLines(report, MAX_LOST_NAMES), `  ${lossAdvice(report)}`);
+  }
   for (const one of view.divergence) lines.push("", ...divergenceLines(one, view.node_id));
   return `${lines.join("\n")}\n`;
 }
+
+const lossLines = (report: LossReport, limit: number): string[] => [
+  `LOST at ${report.at}: ${lossSummary(report)}`,
+  ...lostNames(report, limit).map((name) => `  ${name}`),
+];
+
+export const lossesText = (reports: readonly LossReport[]): string =>
+  reports.length === 0
+    ? "no loss is reported\n"
+    : `${reports.flatMap((report) => lossLines(report, Infinity)).join("\n")}\nacknowledged\n`;
 
 /** The ports that a joining host needs. */
 export const reachText = ({ addresses }: ClusterView): string =>

@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import { AppError, isAppError } from "../../../domain/core.ts";
 import type { ClusterView, SwarmView } from "../../../domain/index.ts";
-import { leadersText, reachText, statusText, swarmsText } from "./cluster-text.ts";
+import { leadersText, lossesText, reachText, statusText, swarmsText } from "./cluster-text.ts";
 import { registerDrain } from "./drain.ts";
 import { registerLeave } from "./leave.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
@@ -39,6 +39,14 @@ export function registerCluster(program: Command, context: CliContext): void {
           one.reason.replaceAll(/\s+/g, " ").slice(0, 120),
         ]);
         io.out(table(["AT", "FROM", "CHANNEL", "COUNT", "BYTES", "REASON"], rows));
+      }),
+    );
+  withJson(group.command("acknowledge"))
+    .description("end the reports of what was lost with members, and show them a last time")
+    .action(async (flags: { json?: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        const ended = await client.call("DELETE /v1/cluster/losses");
+        io.out(flags.json === true ? json(ended) : lossesText(ended.items));
       }),
     );
   registerWork(group, context);

@@ -24,6 +24,10 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--cluster-secret-file <file>", "nodes with the same text in this file form one cluster"],
   ["--peers <list>", "HOST[:PORT],… of those nodes; a name may have many addresses"],
   ["--bootstrap-expect <count>", "peers that must respond to found a cluster (default: only join)"],
+  [
+    "--remove-absent-after <duration>",
+    "remove a member that is down for this long, unless data is lost (default: never)",
+  ],
   ["--session-term <seconds>", "time until another node replaces a lost leader (default 8)"],
   ["--upload-limit <MiB/s>", "limit for sending artifacts to other nodes (default: none)"],
   [

@@ -11,7 +11,6 @@ import {
   hasContents,
   isActiveJob,
   isAppError,
-  KeyedLock,
   timestampNow,
   type ClusterService,
   type ClusterView,
@@ -35,6 +34,7 @@ import { readClusterFile, removeClusterFile, writeClusterFile } from "./cluster-
 import { refusedMessages } from "./cluster-view.ts";
 import type { FormationState } from "./formation-state.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
+import type { MemberRemovals } from "./member-removals.ts";
 import { hasOwnRecords, listSettings } from "./own-records.ts";
 
 export interface ClusterServiceDeps extends NodeDeps<
@@ -44,6 +44,9 @@ export interface ClusterServiceDeps extends NodeDeps<
   readonly onlyCopies: (nodeId: string) => readonly OnlyCopy[];
   /** @throws AppError node_not_found */
   readonly contents: (nodeId: string) => Promise<NodeContents>;
+  readonly removals: Pick<MemberRemovals, "remove" | "replace">;
+  /** Serializes joining, returning and leaving. */
+  readonly withMembershipLock: <T>(work: () => Promise<T>) => Promise<T>;
   /** Tells a drained node to move everything away. */
   readonly evacuate: (nodeId: string) => Promise<void>;
   readonly cluster: Cluster;
@@ -56,7 +59,6 @@ export interface ClusterServiceDeps extends NodeDeps<
   readonly connect: (presharedKey: string) => Promise<Transport>;
   /** Restarts everything in the process, soon after the response was sent. */
   readonly restart: (reason: string) => void;
-  readonly replaceMember: MembershipActions["replaceMember"];
   readonly view: () => ClusterView;
 }
 
@@ -92,9 +94,7 @@ export function createClusterService(
   deps: ClusterServiceDeps,
 ): Omit<ClusterService, "moveAndLeave"> & { readonly membershipActions: MembershipActions } {
   const { records, cluster, formation, dataDir, nodeId, log } = deps;
-  const lock = new KeyedLock();
-  /** Serializes joining and leaving. */
-  const withLock = <T>(work: () => Promise<T>): Promise<T> => lock.run("membership", work);
+  const withLock = deps.withMembershipLock;
 
   const assertAlone = async (): Promise<void> => {
     if (cluster.members.config() !== undefined || (await readClusterFile(dataDir)) !== undefined) {
@@ -245,6 +245,8 @@ export function createClusterService(
     deps.restart("this node has left its cluster");
   };
 
+  const losses = () => cluster.members.config()?.losses ?? [];
+
   const assertClustered = () => {
     if (cluster.members.config() === undefined) {
       throw new AppError("not_clustered", `${nodeId} is in no cluster`);
@@ -324,7 +326,7 @@ export function createClusterService(
         );
         await join({ token });
       }),
-    replaceMember: deps.replaceMember,
+    replaceMember: (former) => deps.removals.replace(former),
   };
 
   return {
@@ -332,6 +334,12 @@ export function createClusterService(
     view: deps.view,
     onlyCopies: deps.onlyCopies,
     contents: (wanted) => deps.contents(wanted === "self" ? nodeId : wanted),
+    losses,
+    async acknowledgeLosses() {
+      const ended = losses();
+      if (ended.length > 0) await cluster.admission.endLossReports(ended);
+      return ended;
+    },
     refusedMessages: () => refusedMessages(cluster),
     connectMember: ({ address }) => connectMember(address),
     createJoinToken: (request) =>
@@ -357,10 +365,10 @@ export function createClusterService(
       if (wanted === nodeId) {
         throw new AppError("invalid_request", `${nodeId} is this node: let it leave instead`);
       }
-      if (accept_data_loss !== true) {
+      if (accept_data_loss !== true && cluster.members.has(wanted)) {
         assertRemovable(await deps.contents(wanted), deps.onlyCopies(wanted));
       }
-      await cluster.admission.removeMember(wanted);
+      await deps.removals.remove(wanted);
     },
     drainNode,
     async evacuateNode(wanted) {

@@ -54,6 +54,7 @@ export function clusterView(deps: ClusterViewDeps): ClusterView {
       valid: isValid(leader),
     })),
     sessions,
+    ...(config?.losses?.length ? { losses: config.losses } : {}),
     divergence: [...replication.divergence()],
     warnings: [
       ...cluster.warnings.list(),

@@ -55,6 +55,8 @@ export interface Membership {
   /** Undefined if this node is not in a cluster. */
   readonly file: ClusterFile | undefined;
   readonly catalogId: string;
+  /** True if this start has dropped the replicated data, to get that of a cluster. */
+  readonly wasEmptied: boolean;
   /** The key in hex; blank while the node is not in a cluster. */
   presharedKey(): string;
   /** Signs with this node's key, and creates it if necessary. @throws AppError identity_copied */
@@ -235,6 +237,7 @@ export async function openMembership(
     const membership: Membership = {
       file,
       catalogId,
+      wasEmptied: found?.state === "entering",
       presharedKey: () => key,
       signer: async () => openSigner(await identity()),
       async renewIdentity(clusterId) {

@@ -29,7 +29,7 @@ import { type RpcHandlers, defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { WorkQueue } from "../work/work-queue.ts";
+import { NOT_YET, WorkQueue } from "../work/work-queue.ts";
 import { type AccessDeps, MemberAccess } from "./member-access.ts";
 import type { Membership } from "./network-index.ts";
 import { PacketSwitch } from "./packet-switch.ts";
@@ -37,6 +37,8 @@ import { PacketSwitch } from "./packet-switch.ts";
 /** A join waits this long for the other members to learn the new name. */
 const REFRESH_MS = 5_000;
 const SWEEP_MS = 5 * 60_000;
+/** Groups the changes of members and voters that follow each other after a removal. */
+const LOSS_SETTLE_MS = 1_000;
 
 export const networkProtocol = defineProtocol({
   id: "network",
@@ -60,7 +62,16 @@ export const networkProtocol = defineProtocol({
 });
 
 export interface MemberDeps extends NodeDeps<
-  "nodeId" | "clock" | "catalog" | "records" | "queues" | "hub" | "nodes" | "members" | "transport"
+  | "nodeId"
+  | "clock"
+  | "catalog"
+  | "records"
+  | "queues"
+  | "hub"
+  | "nodes"
+  | "members"
+  | "transport"
+  | "isInTouch"
 > {
   readonly packets: PacketSwitch;
   readonly sandboxes: Pick<Sandboxes, "list" | "read" | "ended"> & AccessDeps["sandboxes"];
@@ -147,15 +158,24 @@ export class NetworkMembers {
       run: (key) => this.#publishChanges(key),
     });
     // For sandboxes that were lost with a disk or a node, and for the members of a backup.
-    const stopSweeps = queues.every("network-sweep", SWEEP_MS, async () => {
+    const sweep = async () => {
       const isOwn = ({ node_id }: NetworkMember) =>
         (members.has(node_id) ? node_id : members.nodes()[0]) === nodeId;
       for (const key of listKeys()) await this.removeMissing(key, isOwn);
+    };
+    const stopSweeps = queues.every("network-sweep", SWEEP_MS, sweep);
+    const afterLosses: WorkQueue = queues.start({
+      name: "network-losses",
+      list: () => [""],
+      watch: () => [members.onChange(() => afterLosses.addAfter(LOSS_SETTLE_MS))],
+      isDue: () => (members.config()?.losses ?? []).length > 0,
+      run: () => (this.#deps.isInTouch() ? sweep() : NOT_YET),
     });
     const access = this.#access.start();
     return async () => {
       void access.stop();
       void changes.stop();
+      void afterLosses.stop();
       await stopSweeps();
     };
   }

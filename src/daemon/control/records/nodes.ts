@@ -24,8 +24,11 @@ export interface Nodes {
   all(): NodeFact[];
   get(nodeId: string): NodeFact | undefined;
   isMember(nodeId: string): boolean;
-  /** Reports whether the node was removed from the cluster and has not returned. */
-  wasRemoved(nodeId: string): boolean;
+  /**
+   * Reports whether the node was removed from the cluster and has not returned.
+   * @param since also true if it was removed after this time, and a new member has its name
+   */
+  wasRemoved(nodeId: string, since?: string): boolean;
   /**
    * Calls `listener` when a node comes, goes or is drained, but not for other changes of its fact.
    */
@@ -61,9 +64,15 @@ export function createNodes(
       }),
     get,
     isMember: (nodeId) => members.has(nodeId),
-    wasRemoved(nodeId) {
-      if (members.has(nodeId) || nodeId === "") return false;
+    wasRemoved(nodeId, since) {
+      if (nodeId === "") return false;
       const config = members.config();
+      if (members.has(nodeId)) {
+        if (since === undefined || config === undefined) return false;
+        return Object.values(config.removed).some(
+          (one) => one.node_id === nodeId && one.at > since,
+        );
+      }
       // A node that has outlived its cluster does not wait for the others.
       if (config === undefined) return true;
       return Object.values(config.removed).some((gone) => gone.node_id === nodeId);

@@ -8,17 +8,31 @@ export interface CopyDeps extends NodeDeps<"catalog" | "nodes"> {
   readonly records: Pick<Records, "list">;
 }
 
-export function onlyCopies({ catalog, records, nodes }: CopyDeps, nodeId: string): OnlyCopy[] {
+export interface OnlyCopyOptions {
+  /** Reports whether the copies of another node count. Default: those of all members do. */
+  readonly isCounted?: (nodeId: string) => boolean;
+  /** See `CopySight`. */
+  readonly includesRebuildable?: boolean;
+}
+
+export function onlyCopies(
+  { catalog, records, nodes }: CopyDeps,
+  nodeId: string,
+  { isCounted = () => true, includesRebuildable = false }: OnlyCopyOptions = {},
+): OnlyCopy[] {
+  const counts = (holder: string) =>
+    nodes.isMember(holder) && (holder === nodeId || isCounted(holder));
   const imports = [...records.list("job")].filter(({ operation }) => operation === "IMPORT");
   return findOnlyCopies(nodeId, {
     templates: records.list("template"),
-    listReplicas: (id) => listReplicas(catalog, id).filter((one) => nodes.isMember(one.node_id)),
+    listReplicas: (id) => listReplicas(catalog, id).filter((one) => counts(one.node_id)),
     findBuildKey: (id) => catalog.get(CLUSTER, "artifact", id)?.value?.build_key ?? "",
     listHolders: (id) =>
       [...catalog.list("holding", { id })].flatMap(({ owner, value }) =>
-        value?.complete === true && nodes.isMember(owner) ? [owner] : [],
+        value?.complete === true && counts(owner) ? [owner] : [],
       ),
     imported: new Set(imports.map((job) => job.template_id)),
+    includesRebuildable,
   });
 }
 

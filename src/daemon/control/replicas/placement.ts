@@ -192,7 +192,7 @@ export class PlacementWorker {
     if (!isServing && found.ready === 0) return undefined;
     const isSettled = found.ready > 0 || replicas.every(({ phase }) => phase === "FAILED");
     if (isFrozen && found.ready === 0 && isSettled) {
-      const gone = goneHolders(template, nodes);
+      const gone = goneHolders(template, nodes, heard);
       const others = replicas.length === 0 ? "" : `; ${found.error}`;
       if (gone.length > 0) return this.#without(gone, template, { desired, others });
       // The node that has the snapshot has not published its replica yet.
@@ -262,13 +262,18 @@ export class PlacementWorker {
   }
 }
 
-/** Nodes that had the snapshot or should have had it, and are no longer in the cluster. */
+/**
+ * Nodes that had the snapshot or should have had it, and are no longer in the cluster. A new member
+ * may have the name of one.
+ * @param heard the members that have published a replica
+ */
 const goneHolders = (
-  { desired_nodes, distribution_scope = [] }: TemplateRecord,
+  { desired_nodes, distribution_scope = [], created_at }: TemplateRecord,
   nodes: Nodes,
+  heard: ReadonlySet<string>,
 ): string[] =>
   [...new Set([...desired_nodes, ...distribution_scope])]
-    .filter((id) => nodes.wasRemoved(id))
+    .filter((id) => !heard.has(id) && nodes.wasRemoved(id, created_at))
     .sort();
 
 /**

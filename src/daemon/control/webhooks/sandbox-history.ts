@@ -52,17 +52,16 @@ export class SandboxHistory {
   /** @param present the sandboxes from before this start, which get no event for being there */
   constructor(deps: SandboxHistoryDeps, present: readonly SandboxInfo[]) {
     this.#deps = deps;
-    for (const info of present) {
-      this.#states.set(info.sandbox_id, {
-        data: observeSandbox(info, true).data,
-        tokenId: info.token_id,
-      });
-    }
+    for (const info of present) this.#note(info);
   }
 
   hear({ type, subject, at, data, node_id }: ChangeEvent): void {
     if (type === "template") return this.#hearSnapshot(subject, at, data as TemplateRecord);
-    if (type !== "sandbox" || node_id !== undefined || data["status"] === "STARTING") return;
+    if (type !== "sandbox" || data["status"] === "STARTING") return;
+    // The node that finds a sandbox lost with its node keeps the event of its end.
+    const last = data["last"] as SandboxInfo | undefined;
+    if (last !== undefined && last.status !== "STARTING") this.#note(last);
+    else if (node_id !== undefined) return;
     if (data["moved_to"] !== undefined) return void this.#states.delete(subject);
     const info = (data["deleted"] === true ? { ...data, status: "DELETED" } : data) as SandboxInfo;
     const before = this.#states.get(subject);
@@ -153,6 +152,11 @@ export class SandboxHistory {
     }
     const local = gone.map((key) => ({ table: "setting", key }) as const);
     if (local.length > 0) await catalog.merge([], { local, sync: false });
+  }
+
+  #note(info: SandboxInfo): void {
+    const { data } = observeSandbox(info, true);
+    this.#states.set(info.sandbox_id, { data, tokenId: info.token_id });
   }
 
   #hearSnapshot(id: string, timestamp: string, record: TemplateRecord): void {

@@ -29,8 +29,11 @@ export class SandboxWatch {
   }
 
   hear({ type, subject, data, node_id }: ChangeEvent): void {
-    // Each node reports its own sandboxes.
-    if (!this.#isWatching || type !== "sandbox" || node_id !== undefined) return;
+    if (!this.#isWatching || type !== "sandbox") return;
+    // Each node reports its own sandboxes, and the ends of those that it has found lost.
+    const last = data["last"] as SandboxInfo | undefined;
+    if (last !== undefined) this.#channel.recorder.observe(subject, this.#observe(last), true);
+    else if (node_id !== undefined) return;
     const hasLeft = data["moved_to"] !== undefined;
     const isGone = hasLeft || data["deleted"] === true;
     const info = isGone ? { ...data, status: "DELETED" as const } : data;

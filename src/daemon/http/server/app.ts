@@ -19,6 +19,7 @@ import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
 import { openApiDocument } from "../v1/openapi.ts";
 import { requestSteps } from "./request-steps.ts";
 import { createGate, type Gate } from "./overload/gate.ts";
+import { explainLoss } from "../kit/lost-objects.ts";
 import {
   type AppContext,
   type AppDeps,
@@ -65,7 +66,8 @@ export function createApp(given: AppDeps): HttpApp {
     router: new TrieRouter(),
   });
 
-  const onError = (error: Error, c: AppContext): Response => {
+  const onError = (thrown: Error, c: AppContext): Response => {
+    const error = explainLoss(given.services, thrown, c);
     c.set("failure", error);
     const fields = { request_id: c.get("requestId"), method: c.req.method, route: routePattern(c) };
     logFailure(log, error, fields);

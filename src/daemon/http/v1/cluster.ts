@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { DEFAULT_LEAVE_TIMEOUT_S, nodeContentsSchema } from "../../../domain/index.ts";
+import { DEFAULT_LEAVE_TIMEOUT_S, lossReportSchema, nodeContentsSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { count, flag, param, route, type Route } from "../kit/route.ts";
 import {
@@ -56,6 +56,26 @@ const refused = route(
     responses: { 200: { description: "the messages", schema: listSchema(RefusedMessageView) } },
   },
   ({ services }) => json({ items: services.cluster.refusedMessages() }),
+);
+
+const acknowledge = route(
+  {
+    method: "delete",
+    path: "/v1/cluster/losses",
+    role: "admin",
+    target: "local",
+    ownership: "none",
+    summary: "Acknowledge the reports of what was lost with members, which ends them on all nodes",
+    tag,
+    responses: {
+      200: {
+        description: "the reports that have ended",
+        schema: listSchema(named("LossReport", lossReportSchema)),
+      },
+    },
+  },
+  async ({ services }, c) =>
+    json({ items: await services.cluster.acknowledgeLosses(callContext(c)) }),
 );
 
 const createToken = route(
@@ -272,6 +292,7 @@ const artifactSwarm = route(
 export const clusterRoutes: readonly Route[] = [
   state,
   refused,
+  acknowledge,
   createToken,
   revokeToken,
   join,

@@ -82,16 +82,20 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
   };
 
   listLost(key?: string): VolumeInfo[] {
-    const { inventory, outages } = this.#deps;
+    const { inventory, outages, nodes } = this.#deps;
     const records =
       key === undefined
         ? [...inventory.saved.list()].map(([, record]) => record)
         : inventory.saved.find("volume", key).flatMap((id) => inventory.saved.get(id) ?? []);
-    return records.flatMap(({ node_id, saved }) =>
-      saved === undefined || isSandboxSummary(saved.item) || outages.isUp(node_id)
-        ? []
-        : toUnreachableVolume({ ...saved.item, node_id }),
-    );
+    return records.flatMap(({ node_id, saved }) => {
+      if (saved === undefined || isSandboxSummary(saved.item)) return [];
+      // A new member with the owner's name needs a moment to give the volume up.
+      const isInherited =
+        nodes.wasRemoved(node_id, saved.taken_at) &&
+        inventory.findVolumes(volumeKey(saved.item)).length === 0;
+      if (outages.isUp(node_id) && !isInherited) return [];
+      return toUnreachableVolume({ ...saved.item, node_id });
+    });
   }
 
   list = (): string[] =>

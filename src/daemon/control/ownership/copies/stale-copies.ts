@@ -82,7 +82,7 @@ export class StaleCopies implements WorkKind {
    * A deleted subject is not lost, because its deletion drops the checkpoint first. Neither is a
    * subject whose id still has a row, which may only be damaged.
    */
-  #isLost(recordId: string, { node_id, saved }: OwnerRecord): boolean {
+  #isLost(recordId: string, { node_id, epoch, saved }: OwnerRecord): boolean {
     const { nodes, owners, sandboxes, volumes, inventory } = this.#deps;
     if (node_id !== nodes.self || saved === undefined || owners.isBusy(recordId)) return false;
     const { item } = saved;
@@ -90,7 +90,9 @@ export class StaleCopies implements WorkKind {
     // A volume also leaves with a sandbox, and its record knows that only after its next save.
     const key = volumeKey(item);
     const isNowhere = !volumes.has(key) && inventory.findVolumes(key).length === 0;
-    return isNowhere && nodes.all().every(({ healthy }) => healthy);
+    // A new member never had the volumes of the former member of its name.
+    const isInherited = epoch === saved.epoch && nodes.wasRemoved(node_id, saved.taken_at);
+    return isNowhere && (isInherited || nodes.all().every(({ healthy }) => healthy));
   }
 
   /** Returns undefined unless this node's copy is outdated and can end now. */

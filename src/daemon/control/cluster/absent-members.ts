@@ -1,0 +1,87 @@
+/**
+ * Removes members that have been down for `remove_absent_after`, unless the cluster needs something
+ * that they have. Only copies on members that are up count, so that of several absent members not
+ * each relies on another.
+ */
+import {
+  AppError,
+  countLost,
+  isAppError,
+  lostNames,
+  type SecretKeyStatus,
+} from "../../../domain/index.ts";
+import type { Cluster } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
+import type { MemberRemovals } from "./member-removals.ts";
+import { findNodeLosses, type NodeLossDeps } from "./node-losses.ts";
+
+const CHECK_MS = 5_000;
+const MAX_NAMED = 5;
+
+export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues" | "isInTouch"> {
+  readonly cluster: Pick<Cluster, "members" | "liveness" | "downMs" | "warnings">;
+  readonly removals: Pick<MemberRemovals, "removeAbsent">;
+  readonly checkKeys: () => Promise<readonly SecretKeyStatus[]>;
+  readonly afterMs: number;
+}
+
+export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
+  const { cluster, removals, afterMs } = deps;
+  const { members, liveness, warnings } = cluster;
+  /** By member: why it stays. */
+  const reasons = new Map<string, string>();
+
+  const assertNothingLost = async (nodeId: string): Promise<void> => {
+    const keys = (await deps.checkKeys()).filter(({ state }) => state === "unknown");
+    const { items } = findNodeLosses(deps, nodeId, (other) => liveness.isUp(other));
+    const names = [
+      ...keys.map(({ keyId }) => `perhaps secret-keys/${keyId}`),
+      ...lostNames({ items: [...items], counts: countLost(items) }, MAX_NAMED),
+    ];
+    if (names.length === 0) return;
+    const why = `it stays a member, because no node that is up has what it has: ${names.join(", ")}`;
+    throw new AppError("data_would_be_lost", why);
+  };
+
+  const explain = (nodeId: string, detail: string | undefined): void => {
+    if (reasons.get(nodeId) === detail) return;
+    if (detail === undefined) {
+      reasons.delete(nodeId);
+      return warnings.clear(`absent ${nodeId}`);
+    }
+    reasons.set(nodeId, detail);
+    const advice = `bring it back, or run \`templatecenter cluster remove ${nodeId} --accept-data-loss\``;
+    const warning = { code: "data_would_be_lost", node_id: nodeId, detail, advice } as const;
+    warnings.raise(`absent ${nodeId}`, warning);
+  };
+
+  const forgetReturned = (): void => {
+    for (const nodeId of [...reasons.keys()]) {
+      if (liveness.isUp(nodeId) || !members.has(nodeId)) explain(nodeId, undefined);
+    }
+  };
+
+  return deps.queues.create({
+    name: "absent-members",
+    resyncMs: CHECK_MS,
+    retry: RETRY.bulk,
+    watch: () => [liveness.onChange(forgetReturned), members.onChange(forgetReturned)],
+    list: () => members.others(),
+    isDue: (nodeId) => cluster.downMs(nodeId) >= afterMs,
+    async run(nodeId) {
+      if (!deps.isInTouch()) return NOT_YET;
+      try {
+        // A member that has to stay costs the others no requests.
+        await assertNothingLost(nodeId);
+        explain(nodeId, undefined);
+        return await removals.removeAbsent(nodeId, () => assertNothingLost(nodeId));
+      } catch (error) {
+        if (isAppError(error, "data_would_be_lost")) explain(nodeId, error.message);
+        else if (!isAppError(error, "node_name_taken")) throw error;
+        forgetReturned();
+        return NOT_YET;
+      }
+    },
+  });
+}

@@ -1,0 +1,186 @@
+/**
+ * Removes members, and reports what was lost with them. The report is part of the change that
+ * removes the member, and has a limited size. The removing node also notes the whole list before,
+ * and afterwards passes it to the log, the audit trail and the events, even across a crash.
+ */
+import {
+  AppError,
+  CONFIG_ID,
+  KeyedLock,
+  countLost,
+  lossAdvice,
+  lossSummary,
+  lostItemText,
+  lostNames,
+  slices,
+  slicesInTurns,
+  timestampNow,
+  toSandboxInfo,
+  type LossReport,
+  type Member,
+} from "../../../domain/index.ts";
+import type { Cluster, Removal } from "../../../gossip/index.ts";
+import type { Audit } from "../../../storage/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { isInSync } from "../records/agreement.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losses.ts";
+
+const ROW = "removal/";
+const NAMES_PER_LINE = 100;
+const AUDITED_NAMES = 20;
+const EVENTS_PER_TURN = 50;
+
+/** An operator's request has its own row in the audit trail. */
+const AUDIT_ACTIONS = {
+  replaced: "cluster.replace",
+  absent: "cluster.remove_absent",
+  removed: undefined,
+} as const;
+
+/** A removal that this node has begun, and not announced yet. */
+interface RemovalRow extends NodeLosses, Pick<Member, "node_id" | "peer_id"> {
+  readonly at: string;
+  readonly cause: keyof typeof AUDIT_ACTIONS;
+}
+
+export interface MemberRemovalDeps
+  extends NodeLossDeps, NodeDeps<"clock" | "log" | "catalog" | "queues" | "hub" | "catchUp"> {
+  readonly cluster: Cluster;
+  readonly audit: Pick<Audit, "append">;
+}
+
+const toReport = ({ node_id, at, cause, items }: RemovalRow): LossReport | undefined =>
+  items.length === 0
+    ? undefined
+    : { node_id, at, cause, counts: countLost(items), items: [...items] };
+
+export class MemberRemovals {
+  readonly queue: WorkQueue;
+  readonly #deps: MemberRemovalDeps;
+  /** A row is judged only when its removal is no longer under way. */
+  readonly #lock = new KeyedLock();
+
+  constructor(deps: MemberRemovalDeps) {
+    this.#deps = deps;
+    this.queue = deps.queues.create({
+      name: "member-removals",
+      list: () => [""],
+      watch: () => [this.#logNewReports()],
+      run: () => this.#settleRows(),
+    });
+  }
+
+  /** Removes a member for an operator. @throws AppError node_not_found, no_quorum */
+  async remove(nodeId: string): Promise<void> {
+    const { cluster, catchUp } = this.#deps;
+    await catchUp();
+    await this.#attempt(nodeId, async () => {
+      const member = cluster.members.config()?.members[nodeId];
+      if (member === undefined) return cluster.admission.forgetAbsent(nodeId);
+      const removal = await this.#note(member, "removed", findNodeLosses(this.#deps, nodeId));
+      await cluster.admission.removeMember(nodeId, removal);
+    });
+  }
+
+  /** Removes a member whose name a new node wants. @throws AppError node_name_taken, no_quorum */
+  replace(nodeId: string): Promise<void> {
+    const { cluster } = this.#deps;
+    return this.#removeDown(nodeId, async (member) => {
+      if (isInSync({ cluster }) && !cluster.replication.isCatchingUp()) {
+        return this.#note(member, "replaced", findNodeLosses(this.#deps, nodeId));
+      }
+      const why = `${cluster.members.self} does not know yet what the former member had`;
+      throw new AppError("node_name_taken", `the node name ${nodeId} is taken: ${why}`);
+    });
+  }
+
+  /**
+   * Removes a member that may return.
+   * @param assertNothingLost called last, when this node knows what the others know
+   * @throws AppError node_name_taken, no_quorum
+   */
+  removeAbsent(nodeId: string, assertNothingLost: () => Promise<void>): Promise<void> {
+    return this.#removeDown(nodeId, async (member) => {
+      await assertNothingLost();
+      return this.#note(member, "absent", { items: [], sandboxes: [] });
+    });
+  }
+
+  #removeDown(nodeId: string, prepare: (member: Member) => Promise<Removal>): Promise<void> {
+    const { cluster, catchUp } = this.#deps;
+    return this.#attempt(nodeId, () =>
+      cluster.removeDownMember(nodeId, (member) => catchUp().then(() => prepare(member))),
+    );
+  }
+
+  #attempt(nodeId: string, work: () => Promise<void>): Promise<void> {
+    return this.#lock.run(nodeId, work).finally(() => this.queue.add());
+  }
+
+  async #note(
+    { node_id, peer_id }: Member,
+    cause: RemovalRow["cause"],
+    losses: NodeLosses,
+  ): Promise<Removal> {
+    const { catalog, clock } = this.#deps;
+    const row: RemovalRow = { node_id, peer_id, at: timestampNow(clock), cause, ...losses };
+    await catalog.table("setting").put(`${ROW}${row.at}/${peer_id}`, row);
+    return { at: row.at, loss: toReport(row), mayReturn: cause === "absent" };
+  }
+
+  async #settleRows(): Promise<void> {
+    const { catalog, cluster } = this.#deps;
+    const table = catalog.table("setting");
+    const rows: (readonly [string, RemovalRow])[] = [];
+    for await (const [key, row] of table.range({ prefix: ROW }))
+      rows.push([key, row as RemovalRow]);
+    for (const [key, row] of rows) {
+      // Also overrules an attempt that only a minority has accepted.
+      const entry = await this.#lock.run(row.node_id, () =>
+        cluster.registers.update("cluster", CONFIG_ID, () => undefined, { everywhere: true }),
+      );
+      if (entry?.value?.removed[row.peer_id]?.at === row.at) await this.#announce(row);
+      await table.delete(key);
+    }
+  }
+
+  async #announce(row: RemovalRow): Promise<void> {
+    const { audit, hub, clock, log } = this.#deps;
+    const { node_id, peer_id, at, cause, items, sandboxes } = row;
+    const about = { actor: "daemon", request_id: "", subject: node_id, result: "ok" };
+    const action = AUDIT_ACTIONS[cause];
+    if (action !== undefined) await audit.append({ ...about, action, details: { peer_id } });
+    const report = toReport(row);
+    if (report === undefined) return;
+    const details = { cause, counts: report.counts, lost: lostNames(report, AUDITED_NAMES) };
+    await audit.append({ ...about, action: "cluster.loss", details });
+    for (const some of slices(items, NAMES_PER_LINE)) {
+      log.warn("lost with a member", { node: node_id, lost: some.map(lostItemText).join(", ") });
+    }
+    const end = { reason: "node_lost", at };
+    for await (const some of slicesInTurns(clock, sandboxes, EVENTS_PER_TURN)) {
+      for (const sandbox of some) {
+        const { sandbox_id, project } = sandbox;
+        const data = { sandbox_id, deleted: true, project, end, last: toSandboxInfo(sandbox) };
+        hub.publish("sandbox", sandbox_id, data, node_id);
+      }
+    }
+  }
+
+  /** Every member logs each report. @returns the function that stops this */
+  #logNewReports(): () => void {
+    const { cluster, log } = this.#deps;
+    const list = () => cluster.members.config()?.losses ?? [];
+    let known = list();
+    return cluster.members.onChange(() => {
+      for (const report of list()) {
+        if (known.some(({ node_id, at }) => node_id === report.node_id && at === report.at))
+          continue;
+        const fields = { reason: lossSummary(report), advice: lossAdvice(report) };
+        log.error("data was lost with a member", { node: report.node_id, ...fields });
+      }
+      known = list();
+    });
+  }
+}

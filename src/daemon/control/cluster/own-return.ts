@@ -1,0 +1,71 @@
+/**
+ * Brings this node back into its cluster after it was removed for its absence. The cluster may have
+ * forgotten deletions meanwhile, which this node's catalog would undo. So the node first restarts
+ * without its replicated data, as after a join, and is admitted only then. It keeps its identity,
+ * its sandboxes and its files, and an interruption at any point only repeats a step.
+ */
+import { isAppError, type Entry } from "../../../domain/index.ts";
+import type { Cluster } from "../../../gossip/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { readClusterFile, writeClusterFile } from "./cluster-file.ts";
+
+/** Far shorter than the time for which the cluster remembers a deletion. */
+const EMPTIED_MS = 3_600_000;
+
+export interface OwnReturnDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "queues" | "dataDir"
+> {
+  readonly cluster: Pick<Cluster, "members" | "transport" | "admission" | "warnings">;
+  /** True if this start has dropped the replicated data. */
+  readonly wasEmptied: boolean;
+  /** Runs work while this node neither joins nor leaves. */
+  readonly withMembershipLock: (work: () => Promise<void>) => Promise<void>;
+  readonly restart: (reason: string) => void;
+}
+
+export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
+  const { clock, catalog, log, dataDir } = deps;
+  const { members, transport, admission, warnings } = deps.cluster;
+  const isListed = () => members.has(members.self);
+  let emptiedUntilMs = deps.wasEmptied && !isListed() ? clock.monotonic() + EMPTIED_MS : -Infinity;
+
+  /** Members of 0.3.0 never say that this node may return. */
+  const findInviting = async (): Promise<string | undefined> => {
+    const peers = transport.connections().filter((peer) => members.findNode(peer) !== undefined);
+    for (const peer of peers) {
+      const error: unknown = await admission.hello(peer).catch((refusal: unknown) => refusal);
+      if (isAppError(error, "node_removed") && error.meta["removal"] === "absent") return peer;
+    }
+    return undefined;
+  };
+
+  const restartEmpty = (entry: Entry<"cluster">): Promise<void> =>
+    deps.withMembershipLock(async () => {
+      const file = await readClusterFile(dataDir);
+      if (file?.state !== "member") return;
+      await writeClusterFile(dataDir, { ...file, state: "entering", admission: entry });
+      deps.restart("this node was removed for its absence, and joins its cluster again");
+    });
+
+  const queue: WorkQueue = deps.queues.create({
+    name: "own-return",
+    retry: RETRY.bulk,
+    list: () => [""],
+    watch: () => [warnings.onChange(() => queue.hurry()), members.onChange(() => queue.hurry())],
+    isDue: () => !isListed() || warnings.list().some(({ code }) => code === "node_removed"),
+    async run() {
+      const peer = await findInviting();
+      if (peer === undefined) return NOT_YET;
+      const entry = await admission.requestReturn(peer, clock.monotonic() < emptiedUntilMs);
+      if (entry.value?.members[members.self]?.peer_id !== transport.peerId) {
+        return restartEmpty(entry);
+      }
+      emptiedUntilMs = -Infinity;
+      await catalog.merge([entry]);
+      log.info("this node is a member again");
+      return undefined;
+    },
+  });
+  return queue;
+}

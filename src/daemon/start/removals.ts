@@ -1,0 +1,37 @@
+/** The part of the composition root for members that are removed, and for this node's return. */
+import { KeyedLock } from "../../domain/index.ts";
+import { createAbsentMembers } from "../control/cluster/absent-members.ts";
+import { MemberRemovals } from "../control/cluster/member-removals.ts";
+import { createOwnReturn } from "../control/cluster/own-return.ts";
+import { onlyCopies, type OnlyCopyOptions } from "../control/replicas/only-copies.ts";
+import type { BucketWork } from "./bucket.ts";
+import { forModule } from "./deps.ts";
+import type { Runtime } from "./runtime.ts";
+import type { State } from "./state.ts";
+
+export function createRemovalWork(
+  state: State,
+  { secretKeys }: Pick<Runtime, "secretKeys">,
+  { bucket, restart }: { bucket: BucketWork | undefined; restart: (reason: string) => void },
+) {
+  const { config, members, membership, auditTrail } = state;
+  const lock = new KeyedLock();
+  const shared = {
+    withMembershipLock: <T>(work: () => Promise<T>): Promise<T> => lock.run("membership", work),
+    onlyCopies: (nodeId: string, options?: OnlyCopyOptions) =>
+      onlyCopies(state, nodeId, options).filter(
+        // The bucket helps only while other nodes keep the records.
+        (one) => members.others().length === 0 || bucket?.holds(one.template_id) !== true,
+      ),
+  };
+  const deps = { ...forModule(state, "cluster"), ...shared };
+  const removals = new MemberRemovals({ ...deps, audit: auditTrail.log });
+  const afterMs = config.remove_absent_after_ms;
+  const checkKeys = () => secretKeys.check();
+  const queues = [
+    removals.queue,
+    createOwnReturn({ ...deps, restart, wasEmptied: membership.wasEmptied }),
+    ...(afterMs > 0 ? [createAbsentMembers({ ...deps, removals, checkKeys, afterMs })] : []),
+  ];
+  return { ...shared, removals, removalQueues: queues };
+}
