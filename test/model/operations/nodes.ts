@@ -1,5 +1,10 @@
 /** What happens to one node: a killed daemon, a reboot, maintenance, and the loss of its disk. */
-import type { NodeContents, SandboxInfo, VolumeInfo } from "../../../src/domain/index.ts";
+import type {
+  LossReport,
+  NodeContents,
+  SandboxInfo,
+  VolumeInfo,
+} from "../../../src/domain/index.ts";
 import { waitFor } from "../../support/daemon.ts";
 import { shutDown } from "../../support/host.ts";
 import { expectRefusal, RequestError } from "../client.ts";
@@ -35,6 +40,7 @@ import { copyVolume } from "./volumes.ts";
 const MAX_DRAIN_MS = 240_000;
 const DRAIN = "POST /v1/nodes/{id}/drain";
 const REMOVE = "DELETE /v1/nodes/{id}";
+const ACKNOWLEDGE = "DELETE /v1/cluster/losses";
 const LEAVE = "POST /v1/cluster/leave";
 const CONNECT = "POST /v1/cluster/connect";
 const JOIN = "POST /v1/cluster/join";
@@ -231,6 +237,7 @@ const loseDisk: Work = async (runner, node, member) => {
   await cluster.loseDisk(node);
   await cluster.awaitMembers(NODES.filter((other) => other !== node));
   const body = { accept_data_loss: true };
+  const lost = listOn(model.sandboxes, node).filter((one) => !one.isDurable);
   for (const sandbox of listOn(model.sandboxes, node)) {
     if (!sandbox.isDurable) remove(model.sandboxes, sandbox.key);
     else {
@@ -245,6 +252,10 @@ const loseDisk: Work = async (runner, node, member) => {
   }
   await followObjects(runner, node, member);
   await api.send(REMOVE, { params: [node], query: { accept_data_loss: "true" } });
+  const reports = (await api.send(ACKNOWLEDGE))["items"] as LossReport[];
+  const reported = reports.flatMap(({ items }) => items.map(({ id }) => id));
+  const missed = lost.find(({ id }) => !reported.includes(id));
+  if (missed) throw new Finding("loss", `${missed.key} was lost, and is not reported`);
   forgetReplicas(runner, node);
   await cluster.daemon(node).start();
   const { token_id, token } = await api.send(CREATE_TOKEN, { body: {} });
@@ -274,7 +285,7 @@ export const NODE_OPERATIONS = [
   define(
     "lose the disk",
     3,
-    [RECOVER_SANDBOX, RECOVER_VOLUME, REMOVE, CREATE_TOKEN, REVOKE_TOKEN, JOIN],
+    [RECOVER_SANDBOX, RECOVER_VOLUME, REMOVE, ACKNOWLEDGE, CREATE_TOKEN, REVOKE_TOKEN, JOIN],
     loseDisk,
   ),
 ];

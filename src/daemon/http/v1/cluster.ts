@@ -1,5 +1,9 @@
 import { z } from "zod";
-import { DEFAULT_LEAVE_TIMEOUT_S, lossReportSchema, nodeContentsSchema } from "../../../domain/index.ts";
+import {
+  DEFAULT_LEAVE_TIMEOUT_S,
+  lossReportSchema,
+  nodeContentsSchema,
+} from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { count, flag, param, route, type Route } from "../kit/route.ts";
 import {

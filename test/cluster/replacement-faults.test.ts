@@ -1,0 +1,82 @@
+/** Replacements with a second host of one name, with a member that is away, and without a quorum. */
+import { rm } from "node:fs/promises";
+import { afterEach, expect, it } from "vitest";
+import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { documented, freeze, runs, until, whole } from "../support/recovery.ts";
+import { launch, openSecretSite, waitsFor, type SecretSite } from "../support/secret-site.ts";
+
+let site: SecretSite;
+afterEach(() => site.remove());
+
+/** Forms a cluster, and leaves one more port free. */
+async function form(count: number) {
+  site = await openSecretSite(count + 1);
+  const flags = [...site.settings(count), "--session-term", "2"];
+  const nodes = await Promise.all(Array.from({ length: count }, (_, at) => site.make(at, flags)));
+  await Promise.all(nodes.map((node) => launch(node)));
+  await whole(nodes);
+  return { flags, nodes: nodes as [TestDaemon, TestDaemon, TestDaemon, TestDaemon, TestDaemon] };
+}
+
+async function loseDisk(node: TestDaemon): Promise<void> {
+  await node.kill();
+  await rm(node.dataDir, { recursive: true });
+  await launch(node);
+}
+
+it("leaves the name with a live host, which stays out with its data once it has lost it", async () => {
+  const { flags, nodes } = await form(3);
+  const [a, b, c] = nodes;
+  const sandbox = await runs(c, await site.build(a));
+  const second = await site.make(3, [...flags, "--node-id", "node-2"]);
+  await launch(second);
+  await waitsFor(second, "that member is up");
+  await whole([a, b, c]);
+
+  await c.stop();
+  await whole([a, b, second]);
+  const { peer_id } = await second.get("/v1/cluster");
+  await launch(c);
+  await until([c], "its warning", ({ warnings }) => warnings.length > 0);
+  expect((await c.cli(["cluster", "status"])).stdout).toMatch(
+    /a new member has its name.*\n.*it keeps its data.*another --node-id/,
+  );
+  expect(await c.items("/v1/sandboxes")).toMatchObject([{ sandbox_id: sandbox }]);
+  expect((await a.get("/v1/cluster"))["members"]).toMatchObject([{}, {}, { peer_id }]);
+});
+
+it("lets a member that was away forget what the former member had", async () => {
+  const { nodes } = await form(5);
+  const [a, , , away, lost] = nodes;
+  const snapshot = await freeze(lost, await site.build(a));
+  await whole(nodes);
+  await away.stop();
+  await loseDisk(lost);
+  await until([a, lost], "the new member", ({ losses, clustered }) => clustered && !!losses);
+  await launch(away);
+  await whole(nodes);
+  for (const node of nodes) {
+    expect(await node.get("/v1/cluster")).toMatchObject({ warnings: [], losses: [{}] });
+    expect(await node.items("/v1/sandboxes?cluster=true")).toEqual([]);
+  }
+  await waitFor("the snapshot to fail", async () => {
+    const { status, replicas } = await away.get(`/v1/snapshots/${snapshot}`);
+    return status === "FAILED" && JSON.stringify(replicas) === "[]";
+  });
+  // The inventory stands in for a node that is down.
+  await lost.kill();
+  expect(await away.get("/v1/nodes/node-4/contents")).toMatchObject({ sandboxes: [] });
+});
+
+it("says what to do when one of two voters is lost, and joins the survivor's new cluster", async () => {
+  const { nodes } = await form(2);
+  const [a, b] = nodes;
+  const template = await site.build(a);
+  await loseDisk(b);
+  await waitsFor(b, "cluster leave --force");
+  await documented(a, "cluster leave --force");
+  await until([a], "it to be alone", ({ clustered }) => !clustered);
+  await documented(a, "cluster token");
+  await whole([a, b]);
+  await runs(b, template);
+});

@@ -1,0 +1,73 @@
+/** A host that returns with an empty disk takes its name back, and the loss is reported. */
+import { rm } from "node:fs/promises";
+import { afterAll, expect, it } from "vitest";
+import { waitFor } from "../support/daemon.ts";
+import { change, documented, whole } from "../support/recovery.ts";
+import { launch, openSecretSite } from "../support/secret-site.ts";
+import { startReceiver } from "../support/webhook-receiver.ts";
+
+const [site, receiver] = await Promise.all([openSecretSite(3), startReceiver()]);
+afterAll(async () => {
+  receiver.close();
+  await site.remove();
+});
+
+it("admits the host as a new member, recovers what has copies, and reports the rest", async () => {
+  const flags = [...site.settings(3), "--session-term", "2"];
+  const [a, b, c] = await Promise.all([
+    site.make(0, flags),
+    site.make(1, flags),
+    site.make(2, flags),
+  ]);
+  await Promise.all([a, b, c].map((node) => launch(node)));
+  await whole([a, b, c]);
+  const template_id = await site.build(a);
+  const hook = { name: "ends", url: receiver.url, events: ["sandbox.deleted"] };
+  await change(a, "POST", "/v1/webhooks", hook);
+  const post = (path: string, body = {}) => change(c, "POST", `/v1/sandboxes${path}`, body);
+  await post("", { template_id, node: "self", sandbox_id: "plain", name: "work" });
+  await post("", { template_id, node: "self", sandbox_id: "kept", durable: true });
+  await post("/kept/pause");
+  const { snapshot_id } = await post("/plain/snapshots");
+  await whole([a, b, c]);
+  const { peer_id } = await c.get("/v1/cluster");
+
+  await c.kill();
+  await rm(c.dataDir, { recursive: true });
+  await launch(c);
+  await whole([a, b, c]);
+  expect((await c.get("/v1/cluster"))["peer_id"]).not.toBe(peer_id);
+
+  const items = [
+    { kind: "snapshot", id: snapshot_id },
+    { kind: "sandbox", id: "plain", name: "work" },
+  ];
+  for (const node of [a, b, c]) {
+    expect((await node.get("/v1/cluster"))["losses"]).toMatchObject([
+      { node_id: "node-2", cause: "replaced", items },
+    ]);
+  }
+  expect(await b.request("POST", "/v1/sandboxes/work/pause", {})).toMatchObject({
+    status: 404,
+    body: { code: "sandbox_not_found", detail: expect.stringContaining("lost with its node") },
+  });
+  expect(await post("/kept/resume")).toMatchObject({ recovered: { may_lack_work: false } });
+  await waitFor(
+    "the snapshot to fail",
+    async () => (await a.get(`/v1/snapshots/${String(snapshot_id)}`))["status"] === "FAILED",
+  );
+  expect(await receiver.until("plain", "sandbox.deleted")).toEqual(["sandbox.deleted"]);
+  expect(receiver.taken("plain")[0]?.data).toMatchObject({ end: { reason: "node_lost" } });
+  expect(receiver.taken("kept")).toEqual([]);
+  expect((await c.items("/v1/audit?action=cluster.")).map(({ action }) => action)).toEqual(
+    expect.arrayContaining(["cluster.loss", "cluster.replace"]),
+  );
+  const metrics = async () => (await b.fetch(b.url, "/metrics")).text();
+  expect(await metrics()).toContain('templatecenter_lost_objects{kind="sandbox"} 1');
+  expect((await b.items("/v1/doctor")).find(({ check }) => check === "lost data")).toMatchObject({
+    detail: expect.stringContaining("1 snapshot, 1 sandbox"),
+  });
+
+  expect((await documented(b, "cluster acknowledge")).stdout).toContain("sandbox plain (work)");
+  expect(await metrics()).toContain('templatecenter_lost_objects{kind="sandbox"} 0');
+});
