@@ -1,5 +1,6 @@
 /** Replacements with a second host of one name, with a member that is away, and without a quorum. */
-import { rm } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { afterEach, expect, it } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { documented, freeze, runs, until, whole } from "../support/recovery.ts";
@@ -24,10 +25,11 @@ async function loseDisk(node: TestDaemon): Promise<void> {
   await launch(node);
 }
 
-it("leaves the name with a live host, which stays out with its data once it has lost it", async () => {
+it("leaves the name with a live host, which keeps its data once it has lost it, and gets it back", async () => {
   const { flags, nodes } = await form(3);
   const [a, b, c] = nodes;
-  const sandbox = await runs(c, await site.build(a));
+  const snapshot = await freeze(c, await site.build(a));
+  const sandbox = String((await c.items("/v1/sandboxes"))[0]?.["sandbox_id"]);
   const second = await site.make(3, [...flags, "--node-id", "node-2"]);
   await launch(second);
   await waitsFor(second, "that member is up");
@@ -43,6 +45,29 @@ it("leaves the name with a live host, which stays out with its data once it has 
   );
   expect(await c.items("/v1/sandboxes")).toMatchObject([{ sandbox_id: sandbox }]);
   expect((await a.get("/v1/cluster"))["members"]).toMatchObject([{}, {}, { peer_id }]);
+
+  await second.kill();
+  await documented(c, "cluster leave");
+  await until([c], "it to be alone", ({ clustered }) => !clustered);
+  await c.stop();
+  await launch(c);
+  await whole([a, b, c]);
+  expect(await a.get(`/v1/sandboxes/${sandbox}`)).toMatchObject({ node_id: "node-2" });
+  await runs(c, snapshot);
+});
+
+it("lets a host wait for a disk that /etc/fstab names, instead of replacing its member", async () => {
+  site = await openSecretSite(1);
+  const node = await site.make(0, site.settings(1));
+  const fstab = join(site.dir, "fstab");
+  await writeFile(fstab, `LABEL=data ${node.dataDir} ext4 nofail 0 2\n`);
+  node.mounts["/etc/fstab"] = fstab;
+  await launch(node);
+  await waitsFor(node, `its disk at ${node.dataDir}`);
+  await node.stop();
+  node.mounts[node.dataDir] = node.dataDir;
+  await launch(node);
+  await whole([node]);
 });
 
 it("lets a member that was away forget what the former member had", async () => {

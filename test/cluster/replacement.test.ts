@@ -63,11 +63,11 @@ it("admits the host as a new member, recovers what has copies, and reports the r
     expect.arrayContaining(["cluster.loss", "cluster.replace"]),
   );
   const metrics = async () => (await b.fetch(b.url, "/metrics")).text();
-  expect(await metrics()).toContain('templatecenter_lost_objects{kind="sandbox"} 1');
+  expect(await metrics()).toContain('templatecenter_lost_objects{type="sandbox"} 1');
   expect((await b.items("/v1/doctor")).find(({ check }) => check === "lost data")).toMatchObject({
     detail: expect.stringContaining("1 snapshot, 1 sandbox"),
   });
 
   expect((await documented(b, "cluster acknowledge")).stdout).toContain("sandbox plain (work)");
-  expect(await metrics()).toContain('templatecenter_lost_objects{kind="sandbox"} 0');
+  expect(await metrics()).toContain('templatecenter_lost_objects{type="sandbox"} 0');
 });

@@ -145,12 +145,12 @@ const GAUGES: readonly Meter[] = [
   {
     name: "lost_objects",
     help: "Objects that were lost with members, until the reports are acknowledged or a week old",
-    labels: ["kind"],
+    labels: ["type"],
     read({ members }) {
       const reports = members.config()?.losses ?? [];
       const total = (kind: string) =>
         reports.reduce((sum, one) => sum + (one.counts[kind] ?? 0), 0);
-      return LOST_KINDS.map((kind) => [{ kind }, total(kind)]);
+      return LOST_KINDS.map((kind) => [{ type: kind }, total(kind)]);
     },
   },
   {

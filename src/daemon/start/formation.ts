@@ -2,6 +2,7 @@
 import { errorText, timestampNow } from "../../domain/index.ts";
 import { createDiscovery, createFormation, type TcpDiscovery } from "../../gossip/index.ts";
 import { followClusterSecret } from "../host/cluster-secret.ts";
+import { findMissingMount } from "../host/missing-mounts.ts";
 import type { DaemonDeps } from "./deps.ts";
 import type { Control } from "./services.ts";
 import type { Closers, State } from "./state.ts";
@@ -45,8 +46,17 @@ export async function startFormation(
   };
   await checkSecret();
   opened.push(queues.every("cluster-secret", SECRET_CHECK_MS, checkSecret));
-  if (membership.file === undefined) await discovery.listen();
-  else if (cluster.members.config() === undefined) {
+  if (membership.file === undefined) {
+    const point = await findMissingMount(config.data_dir);
+    if (point !== undefined) {
+      // As an empty node it would replace its own member. The mount restarts the daemon.
+      const obstacle = `its disk at ${point}, which /etc/fstab names, to be mounted`;
+      state.log.warn("this node is in no cluster yet", { waits_for: obstacle });
+      state.formation.findObstacle = () => obstacle;
+      return;
+    }
+    await discovery.listen();
+  } else if (cluster.members.config() === undefined) {
     // A member whose configuration is unreadable must not respond as an empty node.
     state.formation.findObstacle = () => "its cluster's configuration, which its catalog lacks";
     return;

@@ -47,7 +47,8 @@ const REMOVAL_ADVICE = new Map<unknown, string>([
   ["absent", "it joins again by itself, with its sandboxes and volumes, once there is a quorum"],
   [
     "replaced",
-    `it keeps its data. ${LEAVE}. Then start it with another --node-id, and let it join`,
+    "it keeps its data. Run `templatecenter cluster leave`, and restart it: with a cluster secret " +
+      "it takes its name back if the new member is down. Otherwise give it another --node-id",
   ],
 ]);
 

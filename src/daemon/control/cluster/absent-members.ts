@@ -19,8 +19,8 @@ import { findNodeLosses, type NodeLossDeps } from "./node-losses.ts";
 const CHECK_MS = 5_000;
 const MAX_NAMED = 5;
 
-export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues" | "isInTouch"> {
-  readonly cluster: Pick<Cluster, "members" | "liveness" | "downMs" | "warnings">;
+export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues"> {
+  readonly cluster: Pick<Cluster, "members" | "liveness" | "replication" | "downMs" | "warnings">;
   readonly removals: Pick<MemberRemovals, "removeAbsent">;
   readonly checkKeys: () => Promise<readonly SecretKeyStatus[]>;
   readonly afterMs: number;
@@ -70,7 +70,8 @@ export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
     list: () => members.others(),
     isDue: (nodeId) => cluster.downMs(nodeId) >= afterMs,
     async run(nodeId) {
-      if (!deps.isInTouch()) return NOT_YET;
+      // Records that this node cannot read may name the member.
+      if (cluster.replication.refused().length > 0) return NOT_YET;
       try {
         // A member that has to stay costs the others no requests.
         await assertNothingLost(nodeId);

@@ -85,14 +85,9 @@ export class MemberRemovals {
 
   /** Removes a member whose name a new node wants. @throws AppError node_name_taken, no_quorum */
   replace(nodeId: string): Promise<void> {
-    const { cluster } = this.#deps;
-    return this.#removeDown(nodeId, async (member) => {
-      if (isInSync({ cluster }) && !cluster.replication.isCatchingUp()) {
-        return this.#note(member, "replaced", findNodeLosses(this.#deps, nodeId));
-      }
-      const why = `${cluster.members.self} does not know yet what the former member had`;
-      throw new AppError("node_name_taken", `the node name ${nodeId} is taken: ${why}`);
-    });
+    return this.#removeDown(nodeId, (member) =>
+      this.#note(member, "replaced", findNodeLosses(this.#deps, nodeId)),
+    );
   }
 
   /**
@@ -109,9 +104,16 @@ export class MemberRemovals {
 
   #removeDown(nodeId: string, prepare: (member: Member) => Promise<Removal>): Promise<void> {
     const { cluster, catchUp } = this.#deps;
-    return this.#attempt(nodeId, () =>
-      cluster.removeDownMember(nodeId, (member) => catchUp().then(() => prepare(member))),
-    );
+    const { members, liveness, replication } = cluster;
+    const prepareInformed = async (member: Member): Promise<Removal> => {
+      await catchUp();
+      // The only voter may have nobody to compare with.
+      const isAlone = !members.others().some((other) => liveness.isUp(other));
+      if (isAlone || (isInSync({ cluster }) && !replication.isCatchingUp())) return prepare(member);
+      const why = `${members.self} does not know yet what the former member had`;
+      throw new AppError("node_name_taken", `the node name ${nodeId} is taken: ${why}`);
+    };
+    return this.#attempt(nodeId, () => cluster.removeDownMember(nodeId, prepareInformed));
   }
 
   #attempt(nodeId: string, work: () => Promise<void>): Promise<void> {
