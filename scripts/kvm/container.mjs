@@ -1,7 +1,8 @@
-// Runs the repository's compose file under docker. Runs inside the emulated host (see kvm.mjs).
+// Runs the repository's compose file under docker, and its image with the settings of pods. Runs
+// inside the emulated host (see kvm.mjs).
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { chmodSync, chownSync, writeFileSync } from "node:fs";
+import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import * as host from "./host.mjs";
 
 const { callApi, done, output, waitFor } = host;
@@ -9,26 +10,122 @@ const compose = (...args) => output("docker", "compose", "--profile=cluster", ..
 const inFirst = async (...args) => (await compose("exec", "-T", "first", ...args)).trim();
 const shell = (script) => inFirst("templatecenter", "exec", "box", "sh", "-c", script);
 
+const KVM_GROUP = 977;
+const FS_GROUP = 2000;
+/** This host is slow, and has one processor. */
+const environment = {
+  TEMPLATECENTER_KVM_TRIAL_TIMEOUT: "300s",
+  TEMPLATECENTER_SESSION_TERM: "120",
+  TEMPLATECENTER_SANDBOX_POOL_SIZE: "0",
+};
+
 async function startEngine() {
   // As on hosts that give the device to a group.
-  chownSync("/dev/kvm", 0, 977);
+  chownSync("/dev/kvm", 0, KVM_GROUP);
   chmodSync("/dev/kvm", 0o660);
   await output("mount", "-t", "cgroup2", "cgroup2", "/sys/fs/cgroup");
   spawn("dockerd", ["--log-level=error"], { stdio: "inherit" }).unref();
   await waitFor("dockerd", () => output("docker", "version").catch(() => false));
   process.chdir("/opt/container");
   await output("docker", "load", "-i", "image.tar");
-  // This host is slow, and has one processor.
-  const environment = {
-    TEMPLATECENTER_KVM_TRIAL_TIMEOUT: "300s",
-    TEMPLATECENTER_SESSION_TERM: "120",
-    TEMPLATECENTER_SANDBOX_POOL_SIZE: "0",
-  };
   const first = { environment, volumes: ["/opt/image:/image:ro"] };
   writeFileSync(
     "compose.override.yaml",
     JSON.stringify({ services: { first, second: { environment } } }),
   );
+}
+
+const inPod = async (...args) => (await output("docker", "exec", "pod", ...args)).trim();
+const getSandbox = (name) => callApi("GET", `/v1/sandboxes/${name}`);
+const untilStatus = (name, status) =>
+  waitFor(`${name} to be ${status}`, async () => (await getSandbox(name)).status === status);
+
+/** Does to the volume what its file system and the kubelet do. */
+async function applyFsGroup() {
+  const format = "--format={{.Mountpoint}}";
+  const volume = (
+    await output("docker", "volume", "inspect", format, "templatecenter_first")
+  ).trim();
+  mkdirSync(`${volume}/lost+found`, { mode: 0o700 });
+  chownSync(volume, 0, FS_GROUP);
+  const script = `chgrp -R ${FS_GROUP} . && chmod -R ug+rwX . && find . -type d -exec chmod g+s {} +`;
+  await output("sh", "-c", `cd "$0" && ${script}`, volume);
+}
+
+/**
+ * Continues the first node as a pod would, with a token that only root and that group may read.
+ * @returns the folder of the container's cgroup
+ */
+async function startPod(tokenGroup, options, ...command) {
+  mkdirSync("/run/secret", { recursive: true });
+  writeFileSync("/run/secret/token", "0".repeat(32), { mode: 0o440 });
+  chownSync("/run/secret/token", 0, tokenGroup);
+  const variables = { ...environment, TEMPLATECENTER_API_TOKEN_FILE: "/secret/token" };
+  const id = await output(
+    ...["docker", "run", "--detach", "--name=pod", "--hostname=first", "--read-only"],
+    ...["--memory=480m", "--no-healthcheck", `--group-add=${FS_GROUP}`],
+    ...["--publish=127.0.0.1:7330:7330", "--volume=/run/secret:/secret:ro"],
+    "--volume=templatecenter_first:/var/lib/templatecenter",
+    ...Object.entries(variables).map(([name, value]) => `--env=${name}=${value}`),
+    ...[...options, "localhost/templatecenter", ...command],
+  );
+  return `/sys/fs/cgroup/docker/${id.trim()}`;
+}
+
+async function awaitBox() {
+  await waitFor("the daemon", host.isReady);
+  await untilStatus("box", "RUNNING");
+  assert.equal(await inPod("templatecenter", "exec", "box", "cat", "/dev/shm/note"), "kept");
+}
+
+async function stopPod() {
+  await output("docker", "stop", "-t", "300", "pod");
+  await output("docker", "rm", "pod");
+}
+
+const readLimit = async () => (await callApi("GET", "/v1/nodes/self")).isolation.memory_limit;
+const countKills = (cgroup) =>
+  Number(/^oom_kill (\d+)/m.exec(readFileSync(`${cgroup}/memory.events`, "utf8"))[1]);
+
+async function checkUnprivilegedPod() {
+  const user = ["--user=733:733", `--group-add=${KVM_GROUP}`, "--cap-drop=ALL"];
+  const cgroup = await startPod(FS_GROUP, [...user, "--device=/dev/kvm"]);
+  writeFileSync(`${cgroup}/memory.oom.group`, "1");
+  await awaitBox();
+  done("a pod of user 733 has continued the sandbox with its memory");
+
+  assert.deepEqual(await readLimit(), { bytes: 480 * 2 ** 20, is_of_host: false, kills_all: true });
+  await inPod("templatecenter", "sandbox", "run", "demo", "--name=hungry", "--shm-size=330m");
+  const fill = ["busybox", "dd", "if=/dev/zero", "of=/dev/shm/big", "bs=1M", "count=320"];
+  await inPod("templatecenter", "exec", "-d", "hungry", ...fill);
+  await untilStatus("hungry", "PAUSED");
+  assert.match((await getSandbox("hungry")).pause_reason, /memory limit of 480/);
+  assert.equal((await getSandbox("box")).status, "RUNNING");
+  assert.equal(countKills(cgroup), 0);
+  await stopPod();
+  done("a guest that would have ended the pod was paused");
+}
+
+async function checkPrivilegedPod() {
+  const own = "/sys/fs/cgroup$(cut -d: -f3 /proc/self/cgroup)";
+  const start = `echo 1 >${own}/memory.oom.group && exec tini -- templatecenter-entrypoint`;
+  const options = ["--privileged", "--cgroupns=host", "--oom-score-adj=990", "--entrypoint=sh"];
+  const cgroup = await startPod(0, options, "-c", start);
+  await awaitBox();
+  assert.equal((await readLimit()).kills_all, false);
+  const { pid } = await getSandbox("box");
+  const files = ["cgroup", "oom_score_adj", "status"].map((name) => `/proc/${pid}/${name}`);
+  assert.match(await inPod("cat", ...files), /\/vms\/vm-.*\n1000\n[^]*^CapEff:\s+0+$/m);
+  done("a privileged pod gives each VM a cgroup");
+
+  // The daemon cannot hold back a process that is no VM.
+  await assert.rejects(
+    inPod("busybox", "dd", "if=/dev/zero", "of=/dev/null", "bs=600M", "count=1"),
+  );
+  assert.ok(countKills(cgroup) > 0);
+  await waitFor("the daemon", host.isReady);
+  await stopPod();
+  done("the kernel's kill has not ended the privileged pod");
 }
 
 async function check() {
@@ -53,7 +150,7 @@ async function check() {
     "create-from-image",
     ...image,
     "--cpu=1000",
-    "--memory=128",
+    "--memory=384",
     "--wait",
   );
   await inFirst("templatecenter", "sandbox", "run", "demo", "--name=box");
@@ -63,18 +160,16 @@ async function check() {
   assert.ok(isolation.seccomp && isolation.landlock > 0, JSON.stringify(isolation));
   const { pid } = await callApi("GET", "/v1/sandboxes/box");
   assert.match(await inFirst("cat", `/proc/${pid}/status`), /^Uid:\s+733\b[^]*^CapEff:\s+0+$/m);
+  assert.match(await inFirst("node", "--version"), /^v24\./);
   done("a confined sandbox with KVM, in a container without privileges");
 
   await compose("down");
+  await applyFsGroup();
+  await checkUnprivilegedPod();
+  await checkPrivilegedPod();
+
   await compose("up", "-d", "first");
   await waitFor("the daemon", host.isReady);
-  await waitFor(
-    "the sandbox",
-    async () => (await callApi("GET", "/v1/sandboxes/box")).status === "RUNNING",
-  );
-  assert.equal(await shell("cat /dev/shm/note"), "kept");
-  done("a new container has continued the sandbox with its memory");
-
   process.env.JOIN_TOKEN = await inFirst("templatecenter", "cluster", "token");
   await compose("up", "-d");
   await waitFor("the second node", async () =>
@@ -90,4 +185,5 @@ try {
   console.log(host.PASSED);
 } catch (error) {
   console.log(error, await compose("logs", "--tail=20").catch(() => ""));
+  console.log(await output("sh", "-c", "docker logs --tail=20 pod 2>&1").catch(() => ""));
 }

@@ -21,6 +21,7 @@ const VM_WORKER = "daemon/runtime/qemu/worker-thread.ts";
 export const ENTRIES = [
   MAIN,
   "daemon/host/bulk/bulk-thread.ts",
+  "daemon/host/memory-brake/brake-thread.ts",
   "daemon/images/rootfs-thread.ts",
   "daemon/runtime/nbd/main.ts",
   "daemon/runtime/nbd/serving-thread.ts",

@@ -148,6 +148,7 @@ export * from "./node/history.ts";
 export * from "./node/isolation.ts";
 export * from "./guest/sandbox-limits.ts";
 export * from "./guest/limits-text.ts";
+export * from "./guest/memory-brake.ts";
 export * from "./node/accelerator.ts";
 export * from "./node/guest-support.ts";
 export * from "./node/node-fact.ts";

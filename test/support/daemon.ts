@@ -71,8 +71,11 @@ export interface Surroundings {
   readonly main?: string;
   /** Path at which the daemon sees its data folder, by a bind mount in its own mount namespace. */
   readonly seenAt?: string;
+  /** The folder of a cgroup in which the daemon runs. */
+  readonly cgroup?: string;
 }
 
+const ENTER_CGROUP = ["sh", "-ec", 'echo $$ >"$0/cgroup.procs"; exec "$@"'];
 const BIND = ["sh", "-ec", 'mount --bind "$0" "$1"; shift; exec "$@"'];
 
 export class TestDaemon {
@@ -161,7 +164,7 @@ export class TestDaemon {
    */
   async start({ flags = [] as readonly string[], probe = "/readyz" } = {}): Promise<number> {
     const began = performance.now();
-    const { seenAt = this.dataDir, env = {} } = this.#around;
+    const { seenAt = this.dataDir, env = {}, cgroup } = this.#around;
     const args = ["daemon", "--data-dir", seenAt, "--listen", "127.0.0.1:0"];
     const own = [
       "/usr" in this.mounts ? "/usr/bin/node" : process.execPath,
@@ -174,7 +177,8 @@ export class TestDaemon {
     const binds = Object.entries(mounts).flatMap(([at, path]) => [...BIND, path, at]);
     const command = binds.length === 0 ? own : ["unshare", "--mount", ...binds, ...own];
     const inside = this.#namespace === undefined ? [] : ["ip", "netns", "exec", this.#namespace];
-    const [program = "", ...rest] = [...inside, ...command];
+    const limited = cgroup === undefined ? [] : [...ENTER_CGROUP, cgroup];
+    const [program = "", ...rest] = [...limited, ...inside, ...command];
     const child = spawn(program, rest, {
       stdio: ["ignore", "ignore", "pipe"],
       env: { ...process.env, ...env },

@@ -3254,6 +3254,8 @@ export type ChangedEgress = {
   restart_count?: number;
   /** time of the last of these restarts */
   restarted_at?: string;
+  /** why its node has paused it without a request */
+  pause_reason?: string;
   /** why its node could not restart or resume it */
   restart_error?: string;
   /** a stop holds back its restart policy */
@@ -5088,6 +5090,15 @@ export type Node = {
     subnet_conflict?: string;
     /** why VMs get no cgroups */
     cgroup_problem?: string;
+    /** near this limit the node pauses the sandboxes that grow */
+    memory_limit?: {
+      bytes: number;
+      /** the daemon's cgroup has no limit below the host's memory */
+      is_of_host: boolean;
+      /** the kernel would kill the daemon and all VMs together */
+      kills_all: boolean;
+      [field: string]: unknown;
+    };
     [field: string]: unknown;
   };
   guest_image_version: string;
@@ -7339,6 +7350,8 @@ export type Sandbox = {
   restart_count?: number;
   /** time of the last of these restarts */
   restarted_at?: string;
+  /** why its node has paused it without a request */
+  pause_reason?: string;
   /** why its node could not restart or resume it */
   restart_error?: string;
   /** a stop holds back its restart policy */

@@ -201,3 +201,5 @@ export function createForeignSandboxes(deps: {
     },
   };
 }
+
+export { VM_MARK } from "./qemu/vm-process.ts";

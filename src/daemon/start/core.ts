@@ -2,7 +2,7 @@
  * Joins services, reconcilers and their triggers over any host: without a file, a listener or a
  * driver of its own. The simulation runs exactly this.
  */
-import { parseNodeLabel } from "../../domain/index.ts";
+import { parseNodeLabel, type HostIsolation } from "../../domain/index.ts";
 import type { SharedPort } from "../../gossip/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { isInSync } from "../control/records/agreement.ts";
@@ -30,6 +30,7 @@ export interface HostDeps extends HostLoad, HistoryHost {
   readonly address: () => string;
   readonly certificateEnd: () => number | undefined;
   readonly sharedPort?: SharedPort | undefined;
+  readonly describeMemoryLimit?: () => HostIsolation["memory_limit"];
   readonly bucket?: BucketWork | undefined;
 }
 
@@ -60,6 +61,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     labels: Object.fromEntries(config.node_labels.map(parseNodeLabel)),
     cpuCount: host.cpuCount,
     memoryBytes: host.memoryBytes,
+    describeMemoryLimit: host.describeMemoryLimit,
     architectures: listOwnArchitectures(config.architectures, runtime.driver.name),
     resnapshotIntervalMs: config.resnapshot_interval_ms,
     retention: {

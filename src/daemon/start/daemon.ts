@@ -2,12 +2,12 @@
  * The composition root: opens the daemon's parts in order, joins adapters to ports, and closes
  * everything in reverse. It makes no decisions of its own.
  */
-import { cpus, loadavg, totalmem } from "node:os";
+import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
 import { HISTORY_SPANS, type AppError, type Catalog, type Services } from "../../domain/index.ts";
 import { HealthChecks } from "../control/sandboxes/health-checks.ts";
 import { realHistoryFiles } from "../host/effects/history-files.ts";
-import { availableMemory } from "../host/effects/memory.ts";
+import { availableMemory, describeMemoryLimit, usableMemory } from "../host/effects/memory.ts";
 import { createProcessorMeter } from "../host/effects/processors.ts";
 import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
@@ -99,7 +99,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     address: () => http.listening?.url ?? "",
     certificateEnd: () => http.listening?.certificateEnd(),
     cpuCount: Math.max(1, cpus().length),
-    memoryBytes: totalmem(),
+    memoryBytes: usableMemory(),
+    describeMemoryLimit,
     busyCpus: () => loadavg()[0] ?? 0,
     meters: { files: realHistoryFiles, busyShare: createProcessorMeter(), availableMemory },
   });

@@ -1,5 +1,5 @@
 /** The part of the composition root that runs guests: driver, sandboxes, replicas, references. */
-import { networkInterfaces, totalmem } from "node:os";
+import { networkInterfaces } from "node:os";
 import {
   AppError,
   type CheckpointFiles,
@@ -9,6 +9,7 @@ import {
   findConcurrency,
   findMemoryReserveBytes,
   findProxyConnections,
+  type MemoryBrake,
   type PacketForwarder,
   type RuntimeDriver,
   supportsMounts,
@@ -18,6 +19,7 @@ import { readDescriptorLimit, usableCores } from "../host/effects/own-limits.ts"
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
 import { availableMemory, usableMemory } from "../host/effects/memory.ts";
+import { ThreadBrake } from "../host/memory-brake/thread-brake.ts";
 import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import { serverTrustPaths } from "../images/source/search-paths.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
@@ -27,7 +29,12 @@ import { readLayerManifest } from "../runtime/disk/layer-file.ts";
 import { enablePacks } from "./packed-images.ts";
 import { forModule } from "./deps.ts";
 import { createClusterRefs, type ClusterRefs } from "../control/refs/ref-rpc.ts";
-import { createDriver, createForeignSandboxes, type SelectedDriver } from "../runtime/drivers.ts";
+import {
+  VM_MARK,
+  createDriver,
+  createForeignSandboxes,
+  type SelectedDriver,
+} from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
 import { MemoryAdmission } from "../control/sandboxes/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/ended.ts";
@@ -64,6 +71,7 @@ interface DriverDeps {
   readonly compress?: Compressor;
   /** Bytes of memory that new processes can use. Absent when there is enough. */
   readonly availableMemory?: () => Promise<number>;
+  readonly memoryBrake?: MemoryBrake | undefined;
 }
 
 /** Everything that runs guests, before artifacts can be made. */
@@ -112,7 +120,13 @@ function createMemoryAdmission(
   const { memory_reserve: wanted } = config;
   const reserveBytes =
     wanted === "auto" ? findMemoryReserveBytes(usableMemory()) : wanted * 1024 ** 2;
-  return new MemoryAdmission({ nodeId, available, reserveBytes, totalBytes: totalmem(), clock });
+  return new MemoryAdmission({
+    nodeId,
+    available,
+    reserveBytes,
+    totalBytes: usableMemory(),
+    clock,
+  });
 }
 
 export async function openRuntime(state: HostState, opened: Closers): Promise<OpenedRuntime> {
@@ -165,7 +179,14 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Op
   opened.push(() => made.driver.close({ keepSandboxes: true }));
   enablePacks(state, made.driver);
   const foreignSandboxes = createForeignSandboxes({ own: made.driver.name, sandboxesDir, clock });
-  const own = { foreignSandboxes, proxy, forwarder, nodeIp: ownAddress(), availableMemory };
+  const search = {
+    folders: [sandboxesDir, templatesDir, state.dirs.builds, state.dirs.work],
+    mark: VM_MARK,
+  };
+  const memoryBrake = made.driver.name === "qemu" ? new ThreadBrake(search, log) : undefined;
+  opened.push(async () => memoryBrake?.close());
+  const memory = { availableMemory, memoryBrake };
+  const own = { foreignSandboxes, proxy, forwarder, nodeIp: ownAddress(), ...memory };
   const reading = { ...bulk, readRecorded: (path: string) => readLayerManifest(bulk, path) };
   const moving = { checkpointFiles: createCheckpointFiles(reading), compress: zlibCompressor };
   return createRuntime(state, { ...made, ...own, ...moving });
@@ -195,6 +216,7 @@ export async function createRuntime(
   {
     foreignSandboxes,
     availableMemory,
+    memoryBrake,
     ...driverDeps
   }: DriverDeps & { readonly foreignSandboxes?: ForeignSandboxes },
 ): Promise<OpenedRuntime> {
@@ -210,6 +232,7 @@ export async function createRuntime(
     driver,
     ...(foreignSandboxes === undefined ? {} : { foreignSandboxes }),
     memory,
+    memoryBrake,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
     cpuCount: usableCores(),

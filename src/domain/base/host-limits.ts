@@ -67,3 +67,18 @@ export const findMemoryReserveBytes = (totalBytes: number): number =>
     Math.min(LIMITS.memoryReserveBytes, totalBytes * LIMITS.memoryReserveShare),
     Math.floor(totalBytes * LARGE_HOST_RESERVE_SHARE),
   );
+
+const MIB = 1024 ** 2;
+
+/**
+ * Returns the memory that a node keeps free below a limit. Guests grow into it until they are
+ * frozen and saved, and programs and snapshots need some cache.
+ */
+export const findMemoryMarginBytes = (limitBytes: number): number =>
+  Math.floor(
+    Math.max(
+      Math.min(limitBytes / 4, 128 * MIB),
+      Math.min(limitBytes / 8, 1_024 * MIB),
+      limitBytes / 64,
+    ),
+  );

@@ -43,6 +43,12 @@ export interface DriverDisks {
    * @param options.signal ends the VM at once, without the rest of the flush
    */
   stop(key: string, reason: AppError, options: { signal: AbortSignal }): Promise<void>;
+  /** Like `stop`, for the VM with that process. Does nothing for one that it does not know. */
+  stopProcess(
+    vm: { readonly pid: number; readonly dir: string },
+    reason: AppError,
+    options: { signal: AbortSignal },
+  ): Promise<void>;
 }
 
 /** Runs work that writes that many bytes. @throws AppError disk_space_low, storage_not_writable */

@@ -3,7 +3,8 @@ import { z } from "zod";
 
 /**
  * `exited`: its command exited, with `exit_code` or by `signal`. `out_of_memory`: the guest's
- * kernel killed the command for lack of memory. `powered_off`: a program in it switched it off.
+ * kernel killed the command for lack of memory, or its node lacked memory for it.
+ * `powered_off`: a program in it switched it off.
  * `timed_out`: its timeout expired. `killed`: somebody deleted it, or killed its VM. `node_lost`:
  * its host went down with it. `unknown`: it stopped by itself while no daemon was watching.
  */

@@ -402,12 +402,12 @@ export interface RuntimeDriver {
    * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of
    * the host. After a failure or an abort the sandbox runs on. With `isDiskOnly`, which needs the
    * capability `restart`, the guest flushes its file systems and its memory is dropped. With `sync`
-   * it flushes them, and keeps its memory.
+   * it flushes them, and keeps its memory. With `isUrgent` it is suspended while the save is prepared.
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
    *   `note`; snapshot_failed
    */
   pause(
-    input: { sandboxId: string; isDiskOnly?: boolean; sync?: boolean },
+    input: { sandboxId: string; isDiskOnly?: boolean; sync?: boolean; isUrgent?: boolean },
     options?: { signal?: AbortSignal },
   ): Promise<DriverSandbox>;
   /**

@@ -1,4 +1,6 @@
 /** The findings of `doctor` about what keeps this node's VMs apart. */
+import { findMemoryMarginBytes } from "../base/host-limits.ts";
+import { formatBytes } from "../base/bytes.ts";
 import type { HostIsolation } from "../node/isolation.ts";
 import type { Finding } from "./finding.ts";
 
@@ -31,6 +33,7 @@ export const isolationFindings = (isolation: HostIsolation | undefined): Finding
     : [
         confinementFinding(isolation),
         cgroupFinding(isolation),
+        ...(isolation.memory_limit ? [memoryLimitFinding(isolation.memory_limit)] : []),
         ...(isolation.lacks_ping ? [NO_PING] : []),
         ...(isolation.subnet_conflict ? [subnetFinding(isolation.subnet_conflict)] : []),
       ];
@@ -71,6 +74,23 @@ function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolati
       "use Linux 5.13 or later with landlock in /sys/kernel/security/lsm, and let the unit or " +
       "the container allow the system calls landlock_*; see docs/operate/isolation.md",
   };
+}
+
+function memoryLimitFinding(limit: NonNullable<HostIsolation["memory_limit"]>): Finding {
+  const check = "memory limit";
+  const margin = formatBytes(findMemoryMarginBytes(limit.bytes));
+  const guard = `with less than ${margin} free, the node pauses the sandbox that grows`;
+  if (limit.is_of_host) {
+    return {
+      check,
+      result: "warn",
+      detail: `none; ${guard}, but if others fill the host, the kernel may end the daemon and all guests (memory.oom.group)`,
+      fix: "give the container equal memory request and limit; see docs/operate/container.md",
+    };
+  }
+  const kernel = limit.kills_all ? "all processes (memory.oom.group)" : "only one process";
+  const detail = `${formatBytes(limit.bytes)}; ${guard}; at the limit the kernel would end ${kernel}`;
+  return { check, result: "ok", detail };
 }
 
 function cgroupFinding({ cgroup_controllers: have, cgroup_problem }: HostIsolation): Finding {

@@ -22,5 +22,13 @@ export const hostIsolationSchema = z.looseObject({
     .optional()
     .describe("what the host has in the range of its guests"),
   cgroup_problem: z.string().max(4_096).optional().describe("why VMs get no cgroups"),
+  memory_limit: z
+    .looseObject({
+      bytes: z.number(),
+      is_of_host: z.boolean().describe("the daemon's cgroup has no limit below the host's memory"),
+      kills_all: z.boolean().describe("the kernel would kill the daemon and all VMs together"),
+    })
+    .optional()
+    .describe("near this limit the node pauses the sandboxes that grow"),
 });
 export type HostIsolation = z.infer<typeof hostIsolationSchema>;

@@ -210,6 +210,7 @@ export const sandboxSchema = z.looseObject({
     .optional()
     .describe("restarts by its policy since its last start on request"),
   restarted_at: z.string().optional().describe("time of the last of these restarts"),
+  pause_reason: textSchema.optional().describe("why its node has paused it without a request"),
   restart_error: textSchema.optional().describe("why its node could not restart or resume it"),
   stop_requested: z.boolean().optional().describe("a stop holds back its restart policy"),
   stop_keeps: z.boolean().optional().describe("its last stop holds back delete_when"),

@@ -34,7 +34,7 @@ export type SandboxEvent =
   | { readonly type: "cancel" }
   /** The driver has started or found a process. */
   | { readonly type: "run"; readonly found: DriverSandbox; readonly timeoutS?: number }
-  | { readonly type: "pause"; readonly mode?: PauseMode }
+  | { readonly type: "pause"; readonly mode?: PauseMode; readonly reason?: string }
   | { readonly type: "exit"; readonly end: SandboxEnd }
   /** The sandbox continues in the state that `info` describes. */
   | { readonly type: "arrive"; readonly info: SandboxInfo }
@@ -195,11 +195,18 @@ export function transition(
   return { state, info: withTimeLimits(info, limits, nowMs) };
 }
 
+/** A move that fails leaves a sandbox paused as it was. */
+const KEEPS_PAUSE: readonly SandboxEvent["type"][] = ["leave", "cancel"];
+
 function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): SandboxModel {
   const { state } = model;
   if (event.type === "update") return toSandboxModel({ ...model.info, ...event.fields }, state);
   // A note describes a problem of the state that ends now.
-  const info = withoutFields(model.info, "note");
+  const info = withoutFields(
+    model.info,
+    "note",
+    ...(KEEPS_PAUSE.includes(event.type) ? [] : ["pause_reason" as const]),
+  );
   const since = new Date(nowMs).toISOString();
   switch (event.type) {
     case "start":
@@ -233,7 +240,10 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
     case "pause": {
       const ended = withoutFields(endRun(info, since), "end_at", "recovered");
       const mode = event.mode === "full" ? undefined : event.mode;
-      return toSandboxModel(ended, { kind: "paused", since, mode });
+      return toSandboxModel(
+        { ...ended, pause_reason: event.reason },
+        { kind: "paused", since, mode },
+      );
     }
     case "exit": {
       const ended = withoutFields(endRun(withoutTimeLimits(info), event.end.at), "shutdown_pause");

@@ -261,6 +261,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Command", box.main?.pending === true ? "not started yet" : undefined],
         ["Health", isMainRunning(box) ? box.main?.health : undefined],
         ["Restarts", restartText(box)],
+        ["Paused because", box.pause_reason],
         ["Could not run again", box.restart_error],
         ["Limits", formatLimits(box.limits)],
         ...listGuestFacts(model.config),

@@ -343,6 +343,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["node_id", one.node_id],
     ["status", one.status],
     ["note", one.note],
+    ["pause_reason", one.pause_reason],
     ["end", one.end && `${endText(one.end)}, at ${one.end.at}`],
     ["end_at", one.end_at],
     ["timeout", timeoutAfterResume(one)],

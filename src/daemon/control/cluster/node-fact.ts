@@ -6,6 +6,7 @@ import {
   type BucketFact,
   DEFAULT_ARCHITECTURE,
   FEATURES,
+  type HostIsolation,
   type NodeFact,
   RECORD_LEVEL,
   type RuntimeDriver,
@@ -36,6 +37,7 @@ export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly architectures: readonly string[];
   readonly cpuCount: number;
   readonly memoryBytes: number;
+  readonly describeMemoryLimit?: (() => HostIsolation["memory_limit"]) | undefined;
   /** Pause between stale replicas that are made again; 0 disables it. */
   readonly resnapshotIntervalMs: number;
   readonly retention: NonNullable<NodeFact["retention_rule"]>;
@@ -78,6 +80,8 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     const driver_error = deps.driverFailure?.();
     const isolation = deps.driver.isolation?.();
     const exposed = deps.isApiExposed?.() === true ? { reaches_open_api: true } : {};
+    const memory_limit = deps.describeMemoryLimit?.();
+    const limited = memory_limit && { memory_limit };
     const p2p_addresses = [...deps.unpublishedAddresses()];
     const end = deps.certificateEnd?.();
     const audit_head = await deps.auditHead();
@@ -98,7 +102,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       driver_capabilities: formatCapabilities(deps.driver.capabilities),
       driver_detail: deps.driverDetail(),
       ...(driver_error === undefined ? {} : { driver_error }),
-      ...(isolation === undefined ? {} : { isolation: { ...isolation, ...exposed } }),
+      ...(isolation === undefined ? {} : { isolation: { ...isolation, ...exposed, ...limited } }),
       ...versions,
       versions_extra: { ...extra },
       ...(deps.resnapshotIntervalMs > 0

@@ -59,12 +59,22 @@ const restartByPolicy: Attempt = async (context, sandbox, signal) => {
   return true;
 };
 
+export interface AutoStarts {
+  readonly queues: readonly WorkQueue[];
+  /** Lists the sandboxes that were paused for the shutdown, and whose resume was not tried yet. */
+  listUnresumed(): string[];
+}
+
+const awaitsResume = ({ state, info }: Sandbox): boolean =>
+  state.kind === "paused" && info.shutdown_pause !== undefined;
+
 export function watchAutoStarts(
   context: SandboxContext,
   starts: StartHooks,
   restartMain: (sandboxId: string) => Promise<void>,
-): WorkQueue[] {
+): AutoStarts {
   const { registry, queues, clock, log } = context;
+  const tried = new WeakSet<Sandbox>();
   const watch = (
     name: string,
     attempt: Attempt,
@@ -109,7 +119,8 @@ export function watchAutoStarts(
             if (!isAppError(error) || sandbox.info.status !== "STOPPED") throw error;
             // A volume that cannot be fetched is reported as a failed boot is.
             return boot(() => Promise.reject(error));
-          });
+          })
+          .finally(() => tried.add(sandbox));
       },
     });
     registry.follow((sandbox) => {
@@ -118,14 +129,15 @@ export function watchAutoStarts(
     return queue;
   };
   // Two queues, so that boots, which take seconds, delay no resume.
-  return [
-    watch("sandbox-resumes", resumeAfterBoot, ({ state, info }) =>
-      state.kind === "paused" && info.shutdown_pause !== undefined ? 0 : undefined,
-    ),
+  const both = [
+    watch("sandbox-resumes", resumeAfterBoot, (sandbox) => (awaitsResume(sandbox) ? 0 : undefined)),
     watch("sandbox-restarts", restartByPolicy, ({ state, info }) =>
       state.kind === "stopped" && wantsRestart(info, clock.now())
         ? restartDelayMs(info, clock.now())
         : undefined,
     ),
   ];
+  const listUnresumed = () =>
+    registry.all().flatMap((one) => (awaitsResume(one) && !tried.has(one) ? one.id : []));
+  return { queues: both, listUnresumed };
 }

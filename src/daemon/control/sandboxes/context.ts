@@ -1,5 +1,10 @@
 /** What the operations on this node's sandboxes depend on. */
-import type { ChangeMirror, ForeignSandboxes, Sighting } from "../../../domain/index.ts";
+import type {
+  ChangeMirror,
+  ForeignSandboxes,
+  MemoryBrake,
+  Sighting,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
@@ -31,6 +36,8 @@ export interface SandboxesDeps
     | "hooks"
   >;
   readonly memory: MemoryAdmission;
+  /** Absent for a driver that runs no VMs of its own. */
+  readonly memoryBrake?: MemoryBrake | undefined;
   readonly dir: string;
   /** VM processes to keep prepared for a template's snapshot, from its first sandbox on. */
   readonly poolSize: number | "auto";

@@ -70,6 +70,8 @@ class RunningBuild {
   #measure: () => Promise<number> = () => Promise.resolve(0);
   /** The peak measured use. */
   used = 0;
+  /** False if the guest may have been stopped for its use. */
+  isTypical = true;
 
   constructor(need: number) {
     this.#need = need;
@@ -176,6 +178,16 @@ export class MemoryAdmission {
   }
 
   /**
+   * Call this for a guest that has filled the node. No other guest could start if each were
+   * expected to take as much, so nothing would correct the expectation.
+   * @param origins those of a sandbox; without them the guest may be that of any running build
+   */
+  forgetUse(origins?: readonly string[]): void {
+    for (const origin of origins ?? []) this.#learned.delete(origin);
+    if (origins === undefined) for (const build of this.#builds) build.isTypical = false;
+  }
+
+  /**
    * @param origin the template or snapshot that the sandboxes run on
    * @throws AppError no_capacity
    */
@@ -208,7 +220,7 @@ export class MemoryAdmission {
       release: async () => {
         await build.sample();
         this.#builds.delete(build);
-        if (build.used > 0) this.learn(origin, build.used);
+        if (build.used > 0 && build.isTypical) this.learn(origin, build.used);
       },
     };
   }

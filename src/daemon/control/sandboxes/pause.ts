@@ -35,12 +35,16 @@ export async function withSaveSpace<T>(
   }
 }
 
-/** After a failure the sandbox keeps running. */
+/**
+ * After a failure the sandbox keeps running.
+ * @param urgent for a pause that the node needs, of a guest that must run as little as possible
+ */
 export async function pauseLocally(
   context: SandboxContext,
   sandbox: Sandbox,
   mode: PauseMode | undefined,
   signal: AbortSignal,
+  urgent?: { readonly reason: string; readonly beforeSave: () => Promise<void> },
 ): Promise<void> {
   const { driver, admission } = context;
   const isDiskOnly = mode === "filesystem";
@@ -62,9 +66,13 @@ export async function pauseLocally(
     } else {
       // The host may return with a QEMU or a processor that can use only the disk.
       const sync = context.isHostStopping && { sync: true };
-      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync }, { signal });
+      const urgency = urgent && { isUrgent: true };
+      const save = async () => {
+        await urgent?.beforeSave();
+        return driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync, ...urgency }, { signal });
+      };
       await withSaveSpace(context, sandbox, save, newBytes);
-      await sandbox.record({ type: "pause", mode });
+      await sandbox.record({ type: "pause", mode, ...(urgent && { reason: urgent.reason }) });
     }
     await sandbox.measureDisk();
   } finally {

@@ -105,6 +105,18 @@ export class PoolDemand {
     return kind;
   }
 
+  /** Ends all warm VMs. A pool grows again with the next start. */
+  async dropWarmVms(): Promise<void> {
+    const filled = [...this.#kinds.values()].filter(({ size }) => size > 0);
+    const drop = (kind: Kind) => {
+      kind.size = 0;
+      return this.#deps.driver
+        .warm(kind.snapshot, kind.guest, 0, { onlyShrinks: true })
+        .catch((error: unknown) => this.#warn(kind, error));
+    };
+    await Promise.all(filled.map(drop));
+  }
+
   /** Leaves the warm processes to the driver, which ends them when it closes. */
   close(): void {
     this.#isClosed = true;

@@ -198,8 +198,10 @@ export class Sandbox implements SandboxModel {
     if (status === "RUNNING") return { info: this.info, spec: this.requireSpec() };
     const advice = { PAUSED: ": resume it first", STOPPED: ": start it first" }[status as string];
     const what = `sandbox ${this.id} is ${status}, not RUNNING${advice ?? ""}`;
-    const why = this.info.end?.exceeded === undefined ? "" : `; ${endText(this.info.end)}`;
-    throw new AppError("wrong_status", what + why);
+    const { end, pause_reason } = this.info;
+    const isByNode = end?.exceeded !== undefined || end?.reason === "out_of_memory";
+    const why = isByNode ? endText(end) : pause_reason;
+    throw new AppError("wrong_status", why === undefined ? what : `${what}; ${why}`);
   }
 
   /** @throws AppError wrong_status */

@@ -30,6 +30,7 @@ import { measureDisks } from "./disk-sizes.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
 import { pauseForShutdown } from "./host-shutdown.ts";
+import { MemoryGuard } from "./memory-guard.ts";
 import { noteExit, recoverSandboxes, refreshSandboxes } from "./monitor.ts";
 import { pauseSandbox } from "./pause.ts";
 import { PoolDemand } from "./pool-demand.ts";
@@ -123,7 +124,8 @@ export class Sandboxes {
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
   #standby: WorkQueue | undefined;
-  #autoStarts: readonly WorkQueue[] = [];
+  #memoryGuard: WorkQueue | undefined;
+  #autoStarts: AutoStarts | undefined;
   #roundsSinceRefresh = 0;
 
   constructor(deps: SandboxesDeps) {
@@ -161,6 +163,8 @@ export class Sandboxes {
     await recoverSandboxes(this.#context);
     this.#deadlines = watchDeadlines(this.#context);
     this.#filters = watchFilters(this.#context);
+    const { memoryBrake: brake } = this.#context;
+    this.#memoryGuard = brake && new MemoryGuard(this.#context, brake, this.#sleep).queue;
   }
 
   /** Call this when the node can start sandboxes. */
@@ -179,8 +183,8 @@ export class Sandboxes {
     this.#context.demand.close();
     this.#sleep.close();
     // The queues' runs may be waiting for the lock of a sandbox.
-    for (const queue of [this.#deadlines, this.#filters, this.#standby, ...this.#autoStarts])
-      void queue?.stop();
+    const queues = [this.#deadlines, this.#filters, this.#standby, this.#memoryGuard];
+    for (const queue of [...queues, ...(this.#autoStarts?.queues ?? [])]) void queue?.stop();
     return this.#registry.close();
   }
 

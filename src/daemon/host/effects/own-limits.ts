@@ -14,12 +14,16 @@ export function readProcFile(path: string): string {
   }
 }
 
-/** Lists the folders of this process's cgroup and of its ancestors. */
-export function listGroupFolders(): string[] {
+/**
+ * Lists the folders of this process's cgroup and of its ancestors.
+ * @param controller names a hierarchy of cgroup v1
+ */
+export function listGroupFolders(controller = ""): string[] {
   const folders: string[] = [];
-  let group = /^0::(\/.*)$/m.exec(readProcFile("/proc/self/cgroup"))?.[1];
+  const line = new RegExp(`^\\d+:${controller}:(/.*)$`, "m");
+  let group = line.exec(readProcFile("/proc/self/cgroup"))?.[1];
   while (group !== undefined) {
-    folders.push(join(CGROUPS, group));
+    folders.push(join(CGROUPS, controller, group));
     group = group === "/" ? undefined : dirname(group);
   }
   return folders;

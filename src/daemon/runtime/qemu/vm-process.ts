@@ -72,9 +72,12 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
   return { id, alive, isOutdated, exited, qmp, console };
 }
 
+/** Is in the command line of each QEMU that this program has started. */
+export const VM_MARK = "\0guest=templatecenter-";
+
 /**
  * Finds this program's QEMU processes whose working directory is below one of the folders.
  * @throws Error when the search fails; there may be processes nevertheless
  */
 export const findVms = (folders: readonly string[]): Promise<readonly FoundVm[]> =>
-  findProcesses(folders, "\0guest=templatecenter-");
+  findProcesses(folders, VM_MARK);

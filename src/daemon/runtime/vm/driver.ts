@@ -98,9 +98,11 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     snapshotDisk: (input, options) => snapshotSandboxDisk(vms, starts.bases, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
-    pause: ({ sandboxId, isDiskOnly = false, sync }, { signal } = {}) =>
+    pause: ({ sandboxId, isDiskOnly = false, sync, isUrgent }, { signal } = {}) =>
       pauseSandbox(vms, sandboxId, signal, (live) =>
-        isDiskOnly ? pauseDisk(live) : pauseGuest(live, () => agents.hold(sandboxId), { sync }),
+        isDiskOnly
+          ? pauseDisk(live)
+          : pauseGuest(live, () => agents.hold(sandboxId), { sync, isUrgent }),
       ),
     resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun } = {}) =>
       running.withFolderLock(sandboxId, vms.until(until), async (signal) => {

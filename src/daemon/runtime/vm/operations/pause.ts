@@ -70,7 +70,11 @@ async function sealPaused({ vm, hypervisor, signal, noteDiskChange }: LiveSandbo
 export async function pauseGuest(
   live: LiveSandbox,
   hold: () => Promise<() => void | Promise<void>>,
-  { beforeCommit, ...options }: { beforeCommit?: () => Promise<void>; sync?: boolean },
+  {
+    beforeCommit,
+    isUrgent = false,
+    ...options
+  }: { beforeCommit?: () => Promise<void>; sync?: boolean; isUrgent?: boolean },
 ): Promise<void> {
   const { record, vm, signal, log } = live;
   const { sandboxId } = record.sandbox;
@@ -85,6 +89,7 @@ export async function pauseGuest(
   // After the loss of a node, a copy of the state may be resumed a second time.
   const programs = createHold(live, "optional");
   try {
+    if (isUrgent) await vm.suspend();
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
     // A start with `skipsDiskSync` has left this out.
@@ -100,6 +105,7 @@ export async function pauseGuest(
       sync,
       volumes,
       hold: programs,
+      isSuspended: isUrgent,
       staySuspended: true,
       beforeSuspend,
     });

@@ -101,6 +101,8 @@ export function createHold(live: LiveSandbox, policy: HoldPolicy): ProgramHold {
 interface SaveOptions {
   readonly to: string;
   readonly sync: boolean;
+  /** The guest then runs only for the steps that need its agent. */
+  readonly isSuspended?: boolean;
   readonly staySuspended: boolean;
   /** The caller ends it if it resumes a guest that has stayed suspended. */
   readonly hold: ProgramHold;
@@ -114,7 +116,7 @@ interface SaveOptions {
 export async function saveVm(
   live: LiveSandbox,
   backing: BackingSnapshot,
-  { to, sync, staySuspended, hold, beforeSuspend, volumes = [] }: SaveOptions,
+  { to, sync, isSuspended, staySuspended, hold, beforeSuspend, volumes = [] }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
   const [disks, disk] = [live.hypervisor.layeredDisks, vmDisk(live.vm.dir)];
   // A state with a disk that cannot be opened would be of no use.
@@ -127,6 +129,7 @@ export async function saveVm(
     staySuspended,
     hold,
     async beforeSuspend() {
+      if (isSuspended === true) await live.vm.resume();
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);
       await hold.prepare(backing.versions.agent_version);
       await beforeSuspend?.();

@@ -1,9 +1,11 @@
 /** Follows what running and booting guests write to the host's disk, and stops them on request. */
+import { realpath } from "node:fs/promises";
 import {
   ChangeSource,
   untilAborted,
   type AppError,
   type DriverDisks,
+  type DriverExit,
   type WritingGuest,
 } from "../../../../domain/index.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
@@ -59,6 +61,12 @@ interface Boot {
 }
 
 const ignore = (): void => undefined;
+
+function toExit({ code, message: detail }: AppError): DriverExit {
+  if (code === "no_capacity") return { reason: "out_of_memory", detail };
+  const exceeded = code === "quota_exceeded" ? "disk_quota" : "disk_reserve";
+  return { reason: "killed", detail, exceeded };
+}
 
 export class GuestDisks implements DriverDisks {
   readonly #deps: GuestDiskDeps;
@@ -168,10 +176,18 @@ export class GuestDisks implements DriverDisks {
       await this.#stopVm(sandboxId, record.process, reason, signal);
   }
 
+  stopProcess: DriverDisks["stopProcess"] = async ({ pid, dir }, reason, options) => {
+    this.#findGuests();
+    const running = [...this.#running.values()].find((one) => one.pid === pid);
+    if (running !== undefined) return this.stop(running.key, reason, options);
+    for (const key of [...this.#boots.keys()]) {
+      if ((await realpath(key).catch(ignore)) === dir) return this.stop(key, reason, options);
+    }
+  };
+
   async #stopVm(sandboxId: string, id: ProcessId, reason: AppError, signal: AbortSignal) {
     const { running, agents, exits, clock } = this.#deps;
-    const exceeded = reason.code === "quota_exceeded" ? "disk_quota" : "disk_reserve";
-    exits.announce(sandboxId, { reason: "killed", detail: reason.message, exceeded });
+    exits.announce(sandboxId, toExit(reason));
     const until = clock.monotonic() + POWER_OFF_MS;
     const allow = agents.refuse(sandboxId, reason);
     try {

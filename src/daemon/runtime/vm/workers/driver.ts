@@ -155,6 +155,9 @@ const routeDisks = (pool: WorkerPool): DriverDisks => ({
   async stop(...args) {
     await pool.useAll(({ driver }) => driver.disks.stop(...args));
   },
+  async stopProcess(...args) {
+    await pool.useAll(({ driver }) => driver.disks.stopProcess(...args));
+  },
 });
 
 function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {

@@ -27,6 +27,7 @@ class MeasuringDriver extends FakeDriver {
       takeSizeChanges: unchanged,
       takeGuestChanges: unchanged,
       stop: async () => undefined,
+      stopProcess: async () => undefined,
     };
     return { ...super.asDriver(), disks };
   }

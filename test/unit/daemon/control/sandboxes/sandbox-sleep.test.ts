@@ -37,6 +37,7 @@ class SleepingDriver extends FakeDriver {
         takeSizeChanges: async () => ({ changed: [], removed: [], size: 0 }),
         takeGuestChanges: async () => ({ changed: [], removed: [], size: 0 }),
         stop: async () => undefined,
+        stopProcess: async () => undefined,
       },
       sleep: {
         readActivities: async (ids) =>

@@ -1,0 +1,148 @@
+/**
+ * Keeps VMs from reaching a memory limit: within its margin, the VMs that grow get SIGSTOP, which
+ * needs no cooperation and loses nothing. They continue when the daemon has made room.
+ */
+import {
+  findMemoryMarginBytes,
+  type GrowingVm,
+  type MemoryShortage,
+} from "../../../domain/index.ts";
+import type { VmProcesses } from "./vm-processes.ts";
+
+const MIB = 1_048_576;
+/** More than a core can write to new pages. */
+const BYTES_PER_CORE_MS = 2 * MIB;
+const PERIOD_MS = { least: 5, withoutVms: 100, most: 1_000 } as const;
+/** Near the margin, VMs are measured when the free memory has changed by this much. */
+const CHANGE_BYTES = 4 * MIB;
+/** A VM that has grown by less does not count as growing. */
+const MIN_GROWTH_BYTES = MIB;
+/** A released VM may use the margin until this part of it is left. */
+const LAST_SHARE = 1 / 4;
+
+export interface BrakeDeps {
+  readonly readLimits: () => readonly { readonly bytes: number; readonly freeBytes: number }[];
+  readonly processes: Pick<VmProcesses, "list" | "signal">;
+  readonly cores: number;
+}
+
+interface Followed {
+  readonly dir: string;
+  bytes: number;
+  /** Its size when the free memory fell below twice the margin. */
+  readonly firstBytes: number;
+  /** Its size at the start of the shortage, or at its release. */
+  markBytes: number;
+  isFrozen: boolean;
+  isReleased: boolean;
+}
+
+export class Brake {
+  readonly #deps: BrakeDeps;
+  #vms = new Map<number, Followed>();
+  #measuredAtBytes = Infinity;
+  #shortage: Omit<MemoryShortage, "vms"> | undefined;
+
+  constructor(deps: BrakeDeps) {
+    this.#deps = deps;
+    // The previous daemon may have died during a shortage.
+    for (const { pid, isStopped } of deps.processes.list())
+      if (isStopped) deps.processes.signal(pid, "SIGCONT");
+  }
+
+  get isShort(): boolean {
+    return this.#shortage !== undefined;
+  }
+
+  /** @returns the milliseconds until the next check */
+  check(): number {
+    const [tightest] = this.#deps
+      .readLimits()
+      .map(({ bytes, freeBytes }) => ({
+        limitBytes: bytes,
+        freeBytes,
+        marginBytes: findMemoryMarginBytes(bytes),
+      }))
+      .sort((a, b) => a.freeBytes - a.marginBytes - (b.freeBytes - b.marginBytes));
+    const { freeBytes = Infinity, marginBytes = 0 } = tightest ?? {};
+    const wasShort = this.isShort;
+    this.#shortage = freeBytes < marginBytes ? tightest : undefined;
+    if (this.isShort) {
+      this.#measure(freeBytes);
+      this.#freezeGrowing(freeBytes, marginBytes);
+      return this.#vms.size === 0 ? PERIOD_MS.withoutVms : PERIOD_MS.least;
+    }
+    if (wasShort) this.thawAll();
+    if (freeBytes >= 2 * marginBytes) {
+      this.#vms.clear();
+      this.#measuredAtBytes = Infinity;
+    } else if (wasShort || Math.abs(freeBytes - this.#measuredAtBytes) >= CHANGE_BYTES) {
+      this.#measure(freeBytes);
+      for (const vm of this.#vms.values()) vm.markBytes = vm.bytes;
+    }
+    const safeMs = (freeBytes - marginBytes / 2) / (BYTES_PER_CORE_MS * this.#deps.cores);
+    return Math.min(PERIOD_MS.most, Math.max(PERIOD_MS.least, safeMs));
+  }
+
+  /** Undefined while there is enough memory. */
+  read(): MemoryShortage | undefined {
+    this.check();
+    const vms = [...this.#vms].map(
+      ([pid, { dir, bytes, firstBytes, isFrozen, isReleased }]): GrowingVm => {
+        return { pid, dir, bytes, grownBytes: bytes - firstBytes, isFrozen, isReleased };
+      },
+    );
+    return this.#shortage && { ...this.#shortage, vms };
+  }
+
+  release(pid: number): void {
+    const vm = this.#vms.get(pid);
+    if (vm === undefined || !this.isShort) return;
+    if (vm.isFrozen) this.#deps.processes.signal(pid, "SIGCONT");
+    Object.assign(vm, { markBytes: vm.bytes, isFrozen: false, isReleased: true });
+  }
+
+  kill(pid: number): void {
+    if (this.#deps.processes.list().some((one) => one.pid === pid))
+      this.#deps.processes.signal(pid, "SIGKILL");
+  }
+
+  thawAll(): void {
+    for (const [pid, vm] of this.#vms) {
+      if (vm.isFrozen) this.#deps.processes.signal(pid, "SIGCONT");
+      vm.isFrozen = vm.isReleased = false;
+    }
+  }
+
+  #measure(freeBytes: number): void {
+    const before = this.#vms;
+    this.#vms = new Map();
+    this.#measuredAtBytes = freeBytes;
+    for (const { pid, dir, bytes } of this.#deps.processes.list()) {
+      const vm = before.get(pid) ?? {
+        dir,
+        bytes,
+        firstBytes: bytes,
+        markBytes: bytes,
+        isFrozen: false,
+        isReleased: false,
+      };
+      vm.bytes = bytes;
+      this.#vms.set(pid, vm);
+    }
+  }
+
+  /** The more VMs grow, the less each may take, so that together they leave half of the margin. */
+  #freezeGrowing(freeBytes: number, marginBytes: number): void {
+    const growing = [...this.#vms].filter(([, vm]) => vm.bytes - vm.markBytes >= MIN_GROWTH_BYTES);
+    const allowedBytes = freeBytes / (7 + growing.length);
+    for (const [pid, vm] of growing) {
+      const isOver = vm.isReleased
+        ? freeBytes < marginBytes * LAST_SHARE
+        : vm.bytes - vm.markBytes > allowedBytes;
+      if (!isOver || vm.isFrozen) continue;
+      this.#deps.processes.signal(pid, "SIGSTOP");
+      vm.isFrozen = true;
+    }
+  }
+}

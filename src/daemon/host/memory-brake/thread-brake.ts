@@ -1,0 +1,62 @@
+/** The main thread's side of the brake. Its thread exists only under a memory limit. */
+import { MessageChannel, Worker } from "node:worker_threads";
+import { AppError, type Log, type MemoryBrake } from "../../../domain/index.ts";
+import { listGuardedLimits } from "../effects/memory-limits.ts";
+import type { Remote } from "../threads/remote.ts";
+import { ThreadLink } from "../threads/thread-link.ts";
+import type { MainMethods, ThreadMethods } from "./brake-thread.ts";
+import type { VmSearch } from "./vm-processes.ts";
+
+export class ThreadBrake implements MemoryBrake {
+  onShortage = (): void => undefined;
+  readonly #search: VmSearch;
+  readonly #log: Log;
+  #thread: { readonly worker: Worker; readonly remote: Remote<ThreadMethods> } | undefined;
+  #isClosed = false;
+
+  constructor(search: VmSearch, log: Log) {
+    this.#search = search;
+    this.#log = log;
+  }
+
+  /** Also starts the thread, if a limit has appeared or the thread has failed. */
+  async read(): ReturnType<MemoryBrake["read"]> {
+    if (this.#isClosed) return undefined;
+    if (this.#thread === undefined && listGuardedLimits().length > 0) this.#start();
+    return this.#thread?.remote.read();
+  }
+
+  release = async (pid: number): Promise<void> => this.#thread?.remote.release(pid);
+  kill = async (pid: number): Promise<void> => this.#thread?.remote.kill(pid);
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    const { worker, remote } = this.#thread ?? {};
+    await remote?.stop().catch(() => undefined);
+    await worker?.terminate();
+  }
+
+  #start(): void {
+    const { port1, port2: port } = new MessageChannel();
+    const worker = new Worker(new URL("./brake-thread.js", import.meta.url), {
+      name: "memory-brake",
+      execArgv: [],
+      workerData: { port, search: this.#search },
+      transferList: [port],
+      resourceLimits: { maxYoungGenerationSizeMb: 3 },
+    });
+    const onError = (err: unknown) =>
+      this.#log.error("the thread that watches the memory limit has failed", { err });
+    const link = new ThreadLink(port1, onError);
+    worker.on("error", onError);
+    worker.once("exit", () => {
+      this.#thread = undefined;
+      link.close(new AppError("internal", "the thread that watches the memory limit has ended"));
+      // The next thread lets the frozen VMs continue.
+      if (!this.#isClosed) this.onShortage();
+    });
+    const own: MainMethods = { onShortage: () => this.onShortage() };
+    link.serve(own);
+    this.#thread = { worker, remote: link.connect<ThreadMethods>() };
+  }
+}

@@ -1,0 +1,30 @@
+/** A guest that would fill the memory limit of the daemon's container is paused, and loses nothing. */
+import { expect, it } from "vitest";
+import { cli } from "../support/web-cluster.ts";
+import { daemon, fill, runLarge, sh, untilStatus, useLimitedNode } from "./setup/limited-node.ts";
+
+useLimitedNode();
+
+it("the sandbox that grows is paused with a reason, and finishes after its resume", async () => {
+  await Promise.all([cli(daemon, "sandbox run web --name quiet"), runLarge("hungry")]);
+  const filling = sh("hungry", `${fill(400)}; busybox stat -c %s /dev/shm/big`);
+  await untilStatus("hungry", "PAUSED");
+  const reason = /node a nearly reached its memory limit of 640.* MiB, and this guest took \d+/;
+  expect(await cli(daemon, "sandbox info hungry")).toMatch(reason);
+  expect((await daemon.cli(["exec", "hungry", "true"])).stderr).toMatch(reason);
+  expect(await sh("quiet", "echo unharmed")).toBe("unharmed\n");
+
+  await cli(daemon, "sandbox resume hungry");
+  expect(await filling).toBe(`${400 * 2 ** 20}\n`);
+  expect(await daemon.get("/v1/sandboxes/hungry")).not.toHaveProperty("pause_reason");
+});
+
+it("doctor and the node's size have the limit, and no sandbox may be larger", async () => {
+  const { stdout } = await daemon.cli(["doctor"]);
+  expect(stdout).toMatch(
+    /ok +memory limit +640.* MiB; with less than 128.* MiB free, the node pauses/,
+  );
+  expect(await daemon.get("/v1/nodes/self")).toMatchObject({ memory_bytes: 640 * 2 ** 20 });
+  const refused = await daemon.cli(["sandbox", "run", "web", "--memory", "1g"]);
+  expect(refused.stderr).toMatch(/node a has 640.* MiB of memory/);
+});
