@@ -12,6 +12,7 @@ import { createProcessorMeter } from "../host/effects/processors.ts";
 import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
+import { createReadiness } from "../control/cluster/readiness.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
 import { AutoDelete } from "../control/sandboxes/auto-delete.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
@@ -147,6 +148,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });
   opened.push(async () => healthChecks.close());
   runtime.sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
+  if (channel !== undefined)
+    health.include(createReadiness({ ...state, listUnresumed: runtime.sandboxes.listUnresumed }));
   runtime.sandboxes.restoreMain = (id) => guests.restoreMain(id);
   opened.push(core.environments.operations.start());
   const { nodes, inventory } = state;

@@ -4,6 +4,7 @@ import type { Departure } from "../control/cluster/formation-state.ts";
 import type { ReportDeps } from "../debug/report.ts";
 import type { Bulk } from "../host/bulk/bulk.ts";
 import type { Config } from "../host/config.ts";
+import type { RestartListener } from "../http/server/restart-listener.ts";
 import type { Health } from "./health.ts";
 import type { Metrics } from "../host/metrics.ts";
 
@@ -16,6 +17,8 @@ export interface DaemonDeps {
   readonly metrics: Metrics;
   readonly health: Health;
   readonly bulk: Bulk;
+  /** Absent without a cluster secret. */
+  readonly restartListener?: RestartListener | undefined;
   /** Absent when tracing is off. */
   readonly tracer?: Tracer;
   /** Absent in the simulation. */

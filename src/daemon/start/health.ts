@@ -6,7 +6,7 @@ import {
   type Clock,
   type NodeStorage,
 } from "../../domain/index.ts";
-import type { HealthPort } from "../http/kit/ports.ts";
+import type { HealthCheck, HealthPort } from "../http/kit/ports.ts";
 
 /** The liveness probe fails after a stall of the event loop that is this long. */
 const MAX_LAG_MS = 5_000;
@@ -66,6 +66,8 @@ export interface Health extends HealthPort {
     storage: () => NodeStorage | undefined,
     kvmProblem?: () => string | undefined,
   ): void;
+  /** From now on, readiness includes these checks. */
+  include(checks: () => readonly HealthCheck[]): void;
   drain(): void;
 }
 
@@ -73,6 +75,7 @@ export function createHealth(loopLagMs: () => number): Health {
   let catalog: Catalog | undefined;
   let storage: () => NodeStorage | undefined = () => undefined;
   let kvmProblem: (() => string | undefined) | undefined;
+  let included = (): readonly HealthCheck[] => [];
   let draining = false;
   const toResult = (checks: { name: string; ok: boolean; detail: string }[]) => ({
     ok: checks.every((check) => check.ok),
@@ -84,6 +87,7 @@ export function createHealth(loopLagMs: () => number): Health {
       storage = latest;
       kvmProblem = problem;
     },
+    include: (checks) => void (included = checks),
     drain: () => (draining = true),
     live() {
       const lag = loopLagMs();
@@ -108,6 +112,7 @@ export function createHealth(loopLagMs: () => number): Health {
           detail: disk === undefined ? "not measured yet" : `${disk.mode}: ${storageState(disk)}`,
         },
         ...(kvm === undefined ? [] : [{ name: "kvm", ok: false, detail: kvm }]),
+        ...included(),
         { name: "drain", ok: !draining, detail: draining ? "the daemon is stopping" : "serving" },
       ]);
     },

@@ -226,17 +226,27 @@ function shareUploads(
 
 /** Listens on the configured address, with the configured certificate. */
 async function listenWith(
-  { config, log, clock }: DaemonDeps,
+  { config, log, clock, restartListener }: DaemonDeps,
   served: Pick<Parameters<typeof listen>[0], "app" | "gateway" | "sockets">,
   opened: Closers,
 ): Promise<Listening> {
   const { host, port } = config.listen;
-  const certificate = await readCertificate(config);
+  let certificate = await readCertificate(config);
   const socketPath = join(config.data_dir, SOCKET_NAME);
+  await restartListener?.close();
   const listening = await listen({ ...served, certificate, host, port, socketPath, log, clock });
   if (certificate !== undefined) {
-    const endWatch = watchCertificate(config, { clock, log }, (next) => listening.renew(next));
+    const endWatch = watchCertificate(config, { clock, log }, (next) =>
+      listening.renew((certificate = next)),
+    );
     opened.push(async () => endWatch());
   }
-  return listening;
+  return {
+    ...listening,
+    close(graceMs) {
+      const closed = listening.close(graceMs);
+      restartListener?.open({ host, port: listening.port, certificate });
+      return closed;
+    },
+  };
 }

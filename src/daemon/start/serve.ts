@@ -20,6 +20,7 @@ import { createLogOutput, standardSink } from "../host/log-output.ts";
 import { createMetrics } from "../host/metrics.ts";
 import { createRecentLog } from "../host/recent-log.ts";
 import { createNotifier } from "../host/systemd.ts";
+import { RestartListener } from "../http/server/restart-listener.ts";
 import { listExtents } from "../runtime/drivers.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
@@ -83,13 +84,15 @@ export async function serve(
   const bulk = { ...reader, readManifest: skipHoles(reader.readManifest, listExtents) };
   const tracer = await openTracer({ config, version, clock, log }, env);
   const departure = { hasLeft: false };
+  const restartListener =
+    config.cluster_secret_file === "" ? undefined : new RestartListener(clock, log);
   const begin = async (running: Config) => {
     const health = createHealth(lag);
     metrics = createMetrics(version, process.version);
     metrics.watchLog(() => output.lostLines());
     const own = { version, log, clock, random, bulk, tracer, departure };
     const debug = { loaded, environment: env, recentLog: recent.lines };
-    return startDaemon({ ...own, debug, config: running, metrics, health });
+    return startDaemon({ ...own, debug, config: running, metrics, health, restartListener });
   };
   let daemon = await begin(config);
   await joinAtFirstStart(daemon, joinToken, log);
@@ -124,6 +127,7 @@ export async function serve(
     }
     log.info("restarting", { reason: ended.reason });
     const { port } = daemon.listening;
+    restartListener?.expect(ended.reason);
     await end(daemon, log, clock);
     // Clients know the port by now, also when it was a free one at first.
     daemon = await begin({ ...config, listen: { ...config.listen, port } });

@@ -22,7 +22,7 @@ import {
   type OwnedHolding,
 } from "../quotas/holdings.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import { watchAutoStarts } from "./auto-start.ts";
+import { watchAutoStarts, type AutoStarts } from "./auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { DeletionHooks } from "./deletion-hooks.ts";
 import { deleteSandbox } from "./deletion.ts";
@@ -172,6 +172,8 @@ export class Sandboxes {
     this.#autoStarts = watchAutoStarts(this.#context, starts, restartMain);
     this.#standby = keepStandby(this.#context);
   }
+
+  listUnresumed = (): readonly string[] => this.#autoStarts?.listUnresumed() ?? [];
 
   pauseForShutdown = (onProgress: () => void) => pauseForShutdown(this.#context, onProgress);
 

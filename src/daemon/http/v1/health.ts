@@ -3,7 +3,7 @@
  */
 import { z } from "@hono/zod-openapi";
 import { API_HEADERS, json } from "../kit/response.ts";
-import type { AppContext, HealthCheck } from "../kit/ports.ts";
+import type { HealthCheck } from "../kit/ports.ts";
 import { flag, route, type Route } from "../kit/route.ts";
 
 const tag = "operations";
@@ -21,14 +21,13 @@ interface Report {
   readonly checks: readonly HealthCheck[];
 }
 
-function probeResponse(
-  c: AppContext,
+export function probeResponse(
+  accept: string,
   report: Report,
   requested: boolean | "" | undefined,
 ): Response {
   const status = report.ok ? 200 : 503;
   const word = report.ok ? "ok" : "unavailable";
-  const accept = c.req.header("accept") ?? "";
   const wantsText = requested === "" ? !accept.includes("json") : accept.startsWith("text/");
   const isVerbose = requested === "" || requested === true;
   if (isVerbose && wantsText) {
@@ -58,7 +57,8 @@ const probe = (path: string, summary: string, read: "live" | "ready"): Route =>
         503: { description: "no", schema: Health },
       },
     },
-    ({ health }, c, input) => probeResponse(c, health[read](), input.query.verbose),
+    ({ health }, c, input) =>
+      probeResponse(c.req.header("accept") ?? "", health[read](), input.query.verbose),
   );
 
 const metrics = route(
