@@ -20,9 +20,12 @@ export interface IdempotencyStore {
   /**
    * @param key `CALLER HEADER`; the header has no blanks.
    * @param bodyHash covers the request's method, path and body.
+   * @param address the one that the client has used, if other nodes may have it too
    * @throws AppError idempotency_mismatch, idempotency_in_progress, idempotency_answer_dropped
    */
-  begin(key: string, bodyHash: string): Promise<IdempotencyState>;
+  begin(key: string, bodyHash: string, address?: string): Promise<IdempotencyState>;
+  /** Like `begin`, among the requests to that address, and without taking the key. */
+  find(key: string, bodyHash: string, address: string): Promise<IdempotencyState>;
   /**
    * Stores the response (any JSON value) for replays. Valid only after `begin` returned "new".
    * @param project the caller's project, whose tokens share one part of the space
@@ -39,6 +42,7 @@ interface StoredResponse {
   readonly at: number;
   readonly answer: unknown;
   readonly project?: string | undefined;
+  readonly address?: string | undefined;
   /** The response was too large to be kept any longer. */
   readonly dropped?: boolean;
 }
@@ -71,9 +75,24 @@ function assertSame(a: string, b: string): void {
   if (a !== b) throw new AppError("idempotency_mismatch");
 }
 
+function refuseRunning(running: string, bodyHash: string): never {
+  assertSame(running, bodyHash);
+  throw new AppError("idempotency_in_progress");
+}
+
+function toReplay(row: StoredResponse, bodyHash: string): IdempotencyState {
+  assertSame(row.body_hash, bodyHash);
+  if (row.dropped !== true) return { state: "replay", answer: row.answer };
+  const at = new Date(row.at).toISOString();
+  throw new AppError(
+    "idempotency_answer_dropped",
+    `this request was carried out at ${at}, and its response was too large to be kept`,
+  );
+}
+
 export function createIdempotencyStore(catalog: Catalog, clock: Clock): IdempotencyStore {
   const table = catalog.table("idempotency");
-  const running = new Map<string, string>();
+  const running = new Map<string, Pick<StoredResponse, "body_hash" | "address">>();
   const large = new LargeResponses(table);
   const isFresh = (row: StoredResponse): boolean => clock.now() - row.at < LIMITS.idempotencyTtlMs;
 
@@ -84,41 +103,39 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
   };
 
   return {
-    async begin(key, bodyHash) {
+    async begin(key, bodyHash, address) {
       const id = rowKey(key);
       const other = running.get(id);
-      if (other !== undefined) {
-        assertSame(other, bodyHash);
-        throw new AppError("idempotency_in_progress");
-      }
+      if (other !== undefined) refuseRunning(other.body_hash, bodyHash);
       // Before the first await, so that only one of two equal requests is new.
-      running.set(id, bodyHash);
+      running.set(id, { body_hash: bodyHash, ...(address !== undefined && { address }) });
       let isNew = false;
       try {
         const row = (await table.get(id)) ?? (await readEarlier(key, bodyHash));
         isNew = !isStoredResponse(row) || !isFresh(row);
-        if (!isStoredResponse(row) || isNew) return { state: "new" };
-        assertSame(row.body_hash, bodyHash);
-        if (row.dropped === true) {
-          const at = new Date(row.at).toISOString();
-          throw new AppError(
-            "idempotency_answer_dropped",
-            `this request was carried out at ${at}, and its response was too large to be kept`,
-          );
-        }
-        return { state: "replay", answer: row.answer };
+        return !isStoredResponse(row) || isNew ? { state: "new" } : toReplay(row, bodyHash);
       } finally {
         if (!isNew) running.delete(id);
       }
     },
+    async find(key, bodyHash, address) {
+      const id = rowKey(key);
+      // Read first, because a request stops running only after its row is written.
+      const other = running.get(id);
+      const row = await table.get(id);
+      if (isStoredResponse(row) && isFresh(row) && row.address === address)
+        return toReplay(row, bodyHash);
+      if (other?.address === address) refuseRunning(other.body_hash, bodyHash);
+      return { state: "new" };
+    },
     async finish(key, response, project) {
       const id = rowKey(key);
-      const bodyHash = running.get(id);
-      if (bodyHash === undefined) {
+      const request = running.get(id);
+      if (request === undefined) {
         throw new AppError("internal", "finish needs an idempotency key that is running");
       }
       try {
-        const row = { body_hash: bodyHash, at: clock.now(), answer: response ?? null };
+        const row = { ...request, at: clock.now(), answer: response ?? null };
         await table.put(id, { ...row, ...projectField({ project }) });
         await large.added(toLargeRow(id, { ...row, project }));
       } finally {

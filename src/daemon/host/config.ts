@@ -330,7 +330,7 @@ export const configSchema = z.strictObject({
   api_token_file: z
     .string()
     .default("")
-    .describe("file with the API token; blank: no token on TCP"),
+    .describe("file with the API token, read every 5 s; blank: no token on TCP"),
   tls_cert_file: z
     .string()
     .default("")

@@ -21,6 +21,7 @@ import type { Listening } from "../http/server/server.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { openState, type Closers } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";
+import { openApiTokens } from "./api-tokens.ts";
 import { openBackups } from "./backups.ts";
 import { openBuilds } from "./builds.ts";
 import { createCore } from "./core.ts";
@@ -28,7 +29,6 @@ import { createDebugReport } from "./debug.ts";
 import { createDisk, guardDisk } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
-import { readTokens } from "./secrets.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
 
 export interface Daemon {
@@ -45,7 +45,7 @@ export interface Daemon {
   readonly failed: Promise<AppError>;
   /**
    * Reads the API token from that configuration's file, and ends the previous token.
-   * @returns false if the token is unchanged
+   * @returns false if the token is that of the last reload
    * @throws AppError config_invalid; the previous token then stays
    */
   reloadApiToken(config: Config): Promise<boolean>;
@@ -59,6 +59,8 @@ export interface Daemon {
 const SWEEP_MS = 10 * 60_000;
 /** Longest time until the daemon notices a disk that was mounted after its start. */
 const MOUNTS_MS = 5_000;
+/** Kubernetes replaces the file of a secret without a signal. */
+const TOKEN_FILE_MS = 5_000;
 /** Period in which usage is written and copied. */
 const USAGE_MS = 30_000;
 /** Period in which request logs are written. */
@@ -162,8 +164,10 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     durability: core.durability,
   };
   const { accessTokens, auditTrail, store } = state;
-  let apiTokens = await readTokens(config);
-  const access = { accessTokens, apiTokens: () => apiTokens, audit: auditTrail.log, store };
+  const apiTokens = await openApiTokens(config, deps.log);
+  if (config.api_token_file !== "")
+    opened.push(queues.every("api-token-file", TOKEN_FILE_MS, () => apiTokens.reload()));
+  const access = { accessTokens, apiTokens: apiTokens.list, audit: auditTrail.log, store };
   const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
   const restoring = {
     ...runtime,
@@ -247,9 +251,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     failed: cluster.copied,
     alive: core.alive,
     async reloadApiToken(next) {
-      const [before] = apiTokens;
-      apiTokens = await readTokens(next);
-      return apiTokens[0]?.sha256 !== before?.sha256;
+      await apiTokens.reload(next);
+      return apiTokens.takeChange();
     },
     pauseForShutdown(onProgress) {
       draining = true;

@@ -14,9 +14,11 @@ import {
 import { SOCKET_NAME } from "../../system/data-folder.ts";
 import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
+import { shareIdempotencyKeys } from "../control/access/shared-keys.ts";
 import type { Uploads } from "../control/builds/uploads.ts";
 import { readPackets } from "../control/networks/packet-pipes.ts";
 import { PacketSwitch } from "../control/networks/packet-switch.ts";
+import type { Nodes } from "../control/records/nodes.ts";
 import type { SandboxGuests } from "../control/sandboxes/guests.ts";
 import type { AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
 import { readCertificate, watchCertificate } from "../host/tls-certificate.ts";
@@ -69,6 +71,7 @@ const createFileDeps = (
 
 type ListenerDeps = RelayDeps & {
   catalog: Catalog;
+  nodes: Nodes;
   catchUp: () => Promise<void>;
   queues: WorkQueues;
   store: Pick<ArtifactStore, "findDigest" | "packed">;
@@ -83,7 +86,7 @@ type ListenerDeps = RelayDeps & {
   debugReport: AppDeps["debugReport"];
   driver: RuntimeDriver;
   accessTokens: IssuedTokens;
-  /** The token of `api_token_file`, which a reload may replace. */
+  /** The tokens of `api_token_file`, which change with the file. */
   apiTokens: () => AppDeps["auth"]["tokens"];
   audit: AuditPort;
   webhooks: WebhookService;
@@ -116,6 +119,7 @@ export async function openListeners(
   const revocations = createRevocations(auth, clock);
   const sockets = createSandboxSockets({
     revocations,
+    node: { nodeId: services.nodeId, relay },
     api: sandboxApi,
     clock,
     random,
@@ -137,7 +141,7 @@ export async function openListeners(
     log: log.child({ module: "ui" }),
     signal: closing.signal,
   });
-  const idempotency = createIdempotencyStore(catalog, clock);
+  const idempotency = shareIdempotencyKeys(createIdempotencyStore(catalog, clock), core);
   opened.push(core.queues.every("idempotency-keys", SWEEP_MS, () => idempotency.sweep()));
   const app = createApp({
     services,
@@ -147,6 +151,7 @@ export async function openListeners(
     tokenCipher: core.tokenCipher,
     relay,
     retryIfBehind: createRetryIfBehind(core),
+    catchUp: core.catchUp,
     uploads: core.uploads,
     audit: core.audit,
     webhooks: core.webhooks,
@@ -193,7 +198,7 @@ export async function openListeners(
     ownNames: config.allowed_hosts,
   });
   const memberListener = openMemberListener(
-    { app, gateway, clock },
+    { app, gateway, sockets, clock },
     (target, connection, first) => {
       if (target !== VOLUME_TARGET) return readPackets(connection, first, core.packets.receive);
       connection.unshift(first);

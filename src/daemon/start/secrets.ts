@@ -20,7 +20,7 @@ const isLoopback = (host: string): boolean =>
   host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
 
 /**
- * Reads and hashes the API token. Without a token the API is open, which only loopback allows.
+ * Reads and hashes the API token, or both during a replacement. Without a token the API is open, which only loopback allows.
  * @throws AppError config_invalid
  */
 export async function readTokens(config: Config): Promise<AuthToken[]> {
@@ -33,11 +33,15 @@ export async function readTokens(config: Config): Promise<AuthToken[]> {
   }
   const key = "api_token_file:";
   const text = await readTextFile(config.api_token_file, key, "config_invalid");
-  const token = parseBearerToken(text, `${key} ${config.api_token_file}`);
-  if (token.length < 16) {
-    throw new AppError("config_invalid", `${key} the token has fewer than 16 characters`);
-  }
-  return [{ name: "api", sha256: createHash("sha256").update(token).digest("hex") }];
+  const lines = text.split(/[\r\n]/).filter((line) => line.trim() !== "");
+  const hasTwo = lines.length === 2 && !lines.some((line) => line.trim().startsWith("#"));
+  return (hasTwo ? lines : [text]).map((written) => {
+    const token = parseBearerToken(written, `${key} ${config.api_token_file}`);
+    if (token.length < 16) {
+      throw new AppError("config_invalid", `${key} the token has fewer than 16 characters`);
+    }
+    return { name: "api", sha256: createHash("sha256").update(token).digest("hex") };
+  });
 }
 
 /**

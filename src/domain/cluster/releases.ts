@@ -23,12 +23,18 @@ export const FEATURES = [
   "volume_backups",
   "network_operations",
   "handovers",
+  "shared_address",
 ] as const;
 
 /** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */
 export const supportsMounts = (
   node: { features?: readonly string[] | undefined } | undefined,
 ): boolean => node?.features?.includes("mounts") === true;
+
+/** Reports whether a node is up, and shares its page and its idempotency keys with the others. */
+export const sharesAddress = (
+  node: { healthy: boolean; features?: readonly string[] | undefined } | undefined,
+): boolean => node?.healthy === true && node.features?.includes("shared_address") === true;
 
 /** Reports whether a node's fact or its request to join is from before the previous release. */
 export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>

@@ -27,6 +27,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "bundle",
   "volume-export",
   "audit",
+  "idempotency",
   "webhooks",
   "history",
   "quotas",

@@ -70,6 +70,8 @@ export type Protocol =
   | "secret-users"
   /** Pauses and forks of the members of a private network. */
   | "environment"
+  /** The requests that have come through a load balancer with an Idempotency-Key. */
+  | "idempotency"
   /** What a project has, and is about to get, on a node. */
   | "quotas"
   /** What projects have consumed on a node. */

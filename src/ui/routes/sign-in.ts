@@ -17,7 +17,8 @@ import { cookieName } from "../frame/session.ts";
 
 const signInCookieName = (nodeId: string): string => `${cookieName(nodeId)}-signin`;
 const ATTRIBUTES = { path: "/ui", httpOnly: true, sameSite: "Strict" } as const;
-const isSecure = (c: UiContext): boolean => new URL(c.req.url).protocol === "https:";
+const isSecure = (c: UiContext): boolean =>
+  new URL(c.req.url).protocol === "https:" || c.req.header("x-forwarded-proto") === "https";
 
 const readSecret = (c: UiContext, nodeId: string): string => {
   const value = getCookie(c, signInCookieName(nodeId)) ?? "";

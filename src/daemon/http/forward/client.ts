@@ -94,6 +94,8 @@ export const memberHeaders = (onBehalfOf: ForwardedCaller) => ({
 export interface MemberRequest extends OutgoingRequest {
   /** The other member trusts this description, so the caller must have been identified. */
   readonly onBehalfOf: ForwardedCaller;
+  /** The Host header, if the member needs the client's. */
+  readonly host?: string | undefined;
   /** Closes the connection, also during the response's body. */
   readonly signal?: AbortSignal | undefined;
   /** Limit for the time from the open connection to the response's head. */
@@ -111,7 +113,7 @@ export const connectionLost = (nodeId: string, cause: unknown): AppError =>
 export async function requestMember(
   relay: Pick<SandboxRelay, "connect">,
   nodeId: string,
-  { onBehalfOf, signal, timeout, ...outgoing }: MemberRequest,
+  { onBehalfOf, host, signal, timeout, ...outgoing }: MemberRequest,
 ): Promise<IncomingMessage> {
   const connection = await relay.connect(nodeId);
   const close = () => void connection.destroy();
@@ -124,7 +126,7 @@ export async function requestMember(
   );
   try {
     signal?.throwIfAborted();
-    const headers = { ...outgoing.headers, ...memberHeaders(onBehalfOf) };
+    const headers = { ...outgoing.headers, ...memberHeaders(onBehalfOf), ...(host && { host }) };
     const response = await sendRequest(connection, { ...outgoing, headers });
     return response.once("close", close);
   } catch (cause) {

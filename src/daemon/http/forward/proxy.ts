@@ -6,6 +6,7 @@ import type {
   ServerResponse,
 } from "node:http";
 import type { Duplex } from "node:stream";
+import { pipeline } from "node:stream/promises";
 import { sendBody } from "../kit/bulk-body.ts";
 import { sendRequest } from "./client.ts";
 
@@ -56,4 +57,29 @@ export async function proxyRequest(proxied: ProxiedRequest): Promise<void> {
   });
   proxied.onResponse?.();
   await pipeResponse(response, outgoing);
+}
+
+/** The head of a response that switches the protocol. Only HTTP/1.1 has these. */
+const switchHead = ({ statusMessage = "", rawHeaders }: IncomingMessage): string => {
+  const lines = rawHeaders.flatMap((name, at) =>
+    at % 2 === 0 ? [`${name}: ${rawHeaders[at + 1] ?? ""}`] : [],
+  );
+  return [`HTTP/1.1 101 ${statusMessage}`, ...lines, "", ""].join("\r\n");
+};
+
+/**
+ * Passes on a response that switches the protocol, and joins both connections until either ends.
+ * `head` and `first` are the bytes that the HTTP parsers have read of the new protocol.
+ */
+export async function joinUpgraded(
+  response: IncomingMessage,
+  { client, head }: { readonly client: Duplex; readonly head: Buffer },
+  { server, first }: { readonly server: Duplex; readonly first: Buffer },
+): Promise<void> {
+  client.write(switchHead(response));
+  client.write(first);
+  server.write(head);
+  await Promise.all([pipeline(client, server), pipeline(server, client)]).catch(() => undefined);
+  client.destroy();
+  server.destroy();
 }

@@ -9,7 +9,8 @@ import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
-import { routePolicy, targetParam } from "../kit/route-table.ts";
+import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
+import { findPageNode, toPageHeaders } from "../page/page-node.ts";
 import { forwardingContext } from "./context.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't serve. */
@@ -54,6 +55,8 @@ async function findTargetNode(
       return targetParam(c) === services.nodeId ? undefined : targetParam(c);
     case "artifact":
       return findArtifactHolder(services, c);
+    case "page":
+      return findPageNode({ relay, services }, c);
   }
 }
 
@@ -93,15 +96,23 @@ export async function relayToNode(
   const { onBehalfOf, headers } = forwardingContext(c, services.nodeId);
   // The other node must not see the secret.
   const { authorization: _token, "x-api-key": _key, ...rest } = endToEndHeaders(incoming.headers);
+  const page = routePolicy(c).target === "page" ? toPageHeaders(c) : undefined;
+  // Without its body, a page's request can still be served here after a failure.
+  const mayFallBack = page !== undefined && !isChange(c.req.method);
+  const { pathname, search } = new URL(c.req.url);
   const response = await requestMember(relay, node, {
     method: incoming.method,
-    path: c.req.path + new URL(c.req.url).search,
-    headers: { ...rest, ...headers },
-    body: incoming,
+    path: (page === undefined ? c.req.path : pathname) + search,
+    headers: { ...rest, ...headers, ...page, ...(mayFallBack && { "content-length": "0" }) },
+    host: page?.host,
+    body: mayFallBack ? undefined : incoming,
     isInteractive: routePolicy(c).upload?.interactive,
     onBehalfOf,
     signal: clientGone.signal,
+  }).catch((error: unknown) => {
+    if (!mayFallBack || !isAppError(error, "peer_unreachable")) throw error;
   });
+  if (response === undefined) return void c.set("passedOn", false);
   await pipeResponse(response, outgoing);
   return RESPONSE_ALREADY_SENT;
 }

@@ -4,7 +4,6 @@
  */
 import { ServerResponse, type IncomingMessage, type OutgoingHttpHeaders } from "node:http";
 import type { Duplex } from "node:stream";
-import { pipeline } from "node:stream/promises";
 import {
   AppError,
   ENVD_PORT,
@@ -21,7 +20,7 @@ import { MAX_HEADER_BYTES } from "../kit/header-limits.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import { hostName } from "../middleware/host.ts";
 import { startRequest } from "../forward/client.ts";
-import { endToEndHeaders, pipeResponse, proxyRequest } from "../forward/proxy.ts";
+import { endToEndHeaders, joinUpgraded, pipeResponse, proxyRequest } from "../forward/proxy.ts";
 import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { GuestDuplex } from "./duplex.ts";
@@ -93,22 +92,6 @@ function headersFor(
   const { [TRAFFIC_HEADER]: _secret, [CUBE_TRAFFIC_HEADER]: _cube, ...others } = rest;
   return others;
 }
-
-/** Joins two connections until either ends. */
-async function join(a: Duplex, b: Duplex): Promise<void> {
-  const both = [pipeline(a, b), pipeline(b, a)];
-  await Promise.all(both).catch(() => undefined);
-  a.destroy();
-  b.destroy();
-}
-
-/** The head of a response that switches the protocol. Only HTTP/1.1 has these. */
-const switchHead = ({ statusMessage = "", rawHeaders }: IncomingMessage): string => {
-  const lines = rawHeaders.flatMap((name, at) =>
-    at % 2 === 0 ? [`${name}: ${rawHeaders[at + 1] ?? ""}`] : [],
-  );
-  return [`HTTP/1.1 101 ${statusMessage}`, ...lines, "", ""].join("\r\n");
-};
 
 interface Destination {
   readonly target: Target;
@@ -247,10 +230,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
       upgradeRequest.on("error", reject);
       upgradeRequest.once("upgrade", (response, guest, first) => {
         onResponse?.();
-        client.write(switchHead(response));
-        client.write(first);
-        guest.write(head);
-        resolve(join(client, guest));
+        resolve(joinUpgraded(response, { client, head }, { server: guest, first }));
       });
       // The port does not want the other protocol.
       upgradeRequest.once("response", (response) =>

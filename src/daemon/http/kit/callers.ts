@@ -1,7 +1,8 @@
 /**
  * Identifies callers by their token. Wrong tokens are counted by address. Several callers may share
  * an address, so the count never blocks a right token that the daemon has made: those are random,
- * and too long to be guessed. It protects the token of `api_token_file`, which a person may choose.
+ * and too long to be guessed. It protects a short token of `api_token_file`, which a person may
+ * have chosen.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
 import {
@@ -17,6 +18,8 @@ import {
 import type { AuthConfig, ListenerKind } from "./ports.ts";
 
 const WINDOW_MS = 60_000;
+/** Behind a load balancer all callers have one address, and any of them could block the token. */
+const UNGUESSABLE_CHARACTERS = 32;
 
 export const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
 
@@ -125,7 +128,7 @@ export function createTokenCheck(
 ): TokenCheck {
   const guesses = createGuessLimit(clock);
 
-  /** Reads the list at each request, because a reload replaces it. */
+  /** Reads the list at each request, because it changes with its file. */
   const findConfigured = (hash: Buffer): Caller | undefined => {
     let name: string | undefined;
     for (const one of auth.tokens) {
@@ -148,7 +151,7 @@ export function createTokenCheck(
       const hash = sha256(token);
       const issued = findIssued(hash);
       if (issued !== undefined) return issued;
-      guesses.assertMayTry(from, hash);
+      if (token.length < UNGUESSABLE_CHARACTERS) guesses.assertMayTry(from, hash);
       const caller = findConfigured(hash);
       if (caller === undefined) {
         guesses.wrong(from);

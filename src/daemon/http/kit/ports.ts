@@ -39,6 +39,8 @@ export interface IdempotencyPort {
   begin(
     key: string,
     bodyHash: string,
+    /** See `findSharedAddress`. */
+    address?: string,
   ): Promise<{ state: "new" } | { state: "replay"; answer: unknown }>;
   finish(key: string, response: StoredResponse, project?: string): Promise<void>;
   /** Forgets the key of a failed request, so that it can be used again. */
@@ -107,6 +109,8 @@ export interface SandboxRelay {
   findSigner(signed: SignedFile): Promise<{ sandboxId: string; nodeId: string } | undefined>;
   /** Undefined for a volume of this node, and for one that no node knows. */
   findVolumeNode(name: string): Promise<string | undefined>;
+  /** Whether that member is up, and serves its page through other nodes. */
+  servesPage?(nodeId: string): boolean;
   /** Opens a connection to the node's API. @throws AppError peer_unreachable */
   connect(nodeId: string): Promise<Duplex>;
 }
@@ -154,6 +158,8 @@ export interface AppDeps {
   readonly relay?: SandboxRelay;
   /** Absent without other nodes. */
   readonly retryIfBehind?: RetryIfBehind;
+  /** Fetches what the other members know now. Absent without other nodes. */
+  readonly catchUp?: () => Promise<void>;
   /** Access to processes, files and ports of this node's sandboxes. */
   readonly guests?: SandboxGuests;
   readonly tokenCipher?: TokenCipher;

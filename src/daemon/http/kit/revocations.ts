@@ -26,9 +26,9 @@ export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {
   const { issued } = auth;
   /** With a function that reports whether the connection's token is still valid. */
   const open = new Map<Closable, () => boolean>();
-  /** Hash of the token of `api_token_file`, which a reload may replace. */
-  const configuredHash = (actor: string): string | undefined =>
-    auth.tokens.find(({ name }) => `token:${name}` === actor)?.sha256;
+  /** Hashes of the tokens of `api_token_file`. The actor does not tell which of them was used. */
+  const listConfigured = (actor: string): string[] =>
+    auth.tokens.flatMap(({ name, sha256 }) => (`token:${name}` === actor ? sha256 : []));
   let isChecking = false;
   const isActive = (tokenId: string | undefined): boolean =>
     tokenId === undefined || issued === undefined || issued.isActive(tokenId);
@@ -50,11 +50,12 @@ export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {
       );
     },
     watch({ actor, token_id }, connection) {
-      const hash = token_id === undefined ? configuredHash(actor) : undefined;
-      if (token_id === undefined && hash === undefined) return;
+      const hashes = token_id === undefined ? listConfigured(actor) : [];
+      if (token_id === undefined && hashes.length === 0) return;
       if ("destroyed" in connection && connection.destroyed === true) return;
-      open.set(connection, () =>
-        hash === undefined ? isActive(token_id) : configuredHash(actor) === hash,
+      open.set(
+        connection,
+        () => isActive(token_id) && hashes.every((hash) => listConfigured(actor).includes(hash)),
       );
       connection.once("close", () => open.delete(connection));
       if (!isChecking) clock.after(CHECK_MS, check);

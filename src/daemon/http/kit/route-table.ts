@@ -19,8 +19,9 @@ type RequiredRole = Role | "open";
  * - `volume`: the node of the volume `{name}`
  * - `node`: the node `{node}`
  * - `artifact`: a node that has the bytes of the artifact `?artifact_id=`
+ * - `page`: the node that has shown the page to this browser before
  */
-type Target = "local" | "sandbox" | "volume" | "node" | "artifact";
+type Target = "local" | "sandbox" | "volume" | "node" | "artifact" | "page";
 
 /**
  * With `ownership: "sandbox"`, a caller with the role `use` must have started the sandbox `{id}`.

@@ -4,11 +4,11 @@
  * forwards.
  */
 import { timingSafeEqual } from "node:crypto";
-import { AppError, reaches, type Caller } from "../../../domain/index.ts";
-import { isOpen, isTrusted, sha256 } from "../kit/callers.ts";
+import { AppError, isAppError, reaches, type Caller } from "../../../domain/index.ts";
+import { isOpen, isTrusted, sha256, tokenIn } from "../kit/callers.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 import { type TokenCipher, callerAddress, listenerKind } from "../kit/ports.ts";
-import type { AppContext, AuthConfig, ListenerKind } from "../kit/ports.ts";
+import type { AppContext, AppDeps, AuthConfig, ListenerKind } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
 import { readVolumeToken } from "../kit/volume-tokens.ts";
 
@@ -58,7 +58,7 @@ function admit(c: AppContext, caller: Caller): void {
  * @returns a promise only if a volume's token has to be decrypted
  * @throws AppError unauthorized, forbidden, too_many_requests
  */
-export function authenticate(
+function authenticate(
   c: AppContext,
   identify: Identify,
   cipher?: TokenCipher,
@@ -77,6 +77,31 @@ export function authenticate(
   }
   admit(c, passed?.caller ?? identify(listener, (name) => c.req.header(name), from));
   return undefined;
+}
+
+const ACCESS_TOKEN = /^(?:tct|e2b)_[0-9a-f]{40}$/;
+
+/**
+ * Like `authenticate`, but also finds an access token that another node has just created. Only a
+ * wrong token within its address's limit gets that far, so guesses cause few requests to members.
+ */
+export function authenticateAnyToken(
+  { auth, tokenCipher, catchUp }: Pick<AppDeps, "auth" | "tokenCipher" | "catchUp">,
+  c: AppContext,
+  identify: Identify,
+): Promise<void> | undefined {
+  try {
+    return authenticate(c, identify, tokenCipher);
+  } catch (error) {
+    const token = tokenIn((name) => c.req.header(name)) ?? "";
+    const isKnown = () => auth.issued?.find(sha256(token).toString("hex")) !== undefined;
+    const mayBeNew = isAppError(error, "unauthorized") && ACCESS_TOKEN.test(token) && !isKnown();
+    if (!mayBeNew || catchUp === undefined) throw error;
+    return catchUp().then(() => {
+      if (!isKnown()) throw error;
+      return authenticate(c, identify, tokenCipher);
+    });
+  }
 }
 
 /** Reports whether the caller may make changes and see secrets. */

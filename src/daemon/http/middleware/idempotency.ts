@@ -10,6 +10,7 @@ import { readBodyText } from "../kit/body.ts";
 import { CUBE_API_BASE, E2B_BASE } from "../kit/ports.ts";
 import type { AppContext, IdempotencyPort, StoredResponse } from "../kit/ports.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
+import { findSharedAddress } from "../kit/shared-address.ts";
 
 const KEY = /^[\x21-\x7e]{1,255}$/;
 const DIALECTS = new RegExp(`^(?:/v1|${E2B_BASE}|${CUBE_API_BASE})(?:/|$)`);
@@ -86,7 +87,9 @@ export async function serveOnce(
   c: AppContext,
   next: Next,
 ): Promise<void> {
-  const begun = await port.begin(key, await requestHash(c));
+  // All requests for a sandbox or a volume come to its node anyway.
+  const address = routePolicy(c).target === "local" ? findSharedAddress(c) : undefined;
+  const begun = await port.begin(key, await requestHash(c), address);
   if (begun.state === "replay") {
     c.res = replay(begun.answer);
     c.set("isReplayed", true);

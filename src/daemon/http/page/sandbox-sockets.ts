@@ -2,13 +2,16 @@
  * WebSockets of the status page for terminals and logs of sandboxes. A browser has only six
  * connections to a node for everything else, and a terminal would take two of them.
  *
- * The page's own routes decide who may have one, and give out an address that works once. Bytes are
- * binary messages, everything else is JSON.
+ * The page's own routes decide who may have one, and give out an address that works once, through
+ * any node. Bytes are binary messages, everything else is JSON.
  */
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { WebSocketServer, type WebSocket } from "ws";
 import { errorText, type Clock, type Log, type Random } from "../../../domain/index.ts";
+import { startRequest } from "../forward/client.ts";
+import { joinUpgraded } from "../forward/proxy.ts";
+import type { SandboxRelay } from "../kit/ports.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import { serveLog } from "./log-socket.ts";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
@@ -50,14 +53,47 @@ function keepAlive(socket: WebSocket, clock: Clock): void {
   socket.once("close", () => timer.cancel());
 }
 
+const NOT_FOUND = "HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n";
+
+/** The member trusts its connections, so the client gets this one only after the upgrade. */
+async function forwardUpgrade(
+  connecting: Promise<Duplex>,
+  { path, headers: given }: { path: string; headers: IncomingMessage["headers"] },
+  from: { client: Duplex; head: Buffer },
+): Promise<void> {
+  const { client } = from;
+  const refuse = () => void client.end(NOT_FOUND);
+  client.on("error", () => undefined);
+  const connection = await connecting.catch(() => undefined);
+  if (connection === undefined) return refuse();
+  connection.on("error", () => undefined);
+  if (client.destroyed) return void connection.destroy();
+  client.once("close", () => connection.destroy());
+  const own = Object.entries(given).filter(([name]) => name.startsWith("sec-websocket-"));
+  const fixed = { host: "localhost", connection: "upgrade", upgrade: "websocket" };
+  startRequest(connection, {
+    method: "GET",
+    path,
+    headers: { ...Object.fromEntries(own), ...fixed },
+  })
+    .on("error", refuse)
+    .once("response", refuse)
+    .once(
+      "upgrade",
+      (response, server, first) => void joinUpgraded(response, from, { server, first }),
+    );
+}
+
 export function createSandboxSockets(deps: {
   readonly api: SandboxApi;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
   readonly revocations: Revocations;
+  /** Absent without other nodes. */
+  readonly node?: { readonly nodeId: string; readonly relay: Pick<SandboxRelay, "connect"> };
 }): SandboxSockets {
-  const { api, clock, random, log, revocations } = deps;
+  const { api, clock, random, log, revocations, node } = deps;
   const plans = new Map<string, SocketPlan>();
   const server = new WebSocketServer({
     noServer: true,
@@ -79,16 +115,22 @@ export function createSandboxSockets(deps: {
       const ticket = random.uuid();
       plans.set(ticket, plan);
       clock.after(TICKET_MS, () => plans.delete(ticket));
-      return PATH + ticket;
+      return PATH + ticket + (node ? `?node=${encodeURIComponent(node.nodeId)}` : "");
     },
     upgrade(request, connection, head) {
       const { url = "" } = request;
       if (!url.startsWith(PATH)) return false;
-      const ticket = url.slice(PATH.length);
+      const [ticket = "", query] = url.slice(PATH.length).split("?", 2);
+      const nodeId = new URLSearchParams(query).get("node");
+      if (node !== undefined && nodeId !== null && nodeId !== node.nodeId) {
+        const target = { path: PATH + encodeURIComponent(ticket), headers: request.headers };
+        void forwardUpgrade(node.relay.connect(nodeId), target, { client: connection, head });
+        return true;
+      }
       const plan = plans.get(ticket);
       plans.delete(ticket);
       if (plan === undefined) {
-        connection.end("HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n");
+        connection.end(NOT_FOUND);
         return true;
       }
       revocations.watch(plan.caller, connection);

@@ -16,6 +16,7 @@ import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { createHostCheck } from "../middleware/host.ts";
 import { createHttpMetrics } from "../middleware/metrics.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
+import { keepPageNode } from "../page/page-node.ts";
 import { openApiDocument } from "../v1/openapi.ts";
 import { requestSteps } from "./request-steps.ts";
 import { createGate, type Gate } from "./overload/gate.ts";
@@ -85,7 +86,7 @@ export function createApp(given: AppDeps): HttpApp {
   const e2bDeps = registerE2b(app, deps);
   if (e2bDeps !== undefined) registerCubeApi(app, e2bDeps);
   registerCube(app, deps);
-  mountPage(app, deps.ui);
+  mountPage(app, deps);
   const onUnmatched = unmatched(app);
   app.notFound((c: AppContext) => {
     if (isForE2b(c)) return unknownRouteResponse(c, log);
@@ -108,14 +109,16 @@ export function createApp(given: AppDeps): HttpApp {
 }
 
 /** The page is `open` here, because it has its own sign-in and checks the roles of its actions. */
-function mountPage(app: Hono<AppEnv>, ui: AppDeps["ui"]): void {
-  const toPage = (_c: AppContext, next: Next) => next();
+function mountPage(app: Hono<AppEnv>, deps: AppDeps): void {
+  const { ui } = deps;
+  const page = { role: "open", target: "page", ownership: "none" } as const;
+  const toPage = (c: AppContext, next: Next) => keepPageNode(deps, c, next);
   addRoute(app, { ...OPEN, method: "get", path: "/" }, (c) => c.redirect("/ui/", 302));
   const upload = { type: "multipart/form-data" };
   for (const path of ui?.uploadPaths ?? []) {
-    addRoute(app, { ...OPEN, method: "post", path, upload }, toPage, ["/ui"]);
+    addRoute(app, { ...page, method: "post", path, upload }, toPage, ["/ui"]);
   }
-  app.all("/ui/*", withPolicy(OPEN, toPage));
+  app.all("/ui/*", withPolicy(page, toPage));
   if (ui !== undefined) app.route("/ui", ui);
 }
 

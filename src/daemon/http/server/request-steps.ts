@@ -11,7 +11,7 @@ import { startBody } from "../kit/written-body.ts";
 import { logRequest } from "../middleware/access-log.ts";
 import { noteSubject } from "../middleware/audit-subject.ts";
 import { createAudit } from "../middleware/audit.ts";
-import { authenticate, type Identify } from "../middleware/auth.ts";
+import { authenticateAnyToken, type Identify } from "../middleware/auth.ts";
 import { limitBody } from "../middleware/body-limit.ts";
 import { addCommonHeaders } from "../middleware/common-headers.ts";
 import type { HostCheck } from "../middleware/host.ts";
@@ -49,7 +49,7 @@ export function requestSteps(
   const serve: AppMiddleware = async (c, next) => {
     if (listenerKind(c) === "tcp") checkHost("tcp", c.req.header("host"));
     assertSameOrigin(c);
-    const identifying = authenticate(c, identify, deps.tokenCipher);
+    const identifying = authenticateAnyToken(deps, c, identify);
     if (identifying !== undefined) await identifying;
     endWithToken(revocations, c);
     const forwarded = routePolicy(c).target === "local" ? undefined : await relayToNode(deps, c);

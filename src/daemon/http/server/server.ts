@@ -178,7 +178,7 @@ function withUpgrades(
 ): Server {
   return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     if (gateway?.upgrade(request, socket, head, listener) === true) return;
-    if (listener !== "member" && sockets?.upgrade(request, socket, head) === true) return;
+    if (sockets?.upgrade(request, socket, head) === true) return;
     serveWithoutUpgrade(server, request, socket, head);
   });
 }

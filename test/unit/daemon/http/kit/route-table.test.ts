@@ -200,5 +200,5 @@ test("listeners find uploads by method and path, also those of the page", () => 
   expect(findPolicy("POST", "/v1/sandboxes/a/processes/1/input").upload?.interactive).toBe(true);
   expect(findPolicy("POST", "/ui/sandboxes/a/files").upload).toBeDefined();
   expect(findPolicy("DELETE", "/v1/sandboxes/a/files").upload).toBeUndefined();
-  expect(findPolicy("POST", "/ui/sandboxes/a/files/remove")).toEqual(OPEN);
+  expect(findPolicy("POST", "/ui/sandboxes/a/files/remove")).toEqual({ ...OPEN, target: "page" });
 });

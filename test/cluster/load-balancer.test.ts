@@ -1,0 +1,154 @@
+/** Three nodes with one API token behave as one server behind a load balancer. */
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { API_TOKEN, SecretFile, joinAll, startBalancer } from "../support/balancer.ts";
+import type { Balancer } from "../support/balancer.ts";
+import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
+
+let files: SecretFile[];
+let nodes: [TestDaemon, TestDaemon, TestDaemon];
+let balancer: Balancer;
+
+beforeAll(async () => {
+  files = await Promise.all([0, 1, 2].map(() => SecretFile.create(API_TOKEN)));
+  const start = async (index: number) => {
+    const flags = ["--node-id", `n${index}`, "--api-token-file", files[index]!.path];
+    const node = await TestDaemon.make("rootfs", [
+      ...flags,
+      "--p2p-listen",
+      "/ip4/127.0.0.1/tcp/0",
+    ]);
+    await node.start();
+    return node;
+  };
+  nodes = await Promise.all([start(0), start(1), start(2)]);
+  await joinAll(nodes);
+  balancer = await startBalancer(nodes);
+});
+afterAll(async () => {
+  balancer.close();
+  await Promise.all([...nodes, ...files].map((one) => one.remove()));
+});
+
+interface Call {
+  readonly url?: string;
+  readonly token?: string;
+  readonly key?: string;
+  readonly body?: Row;
+}
+
+async function call(line: string, { url = balancer.url, token = API_TOKEN, key, body }: Call = {}) {
+  const [method, path] = line.split(" ");
+  const response = await fetch(`${url}${path}`, {
+    method,
+    body: JSON.stringify(body),
+    headers: {
+      authorization: `Bearer ${token}`,
+      "content-type": "application/json",
+      ...(key && { "idempotency-key": key }),
+    },
+  });
+  const isReplay = response.headers.has("idempotency-replayed");
+  return { status: response.status, isReplay, body: (await response.json()) as Row };
+}
+
+async function inTurn<T>(count: number, work: () => Promise<T>): Promise<T[]> {
+  const results: T[] = [];
+  while (results.length < count) results.push(await work());
+  return results;
+}
+
+it("an idempotency key holds at every node", async () => {
+  const create = (name: string) => call("POST /v1/projects", { key: "one", body: { name } });
+  const [first, ...repeated] = await inTurn(4, () => create("acme"));
+  expect(first).toMatchObject({ status: 201, isReplay: false });
+  expect(repeated).toEqual(Array(3).fill({ ...first, isReplay: true }));
+  for (const { body } of await inTurn(3, () => create("other")))
+    expect(body["code"]).toBe("idempotency_mismatch");
+});
+
+it("of simultaneous requests with one key at most one runs", async () => {
+  const create = () => call("POST /v1/projects", { key: "two", body: { name: "twice" } });
+  const results = [...(await Promise.all([create(), create(), create()])), await create()];
+  expect(results.filter(({ status, isReplay }) => status === 201 && !isReplay)).toHaveLength(1);
+  for (const { body } of results.filter(({ status }) => status !== 201))
+    expect(body["code"]).toBe("idempotency_in_progress");
+});
+
+it("at their own addresses the nodes keep their keys apart", async () => {
+  for (const { url } of nodes) {
+    const collected = await call("POST /v1/gc", { url, key: "nightly", body: {} });
+    expect(collected).toMatchObject({ status: 200, isReplay: false });
+  }
+});
+
+/** Follows no redirects, and keeps cookies. */
+function openBrowser() {
+  const cookies = new Map<string, string>();
+  const send = async (path: string, form?: Record<string, string>) => {
+    const cookie = [...cookies].map((pair) => pair.join("=")).join("; ");
+    const response = await fetch(`${balancer.url}/ui${path}`, {
+      redirect: "manual",
+      headers: { cookie, accept: "text/html", ...(form && { origin: balancer.url }) },
+      ...(form && { method: "POST", body: new URLSearchParams(form) }),
+    });
+    for (const line of response.headers.getSetCookie()) {
+      const [, name = "", value = ""] = /^([^=]+)=([^;]*)/.exec(line) ?? [];
+      cookies.set(name, value);
+    }
+    return { status: response.status, text: await response.text() };
+  };
+  const submit = async (path: string, fields: Record<string, string>, action = path) => {
+    const hidden = (await send(path)).text.matchAll(/type="hidden" name="(\w+)" value="([^"]*)"/g);
+    const own = Object.fromEntries([...hidden].map(([, name = "", value = ""]) => [name, value]));
+    return (await send(action, { ...own, ...fields })).status;
+  };
+  const isSignedIn = async () => (await send("/sign-in")).text.includes("Sign out");
+  return { send, submit, isSignedIn };
+}
+
+it("a sign-in to the page holds at every node, until the sign-out", async () => {
+  const browser = openBrowser();
+  expect(await browser.submit("/sign-in", { api_token: "wrong" })).toBe(401);
+  expect(await browser.submit("/sign-in", { api_token: API_TOKEN })).toBe(303);
+  expect(await inTurn(3, browser.isSignedIn)).toEqual([true, true, true]);
+  expect(await inTurn(3, openBrowser().isSignedIn)).toEqual([false, false, false]);
+  expect(await browser.submit("/sign-in", {}, "/sign-out")).toBe(303);
+  expect(await inTurn(3, browser.isSignedIn)).toEqual([false, false, false]);
+});
+
+it("wrong tokens from the balancer's address do not block the token", async () => {
+  const next = `${API_TOKEN}6`;
+  const statuses = (token: string) =>
+    inTurn(3, async () => (await call("GET /v1/tokens", { token })).status);
+  await inTurn(10, () => statuses(next));
+  expect(await statuses(next)).toEqual([429, 429, 429]);
+  await Promise.all(files.map((file) => file.replace(`${API_TOKEN}\n${next}\n`)));
+  await Promise.all(nodes.map((node) => node.says("api_token_file has changed")));
+  expect([...(await statuses(API_TOKEN)), ...(await statuses(next))]).toEqual(Array(6).fill(200));
+});
+
+it("a node forwards requests to one whose file has another token, or none", async () => {
+  await Promise.all([files[1]!.replace("x".repeat(32)), files[2]!.replace("")]);
+  await waitFor("the old token to end", async () => {
+    return (await call("GET /v1/tokens", { url: nodes[1].url })).status !== 200;
+  });
+  for (const nodeId of ["n1", "n2"]) {
+    const forwarded = await call(`GET /v1/nodes/${nodeId}/sandbox-configs?ids=x`, {
+      url: nodes[0].url,
+    });
+    expect(forwarded.status).toBe(200);
+  }
+  expect((await call("GET /v1/tokens", { url: nodes[2].url })).status).toBe(200);
+});
+
+it("a browser and a key continue at another node when theirs has died", async () => {
+  const browser = openBrowser();
+  balancer.continueAt(1);
+  await browser.send("/");
+  await nodes[1].kill();
+  expect((await browser.send("/")).status).toBe(200);
+  expect(await browser.submit("/sign-in", { api_token: API_TOKEN })).toBe(303);
+  expect(await inTurn(2, browser.isSignedIn)).toEqual([true, true]);
+  const create = () => call("POST /v1/projects", { key: "three", body: { name: "later" } });
+  expect(await inTurn(2, create)).toMatchObject([{ status: 201 }, { status: 201, isReplay: true }]);
+});
