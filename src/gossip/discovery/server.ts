@@ -36,7 +36,7 @@ export class DiscoveryServer {
 
   /** @param passOn takes a connection of another protocol, with its first bytes unread */
   accept(socket: Socket, passOn?: (socket: Socket) => void): void {
-    if (this.#isClosed) return void (passOn ? passOn(socket) : socket.destroy());
+    if (this.#isClosed) return passOn === undefined ? this.#drop(socket) : passOn(socket);
     socket.on("error", () => undefined).once("close", () => this.#forget(socket));
     this.#limit(socket, HANDSHAKE_MS);
     this.#strangers.add(socket);

@@ -48,7 +48,7 @@ function readUntil<T>(stream: Duplex, take: (bytes: Buffer) => T | undefined): P
         if (value === undefined) return;
         resolve(value);
       } catch (error) {
-        reject(error as Error);
+        reject(error instanceof Error ? error : new Error(String(error)));
       }
       finish();
     };
