@@ -58,6 +58,13 @@ export const CURRENT_DOCKER = describeConda("docker-clients", [
 export const BUILDX = describeConda("docker-buildx", ["docker-buildx=0.34.1"]);
 export const CONTAINER_NODE = describeConda("container-node", ["nodejs=24.16.0"]);
 export const SEAWEEDFS = describeConda("seaweedfs", ["seaweedfs=4.18"]);
+export const KUBERNETES = describeConda("kubernetes", [
+  "kubernetes-server=1.34.3",
+  "kubernetes-node=1.34.3",
+  "kubernetes-client=1.34.3",
+  "kubernetes-helm=4.2.0",
+  "coredns=1.8.4",
+]);
 
 /** The Python modules of httpx and of docker's SDK. */
 export const pythonClientsDir = join(cacheDir, "python-clients");

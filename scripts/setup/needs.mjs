@@ -5,11 +5,13 @@ import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findStaticBusybox } from "../lib/busybox.mjs";
 import { unpackDockerd } from "../lib/dockerd.mjs";
+import { unpackKubernetes } from "../lib/kubernetes.mjs";
 import { unpackSquid } from "../lib/squid.mjs";
 import {
   BUILDX,
   CONTAINER_NODE,
   CURRENT_DOCKER,
+  KUBERNETES,
   SEAWEEDFS,
   findChromium,
   findPrograms,
@@ -159,6 +161,13 @@ export const NEEDS = {
   "current-docker": { provide: (say) => installFromConda(CURRENT_DOCKER, say) },
   /** Its name server needs iptables, inside of each container's network namespace. */
   dockerd: { packages: [KEYRING, withProgram("iptables")], provide: unpackDockerd },
+  kubernetes: {
+    packages: [KEYRING, withProgram("iptables"), withProgram("openssl")],
+    provide(say) {
+      installFromConda(KUBERNETES, say);
+      unpackKubernetes();
+    },
+  },
   "npm-clients": { provide: installNpmClients },
   "python-clients": {
     packages: [PYTHON, KEYRING],

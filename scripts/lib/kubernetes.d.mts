@@ -1,0 +1,1 @@
+export function unpackKubernetes(): { path: string[]; networkPlugins: string };
