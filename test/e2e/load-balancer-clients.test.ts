@@ -50,8 +50,12 @@ async function cli(line: string, ...more: string[]): Promise<string> {
 
 const sdk = (body: string) => {
   const { url } = balancer;
-  const env = { E2B_API_KEY: API_TOKEN, E2B_API_URL: `${url}/e2b`, E2B_SANDBOX_URL: url };
-  return evaluateSdk(body, { env });
+  const urls = {
+    E2B_API_URL: `${url}/e2b`,
+    E2B_VOLUME_API_URL: `${url}/e2b`,
+    E2B_SANDBOX_URL: url,
+  };
+  return evaluateSdk(body, { env: { E2B_API_KEY: API_TOKEN, ...urls } });
 };
 
 it("the command line runs, copies, pauses, snapshots and builds", async () => {
@@ -80,7 +84,7 @@ it("the gateway reaches a port from every node", async () => {
   for (const _ of nodes) expect((await fetch(`${balancer.url}/health`, { headers })).ok).toBe(true);
 });
 
-it("a browser signs in, submits a form and opens a terminal", async () => {
+it("a browser signs in, and opens terminals through every node", async () => {
   const browser = await chromium.launch(CHROMIUM);
   onTestFinished(() => browser.close());
   const page = await browser.newPage();

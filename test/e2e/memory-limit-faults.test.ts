@@ -39,7 +39,7 @@ it("a sandbox that cannot be paused is stopped with its disk, and says why", asy
   const started = await runCli(await buildExecutable(), [...asProject, ...run]);
   await cli(daemon, "token reset");
   expect(started.code, started.stderr).toBe(0);
-  await sh("small/hungry", "echo kept >/note");
+  await sh("small/hungry", "echo kept >/note; busybox sync");
   const filling = await daemon.cli(["exec", "small/hungry", "sh", "-c", fill(500)]);
   expect(filling.stderr).toContain("nearly reached its memory limit");
   const { end } = await untilStatus("small%2Fhungry", "STOPPED");

@@ -402,13 +402,15 @@ export interface RuntimeDriver {
    * Saves a running sandbox with its memory, and ends its process. Its state survives restarts of
    * the host. After a failure or an abort the sandbox runs on. With `isDiskOnly`, which needs the
    * capability `restart`, the guest flushes its file systems and its memory is dropped. With `sync`
-   * it flushes them, and keeps its memory. With `isUrgent` it is suspended while the save is prepared.
+   * it flushes them, and keeps its memory.
+   * @param options.thaw for a VM whose process is stopped because its programs must not run: lets
+   *   the process continue, once it has the order to suspend its guest. Nothing is flushed then
    * @throws AppError sandbox_not_found when it does not run; sandbox_unavailable when it has a
    *   `note`; snapshot_failed
    */
   pause(
-    input: { sandboxId: string; isDiskOnly?: boolean; sync?: boolean; isUrgent?: boolean },
-    options?: { signal?: AbortSignal },
+    input: { sandboxId: string; isDiskOnly?: boolean; sync?: boolean },
+    options?: { signal?: AbortSignal; thaw?: (() => Promise<void>) | undefined },
   ): Promise<DriverSandbox>;
   /**
    * Lets a paused sandbox continue where it was paused, with its host ports if they are free.

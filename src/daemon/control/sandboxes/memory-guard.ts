@@ -152,7 +152,7 @@ export class MemoryGuard {
       overrun.addEventListener("abort", () => resolve("; it grew too fast to be paused"));
       const pause = async (signal: AbortSignal): Promise<void> => {
         if (sandbox.info.pid !== vm.pid) return resolve(undefined);
-        await pauseLocally(this.#context, sandbox, "full", signal, { reason, beforeSave: release });
+        await pauseLocally(this.#context, sandbox, "full", signal, { reason, thaw: release });
         log.warn("a sandbox was paused for lack of memory", fields);
         // Other VMs may be frozen, and must not wait for the copy.
         resolve(undefined);

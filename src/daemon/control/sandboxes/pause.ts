@@ -37,14 +37,14 @@ export async function withSaveSpace<T>(
 
 /**
  * After a failure the sandbox keeps running.
- * @param urgent for a pause that the node needs, of a guest that must run as little as possible
+ * @param urgent for a pause that the node needs, of a guest that must not run again
  */
 export async function pauseLocally(
   context: SandboxContext,
   sandbox: Sandbox,
   mode: PauseMode | undefined,
   signal: AbortSignal,
-  urgent?: { readonly reason: string; readonly beforeSave: () => Promise<void> },
+  urgent?: { readonly reason: string; readonly thaw: () => Promise<void> },
 ): Promise<void> {
   const { driver, admission } = context;
   const isDiskOnly = mode === "filesystem";
@@ -66,11 +66,8 @@ export async function pauseLocally(
     } else {
       // The host may return with a QEMU or a processor that can use only the disk.
       const sync = context.isHostStopping && { sync: true };
-      const urgency = urgent && { isUrgent: true };
-      const save = async () => {
-        await urgent?.beforeSave();
-        return driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync, ...urgency }, { signal });
-      };
+      const options = { signal, ...(urgent && { thaw: urgent.thaw }) };
+      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync }, options);
       await withSaveSpace(context, sandbox, save, newBytes);
       await sandbox.record({ type: "pause", mode, ...(urgent && { reason: urgent.reason }) });
     }

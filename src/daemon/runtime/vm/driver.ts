@@ -98,11 +98,14 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     snapshotDisk: (input, options) => snapshotSandboxDisk(vms, starts.bases, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
-    pause: ({ sandboxId, isDiskOnly = false, sync, isUrgent }, { signal } = {}) =>
-      pauseSandbox(vms, sandboxId, signal, (live) =>
+    pause: ({ sandboxId, isDiskOnly = false, sync }, { signal, thaw } = {}) =>
+      pauseSandbox(vms, sandboxId, { signal, thaw }, (live) =>
         isDiskOnly
           ? pauseDisk(live)
-          : pauseGuest(live, () => agents.hold(sandboxId), { sync, isUrgent }),
+          : pauseGuest(live, () => agents.hold(sandboxId), {
+              sync,
+              isSuspended: thaw !== undefined,
+            }),
       ),
     resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun } = {}) =>
       running.withFolderLock(sandboxId, vms.until(until), async (signal) => {

@@ -19,16 +19,16 @@ import {
 } from "../folders/vm-folder.ts";
 import { endProcess } from "../../../host/process-id.ts";
 import { listWrittenVolumes } from "../guests/volumes.ts";
-import type { WrittenDisk } from "../hypervisor.ts";
+import type { SaveHold, WrittenDisk } from "../hypervisor.ts";
 import { createHold, flushGuest, saveVm, settleDisks } from "../snapshots/live-snapshot.ts";
 import { completeSnapshot } from "../folders/snapshot-record.ts";
-import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
+import type { LiveSandbox, OperationOptions, Supervisor } from "../supervision/supervisor.ts";
 
 /** Saves a sandbox by `save`, and ends its process. */
 export function pauseSandbox(
   vms: Supervisor,
   sandboxId: string,
-  signal: AbortSignal | undefined,
+  options: Pick<OperationOptions, "signal" | "thaw">,
   save: (live: LiveSandbox) => Promise<void>,
 ): Promise<DriverSandbox> {
   const { running, agents, exits } = vms;
@@ -50,7 +50,7 @@ export function pauseSandbox(
     const { pid: _exited, ...sandbox } = record.sandbox;
     return { ...sandbox, timings: { pausing_ms: Math.round(clock.monotonic() - began) } };
   };
-  return vms.withLive(sandboxId, pause, { signal });
+  return vms.withLive(sandboxId, pause, options);
 }
 
 /** Seals the overlay that a pause without memory leaves. After a failure, `compact` does that. */
@@ -62,8 +62,28 @@ async function sealPaused({ vm, hypervisor, signal, noteDiskChange }: LiveSandbo
 }
 
 /**
+ * Holds the programs of a suspended guest. The agent gets all requests before the guest runs, so the
+ * programs run for no longer than it takes to read them, however slow the daemon is.
+ */
+const holdSuspended = (
+  { vm, clock }: LiveSandbox,
+  programs: SaveHold,
+  holdConnection: () => Promise<void>,
+): SaveHold => ({
+  async begin() {
+    const holding = holdConnection();
+    // The connection's request must be sent first, because a held guest reads nothing more.
+    await Promise.race([holding, clock.sleep(0)]);
+    await Promise.all([holding, programs.begin(), vm.resume()]);
+  },
+  check: () => programs.check(),
+  end: () => programs.end(),
+});
+
+/**
  * When this resolves, the state is complete and the guest is suspended. After a failure it runs on.
  * @param hold called just before the guest is suspended; its result is called after a failure
+ * @param isSuspended the guest is suspended already, and its programs are not to run again
  * @param beforeCommit called last, while the guest is suspended; its failure undoes the pause
  * @throws AppError snapshot_failed, or the signal's reason
  */
@@ -72,9 +92,9 @@ export async function pauseGuest(
   hold: () => Promise<() => void | Promise<void>>,
   {
     beforeCommit,
-    isUrgent = false,
+    isSuspended = false,
     ...options
-  }: { beforeCommit?: () => Promise<void>; sync?: boolean; isUrgent?: boolean },
+  }: { beforeCommit?: () => Promise<void>; sync?: boolean; isSuspended?: boolean },
 ): Promise<void> {
   const { record, vm, signal, log } = live;
   const { sandboxId } = record.sandbox;
@@ -89,7 +109,6 @@ export async function pauseGuest(
   // After the loss of a node, a copy of the state may be resumed a second time.
   const programs = createHold(live, "optional");
   try {
-    if (isUrgent) await vm.suspend();
     await rm(work, { recursive: true, force: true });
     await mkdir(work, { mode: 0o750 });
     // A start with `skipsDiskSync` has left this out.
@@ -102,12 +121,11 @@ export async function pauseGuest(
     );
     await saveVm(live, backing, {
       to: work,
-      sync,
       volumes,
-      hold: programs,
-      isSuspended: isUrgent,
       staySuspended: true,
-      beforeSuspend,
+      ...(isSuspended
+        ? { sync: false, hold: programs, saveHold: holdSuspended(live, programs, beforeSuspend) }
+        : { sync, hold: programs, beforeSuspend }),
     });
     await completeSnapshot(live.hypervisor, work, toSnapshotRecord(backing));
     signal.throwIfAborted();

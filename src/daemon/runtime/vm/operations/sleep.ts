@@ -67,7 +67,9 @@ export class SleepingSandboxes implements DriverSleep {
     const used = new AbortController();
     try {
       const either = AbortSignal.any([signal, used.signal]);
-      await pauseSandbox(this.#vms, sandboxId, either, (live) => this.#save(live, used));
+      await pauseSandbox(this.#vms, sandboxId, { signal: either }, (live) =>
+        this.#save(live, used),
+      );
       return true;
     } catch (error) {
       this.forget(sandboxId);

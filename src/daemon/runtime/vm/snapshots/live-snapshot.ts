@@ -14,7 +14,7 @@ import {
 } from "../folders/vm-folder.ts";
 import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
 import { ProgramHold, type HoldPolicy } from "../guests/program-hold.ts";
-import type { SaveTimings, WrittenDisk } from "../hypervisor.ts";
+import type { SaveHold, SaveTimings, WrittenDisk } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
 
@@ -101,11 +101,11 @@ export function createHold(live: LiveSandbox, policy: HoldPolicy): ProgramHold {
 interface SaveOptions {
   readonly to: string;
   readonly sync: boolean;
-  /** The guest then runs only for the steps that need its agent. */
-  readonly isSuspended?: boolean;
   readonly staySuspended: boolean;
   /** The caller ends it if it resumes a guest that has stayed suspended. */
   readonly hold: ProgramHold;
+  /** Begins and ends `hold`, with more steps. */
+  readonly saveHold?: SaveHold;
   /** Volumes that get new overlays at the same moment. The caller may seal them. */
   readonly volumes?: readonly WrittenDisk[];
   /** Called after the guest has flushed. */
@@ -116,7 +116,7 @@ interface SaveOptions {
 export async function saveVm(
   live: LiveSandbox,
   backing: BackingSnapshot,
-  { to, sync, isSuspended, staySuspended, hold, beforeSuspend, volumes = [] }: SaveOptions,
+  { to, sync, staySuspended, hold, saveHold = hold, beforeSuspend, volumes = [] }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
   const [disks, disk] = [live.hypervisor.layeredDisks, vmDisk(live.vm.dir)];
   // A state with a disk that cannot be opened would be of no use.
@@ -127,9 +127,8 @@ export async function saveVm(
     disks: [disk, ...volumes],
     digests: live.hypervisor.memoryDigests,
     staySuspended,
-    hold,
+    hold: saveHold,
     async beforeSuspend() {
-      if (isSuspended === true) await live.vm.resume();
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);
       await hold.prepare(backing.versions.agent_version);
       await beforeSuspend?.();

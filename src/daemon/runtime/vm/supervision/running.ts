@@ -40,6 +40,9 @@ export interface Control {
   readonly signal: AbortSignal;
 }
 
+/** Lets a stopped process continue. An operation with this gets the guest suspended. */
+export type Thaw = () => Promise<void>;
+
 export class RunningSandboxes {
   readonly folders: SandboxIndex;
   readonly health: HealthChecks;
@@ -157,8 +160,9 @@ export class RunningSandboxes {
     sandboxId: string,
     signal: AbortSignal,
     work: (control: Control) => Promise<T>,
+    thaw?: Thaw,
   ): Promise<T> {
-    const locked = (either: AbortSignal) => this.withControl(sandboxId, either, work);
+    const locked = (either: AbortSignal) => this.withControl(sandboxId, either, work, thaw);
     return this.withFolderLock(sandboxId, signal, locked);
   }
 
@@ -188,6 +192,7 @@ export class RunningSandboxes {
     sandboxId: string,
     signal: AbortSignal,
     use: (control: Control) => Promise<T>,
+    thaw?: Thaw,
   ): Promise<T> {
     // A check may be resuming the sandbox.
     await this.health.pending(sandboxId);
@@ -204,10 +209,12 @@ export class RunningSandboxes {
     let hasResponded = false;
     try {
       return await this.withVm(sandboxId, async (vm) => {
-        const { note } = await this.health.examine(record, vm);
+        const { note } = thaw ? {} : await this.health.examine(record, vm);
         hasResponded = true;
         if (note !== undefined) throw unavailable(sandboxId, note);
         this.health.beginOperation(sandboxId);
+        // The order waits in the control channel, so it is the first thing that the process does.
+        if (thaw) await Promise.all([vm.suspend(), thaw()]);
         return use({ record, vm, agent, signal });
       });
     } catch (error) {

@@ -30,7 +30,7 @@ import { DiskReaders } from "../guests/disk-readers.ts";
 import { SandboxExits } from "./exits.ts";
 import { GuestDisks } from "./guest-disks.ts";
 import { MemoryWatch } from "./memory-watch.ts";
-import { RunningSandboxes, type Control } from "./running.ts";
+import { RunningSandboxes, type Control, type Thaw } from "./running.ts";
 
 export interface VmDriverDeps {
   readonly sandboxesDir: string;
@@ -69,6 +69,7 @@ export interface LiveSandbox extends Control, VmDeps {
 export interface OperationOptions {
   readonly signal?: AbortSignal | undefined;
   readonly onStep?: LiveSandbox["onStep"];
+  readonly thaw?: Thaw | undefined;
 }
 
 /** The replacement of a sandbox's folder by that of its next VM. */
@@ -166,11 +167,10 @@ export class Supervisor {
   withLive<T>(
     sandboxId: string,
     work: (live: LiveSandbox) => Promise<T>,
-    { signal, onStep }: OperationOptions = {},
+    { signal, onStep, thaw }: OperationOptions = {},
   ): Promise<T> {
-    return this.running.withLock(sandboxId, this.until(signal), (control) =>
-      work(this.live(control, onStep)),
-    );
+    const withControl = (control: Control) => work(this.live(control, onStep));
+    return this.running.withLock(sandboxId, this.until(signal), withControl, thaw);
   }
 
   /** Runs work that gives a sandbox another VM. The caller holds the sandbox's lock. */
