@@ -11,7 +11,7 @@ let cluster: TestCluster;
 let template_id: string;
 
 beforeAll(async () => {
-  own = await TemplateCluster.make(["--remove-absent-after", "6s", "--session-term", "2"]);
+  own = await TemplateCluster.make(["--remove-absent-after", "6s", "--session-term", "5"]);
   ({ cluster } = own);
   await own.makeImage("small");
   ({ template_id } = await own.build(0, "small"));

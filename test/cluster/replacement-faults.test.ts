@@ -12,7 +12,7 @@ afterEach(() => site.remove());
 /** Forms a cluster, and leaves one more port free. */
 async function form(count: number) {
   site = await openSecretSite(count + 1);
-  const flags = [...site.settings(count), "--session-term", "2"];
+  const flags = [...site.settings(count), "--session-term", "5"];
   const nodes = await Promise.all(Array.from({ length: count }, (_, at) => site.make(at, flags)));
   await Promise.all(nodes.map((node) => launch(node)));
   await whole(nodes);

@@ -13,7 +13,7 @@ afterAll(async () => {
 });
 
 it("admits the host as a new member, recovers what has copies, and reports the rest", async () => {
-  const flags = [...site.settings(3), "--session-term", "2"];
+  const flags = [...site.settings(3), "--session-term", "5"];
   const [a, b, c] = await Promise.all([
     site.make(0, flags),
     site.make(1, flags),
@@ -62,7 +62,10 @@ it("admits the host as a new member, recovers what has copies, and reports the r
   expect((await c.items("/v1/audit?action=cluster.")).map(({ action }) => action)).toEqual(
     expect.arrayContaining(["cluster.loss", "cluster.replace"]),
   );
-  const metrics = async () => (await b.fetch(b.url, "/metrics")).text();
+  const read = async (path: string) => (await b.fetch(b.url, path)).text();
+  expect(await read("/e2b/events/sandboxes/plain")).toContain("sandbox.lifecycle.killed");
+  expect(await read("/ui/cluster")).toContain("sandbox plain (work)");
+  const metrics = () => read("/metrics");
   expect(await metrics()).toContain('templatecenter_lost_objects{type="sandbox"} 1');
   expect((await b.items("/v1/doctor")).find(({ check }) => check === "lost data")).toMatchObject({
     detail: expect.stringContaining("1 snapshot, 1 sandbox"),

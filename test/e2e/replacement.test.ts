@@ -15,11 +15,8 @@ const shell = (node: TestDaemon, id: string, script: string) =>
   cli(node, `sandbox exec ${id} -- sh -c`, script);
 
 it("continues durable sandboxes and volumes from their copies, and reports the rest", async () => {
-  const [a, b, c] = (nodes = await startWebCluster(["--session-term", "2"])) as [
-    TestDaemon,
-    TestDaemon,
-    TestDaemon,
-  ];
+  const [a, b, c] = await startWebCluster(["--session-term", "5"]);
+  nodes = [a, b, c];
   await whole(nodes);
   // The other members adopt a secret.
   const [address = ""] = (await b.get("/v1/cluster"))["addresses"] as string[];

@@ -92,6 +92,7 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/cluster/tokens": "admin",
   "/cluster/tokens/new": "admin",
   "/cluster/tokens/:id/revoke": "admin",
+  "/cluster/losses/acknowledge": "admin",
   "/cluster/members/:id/remove": "admin",
   "/nodes/:id/drain": "admin",
   "/nodes/:id/undrain": "admin",

@@ -1,4 +1,4 @@
-/** Forms of the cluster page: join tokens, removing and draining members. */
+/** Forms of the cluster page: join tokens, reports of losses, removing and draining members. */
 import type { Hono } from "hono";
 import {
   contentsSummary,
@@ -116,7 +116,7 @@ function registerRevoke(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
 
 function registerAcknowledge(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<string>): void {
   app.get("/cluster/losses/acknowledge", (c) => {
-    const losses = ui.services.cluster.losses();
+    const { losses = [] } = ui.services.cluster.view();
     return showConfirmation(ui, c, "cluster", {
       title: "Acknowledge the lost data?",
       effects: [

@@ -75,6 +75,7 @@ const PATHS = [
   "/ui/tokens/none/revoke",
   "/ui/audit?actor=ci",
   "/ui/cluster/tokens/tok-1/revoke",
+  "/ui/cluster/losses/acknowledge",
   "/ui/cluster/members/node-2/remove",
   "/ui/cluster/members/none/remove",
   "/ui/compat",

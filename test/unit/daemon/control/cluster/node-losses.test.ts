@@ -21,7 +21,11 @@ import {
 const AT = "2027-01-01T00:00:00.000Z";
 
 const sandbox = (sandbox_id: string, more = {}): InventoryItem => ({
-  ...{ sandbox_id, node_id: "c", template_id: "t", status: "PAUSED" as const, created_at: AT },
+  sandbox_id,
+  node_id: "c",
+  template_id: "t",
+  status: "PAUSED",
+  created_at: AT,
   ...more,
 });
 const volume = (name: string): InventoryItem => ({
