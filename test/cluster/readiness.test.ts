@@ -68,3 +68,8 @@ it("a node that has left is not ready, and stays alive during its restart", asyn
   expect(seen).toContain("[+]restart the daemon restarts: this node has left its cluster\nok\n");
   expect(await probe(c)).toContain("[-]cluster this node has left its cluster");
 });
+
+it("that node is ready again in a cluster that an operator founds with it", async () => {
+  await cli(c, "cluster token");
+  await untilReady(c);
+});

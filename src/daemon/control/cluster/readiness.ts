@@ -36,8 +36,9 @@ const toCheck = (name: string, missing: string | undefined, fine: string): Readi
 
 function findMissingMembership({ formation, cluster }: ReadinessDeps): string | undefined {
   const { members, warnings } = cluster;
-  if (formation.hasLeft) return "this node has left its cluster";
   const config = members.config();
+  // After it has left, an operator may found or join another cluster with it.
+  if (config === undefined && formation.hasLeft) return "this node has left its cluster";
   if (config === undefined) return `waits for ${formation.waitingFor() ?? "its cluster"}`;
   const isRemoved =
     config.members[members.self] === undefined ||
