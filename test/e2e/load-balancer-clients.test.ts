@@ -81,7 +81,10 @@ it("the gateway reaches a port from every node", async () => {
     "e2b-sandbox-port": "8080",
     "x-sandbox-token": API_TOKEN,
   };
-  for (const _ of nodes) expect((await fetch(`${balancer.url}/health`, { headers })).ok).toBe(true);
+  const responses = await Promise.all(
+    nodes.map(() => fetch(`${balancer.url}/health`, { headers })),
+  );
+  expect(responses.map(({ status }) => status)).toEqual([200, 200, 200]);
 });
 
 it("a browser signs in, and opens terminals through every node", async () => {

@@ -47,7 +47,8 @@ export class VmProcesses {
     const before = now - this.#listedAt > YOUNG_MS ? undefined : this.#known;
     const folders = this.#search.folders.map((one) => attempt(() => realpathSync(one)) ?? one);
     const found: VmProcess[] = [];
-    [this.#known, this.#listedAt] = [new Map(), now];
+    this.#known = new Map();
+    this.#listedAt = now;
     for (const pid of readdirSync("/proc")) {
       if (!/^\d+$/.test(pid)) continue;
       const known = before?.get(pid) ?? { since: now };

@@ -112,7 +112,10 @@ export async function relayToNode(
   }).catch((error: unknown) => {
     if (!mayFallBack || !isAppError(error, "peer_unreachable")) throw error;
   });
-  if (response === undefined) return void c.set("passedOn", false);
+  if (response === undefined) {
+    c.set("passedOn", false);
+    return undefined;
+  }
   await pipeResponse(response, outgoing);
   return RESPONSE_ALREADY_SENT;
 }
