@@ -10,12 +10,24 @@ import {
   type DiskEntry,
   type DiskLocation,
 } from "../../disk/disk-folder.ts";
-import { isPackName } from "../../memory/saved-memory.ts";
+import { isPackName, MEMORY_FILES } from "../../memory/saved-memory.ts";
 import { OWN_ORIGIN } from "./earlier-releases.ts";
-import { DISK_FOLDER, FLAT_DISK, backingFile, PAUSED, vmDisk } from "./vm-folder.ts";
+import {
+  DISK_FOLDER,
+  FLAT_DISK,
+  MOVED_MEMORY,
+  SHARED_MEMORY,
+  backingFile,
+  PAUSED,
+  vmDisk,
+} from "./vm-folder.ts";
 
 const BLOCK_BYTES = 512;
 const BACKING_PREFIX = backingFile("");
+const FULL_MEMORY = [MEMORY_FILES.full, MEMORY_FILES.linkedFull].flatMap((name) => [
+  backingFile(name),
+  join(PAUSED, name),
+]);
 
 interface FoundFile {
   /** Relative to the VM's folder. */
@@ -54,6 +66,18 @@ function tryReadDisk(location: DiskLocation): readonly DiskEntry[] {
   }
 }
 
+/** Reports whether the full memory below the sandbox's layer is not part of the sandbox's size. */
+export async function hasSharedMemory(
+  content: Pick<ContentStore, "countLeases">,
+  vmDir: string,
+): Promise<boolean> {
+  const files = await listFiles(vmDir);
+  if (files.some(({ name }) => name === SHARED_MEMORY)) return true;
+  const full = files.find(({ name }) => FULL_MEMORY.includes(name))?.stats;
+  const links = files.filter(({ stats }) => stats.ino === full?.ino);
+  return full !== undefined && content.countLeases(full) > links.length;
+}
+
 /**
  * Links to the files of a template or snapshot count nothing. Forks divide among them the state
  * from which they started. What a sandbox has written or saved counts in full, because the
@@ -70,7 +94,11 @@ export async function measureFolder(
       isInherited === true ? join(DISK_FOLDER, name) : [],
     ),
   ];
-  const hasOwnOrigin = files.some(({ name }) => name === OWN_ORIGIN);
+  const hasMark = (mark: string): boolean => files.some(({ name }) => name === mark);
+  const hasOwnOrigin = hasMark(OWN_ORIGIN);
+  const isExempt = (name: string): boolean =>
+    (FULL_MEMORY.includes(name) && hasMark(SHARED_MEMORY)) ||
+    (isPackBelow(BACKING_PREFIX, name) && hasMark(MOVED_MEMORY));
   const inodes = new Map<number, { readonly stats: Stats; readonly names: string[] }>();
   for (const { name, stats } of files) {
     const inode = inodes.get(stats.ino) ?? { stats, names: [] };
@@ -85,6 +113,7 @@ export async function measureFolder(
   let bytes = 0;
   let largest = { size: 0, path: undefined as string | undefined };
   for (const { stats, names } of inodes.values()) {
+    if (names.every(isExempt)) continue;
     const [size, leases] = [stats.blocks * BLOCK_BYTES, content.countLeases(stats)];
     if (leases <= names.length || names.some(countsInFull)) bytes += size;
     else if (names.some(isOwnState)) {

@@ -30,6 +30,14 @@ export const PAUSED = "paused";
 /** Marks a sandbox that is paused without its memory. Its other files are as after an exit. */
 export const PAUSED_DISK = "paused-disk";
 
+/**
+ * Marks a sandbox whose full memory belonged to a template or base snapshot on its former node. No
+ * other file may link it on this node, and yet a move must not add it to the sandbox's size.
+ */
+export const SHARED_MEMORY = "shared-memory";
+/** Marks a VM that a move has resumed. Nobody has asked for the save of its memory. */
+export const MOVED_MEMORY = "moved-memory";
+
 /** The name under which a file of the backing snapshot is linked into a VM's folder. */
 export const backingFile = (name: string): string => `origin-${name}`;
 export const DISK_FOLDER = "disk";
@@ -169,7 +177,7 @@ export const isPaused = async (vmDir: string): Promise<boolean> =>
 /** Removes what only the ended process of a paused sandbox needed. */
 export async function tidyPaused({ logFile }: VmFormat, vmDir: string): Promise<void> {
   if (!(await hasSavedMemory(vmDir))) return;
-  const kept = [PAUSED, VM_RECORD, DRIVER_FILE, logFile];
+  const kept = [PAUSED, VM_RECORD, DRIVER_FILE, SHARED_MEMORY, logFile];
   const spent = (await readdir(vmDir)).filter(
     (name) => !kept.includes(name) && !isCommandLog(name),
   );

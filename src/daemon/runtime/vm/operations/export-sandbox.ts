@@ -2,7 +2,7 @@
  * Lists the files with which another host continues a sandbox. An export has links of its own to
  * the layers, which a merge may replace during the transfer.
  */
-import { copyFile, readdir, rm } from "node:fs/promises";
+import { copyFile, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import {
   allEnded,
@@ -18,6 +18,7 @@ import { toSealedPart } from "../../disk/layered-disks.ts";
 import { scratchImage, volumeDisk } from "../../disk/volume-images.ts";
 import { describeStateFile, readSavedMemory } from "../../memory/saved-memory.ts";
 import { findRootfsDigest } from "../folders/data-paths.ts";
+import { hasSharedMemory } from "../folders/disk-size.ts";
 import { namesIn } from "../folders/sandbox-folders.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { assertPausedState } from "../folders/snapshot-record.ts";
@@ -27,6 +28,7 @@ import {
   FLAT_DISK,
   PAUSED,
   PAUSED_DISK,
+  SHARED_MEMORY,
   VM_RECORD,
   hasSavedMemory,
   isCommandLog,
@@ -64,6 +66,12 @@ async function listState(dir: string): Promise<SandboxFile[]> {
     ...names.map((name) => describeStateFile(dir, name, prefix)),
     ...describeLayers(readDisk(snapshotDisk(dir)), prefix),
   ];
+}
+
+async function writeSharedMark(dir: string): Promise<SandboxFile> {
+  const path = join(dir, SHARED_MEMORY);
+  await writeFile(path, "");
+  return { name: SHARED_MEMORY, path };
 }
 
 /** Runs work with a temporary folder, and with a list of temporary copies of volumes. */
@@ -133,8 +141,12 @@ export const exportRunning = (
       await copyVolumes(live, volumes, images);
       return live.record.origin;
     };
+    const { content } = vms.deps.hypervisor.layeredDisks.deps;
+    // Asked before the export has its own link to the memory.
+    const isShared = await hasSharedMemory(content, vms.running.folder(id));
     const origin = await vms.withLive(id, save, options);
     const files = await listState(dir);
+    if (isShared) files.push(await writeSharedMark(dir));
     if (purpose === "checkpoint")
       files.push(...(await copyRecordAndLog(vms.running.folder(id), dir)));
     return { files, versions: origin.versions, rootfsDigest: findRootfsDigest(origin.rootfsPath) };
@@ -160,6 +172,7 @@ export const exportResting = (
       // Damaged memory would travel under a new digest, and replace intact copies.
       await hypervisor.memoryDigests.verify(await readSavedMemory(join(own, PAUSED)));
     }
+    const isShared = hasMemory && (await hasSharedMemory(disks.deps.content, own));
     await resetFolder(dir);
     const { isFlat = false, files: flatFiles } = readDisk(location);
     if (!isFlat) {
@@ -182,6 +195,7 @@ export const exportResting = (
       (name) => [VM_RECORD, PAUSED_DISK].includes(name) || isCommandLog(name),
     );
     files.push(...(hasMemory ? await listState(dir) : listStoppedDisk(dir)));
+    if (isShared) files.push(await writeSharedMark(dir));
     return {
       files,
       ...(hasMemory && { versions: origin.versions }),

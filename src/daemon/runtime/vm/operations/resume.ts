@@ -2,9 +2,9 @@
  * Resumes sandboxes. A new VM loads the state in a folder beside the sandbox's, the two folders are
  * swapped, and the guest continues. Until then a failure leaves the sandbox paused.
  */
-import { link, mkdir, readdir, rename, rm } from "node:fs/promises";
+import { link, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { DriverSandbox, GuestSpec } from "../../../../domain/index.ts";
+import { noneIfMissing, type DriverSandbox, type GuestSpec } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { volumesFrom } from "../folders/data-paths.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
@@ -17,6 +17,8 @@ import {
   toSnapshotRecord,
   writeVmRecord,
   flushVmFolder,
+  MOVED_MEMORY,
+  SHARED_MEMORY,
   type SwapFolders,
   type VmRecord,
 } from "../folders/vm-folder.ts";
@@ -34,7 +36,7 @@ export interface Resume extends Swap {
   readonly signal: AbortSignal;
   /** Present for a sleeping sandbox. Its guest keeps the names and files that it has changed. */
   readonly wake?: { readonly freePorts: () => void } | undefined;
-  /** Awaited when only the swap of the folders and the guest's continuation are left. */
+  /** Commits a move. Awaited when only the swap of the folders and the guest's run are left. */
   readonly beforeRun?: (() => Promise<void>) | undefined;
 }
 
@@ -54,11 +56,15 @@ export function resumeSandbox(
       dir: join(swap.dirs.own, PAUSED),
       failure: "could not be resumed, and is still paused",
       parked,
-      async prepare() {
+      async prepare(dir: string) {
         const { layeredDisks, format } = vms.deps.hypervisor;
         // This check comes first, because it starts the repair of a damaged layer.
         await checkSandboxDisk(layeredDisks, swap.dirs.own, record);
         await assertPausedState(format, swap.dirs.own);
+        await link(join(swap.dirs.own, SHARED_MEMORY), join(dir, SHARED_MEMORY)).catch(
+          noneIfMissing,
+        );
+        if (resume.beforeRun !== undefined) await writeFile(join(dir, MOVED_MEMORY), "");
       },
     };
     const resumed = await resumeFrom({ ...resume, ...swap }, state).catch((error: unknown) => {
