@@ -91,6 +91,15 @@ it("fails at DISTRIBUTING if no node receives it; a new artifact is removed, a u
   expect(kept["status"]).toBe("READY");
 });
 
+it("gives the error of a full disk if that is why no node has made a replica", async () => {
+  const { artifact_id } = await made({ distribution_scope: ["node-0"] });
+  const annotations = { "cube.master.rootfs.artifact.id": artifact_id };
+  const request = { annotations, distribution_scope: [FULL] };
+  expect(await cluster.node(0).request("POST", "/v1/templates", request)).toMatchObject({
+    body: { code: "storage_not_writable", retryable: true, detail: expect.stringContaining(FULL) },
+  });
+});
+
 it("shows a missing replica as MISSING", async () => {
   const job = await made();
   const elsewhere = await made({ distribution_scope: ["node-0"] });

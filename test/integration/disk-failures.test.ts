@@ -5,7 +5,7 @@ import { describe, expect, it } from "vitest";
 import { mayPass } from "../../src/daemon/control/replicas/replica-maker.ts";
 import { problem } from "../../src/daemon/http/kit/response.ts";
 import { Executable } from "../../src/daemon/runtime/exec/call.ts";
-import { AppError } from "../../src/domain/index.ts";
+import { AppError, explainFailure } from "../../src/domain/index.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
 import { quietLog } from "../support/p2p.ts";
 import { realClock } from "../support/real-clock.ts";
@@ -17,6 +17,16 @@ describe("an error of the disk", () => {
   it("is reported as such, with the advice to try again", async () => {
     const response = problem(await fullDisk(), "request-1");
     expect(await response.json()).toMatchObject({ code: "disk_space_low", retryable: true });
+  });
+
+  it("is also reported as such when it ends a save", async () => {
+    const explain = (cause: unknown) =>
+      explainFailure("snapshot_failed", "it was not saved", cause);
+    expect(explain(explain(await fullDisk()))).toMatchObject({
+      code: "disk_space_low",
+      message: "it was not saved: the host's disk is full",
+    });
+    expect(explain(new Error("the guest did not stop")).code).toBe("snapshot_failed");
   });
 
   it("lets a replica be tried again, whichever step it has stopped", async () => {

@@ -58,7 +58,10 @@ export function findFileProblem(error: unknown): string | undefined {
   return undefined;
 }
 
-/** Responses hide an error's causes, so a full disk or a damaged file goes into the message. */
+/**
+ * Responses hide an error's causes, so a full disk or a damaged file goes into the message. A save
+ * that has run out of space gets the code of one that was refused for space beforehand.
+ */
 export function explainFailure(
   code: ErrorCode,
   what: string,
@@ -66,5 +69,6 @@ export function explainFailure(
   meta: ErrorMeta = {},
 ): AppError {
   const problem = findFileProblem(cause);
-  return new AppError(code, problem === undefined ? what : `${what}: ${problem}`, { cause, meta });
+  const shown = code === "snapshot_failed" && problem === DISK_FULL ? "disk_space_low" : code;
+  return new AppError(shown, problem === undefined ? what : `${what}: ${problem}`, { cause, meta });
 }

@@ -16,7 +16,7 @@ export const wantedGeneration = (template: Generations, nodeId: string): number 
 export const latestGeneration = (template: Generations): number =>
   Math.max(template.generation, ...Object.values(template.generations ?? {}));
 
-type Attempt = Pick<ReplicaStatus, "phase" | "error_message" | "last_error_phase">;
+type Attempt = Pick<ReplicaStatus, "phase" | "error_code" | "error_message" | "last_error_phase">;
 
 /** Progress of the node with a generation; undefined when it has not started on it. */
 export function attemptAt(

@@ -363,6 +363,9 @@ export const templateStatus = (template: TemplateRecord, replicas: readonly Repl
     replicas.filter((replica) => isCounted(template, replica)),
   );
 
+/** A replica's errors that the job passes on, because its caller can try again later. */
+const SPACE_ERRORS = ["disk_space_low", "storage_not_writable"] as const;
+
 /** Results of the job's nodes, each for the generation that was requested from it. */
 function outcome(template: TemplateRecord, job: JobRecord, replicas: readonly ReplicaStatus[]) {
   const targets = job.target_nodes ?? template.desired_nodes;
@@ -370,14 +373,20 @@ function outcome(template: TemplateRecord, job: JobRecord, replicas: readonly Re
     const attempt = attemptAt(replica, wantedGeneration(template, replica.node_id));
     if (attempt === undefined) return [];
     const status = attempt.phase === "READY" ? "READY" : "FAILED";
-    return [{ node_id: replica.node_id, status, error_message: attempt.error_message ?? "" }];
+    const { error_code, error_message = "" } = attempt;
+    return [{ node_id: replica.node_id, status, error_code, error_message }];
   });
-  return statusFromReplicas(targets, requested);
+  const found = statusFromReplicas(targets, requested);
+  const cause = requested.find(({ error_message }) => error_message === found.error)?.error_code;
+  return {
+    ...found,
+    code: SPACE_ERRORS.find((code) => code === cause) ?? ("snapshot_failed" as const),
+  };
 }
 
 /**
- * @throws AppError snapshot_failed when no node has a replica; the job then stays in the phase
- * in which they have failed
+ * @throws AppError snapshot_failed, disk_space_low, storage_not_writable when no node has a
+ * replica; the job then stays in the phase in which they have failed
  */
 export async function registerReplicas(steps: JobSteps, jobId: string): Promise<void> {
   const { catalog, jobLog, records } = steps;
@@ -388,12 +397,12 @@ export async function registerReplicas(steps: JobSteps, jobId: string): Promise<
   }
   const isRedo = seen.operation === "REDO";
   const replicas = listReplicas(catalog, seen.template_id);
-  const { status, ready, failed, error } = outcome(template, seen, replicas);
+  const { status, ready, failed, error, code } = outcome(template, seen, replicas);
   const job = isRedo || status === "FAILED" ? seen : await steps.enter(jobId, "REGISTERING");
   const counts = { ready_node_count: ready, failed_node_count: failed };
   if (status === "FAILED") {
     await records.update("job", jobId, (current) => current && { ...current, ...counts });
-    throw new AppError("snapshot_failed", error);
+    throw new AppError(code, error);
   }
   if (isRedo) await steps.enter(jobId, "REGISTERING");
   const warning = await steps.claimName(job, template);
