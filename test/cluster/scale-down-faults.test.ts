@@ -1,7 +1,8 @@
 /** `cluster leave --move` under load, beside restarts, and when it cannot end. */
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import type { NodeContents, SandboxInfo } from "../../src/domain/index.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { formed, launch, openSecretSite, waitsFor } from "../support/secret-site.ts";
 import { scaled } from "../support/time-scale.ts";
 import {
   awaitMembers,
@@ -148,6 +149,8 @@ it("ends with its daemon or its drain, and keeps a drain that an operator has as
   // Two commands share one attempt, which ends when its obstacle has gone.
   const both = Promise.all([leave(b), leave(b)]);
   await awaitObstacle(b, "lacks the label");
+  const page = await (await a.fetch(a.url, "/ui/nodes/b")).text();
+  expect(page).toMatch(/It leaves the cluster[^]*lacks the label/);
   await send(a, "DELETE", "/v1/sandboxes/bound");
   expect((await both).map(({ code }) => code)).toEqual([0, 0]);
   expect((await leave(b)).code).toBe(0);
@@ -171,32 +174,62 @@ it("passes on the only copy of a sandbox whose node is down", async () => {
 
   await leaveAndDie(holder);
 
-  const recovered = await send(other, "POST", "/v1/sandboxes/box/recover", { accept_data_loss: true });
+  const recovered = await send(other, "POST", "/v1/sandboxes/box/recover", {
+    accept_data_loss: true,
+  });
   expect(recovered).toMatchObject({ checkpoint_at: checkpoint?.taken_at });
 });
 
+it("lets a node with a secret stop waiting, leave, and join again with its old disk", async () => {
+  const site = await openSecretSite(2);
+  onTestFinished(() => site.remove());
+  const [first, second] = await Promise.all([
+    site.make(0, site.settings(2)),
+    site.make(1, site.settings(2)),
+  ]);
+  await launch(second);
+  await waitsFor(second, "nothing listens there");
+  expect((await leave(second)).code).toBe(0);
+  await second.stop();
+  await Promise.all([launch(first), launch(second)]);
+  await formed([first, second]);
+  const template_id = await site.build(second);
+  await send(first, "POST", "/v1/projects", { name: "shop" });
+  await run(second, "box", { template_id });
+  const { snapshot_id } = await send(second, "POST", "/v1/sandboxes/box/snapshots", {});
+  const { peer_id } = await readView(second);
+
+  expect((await leave(second)).code).toBe(0);
+  expect((await leave(second)).code).toBe(0);
+  await awaitMembers(first, ["node-0"]);
+  await second.stop();
+  await launch(second);
+
+  await formed([first, second]);
+  const { members } = await readView(first);
+  expect(members).toMatchObject([{ drained: false }, { drained: false }]);
+  expect(members[1]?.peer_id).not.toBe(peer_id);
+  expect(await locateSandboxes(second)).toEqual({ box: "RUNNING on node-0" });
+  await run(first, "of-snapshot", { template_id: snapshot_id });
+});
+
 it("fails on a node without a cluster that has sandboxes, and refuses contradicting flags", async () => {
-  const { nodes, makeTemplate } = await startCluster(["a", "b"]);
-  const [, b] = nodes;
-  await makeTemplate("web");
-  await run(b, "box");
+  const site = await openSecretSite(1);
+  onTestFinished(() => site.remove());
+  const node = await site.make(0);
+  await node.start();
   for (const [flags, text] of [
     [["--move", "--force"], "cannot be used with option '--force'"],
     [["--timeout", "5m"], "--timeout needs --move"],
   ] as const) {
-    const refused = await b.cli(["cluster", "leave", ...flags]);
+    const refused = await node.cli(["cluster", "leave", ...flags]);
     expect(refused).toMatchObject({ code: 2, stderr: expect.stringContaining(text) });
   }
-  const both = await b.request("POST", "/v1/cluster/leave?move=true&accept_data_loss=true");
+  const both = await node.request("POST", "/v1/cluster/leave?move=true&accept_data_loss=true");
   expect(both).toMatchObject({ status: 400, body: { code: "invalid_request" } });
 
-  await send(b, "POST", "/v1/cluster/leave?accept_data_loss=true");
-  await waitFor("b to be alone", () =>
-    readView(b).then(
-      ({ clustered }) => !clustered,
-      () => false,
-    ),
-  );
-  const text = "b is in no cluster, so no other node can take its 1 sandbox";
-  expect(await leave(b)).toMatchObject({ code: 4, stderr: expect.stringContaining(text) });
+  expect((await leave(node)).code).toBe(0);
+  await run(node, "box", { template_id: await site.build(node) });
+  const text = "node-0 is in no cluster, so no other node can take its 1 sandbox";
+  expect(await leave(node)).toMatchObject({ code: 4, stderr: expect.stringContaining(text) });
 });

@@ -36,7 +36,9 @@ export const drainField: Html = inputFields([
 
 /** What remains on a drained node. Id: `drain`. */
 export function drainProgress(contents: NodeContents): Html {
-  const { node_id, evacuation } = contents;
+  const { node_id, evacuation, leaving } = contents;
+  const failures = (evacuation?.failed ?? []).map(({ reason }) => reason);
+  const reasons = [...new Set([...failures, ...(leaving?.obstacles ?? [])])];
   const state =
     evacuation === undefined
       ? ""
@@ -54,7 +56,8 @@ export function drainProgress(contents: NodeContents): Html {
     <h2>Drain</h2>
     <p>${state} It has ${contentsSummary(contents)}.</p>
     ${moving.length === 0 ? nothing : html`<p class="lead">Now: ${moving.join(", ")}.</p>`}
-    ${join((evacuation?.failed ?? []).map(({ reason }) => html`<p class="err">${sentence(reason)}</p>`))}
+    ${leaving === undefined ? nothing : html`<p>It leaves the cluster when everything has moved.</p>`}
+    ${join(reasons.map((reason) => html`<p class="err">${sentence(reason)}</p>`))}
     ${
       evacuation?.is_active === true || contents.sandboxes.length + contents.volumes.length === 0
         ? nothing

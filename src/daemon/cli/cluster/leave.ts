@@ -15,7 +15,7 @@ interface LeaveFlags {
 }
 
 const POLL_MS = 500;
-/** A daemon that has just left does not listen while it restarts. */
+/** A daemon that has just left does not serve while it restarts. */
 const RESTART_MS = 15_000;
 /** After the timeout the node still hands over its vote, or completes its last step. */
 const LAST_STEP_MS = 120_000;
@@ -26,7 +26,9 @@ async function isClustered(io: CliIo, client: Client): Promise<boolean> {
     try {
       return (await client.call("GET /v1/cluster")).clustered;
     } catch (error) {
-      if (!isAppError(error, "daemon_unreachable") || io.clock.monotonic() > deadline) throw error;
+      const mayRestart =
+        isAppError(error, "daemon_unreachable") || isAppError(error, "daemon_draining");
+      if (!mayRestart || io.clock.monotonic() > deadline) throw error;
     }
   }
 }

@@ -67,8 +67,9 @@ export class Leaving {
   readonly #closing = new AbortController();
   readonly #working = new Set<Promise<unknown>>();
   #stores: Stores | undefined;
-  /** Stays after a success, until the daemon has restarted. */
   #attempt: Attempt | undefined;
+  /** The daemon is about to restart without its cluster. */
+  #hasLeft = false;
 
   constructor(deps: LeavingDeps) {
     this.#deps = deps;
@@ -105,17 +106,18 @@ export class Leaving {
    * A call during another one waits for the same attempt, and sets its timeout anew.
    * @throws AppError as `ClusterService.moveAndLeave`
    */
-  run(timeoutS: number): Promise<void> {
+  async run(timeoutS: number): Promise<void> {
+    if (this.#hasLeft) return;
     const attempt = (this.#attempt ??= new Attempt());
     attempt.deadline?.cancel();
     attempt.deadline = this.#deps.clock.after(timeoutS * 1_000, () =>
       attempt.abort.abort(new AppError("leave_incomplete", `after ${timeoutS} s`)),
     );
-    attempt.done ??= this.#run(attempt).catch((error: unknown) => {
+    attempt.done ??= this.#run(attempt).finally(() => {
+      attempt.deadline?.cancel();
       this.#attempt = undefined;
-      throw error;
     });
-    return attempt.done.finally(() => attempt.deadline?.cancel());
+    return attempt.done;
   }
 
   #requireStores(): Stores {
@@ -147,7 +149,10 @@ export class Leaving {
         this.#assertNotLast();
         try {
           attempt.obstacles = await untilAborted(this.#empty(attempt, stores), signal);
-          if (attempt.obstacles.length === 0) return await this.#leave();
+          if (attempt.obstacles.length === 0) {
+            await this.#handOverVote();
+            return await this.#leave();
+          }
         } catch (error) {
           signal.throwIfAborted();
           if (!isAppError(error)) throw error;
@@ -179,7 +184,8 @@ export class Leaving {
       const what = `${members.self} is in no cluster, so no other node can take its ${contentsSummary(contents)}`;
       throw new AppError("not_clustered", what);
     }
-    await service.leave({ force: true }, CONTEXT).catch((error: unknown) => {
+    // With force, a node that waits for a cluster stops waiting.
+    await this.#leave({ force: true }).catch((error: unknown) => {
       if (!isAppError(error, "not_clustered")) throw error;
     });
   }
@@ -216,9 +222,9 @@ export class Leaving {
     return reliedOn.every((id) => staying.includes(id)) ? [] : ["the other nodes have changed"];
   }
 
-  async #leave(): Promise<void> {
-    await this.#handOverVote();
-    await this.#deps.service.leave({}, CONTEXT);
+  async #leave(options: { force?: true } = {}): Promise<void> {
+    await this.#deps.service.leave(options, CONTEXT);
+    this.#hasLeft = true;
   }
 
   /** Asks each voter, because one that is restarting still counts as up. */
