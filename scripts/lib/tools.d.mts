@@ -3,6 +3,7 @@ export const pythonClientsDir: string;
 export const CURRENT_DOCKER: { readonly dir: string };
 export const BUILDX: { readonly dir: string };
 export const SEAWEEDFS: { readonly dir: string };
+export const CONTAINER_NODE: { readonly dir: string };
 export function addToolsToPath(): void;
 export function findPrograms(...names: string[]): string[];
 export function findChromium(): string | undefined;

@@ -1,4 +1,9 @@
 export function unpackPackages(
   packages: readonly string[],
-  options?: { architecture?: string; suite?: string; withDependencies?: boolean },
+  options?: {
+    architecture?: string;
+    suite?: string;
+    withDependencies?: boolean;
+    keepsArchives?: boolean;
+  },
 ): string;

@@ -44,6 +44,7 @@ function prepareApt(dir, { architecture, suite }) {
  * Returns the folder with the packages' files, which stays for later calls.
  * @param packages names, optionally with `=VERSION`; `a|b` takes b where the source lacks a
  * @param options.suite a release of Debian, in place of the host's sources
+ * @param options.keepsArchives the folder gets the packages themselves
  */
 export function unpackPackages(packages, options = {}) {
   const key = createHash("sha256").update(JSON.stringify([packages, options]));
@@ -75,8 +76,10 @@ export function unpackPackages(packages, options = {}) {
         `apt-get could not download ${chosen.join(", ")}:\n${update.stderr}${stderr}`,
       );
     }
+    mkdirSync(join(work, "files"));
     for (const file of readdirSync(cwd).filter((entry) => entry.endsWith(".deb"))) {
-      execFileSync("dpkg-deb", ["--extract", file, join(work, "files")], { cwd });
+      if (options.keepsArchives) renameSync(join(cwd, file), join(work, "files", file));
+      else execFileSync("dpkg-deb", ["--extract", file, join(work, "files")], { cwd });
     }
     if (!existsSync(dir)) renameSync(join(work, "files"), dir);
     return dir;

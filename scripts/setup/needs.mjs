@@ -4,6 +4,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { findStaticBusybox } from "../lib/busybox.mjs";
+import { downloadKernelPackages, unpackCloudInit } from "../lib/cloud-init.mjs";
 import { unpackDockerd } from "../lib/dockerd.mjs";
 import { unpackKubernetes } from "../lib/kubernetes.mjs";
 import { unpackSquid } from "../lib/squid.mjs";
@@ -147,6 +148,13 @@ export const NEEDS = {
     ["systemd-container", "libsystemd-shared|systemd"],
     `usr/lib/${HOST.triplet}/systemd`,
   ),
+  "cloud-init": {
+    packages: [PYTHON],
+    provide() {
+      unpackCloudInit();
+      downloadKernelPackages();
+    },
+  },
   promtool: server("promtool", ["promtool|prometheus"]),
   registry: server("docker-registry", ["docker-registry"]),
   squid: { packages: [withProgram("openssl")], provide: unpackSquid },

@@ -23,8 +23,8 @@ export interface Outcome {
   readonly stderr: string;
 }
 
-/** Packs the current sources as the npm package. @returns the tarball's path */
-async function packTarball(dir: string): Promise<string> {
+/** Copies the files of the npm package, from the current sources. @returns their folder */
+export async function stagePackage(dir: string): Promise<string> {
   const stage = join(dir, "stage");
   const built = dirname(dirname(dirname(await buildExecutable())));
   // Commands of other tests may be writing their code cache.
@@ -36,6 +36,12 @@ async function packTarball(dir: string): Promise<string> {
   for (const name of ["systemd", "openapi.json", "CHANGELOG.md"]) {
     await cp(join(root, name), join(stage, name), { recursive: true });
   }
+  return stage;
+}
+
+/** @returns the tarball's path */
+async function packTarball(dir: string): Promise<string> {
+  const stage = await stagePackage(dir);
   await run("npm", ["pack", "--ignore-scripts", "--pack-destination", dir], { cwd: stage });
   const name = (await readdir(dir)).find((it) => it.endsWith(".tgz"));
   return join(dir, name ?? "no tarball");
@@ -45,10 +51,12 @@ async function packTarball(dir: string): Promise<string> {
  * Returns the command that boots the container in its own mount namespace.
  * @param files path in the container → content
  * @param folders path in the container → folder to copy there
+ * @param isInstalled false for a host without the package
  */
 export async function prepareContainer(input: {
   files: Readonly<Record<string, string>>;
   folders: Readonly<Record<string, string>>;
+  isInstalled?: boolean;
 }): Promise<{ command: string[]; remove: () => Promise<void> }> {
   const work = await mkdtemp(join(tmpdir(), "tc-systemd-"));
   const payload = join(work, "payload");
@@ -62,7 +70,7 @@ export async function prepareContainer(input: {
     await cp(folder, join(payload, path), { recursive: true });
   }
   await run("chmod", ["-R", "a+rX", payload]);
-  const tarball = await packTarball(work);
+  const tarball = input.isInstalled === false ? "" : await packTarball(work);
   const boot = ["bash", join(fixtures, "boot.sh"), scratch, root, tarball, payload];
   return {
     // Stops the container if the test's process is killed.
@@ -123,17 +131,22 @@ export class Container {
     });
   }
 
+  /** The id of its systemd on this machine. */
+  get pid(): number {
+    return this.#leader;
+  }
+
   async reboot(): Promise<void> {
     await this.run("systemctl", ["--no-block", "start", "reboot.target"]);
     await this.#booted();
   }
 
   /** Runs a command in the container as root. */
-  run(file: string, args: readonly string[]): Promise<Outcome> {
+  run(file: string, args: readonly string[], timeoutMs = 120_000): Promise<Outcome> {
     const inside = ["-t", String(this.#leader), "-a", "--", file, ...args];
     const env = { PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin" };
     return new Promise((resolve) => {
-      execFile("nsenter", inside, { env, timeout: scaled(120_000) }, (error, stdout, stderr) => {
+      execFile("nsenter", inside, { env, timeout: scaled(timeoutMs) }, (error, stdout, stderr) => {
         const code = error === null ? 0 : typeof error.code === "number" ? error.code : -1;
         resolve({ code, stdout, stderr });
       });

@@ -1,0 +1,2 @@
+export function unpackCloudInit(): string;
+export function downloadKernelPackages(): string;
