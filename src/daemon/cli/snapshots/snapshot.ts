@@ -111,6 +111,8 @@ function registerCreate(group: Command, context: CliContext): void {
         const done = await client.call("POST /v1/sandboxes/{id}/snapshots", {
           params: { id: sandbox },
           body,
+          // Its copies may take longer than the usual limit for a response.
+          silenceMs: 0,
         });
         context.io.out(flags.json === true ? json(done) : operationText(done));
       }),
