@@ -23,8 +23,9 @@ if (unknown.length > 0) {
   process.exit(2);
 }
 
-// Ctrl-C ends the child processes, and this one must still remove the folder and the cgroups.
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => undefined);
+// After a signal, this process must still remove the folder and the cgroups.
+const interruption = new AbortController();
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => interruption.abort());
 const work = mkdtempSync(join(tmpdir(), "templatecenter-kubernetes-"));
 try {
   const archive = resolve(values.image ?? join(work, "image.tar"));
@@ -32,7 +33,8 @@ try {
     await buildContainerImage(archive);
   }
   const program = await compileProgram("test/kubernetes/main.ts");
-  process.exitCode = await runIsolated(work, [process.execPath, program, archive, ...parts]);
+  const command = [process.execPath, program, archive, ...parts];
+  process.exitCode = await runIsolated(work, command, interruption.signal);
 } finally {
   rmSync(work, { recursive: true, force: true });
 }

@@ -12,7 +12,8 @@ mkdir cgroup dev kubelet lib lib-work log sysctl tmp
 findmnt --list --noheadings --output TARGET | while read -r point; do
   case $point in
   /proc | /dev | /dev/* | /run/* | /sys | /sys/* | "$work") ;;
-  *) mount -o remount,bind,ro "$point" ;;
+  # The list also has mounts that others hide.
+  *) ! mountpoint -q "$point" || mount -o remount,bind,ro "$point" ;;
   esac
 done
 

@@ -60,7 +60,7 @@ async function removeCgroup(path) {
  * @param work the only folder that the program can write, and its working directory
  * @returns the exit code
  */
-export async function runIsolated(work, command) {
+export async function runIsolated(work, command, signal) {
   const cgroups = listHierarchies().map((found) => ({
     ...found,
     path: join(found.parent, basename(work)),
@@ -70,8 +70,9 @@ export async function runIsolated(work, command) {
     const list = join(work, "cgroups");
     writeFileSync(list, cgroups.map(({ point, path }) => `${point} ${path}\n`).join(""));
     const args = ["-ec", ENTER, list, join(import.meta.dirname, "isolate.sh"), work, ...command];
+    if (signal.aborted) return 1;
     const child = spawn("sh", args, { stdio: "inherit" });
-    for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => child.kill("SIGKILL"));
+    signal.addEventListener("abort", () => child.kill("SIGKILL"));
     return (await once(child, "exit"))[0] ?? 1;
   } finally {
     for (const { path } of cgroups) await removeCgroup(path);

@@ -40,7 +40,7 @@ async function checkOnePod(): Promise<void> {
   await assert.rejects(release.apply({}), /conflict.*replicas/);
   await release.apply({ replicas: 2 });
   await release.uninstall();
-  done("after kubectl has scaled, helm has needed the new number");
+  done("after kubectl has scaled, helm has refused another number");
 }
 
 async function failToLeave(release: Release): Promise<void> {
@@ -85,7 +85,24 @@ async function reinstall(release: Release): Promise<void> {
   const token = await release.readSecret("api-token");
   await release.uninstall();
   await release.enforce("privileged");
-  await release.apply({ kvm: { mode: "privileged" }, config: { accelerator: "emulation" } });
+  await release.kubectl(
+    "create",
+    "secret",
+    "tls",
+    "tls",
+    "--cert=certificate.pem",
+    "--key=key.pem",
+  );
+  await release.apply({
+    kvm: { mode: "privileged" },
+    config: {
+      accelerator: "emulation",
+      tls_cert_file: "/tls/tls.crt",
+      tls_key_file: "/tls/tls.key",
+    },
+    extraVolumes: [{ name: "tls", secret: { secretName: "tls" } }],
+    extraVolumeMounts: [{ name: "tls", mountPath: "/tls" }],
+  });
   await release.waitForPods(2);
   await release.waitForMembers(2);
   assert.equal(await release.readSecret("api-token"), token);
@@ -93,7 +110,7 @@ async function reinstall(release: Release): Promise<void> {
   const { pid } = await release.json<{ pid: number }>(1, "sandbox info bound");
   const status = await release.shell(1, `cat /proc/${pid}/status`);
   assert.match(status, /^Uid:\s+733\b[^]*^Groups:.*\b977\b[^]*^CapEff:\s+0+$/m);
-  done("a new installation with privileged pods has the token, the members and the memory");
+  done("a new installation with privileged pods and TLS has the token, the members and the memory");
 }
 
 async function foundBesideVolume(release: Release): Promise<void> {

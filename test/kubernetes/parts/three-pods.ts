@@ -1,5 +1,6 @@
 /** Takes a cluster of three default pods with sandboxes through updates, losses and scaling. */
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { get } from "node:http";
 import { errorText } from "../../../src/domain/index.ts";
 import { NEXT_GUEST_VERSION, REPOSITORY } from "../cluster/images.ts";
@@ -119,6 +120,44 @@ async function evict(release: Release): Promise<void> {
   done("only one pod could be evicted, and it has only paused");
 }
 
+async function failToRollOut(release: Release): Promise<void> {
+  const starts = (await release.listStarts()).slice(0, 2);
+  await release.apply({ config: { log_levle: "debug" } });
+  await waitFor("the daemon's error", async () =>
+    (await release.kubectl("describe", "pod", toPod(2))).includes("log_levle"),
+  );
+  await release.apply({ config: { log_levle: null } });
+  await release.waitForPods(3);
+  assert.deepEqual((await release.listStarts()).slice(0, 2), starts);
+  assert.deepEqual(await checkSandboxes(release), ORDINALS.map(toPod));
+  done(
+    "a wrong key has stopped an update at its first pod, and the correction has kept the memory",
+  );
+}
+
+async function deleteWhileStarting(release: Release): Promise<void> {
+  await release.kubectl("delete", "pod", toPod(1));
+  const isRunning = "--for=jsonpath={.status.phase}=Running";
+  await waitFor("the container", () => release.kubectl("wait", "pod", toPod(1), isRunning));
+  await release.kubectl("delete", "pod", toPod(1));
+  await release.waitForPods(3);
+  assert.equal(await release.checkSandbox("one"), toPod(1));
+  done("a pod that was deleted during its start has kept the memory");
+}
+
+async function replaceSecrets(release: Release): Promise<void> {
+  const starts = await release.listStarts();
+  const stringData = { "cluster-secret": randomUUID(), "api-token": randomUUID() };
+  await release.kubectl("patch", "secret", NAME, `--patch=${JSON.stringify({ stringData })}`);
+  const headers = { authorization: `Bearer ${stringData["api-token"]}` };
+  for (const { status } of await release.listPods()) {
+    const url = `http://${status.podIP}:7330/v1/nodes`;
+    await waitFor("the new token", async () => (await fetch(url, { headers })).ok);
+  }
+  assert.deepEqual(await release.listStarts(), starts);
+  done("the pods have taken a new secret and token without a restart");
+}
+
 async function loseFirstVolume(release: Release): Promise<void> {
   const readId = async (ordinal: number) =>
     (await release.json<{ cluster_id: string }>(ordinal, "cluster status")).cluster_id;
@@ -136,14 +175,13 @@ async function loseFirstVolume(release: Release): Promise<void> {
 
 async function scale(release: Release): Promise<void> {
   const starts = (await release.listStarts()).slice(0, 2);
-  await release.apply({ replicas: 2 });
-  await release.waitForPods(2);
+  await release.scale(2);
   await release.waitForMembers(2);
   assert.ok(!(await checkSandboxes(release)).includes(toPod(2)));
   assert.match(await release.listEvents("NodeLeft"), /templatecenter-2 is empty/);
   assert.deepEqual(await release.listStarts(), starts);
   done(
-    "helm has scaled down: the sandbox and its volume have moved, and no other pod has restarted",
+    "kubectl has scaled down: the sandbox and its volume have moved, and no other pod has restarted",
   );
 
   await release.scale(3);
@@ -157,11 +195,12 @@ async function scale(release: Release): Promise<void> {
   assert.deepEqual(await checkSandboxes(release), ORDINALS.map(toPod));
   done("scaling to 0 has only paused, and the pods have found each other at new addresses");
 
-  await release.scale(1);
+  await release.apply({ replicas: 1, config: { log_level: "info" } }, "--force-conflicts");
+  await release.waitForPods(1);
   await release.waitForMembers(1);
   assert.deepEqual(await checkSandboxes(release), [0, 0, 0].map(toPod));
   assert.equal(await release.listEvents("FailedPreStopHook"), "");
-  done("kubectl has scaled down: two pods have left at once, and the first has all sandboxes");
+  done("helm has scaled down: two pods have left at once while the first was updated");
 }
 
 async function exhaustMemory(release: Release): Promise<void> {
@@ -183,9 +222,18 @@ export async function checkThreePods(): Promise<void> {
   await install(release);
   await checkServiceAndMetrics(release);
   await rollOut(release);
+  await failToRollOut(release);
   await evict(release);
+  await deleteWhileStarting(release);
+  await replaceSecrets(release);
   await loseFirstVolume(release);
   await scale(release);
   await exhaustMemory(release);
   await release.uninstall();
+  const removed = await release.kubectl(
+    "delete",
+    "pvc,secret",
+    `--selector=app.kubernetes.io/instance=${NAME}`,
+  );
+  assert.equal(removed.split("\n").length, 4, removed);
 }

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ordinal, readStatefulSet, report } from "./kubernetes.mjs";
 
 /** The time in which the Service stops sending new connections to this pod. */
-const ENDPOINT_REMOVAL_MS = 2_000;
+const ENDPOINT_REMOVAL_MS = 5_000;
 const API_RETRY_MS = 15_000;
 const CHECK_MS = 10_000;
 /** After its timeout, the node still hands over its vote. The grace period has a minute for that. */
