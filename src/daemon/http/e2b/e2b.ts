@@ -2,7 +2,8 @@
 import type { Hono } from "hono";
 import { getPath } from "hono/utils/url";
 import { AppError, type Log } from "../../../domain/index.ts";
-import { createSandboxDomains, hostName } from "../middleware/host.ts";
+import { hostName } from "../kit/host-name.ts";
+import { createSandboxDomains } from "../middleware/host.ts";
 import {
   CUBE_API_BASE,
   E2B_BASE,

@@ -10,7 +10,7 @@ import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
-import { findPageNode, toPageHeaders } from "../page/page-node.ts";
+import { findPageNode, toPageHeaders } from "./page-node.ts";
 import { forwardingContext } from "./context.ts";
 
 /** Finds a node that has the bytes, for a request that this node can't serve. */

@@ -1,5 +1,5 @@
 /** Tells requests that may have come through a load balancer from those for this very node. */
-import { hostName } from "../middleware/host.ts";
+import { hostName } from "./host-name.ts";
 import { listenerKind, type AppContext } from "./ports.ts";
 
 const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|::1)$/;

@@ -5,17 +5,8 @@
  */
 import { isIP } from "node:net";
 import { AppError } from "../../../domain/index.ts";
+import { hostName } from "../kit/host-name.ts";
 import type { ListenerKind } from "../kit/ports.ts";
-
-/**
- * Extracts the lower-case host name from a Host header, without port, brackets and trailing dot.
- */
-export function hostName(header: string): string {
-  const text = header.trim().toLowerCase();
-  const bracketed = /^\[([^\]]*)\](?::\d*)?$/.exec(text);
-  if (bracketed !== null) return bracketed[1] ?? "";
-  return text.replace(/:\d*$/, "").replace(/\.$/, "");
-}
 
 const WILDCARD = "*.";
 const LOCAL = "sandbox.localhost";

@@ -16,7 +16,7 @@ import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { createHostCheck } from "../middleware/host.ts";
 import { createHttpMetrics } from "../middleware/metrics.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
-import { keepPageNode } from "../page/page-node.ts";
+import { keepPageNode } from "../forward/page-node.ts";
 import { openApiDocument } from "../v1/openapi.ts";
 import { requestSteps } from "./request-steps.ts";
 import { createGate, type Gate } from "./overload/gate.ts";

@@ -10,7 +10,8 @@ import { isCubePath } from "../../cube/envelope.ts";
 import { isE2bPath } from "../../e2b/e2b.ts";
 import { toE2bError } from "../../e2b/error-response.ts";
 import { single } from "../../gateway/target.ts";
-import { createSandboxDomains, hostName } from "../../middleware/host.ts";
+import { hostName } from "../../kit/host-name.ts";
+import { createSandboxDomains } from "../../middleware/host.ts";
 import { chooseRequestId } from "../../middleware/request-id.ts";
 import type { AppDeps } from "../../kit/ports.ts";
 

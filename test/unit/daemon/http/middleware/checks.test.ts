@@ -7,7 +7,8 @@ import {
   toAppError,
 } from "../../../../../src/daemon/http/kit/response.ts";
 import { equalSecrets } from "../../../../../src/daemon/http/middleware/auth.ts";
-import { createHostCheck, hostName } from "../../../../../src/daemon/http/middleware/host.ts";
+import { hostName } from "../../../../../src/daemon/http/kit/host-name.ts";
+import { createHostCheck } from "../../../../../src/daemon/http/middleware/host.ts";
 import { waitSeconds } from "../../../../../src/daemon/http/middleware/prefer-wait.ts";
 import { chooseRequestId } from "../../../../../src/daemon/http/middleware/request-id.ts";
 import { isResolve } from "../../../../../src/daemon/http/v1/resolve.ts";
