@@ -157,6 +157,23 @@ it("ends with its daemon or its drain, and keeps a drain that an operator has as
   await awaitMembers(a, ["a"]);
 });
 
+it("passes on the only copy of an on-demand image, while the next holder leaves too", async () => {
+  const { nodes, makeTemplate } = await startCluster(["a", "b", "c"]);
+  await makeTemplate("web", { on_demand: true, copies: 1 });
+  const [holder] = (await nodes[0].get("/v1/templates/web"))["desired_nodes"] as string[];
+  const name = holder === "c" ? "b" : "c";
+  const staying = nodes[name === "b" ? 1 : 2];
+  await Promise.all(nodes.filter((node) => node !== staying).map(leaveAndDie));
+
+  await awaitMembers(staying, [name]);
+  await waitFor("the template on the remaining node", async () => {
+    const { status, desired_nodes } = await staying.get("/v1/templates/web");
+    return status === "READY" && String(desired_nodes) === name;
+  });
+  expect(await run(staying, "after")).toMatchObject({ status: "RUNNING" });
+  expect((await readView(staying)).losses ?? []).toEqual([]);
+});
+
 it("passes on the only copy of a sandbox whose node is down", async () => {
   const { nodes, makeTemplate } = await startCluster(["a", "b", "c", "d", "e"]);
   const [a, ...others] = nodes;
