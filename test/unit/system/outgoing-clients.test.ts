@@ -22,6 +22,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
     "daemon/images/source/proxy-route.ts",
     "daemon/start/bucket-client.ts",
     "daemon/start/proxy-check.ts",
+    "gossip/discovery/client.ts",
     "gossip/libp2p/links.ts",
     "system/http-agent.ts",
   ],
