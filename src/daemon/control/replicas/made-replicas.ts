@@ -198,6 +198,14 @@ export class MadeReplicas {
     await this.dropRetired();
   }
 
+  /** Removes a new replica whose row could not be written, at once or when the disk allows it. */
+  async retireUnrecorded(templateId: string, made: MadeReplica): Promise<void> {
+    const recorded = this.#serving.get(templateId) ?? this.#unusable.get(templateId);
+    if (recorded?.snapshot.dir === made.snapshot.dir) return;
+    this.#retired.set(retiredKey(templateId, made), { ...made, templateId });
+    await this.dropRetired();
+  }
+
   /** Removes the template's replica. Call this only when no sandbox uses it. */
   async remove(templateId: string): Promise<void> {
     for (const held of [this.#serving, this.#unusable] as Map<string, UnusableReplica>[]) {

@@ -145,7 +145,12 @@ export class ReplicaMaker {
         return restored ?? (await this.#boot(template, artifact.path, signal));
       });
       trace?.made(snapshot);
-      await this.publishReady(template, snapshot);
+      await this.publishReady(template, snapshot).catch(async (error: unknown) => {
+        // Only a template's replica can always be made again.
+        if (template.kind === "template")
+          await this.#made.retireUnrecorded(templateId, { snapshot, generation });
+        throw error;
+      });
       say("info", `replica on ${this.#deps.facts.nodeId} is READY`);
     } catch (thrown) {
       const error: unknown = signal.aborted ? signal.reason : thrown;
