@@ -78,8 +78,13 @@ function findMissingVote(cluster: ReadinessDeps["cluster"], config: ClusterConfi
       isLost: false,
       isDrained: drained,
     }));
-    const isNext = nextVoters(candidates, voters.nodes)?.includes(members.self) === true;
-    return isNext ? "is about to become a voter" : undefined;
+    // Voters are added one at a time, so this node's turn may come after another node's.
+    let next = nextVoters(candidates, voters.nodes);
+    for (let step = 0; step < candidates.length && next !== undefined; step++) {
+      if (next.includes(members.self)) return "is about to become a voter";
+      next = nextVoters(candidates, next);
+    }
+    return undefined;
   }
   const restored = warnings
     .list()

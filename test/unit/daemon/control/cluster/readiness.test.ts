@@ -57,6 +57,8 @@ test.each<[Change, string]>([
   [{ isOpen: false }, "does not vote yet: the members have not confirmed it"],
   [{ warnings: [{ code: "voter_restored", node_id: "a", detail: "restored" }] }, "restored"],
   [{ voters: ["b", "c"] }, "is about to become a voter"],
+  [{ voters: ["b"] }, "is about to become a voter"],
+  [{ voters: ["c"] }, "is about to become a voter"],
   [{ unresumed: ["sb-1", "sb-2"] }, "resumes sb-1 and 1 more after the shutdown"],
 ])("%j keeps a node from becoming ready, but not from staying so", (change, detail) => {
   const starting = openNode();
