@@ -13,7 +13,7 @@ import { compatHref, compatLegend, heatMap } from "../fragments/heat-map.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { upgradeSection, type UpgradeView } from "./compat-preview.ts";
-import { paged } from "../fragments/lists.ts";
+import { block, paged } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 
 export interface CompatView {
@@ -36,7 +36,9 @@ export const compatPage = (view: CompatView): Html =>
       </div>
       <div class="acts">${confirmLink("/ui/compat/rescan", "Scan all nodes")}</div>
     </div>
-    ${live(
+    ${block(
+      "compat",
+      "compat-changed",
       view.path,
       html`${sums(view.matrix.summary)}
         <section>
@@ -46,19 +48,6 @@ export const compatPage = (view: CompatView): Html =>
         ${rolling(view)}`,
     )}
     <section class="split">${compatLegend()}${upgradeSection(view.upgrade)}</section>`;
-
-/** Id: `compat`. Loads itself again with its filter when an event says so. */
-const live = (path: string, content: Html): Html =>
-  html`<div
-    id="compat"
-    hx-get="${path}"
-    hx-trigger="compat-changed from:body"
-    hx-select="#compat"
-    hx-target="#compat"
-    hx-swap="outerMorph"
-  >
-    ${content}
-  </div>`;
 
 function sums(summary: TemplateCompatMatrix["summary"]): Html {
   const of = (state: CompatStatus, value: number, detail: string): Html =>
