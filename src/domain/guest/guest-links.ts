@@ -61,6 +61,6 @@ export interface GuestLinks {
     inner: readonly string[],
     onRequest: OnMessage,
   ): GuestMessages;
-  /** @throws AppError sandbox_unavailable if no client comes in time; file_failed */
+  /** @throws AppError sandbox_unavailable if no client comes in time or the guest ends; file_failed */
   awaitFolders(folders: readonly GuestFolder[]): Promise<void>;
 }

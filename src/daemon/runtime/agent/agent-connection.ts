@@ -323,8 +323,8 @@ export class AgentConnection implements Sender {
     if (!channel.destroyed && !(await this.#succeedsInTime(ended))) this.close();
     for (const stream of this.#streams.values()) {
       if (this.#onUse !== undefined && !this.#probes.has(stream)) continue;
-      if (stream.isProcess) stream.onPause?.(lost());
-      else stream.drop(lost());
+      if (stream.isProcess) stream.onPause?.(lostConnectionError());
+      else stream.drop(lostConnectionError());
     }
   }
 
@@ -453,7 +453,7 @@ export class AgentConnection implements Sender {
 
   /** Opens a stream with its first frame. @throws AppError when too many are open */
   open(type: number, ...payload: readonly Part[]): GuestStream {
-    if (!this.#isOpen) throw lost();
+    if (!this.#isOpen) throw lostConnectionError();
     const isProbe = this.#isProbing || type === REQUEST.clock;
     if (this.isHeld && (isProbe || this.#onUse === undefined)) {
       throw new AppError("sandbox_unavailable", "the sandbox is being paused");
@@ -500,7 +500,7 @@ export class AgentConnection implements Sender {
   close(cause?: Error): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    const error = cause instanceof AppError ? cause : lost(cause);
+    const error = cause instanceof AppError ? cause : lostConnectionError(cause);
     this.#onLost(error);
     for (const stream of this.#streams.values()) stream.fail(error);
     this.#streams.clear();
@@ -628,5 +628,5 @@ const unfit = (): AppError =>
 /** Shared, because each check of a clock would otherwise capture a stack. */
 const AFTER_TIME = unfit();
 
-const lost = (cause?: Error): AppError =>
+export const lostConnectionError = (cause?: Error): AppError =>
   new AppError("sandbox_unavailable", "the connection to the sandbox was lost", { cause });

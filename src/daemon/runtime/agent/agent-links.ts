@@ -8,7 +8,7 @@ import {
   type GuestNetworks,
   untilAborted,
 } from "../../../domain/index.ts";
-import { AgentConnection } from "./agent-connection.ts";
+import { AgentConnection, lostConnectionError } from "./agent-connection.ts";
 import { describeErrno } from "./errors.ts";
 import { REQUEST, encode } from "./frames.ts";
 import { assertProtocol } from "./guest-options.ts";
@@ -39,13 +39,16 @@ function encodeNetworks({ protocol }: AgentConnection, networks: GuestNetworks):
   );
 }
 
+interface AwaitedMount {
+  /** Resolves with the guest's error number or 0, or with undefined if the connection ends first. */
+  readonly result: Promise<number | undefined>;
+  readonly resolve: (error: number | undefined) => void;
+}
+
 export class AgentLinks implements GuestLinks {
   readonly #connection: AgentConnection;
-  /** By path: resolves with the guest's error number, or 0. */
-  readonly #mounts = new Map<
-    string,
-    { result: Promise<number>; resolve: (error: number) => void }
-  >();
+  /** By path. */
+  readonly #mounts = new Map<string, AwaitedMount>();
 
   constructor(connection: AgentConnection) {
     this.#connection = connection;
@@ -111,15 +114,20 @@ export class AgentLinks implements GuestLinks {
       assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
       const late = `no client serves ${path}: start its docker-api, or \`templatecenter sandbox mount\``;
       const error = await this.#within(this.#getMount(path).result, late);
+      if (error === undefined) throw lostConnectionError();
       if (error !== 0)
         throw new AppError("file_failed", `${path} cannot be mounted: ${describeErrno(error)}`);
     }
   }
 
-  #getMount(path: string) {
-    let resolve: (error: number) => void = () => undefined;
-    const result = new Promise<number>((done) => (resolve = done));
-    const mount = this.#mounts.get(path) ?? { result, resolve };
+  #getMount(path: string): AwaitedMount {
+    const known = this.#mounts.get(path);
+    if (known !== undefined) return known;
+    let resolve: AwaitedMount["resolve"] = () => undefined;
+    const result = new Promise<number | undefined>((done) => (resolve = done));
+    // A client that waited for this guest would be missing in the sandbox's next guest.
+    void this.#connection.closed.then(() => resolve(undefined));
+    const mount = { result, resolve };
     this.#mounts.set(path, mount);
     return mount;
   }
