@@ -26,7 +26,7 @@ const IDENTITY_FILES = /^etc\/(hosts|hostname|resolv\.conf|machine-id)$/;
 /** A container gets these files at its start. */
 const ENGINE_FILES = ["/.dockerenv", "/etc/mtab"];
 const CHANGE_KINDS = { modified: 0, added: 1, deleted: 2 };
-const EMPTY_ENTRY = { linkName: "", mode: 0o755, uid: 0, gid: 0, mtimeSeconds: 0 };
+const EMPTY_ENTRY = { linkName: "", uid: 0, gid: 0, mtimeSeconds: 0 };
 
 interface MountPoint {
   readonly path: string;
@@ -112,7 +112,9 @@ async function* readHidden(
           linkName: entry.kind === "hardlink" ? move(entry.linkName) : entry.linkName,
         }))
       : writeArchive([
-          { ...EMPTY_ENTRY, name: isFile ? name : `${name}/`, kind: isFile ? "file" : "directory" },
+          isFile
+            ? { ...EMPTY_ENTRY, name, kind: "file", mode: 0o644 }
+            : { ...EMPTY_ENTRY, name: `${name}/`, kind: "directory", mode: 0o755 },
         ]);
     for await (const bytes of entries) if (bytes !== ARCHIVE_END) yield bytes;
   }
