@@ -6,5 +6,6 @@ export function spawnDockerd(options: {
   socket: string;
   cgroup: string;
   logPath: string;
+  preferredDirs?: readonly string[];
 }): ChildProcess;
 export function removeCgroup(cgroup: string): void;

@@ -21,8 +21,11 @@ export const unpackDockerd = () =>
     unpackPackages(["runc"]),
   ].flatMap((dir) => [join(dir, "usr/sbin"), join(dir, "usr/bin")]);
 
-/** Starts a dockerd with all its state in `dir`. Call it in a network namespace of your own. */
-export function spawnDockerd({ dir, socket, cgroup, logPath }) {
+/**
+ * Starts a dockerd with all its state in `dir`. Call it in a network namespace of your own.
+ * The programs in `preferredDirs` replace Debian's.
+ */
+export function spawnDockerd({ dir, socket, cgroup, logPath, preferredDirs = [] }) {
   const config = {
     hosts: [`unix://${socket}`],
     "data-root": join(dir, "data"),
@@ -37,7 +40,9 @@ export function spawnDockerd({ dir, socket, cgroup, logPath }) {
   const log = openSync(logPath, "a");
   return spawn("unshare", ["--mount", "sh", "-ec", START], {
     cwd: dir,
-    env: { PATH: [...unpackDockerd(), "/usr/sbin:/usr/bin:/sbin:/bin"].join(":") },
+    env: {
+      PATH: [...preferredDirs, ...unpackDockerd(), "/usr/sbin:/usr/bin:/sbin:/bin"].join(":"),
+    },
     stdio: ["ignore", log, log],
     // After Ctrl-C, dockerd must still remove its containers.
     detached: true,

@@ -56,6 +56,7 @@ export const CURRENT_DOCKER = describeConda("docker-clients", [
   "docker-py=7.1.0",
 ]);
 export const BUILDX = describeConda("docker-buildx", ["docker-buildx=0.34.1"]);
+export const CURRENT_RUNC = describeConda("runc", ["runc=1.4.1"]);
 export const CONTAINER_NODE = describeConda("container-node", ["nodejs=24.16.0"]);
 export const SEAWEEDFS = describeConda("seaweedfs", ["seaweedfs=4.18"]);
 export const KUBERNETES = describeConda("kubernetes", [

@@ -13,6 +13,7 @@ import {
   BUILDX,
   CONTAINER_NODE,
   CURRENT_DOCKER,
+  CURRENT_RUNC,
   KUBERNETES,
   SEAWEEDFS,
   findChromium,
@@ -172,6 +173,7 @@ export const NEEDS = {
   },
   buildx: { provide: (say) => installFromConda(BUILDX, say) },
   "current-docker": { provide: (say) => installFromConda(CURRENT_DOCKER, say) },
+  "current-runc": { provide: (say) => installFromConda(CURRENT_RUNC, say) },
   /** Its name server needs iptables, inside of each container's network namespace. */
   dockerd: { packages: [KEYRING, withProgram("iptables")], provide: unpackDockerd },
   kubernetes: {

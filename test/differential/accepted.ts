@@ -47,6 +47,12 @@ const TABLE = {
     product: "uses the tmpfs",
     step: /docker cp \S+:\/host(\/\.)? - .*\[tmpfs\]/,
   },
+  readOnlyCopy: {
+    subject: "`cp` of a container that has a file mounted inside a read-only bind",
+    reference: "fails with `read-only file system`",
+    product: "works",
+    step: /docker cp .*\[file in read-only bind\]/,
+  },
   removedNetwork: {
     subject: "a stopped container whose network is removed",
     reference: "cannot start until it is disconnected",

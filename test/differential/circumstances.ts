@@ -17,6 +17,9 @@ export function withCircumstances(
     "only the bridge": shared?.join() === "bridge",
     paused: named.some((one) => paused.includes(one)),
     tmpfs: named.some(({ hasTmpfs }) => hasTmpfs),
+    "file in read-only bind": named.some(
+      ({ mounts, paths }) => mounts.includes("/host=bind:./host:ro") && paths.includes("/host/env"),
+    ),
     "paused volume": paused.some(({ mounts }) => mounts.some((mount) => mount.includes("=volume"))),
     "stopped member": containers.some(
       ({ name, status, networks }) =>
