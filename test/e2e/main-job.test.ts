@@ -65,8 +65,9 @@ describe("an image from a registry", () => {
     expect(lines.some((line) => line === "phase SNAPSHOTTING")).toBe(true);
     const template = await daemon.get("/v1/templates/one");
     expect(template).toMatchObject({ template_id: job.template_id, status: "READY" });
-    const metrics = await (await daemon.fetch(daemon.url, "/metrics")).text();
-    expect(metrics).toMatch(/^templatecenter_build_bytes_total [1-9]/m);
+    // The daemon counts a job only after it has stored the job's end.
+    const readMetrics = async () => (await daemon.fetch(daemon.url, "/metrics")).text();
+    await expect.poll(readMetrics).toMatch(/^templatecenter_build_bytes_total [1-9]/m);
     expect(await leftovers(daemon)).toEqual([]);
   });
 
