@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { assembleServicesImage } from "../../scripts/lib/services-image.mjs";
-import { buildExecutable } from "../support/build.ts";
+import { copyBuild } from "../support/build.ts";
 import { type Row, type TestDaemon, waitFor } from "../support/daemon.ts";
 import { BOX, DockerUser, writeArchive } from "../support/docker.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
@@ -59,10 +59,7 @@ beforeAll(async () => {
     (JSON.parse(await cli(daemon, "token create --role admin --json")) as Row)["token"],
   );
   // The clone and Node.js may lie in root's home.
-  cpSync(join(await buildExecutable(), "../../../dist"), join(dir, "build/dist"), {
-    recursive: true,
-  });
-  cpSync(new URL("../../package.json", import.meta.url), join(dir, "build/package.json"));
+  await copyBuild(join(dir, "build"));
   cpSync(process.execPath, join(dir, "node"));
   chownSync(dir, CLIENT.uid, CLIENT.gid);
   await Promise.all([startApi(), writeArchive(dir), addServicesImage()]);

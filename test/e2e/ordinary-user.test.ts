@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { beforeEach, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
-import { buildExecutable } from "../support/build.ts";
+import { copyBuild } from "../support/build.ts";
 import { guestAssets } from "../support/guest.ts";
 
 const SYSTEM = "/var/lib/templatecenter";
@@ -35,10 +35,11 @@ beforeEach(async () => {
   const env = {
     DIR: await mkdtemp(join(tmpdir(), "tc-user-")),
     ROOT: join(import.meta.dirname, "../.."),
-    BUILD: join(await buildExecutable(), "../../.."),
+    BUILD: await mkdtemp(join(tmpdir(), "tc-user-build-")),
     GUEST: join((await guestAssets()).kernel, ".."),
     NODE: process.execPath,
   };
+  await copyBuild(env.BUILD);
   const spaces = ["--mount", "--net", "--pid", "--mount-proc", "--kill-child"];
   const host = execa("unshare", [...spaces, "sh", "-ec", HOST], { env });
   await Promise.race([once(host.stdout, "data"), host]);
@@ -46,7 +47,7 @@ beforeEach(async () => {
   return async () => {
     host.stdin.end();
     await host;
-    await rm(env.DIR, { recursive: true });
+    for (const dir of [env.DIR, env.BUILD]) await rm(dir, { recursive: true });
   };
 });
 

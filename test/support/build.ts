@@ -37,6 +37,14 @@ let built: Promise<string> | undefined;
 /** @returns the path of `main.js` */
 export const buildExecutable = (): Promise<string> => (built ??= build());
 
+/** Copies `dist` and `package.json`, without the code caches that other tests' daemons replace. */
+export async function copyBuild(folder: string): Promise<void> {
+  await cp(join(await buildExecutable(), "../../.."), folder, {
+    recursive: true,
+    filter: (path) => !path.endsWith(".cache"),
+  });
+}
+
 async function build(): Promise<string> {
   const dir = join(cache, await stateOfSource());
   const main = join(dir, "dist/daemon/main.js");

@@ -4,13 +4,13 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { buildLibrary } from "../../scripts/lib/library.mjs";
 import { publishedManifest } from "../../scripts/lib/manifest.mjs";
-import { buildExecutable } from "./build.ts";
+import { copyBuild } from "./build.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 
 /** @returns the tarball, which is in the empty folder that was given */
 export async function packBuild(dir: string): Promise<string> {
-  await execa("cp", ["-a", join(await buildExecutable(), "../.."), dir]);
+  await copyBuild(dir);
   await buildLibrary(join(dir, "dist"));
   const manifest = publishedManifest(await readFile(join(ROOT, "package.json"), "utf8"));
   await writeFile(join(dir, "package.json"), manifest);
