@@ -39,10 +39,14 @@ export const buildExecutable = (): Promise<string> => (built ??= build());
 
 /** Copies `dist` and `package.json`, without the code caches that other tests' daemons replace. */
 export async function copyBuild(folder: string): Promise<void> {
-  await cp(join(await buildExecutable(), "../../.."), folder, {
-    recursive: true,
-    filter: (path) => !path.endsWith(".cache"),
-  });
+  const source = join(await buildExecutable(), "../../..");
+  // A copy of the whole folder would get its mode, which keeps other users out.
+  for (const name of ["dist", "package.json"]) {
+    await cp(join(source, name), join(folder, name), {
+      recursive: true,
+      filter: (path) => !path.endsWith(".cache"),
+    });
+  }
 }
 
 async function build(): Promise<string> {
