@@ -12,6 +12,7 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
 
 const CAPABILITIES = ["x-ignore-shared", "events"].map((capability) => ({
   capability,
@@ -53,6 +54,8 @@ export function bareQemu(pid, work) {
     .replace("hubid=1,netdev=net", "hubid=0,netdev=net")
     // Without the launcher, QEMU creates its listeners itself.
     .replace(/,fd=(\d+),server=on/g, ",path=$1.sock,server=on")
+    // The snapshot was made on this host, so the host's firmware has the right size.
+    .replace("-bios\0firmware\0", "")
     .split("\0")
     .slice(0, -1);
   const snapshot = dirname(JSON.parse(args[args.indexOf("-object") + 1])["mem-path"]);
@@ -70,7 +73,7 @@ export function bareQemu(pid, work) {
     for (const { name } of layers)
       symlinkSync(join(snapshot, "disk", name), join(cwd, "disk", name));
     const state = openSync(join(snapshot, "state"));
-    const stdio = ["ignore", "ignore", "ignore", state, "pipe", "pipe"];
+    const stdio = ["ignore", "ignore", "pipe", state, "pipe", "pipe"];
     let child;
     let ended;
     return {
@@ -79,7 +82,11 @@ export function bareQemu(pid, work) {
         child = spawn(program, args, { cwd, stdio, detached: true });
         ended = once(child, "exit");
         for (const channel of child.stdio.slice(4)) channel.on("error", () => undefined);
-        return load(child.stdio[4]);
+        const messages = text(child.stderr);
+        return load(child.stdio[4]).catch(async (cause) => {
+          child.kill("SIGKILL");
+          throw new Error(`bare QEMU did not restore the guest: ${await messages}`, { cause });
+        });
       },
       async stop() {
         closeSync(state);
