@@ -125,7 +125,7 @@ export class AgentLinks implements GuestLinks {
     if (known !== undefined) return known;
     let resolve: AwaitedMount["resolve"] = () => undefined;
     const result = new Promise<number | undefined>((done) => (resolve = done));
-    // A client that waited for this guest would be missing in the sandbox's next guest.
+    // The wait ends with this guest, so that the client can serve the sandbox's next guest.
     void this.#connection.closed.then(() => resolve(undefined));
     const mount = { result, resolve };
     this.#mounts.set(path, mount);
