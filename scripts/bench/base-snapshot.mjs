@@ -80,12 +80,7 @@ async function resizeRow(daemon, reference) {
 export async function benchBaseSnapshot() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const { reference } = await assembleDemoImage(join(work, "image"));
-  const daemon = await startDaemon([
-    "--sandbox-pool-size",
-    "0",
-    "--p2p-listen",
-    "/ip4/127.0.0.1/tcp/0",
-  ]);
+  const daemon = await startDaemon(["--sandbox-pool-size", "0"]);
   try {
     const rows = [];
     for (const size of SIZES) rows.push(await startRow(daemon, reference, size));

@@ -11,7 +11,7 @@ import { startDockerApi, startDockerd } from "./family/engines.mjs";
 import { measureIsolated } from "./family/isolate.mjs";
 import { busyboxLayer } from "./family/layers.mjs";
 import { readCpuS, readSpawnersCpuS } from "./processor-time.mjs";
-import { LOOPBACK, time } from "./sandbox-measures.mjs";
+import { time } from "./sandbox-measures.mjs";
 import { median, printRow } from "./table.mjs";
 import { listProcesses } from "./warm-pool.mjs";
 
@@ -137,7 +137,7 @@ const COMPARISONS = { "dockerd-runs": compareRuns, "dockerd-copies": compareCopi
 /** Runs in namespaces of its own. */
 export async function measure({ name }) {
   const registry = await startCountingRegistry();
-  const [daemon, dockerd] = await Promise.all([startDaemon(LOOPBACK), startDockerd()]);
+  const [daemon, dockerd] = await Promise.all([startDaemon(), startDockerd()]);
   try {
     const engines = [await startDockerApi(daemon), dockerd.docker];
     const image = registry.add("busybox", [await busyboxLayer()]);

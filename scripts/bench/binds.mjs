@@ -14,7 +14,7 @@ import { timeInTurns } from "./turns.mjs";
 const FILES = 2_000;
 const MAX_RATIO = 5;
 const PREVIOUS_RELEASE = "19376bf9";
-const FLAGS = ["--driver", "qemu", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
+const FLAGS = ["--driver", "qemu"];
 
 async function writeArchive(dir) {
   for (let n = 0; n < FILES; n++) {

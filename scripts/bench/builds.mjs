@@ -19,7 +19,7 @@ const sh = (command) => ({ type: "run", words: ["/bin/sh", "-c", command] });
 
 export async function benchBuilds() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
-  const daemon = await startDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  const daemon = await startDaemon();
   try {
     const { reference: image } = await assembleDemoImage(join(work, "image"));
     const steps = [{ type: "workdir", path: "/srv" }, sh(INSTALL), sh("busybox du -s > size")];

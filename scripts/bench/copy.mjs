@@ -66,7 +66,7 @@ const format = ({ peak, seconds }) =>
 /** @param isWhole false ends each build when the command has sent its files: guests take minutes */
 export async function benchCopy(isWhole) {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
-  const daemon = await startDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  const daemon = await startDaemon();
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
     const dir = join(work, "context");

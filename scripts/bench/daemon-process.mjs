@@ -89,6 +89,8 @@ export async function startDaemon(
   const dataDir = join(dir, "data");
   const args = [main, "daemon", "--data-dir", dataDir];
   args.push("--listen", "127.0.0.1:0", "--log-level", "warn", "--guest-dir", guestDir, ...extra);
+  // By default, a daemon listens for other nodes on all of the host's addresses.
+  if (!extra.includes("--p2p-listen")) args.push("--p2p-listen", "/ip4/127.0.0.1/tcp/0");
   const command = inside(namespace, [...wrapper, process.execPath, ...nodeFlags, ...args]);
   const socketPath = join(dataDir, "templatecenter.sock");
   const dispatcher = namespace === undefined ? undefined : new Agent({ connect: { socketPath } });

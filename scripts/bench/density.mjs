@@ -78,7 +78,7 @@ async function measure(daemon, { template_id }) {
 
 export async function benchDensity() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
-  const daemon = await startDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
+  const daemon = await startDaemon();
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
     return await measure(daemon, await makeDemoTemplate(daemon, reference));

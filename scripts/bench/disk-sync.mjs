@@ -7,7 +7,7 @@ import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
 import { median, printRow } from "./table.mjs";
 
 const ROUNDS = 5;
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
+const FLAGS = ["--sandbox-pool-size", "0"];
 
 /** @returns the milliseconds of each step in the life of one sandbox */
 async function timeSteps(daemon, request) {

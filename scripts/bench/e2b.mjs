@@ -12,7 +12,6 @@ import { untilPoolIsIdle } from "./warm-pool.mjs";
 
 const RUNS = 15;
 const TOGETHER = 20;
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
 
 async function measure(daemon, reference) {
   try {
@@ -43,8 +42,8 @@ export async function benchE2b() {
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   try {
     const { reference } = await assembleDemoImage(join(work, "image"));
-    const ours = await measure(await startDaemon(FLAGS), reference);
-    const theirs = await measure(await release.start(FLAGS), reference);
+    const ours = await measure(await startDaemon(), reference);
+    const theirs = await measure(await release.start([]), reference);
     const row = (key, name, target, met) =>
       printRow({
         name,

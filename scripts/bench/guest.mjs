@@ -12,7 +12,7 @@ import { median, printRow } from "./table.mjs";
 
 const RUNS = 3;
 const COMMANDS = 200;
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
+const FLAGS = ["--sandbox-pool-size", "0"];
 
 /** An image of this host's own programs, which load shared libraries as those of most images do. */
 async function assembleImage(dir) {

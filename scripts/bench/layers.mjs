@@ -10,7 +10,7 @@ import { median, printRow } from "./table.mjs";
 const CYCLES = 11;
 const FORKS = 25;
 const MIB = 1_048_576;
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
+const FLAGS = ["--sandbox-pool-size", "0"];
 const CHANGED = "/dev/shm/changed";
 const mib = (bytes) => `${(bytes / MIB).toFixed(1)} MiB`;
 

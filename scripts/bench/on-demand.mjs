@@ -21,7 +21,7 @@ const FILLERS = { count: 13, mebibytes: 128 };
 const READS = 7;
 const VERSIONS = { count: 100, mebibytes: 50 };
 const PYTHON = ["python3", "-c", "import json, ssl; print(1)"];
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
+const FLAGS = ["--sandbox-pool-size", "0"];
 
 const mib = (bytes) => `${(bytes / MEBIBYTE).toFixed(1)} MiB`;
 

@@ -6,7 +6,6 @@ import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
 import { readMainThreadS } from "./processor-time.mjs";
 import {
-  LOOPBACK,
   convertImage,
   post,
   readPrivateMib,
@@ -89,7 +88,6 @@ export async function measureHost({ runs = 7, burst = 20, transferMib = 200, fla
   const work = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
   const transfers = await serveTransfers(transferMib);
   const daemon = await startDaemon([
-    ...LOOPBACK,
     "--driver",
     "qemu",
     "--log-level",

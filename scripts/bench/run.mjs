@@ -10,7 +10,6 @@ import { makeDemoTemplate, run, startDaemon } from "./daemon-process.mjs";
 import { startCluster } from "./local-cluster.mjs";
 import { prepareRelease } from "./release.mjs";
 import {
-  LOOPBACK,
   convertImage,
   post,
   readPrivateMib,
@@ -157,7 +156,7 @@ export const benchRun = () =>
     try {
       for (const start of [startDaemon, release.start])
         sides.push({
-          daemon: await start([...LOOPBACK, ...QUIET, ...transfers.flags]),
+          daemon: await start([...QUIET, ...transfers.flags]),
           requests: [],
         });
       await Promise.all(

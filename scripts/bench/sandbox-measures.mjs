@@ -6,7 +6,6 @@ import { run } from "./daemon-process.mjs";
 import { readCpuS } from "./processor-time.mjs";
 import { untilPoolIsIdle } from "./warm-pool.mjs";
 
-export const LOOPBACK = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
 const MIB = 2 ** 20;
 
 export async function time(work) {

@@ -15,7 +15,7 @@ const SLEEPERS = Number(process.env.SLEEPERS ?? 1_000);
 const MAX_AWAKE = 16;
 const WAKES = 11;
 const REST_S = 20;
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
+const FLAGS = ["--sandbox-pool-size", "0"];
 
 const readMib = (path, name) =>
   Number(new RegExp(`^${name}:\\s+(\\d+)`, "m").exec(readFileSync(path, "utf8"))[1]) / 1_024;

@@ -13,7 +13,7 @@ import { median, printRow } from "./table.mjs";
 const RUNS = 3;
 const FILE_BYTES = 100_000_000;
 const GATEWAY_BYTES = 200 * 1_048_576;
-const FLAGS = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"];
+const FLAGS = ["--sandbox-pool-size", "0"];
 
 /** Returns the rates in MB/s. */
 async function measureFiles(daemon, { sandbox_id }, bytes) {

@@ -3,7 +3,7 @@
 import { execa } from "execa";
 import { run, startDaemon } from "../daemon-process.mjs";
 import { prepareRelease } from "../release.mjs";
-import { LOOPBACK, convertImage, time } from "../sandbox-measures.mjs";
+import { convertImage, time } from "../sandbox-measures.mjs";
 import { median, printRow } from "../table.mjs";
 import { readAllCpuMs, seconds, untilQuiet } from "./costs.mjs";
 import { plainDebianLayer, randomLayer, taskLayer } from "./layers.mjs";
@@ -118,10 +118,7 @@ export const READING_GROUPS = {
 
 /** @param release the result of `prepareWholeFiles` */
 export async function* measureReading(registry, groups, { main, flags }) {
-  const daemons = await Promise.all([
-    startDaemon(LOOPBACK),
-    startDaemon([...LOOPBACK, ...flags], undefined, [], main),
-  ]);
+  const daemons = await Promise.all([startDaemon(), startDaemon(flags, undefined, [], main)]);
   const sides = daemons.map((daemon) => ({ daemon, images: [] }));
   try {
     for (const name of groups) yield* READING_GROUPS[name](sides, registry);

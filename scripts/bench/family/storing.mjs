@@ -3,7 +3,7 @@ import { mkdtempSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { startDaemon } from "../daemon-process.mjs";
-import { LOOPBACK, time } from "../sandbox-measures.mjs";
+import { time } from "../sandbox-measures.mjs";
 import { median, printRow } from "../table.mjs";
 import { measureCosts, mib, seconds, untilQuiet } from "./costs.mjs";
 import { startDockerApi, startDockerd } from "./engines.mjs";
@@ -111,7 +111,7 @@ export const STORING_GROUPS = {
 };
 
 export async function* measureStoring(registry, groups) {
-  const [daemon, dockerd] = await Promise.all([startDaemon(LOOPBACK), startDockerd()]);
+  const [daemon, dockerd] = await Promise.all([startDaemon(), startDockerd()]);
   try {
     const engines = [{ docker: await startDockerApi(daemon), dirs: [daemon.dataDir] }, dockerd];
     const tiny = registry.add("busybox", [await busyboxLayer()]);

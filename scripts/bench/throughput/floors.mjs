@@ -1,7 +1,7 @@
 // Rows without a target of their own, which explain those of operations.mjs: what Node.js needs for
 // the same operation, and what both cost once their code is hot.
 import { startDaemon } from "../daemon-process.mjs";
-import { LOOPBACK, convertImage } from "../sandbox-measures.mjs";
+import { convertImage } from "../sandbox-measures.mjs";
 import { printRow } from "../table.mjs";
 import { runTypeScriptAside } from "../typescript.mjs";
 import { startBareNode } from "./bare-node.mjs";
@@ -73,7 +73,7 @@ async function* measureFloor(sides) {
 
 async function* measureSteady(sides) {
   await sides.stop();
-  const flags = [...LOOPBACK, "--driver", "qemu"];
+  const flags = ["--driver", "qemu"];
   const daemon = await startDaemon(flags, undefined, [], undefined, prepareStandIn(sides.dir));
   const side = sides.add({ daemon, hasStandIns: true });
   await sides.addDocker(side);

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Agent, fetch } from "undici";
 import { startDaemon } from "../daemon-process.mjs";
 import { readCpuS, readMainThreadS } from "../processor-time.mjs";
-import { LOOPBACK, convertImage } from "../sandbox-measures.mjs";
+import { convertImage } from "../sandbox-measures.mjs";
 import { probe } from "../stalls.mjs";
 import { printRow } from "../table.mjs";
 import { untilPoolIsIdle } from "../warm-pool.mjs";
@@ -47,7 +47,7 @@ async function startContainers({ socket }) {
 async function startFullNode(sides) {
   await sides.stop();
   process.env.STALL_PROBE_DIR = sides.dir;
-  const flags = [...LOOPBACK, "--driver", "qemu", "--log-level", "warn"];
+  const flags = ["--driver", "qemu", "--log-level", "warn"];
   const daemon = await startDaemon(flags, undefined, PROBE, undefined, prepareStandIn(sides.dir));
   const side = sides.add({ daemon, hasStandIns: true });
   await sides.addDocker(side);

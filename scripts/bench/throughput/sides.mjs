@@ -6,7 +6,6 @@ import { execa } from "execa";
 import { assembleDemoImage } from "../../lib/demo-image.mjs";
 import { makeDemoTemplate, startDaemon } from "../daemon-process.mjs";
 import { prepareRelease } from "../release.mjs";
-import { LOOPBACK } from "../sandbox-measures.mjs";
 
 export const RELEASE = "19376bf9";
 
@@ -41,7 +40,7 @@ export class Sides {
   async start(build, flags = []) {
     if (build === "release") this.#release ??= await prepareRelease(RELEASE);
     const start = build === "release" ? this.#release.start : startDaemon;
-    const side = this.add({ daemon: await start([...LOOPBACK, "--log-level", "error", ...flags]) });
+    const side = this.add({ daemon: await start(["--log-level", "error", ...flags]) });
     side.templateId = (await makeDemoTemplate(side.daemon, await this.image())).template_id;
     return side;
   }
