@@ -23,11 +23,13 @@ const work = mkdtempSync(join(base, "tc-bench-"));
 const dataDir = join(work, "data");
 mkdirSync(dataDir);
 const rootfsPath = makeGuestRootfs(work);
-const { driver } = await openDriver(dataDir);
+const { driver, content } = await openDriver(dataDir);
 const templateDir = (id: string) => join(dataDir, "templates", id);
 
 /** Counts the driver's processes, files and open descriptors, and the memory of its guests. */
 async function inventory(of: RuntimeDriver) {
+  // Without a daemon, nothing else removes the layers of deleted snapshots from the content store.
+  await content.collect();
   const { memoryBytes } = await of.usage();
   return {
     processes: (await findVms([dataDir])).length,
