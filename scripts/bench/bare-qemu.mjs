@@ -1,5 +1,6 @@
 // Restores a snapshot with nothing but QEMU, as the reference for the daemon's restores.
 import { execFileSync, spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import {
   closeSync,
@@ -13,11 +14,28 @@ import {
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
+import { compileProgram } from "../lib/program.mjs";
+
+const { MARK, REQUEST, encode } = await import(
+  await compileProgram("src/daemon/runtime/agent/frames.ts")
+);
+/** The descriptor at which QEMU gets the connection to the guest's agent. */
+const AGENT_FD = 5;
 
 const CAPABILITIES = ["x-ignore-shared", "events"].map((capability) => ({
   capability,
   state: true,
 }));
+
+/** A restored guest holds its programs until its agent has new entropy. */
+function sendEntropy(agent) {
+  const toFrame = (type, payload) => encode(payload.length, type, 0, payload);
+  const entropy = randomBytes(64);
+  const hello = toFrame(REQUEST.hello, encode(randomBytes(8), 0n));
+  // The empty values leave the guest's time, host name and files as they are.
+  const renewal = toFrame(REQUEST.renew, encode(0n, 0n, entropy.length, entropy, "", 0));
+  agent.resume().write(Buffer.concat([MARK, hello, renewal]));
+}
 
 /** Loads the state from descriptor 3. Resolves with the time when the guest runs, and its port. */
 async function load(channel) {
@@ -52,6 +70,7 @@ export function bareQemu(pid, work) {
     // Without the filter, the user-mode network is on the card's hub.
     .replace(/-netdev\0[^\0]*id=filter-[^\0]*\0/g, "")
     .replace("hubid=1,netdev=net", "hubid=0,netdev=net")
+    .replace(/id=agent,[^\0]*/, `id=agent,fd=${AGENT_FD}`)
     // Without the launcher, QEMU creates its listeners itself.
     .replace(/,fd=(\d+),server=on/g, ",path=$1.sock,server=on")
     // The snapshot was made on this host, so the host's firmware has the right size.
@@ -82,6 +101,7 @@ export function bareQemu(pid, work) {
         child = spawn(program, args, { cwd, stdio, detached: true });
         ended = once(child, "exit");
         for (const channel of child.stdio.slice(4)) channel.on("error", () => undefined);
+        sendEntropy(child.stdio[AGENT_FD]);
         const messages = text(child.stderr);
         return load(child.stdio[4]).catch(async (cause) => {
           child.kill("SIGKILL");
