@@ -4,7 +4,7 @@
  * line of output is JSON.
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { findVms } from "../../src/daemon/runtime/qemu/vm-process.ts";
 import type { DriverSandbox, RuntimeDriver } from "../../src/domain/index.ts";
 import {
@@ -26,14 +26,24 @@ const rootfsPath = makeGuestRootfs(work);
 const { driver, content } = await openDriver(dataDir);
 const templateDir = (id: string) => join(dataDir, "templates", id);
 
+/** Leaves out the layers of the sandbox's disk: each save adds one, and only a daemon merges them. */
+function countFiles(): number {
+  const layers = readdirSync(join(dataDir, "sandboxes/bench/disk"))
+    .filter((name) => name.endsWith(".layer"))
+    .map((name) => basename(name, ".layer"));
+  return readdirSync(dataDir, { recursive: true, encoding: "utf8" }).filter(
+    (path) => !layers.includes(basename(path, ".layer")),
+  ).length;
+}
+
 /** Counts the driver's processes, files and open descriptors, and the memory of its guests. */
 async function inventory(of: RuntimeDriver) {
-  // Without a daemon, nothing else removes the layers of deleted snapshots from the content store.
+  // Without a daemon, nothing else removes the files of deleted snapshots from the content store.
   await content.collect();
   const { memoryBytes } = await of.usage();
   return {
     processes: (await findVms([dataDir])).length,
-    files: readdirSync(dataDir, { recursive: true }).length,
+    files: countFiles(),
     descriptors: readdirSync("/proc/self/fd").length,
     memoryMib: Math.round(memoryBytes / 2 ** 20),
   };
