@@ -2,7 +2,7 @@
 // memory, and the time and the longest stall of the event loop for each operation. The catalogs are
 // filled through the storage layer while the daemons are stopped.
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { loadavg, tmpdir } from "node:os";
+import { cpus, tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
@@ -30,10 +30,21 @@ const TARGET = { startMs: 5_000, memoryMb: 400, stallMs: 50, p99Ms: 50 };
 const GROWTH = { constant: 2, linear: 15, placing: 11 };
 /** Shorter times count as this long in ratios: they are mostly noise. */
 const NOISE_MS = 4;
+const LOAD_SAMPLE_MS = 2_000;
+/** The bench and the daemon that it measures each need most of a core. */
+const MIN_IDLE_CORES = 1.5;
 const PROBE = ["--import", new URL("stall-probe.mjs", import.meta.url).href];
 
+/** The load average would also count the part of the bench that has just ended. */
+async function measureIdleCores() {
+  const readIdleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const [before, began] = [readIdleMs(), performance.now()];
+  await sleep(LOAD_SAMPLE_MS);
+  return (readIdleMs() - before) / (performance.now() - began);
+}
+
 /** On a busy machine the clock measures the other programs, so processor time is reported. */
-const timeKey = loadavg()[0] > 1.5 ? "workMs" : "wallMs";
+const timeKey = (await measureIdleCores()) < MIN_IDLE_CORES ? "workMs" : "wallMs";
 
 async function start(name) {
   const [port] = await freePorts(1);
