@@ -21,12 +21,14 @@ const PASSING = new Set(["no_quorum", "peer_unreachable", "not_ready", undefined
 
 /** Makes the daemon join, and retries when the voters did not respond in time. */
 async function join(daemon, member, name) {
+  let lastError;
   const attempt = async () => {
     try {
       const { token } = await member.call("POST", "/v1/cluster/join-tokens", {});
       await daemon.call("POST", "/v1/cluster/join", { token });
     } catch (error) {
       if (error.code === "already_clustered") return true;
+      lastError = error;
       // An attempt without a response may have registered the name under an identity that is gone.
       if (error.code === "node_name_taken") await member.call("DELETE", `/v1/nodes/${name}`);
       else if (!PASSING.has(error.code)) throw error;
@@ -35,7 +37,9 @@ async function join(daemon, member, name) {
     }
     return true;
   };
-  await until(`${name} to be let in`, attempt, JOIN_MS);
+  await until(`${name} to be let in`, attempt, JOIN_MS).catch((error) => {
+    throw lastError === undefined ? error : new Error(error.message, { cause: lastError });
+  });
 }
 
 /**
