@@ -128,6 +128,23 @@ test("copies at once reach a stopped container's disk, bind and shared volume", 
   await docker("rm ended");
 });
 
+test.each(["running", "stopped"])(
+  "cp reads a %s container that has a file mounted inside a read-only bind",
+  async (state) => {
+    const folder = join(dir, state);
+    mkdirSync(join(folder, "site"), { recursive: true });
+    for (const name of ["site/page", "site/env", "env"]) writeFileSync(join(folder, name), name);
+    await docker(
+      `run -d --name ${state} -v ${folder}/site:/site:ro -v ${folder}/env:/site/env ${BOX}`,
+    );
+    if (state === "stopped") await docker(`stop -t 0 ${state}`);
+    await docker(`cp ${state}:/site ${folder}/copy`);
+    expect(readFileSync(join(folder, "copy/page"), "utf8")).toBe("site/page");
+    expect(readFileSync(join(folder, "copy/env"), "utf8")).toBe("env");
+    await docker(`rm -f ${state}`);
+  },
+);
+
 test("a docker-api on another socket names the socket that has the ports and binds", async () => {
   writeFileSync(join(dir, "note"), "bound");
   await docker(`run -d --name web -p 80 -v ${dir}/note:/note ${BOX}`);
