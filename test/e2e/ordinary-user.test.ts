@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
-import { beforeEach, expect, test } from "vitest";
+import { beforeAll, beforeEach, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { copyBuild } from "../support/build.ts";
 import { guestAssets } from "../support/guest.ts";
@@ -30,16 +30,22 @@ printf '%s:/bin/sh\\n' root:x:0:0::/home/root ann:x:1000:1000::/home/ann \\
   templatecenter:x:733:733::${SYSTEM} > /etc/passwd
 ip link set lo up; echo ready; cat; exit`;
 
+let buildDir = "";
+beforeAll(async () => {
+  buildDir = await mkdtemp(join(tmpdir(), "tc-user-build-"));
+  await copyBuild(buildDir);
+  return () => rm(buildDir, { recursive: true });
+});
+
 let hostPid = 0;
 beforeEach(async () => {
   const env = {
     DIR: await mkdtemp(join(tmpdir(), "tc-user-")),
     ROOT: join(import.meta.dirname, "../.."),
-    BUILD: await mkdtemp(join(tmpdir(), "tc-user-build-")),
+    BUILD: buildDir,
     GUEST: join((await guestAssets()).kernel, ".."),
     NODE: process.execPath,
   };
-  await copyBuild(env.BUILD);
   const spaces = ["--mount", "--net", "--pid", "--mount-proc", "--kill-child"];
   const host = execa("unshare", [...spaces, "sh", "-ec", HOST], { env });
   await Promise.race([once(host.stdout, "data"), host]);
@@ -47,7 +53,7 @@ beforeEach(async () => {
   return async () => {
     host.stdin.end();
     await host;
-    for (const dir of [env.DIR, env.BUILD]) await rm(dir, { recursive: true });
+    await rm(env.DIR, { recursive: true });
   };
 });
 
