@@ -4,10 +4,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { execa } from "execa";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { makeDemoTemplate } from "./daemon-process.mjs";
 import { startCluster } from "./local-cluster.mjs";
 import { median, printRow } from "./table.mjs";
+import { listProcesses } from "./warm-pool.mjs";
 
 const RUNS = 9;
 const DURABLE = 5;
@@ -55,7 +57,13 @@ function rows({ moves, localMs }) {
   ];
 }
 
-/** Paused sandboxes have no process, so the daemon and its folder are all that the node has. */
+/** The VMs of the warm pool would outlive the daemon. Paused sandboxes have no process. */
+async function loseNode(daemon) {
+  await daemon.kill();
+  await execa("kill", ["-KILL", ...listProcesses(`${daemon.dataDir}/`)], { reject: false });
+  await rm(daemon.dataDir, { recursive: true, force: true });
+}
+
 async function measureLoss([lost, ...others], template_id) {
   const names = Array.from({ length: DURABLE }, (_, index) => `durable-${index}`);
   const pauses = [];
@@ -66,8 +74,7 @@ async function measureLoss([lost, ...others], template_id) {
     pauses.push(performance.now() - began);
   }
   const killedAt = performance.now();
-  await lost.kill();
-  await rm(lost.dataDir, { recursive: true, force: true });
+  await loseNode(lost);
   try {
     const resume = (name, index) =>
       others[index % others.length].call("POST", `/v1/sandboxes/${name}/resume`, {});
