@@ -70,6 +70,7 @@ export function bareQemu(pid, work) {
     // Without the filter, the user-mode network is on the card's hub.
     .replace(/-netdev\0[^\0]*id=filter-[^\0]*\0/g, "")
     .replace("hubid=1,netdev=net", "hubid=0,netdev=net")
+    // The bench connects to the agent before QEMU starts, in place of the daemon.
     .replace(/id=agent,[^\0]*/, `id=agent,fd=${AGENT_FD}`)
     // Without the launcher, QEMU creates its listeners itself.
     .replace(/,fd=(\d+),server=on/g, ",path=$1.sock,server=on")

@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { execa } from "execa";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { makeDemoTemplate } from "./daemon-process.mjs";
 import { startCluster } from "./local-cluster.mjs";
@@ -60,7 +59,14 @@ function rows({ moves, localMs }) {
 /** The VMs of the warm pool would outlive the daemon. Paused sandboxes have no process. */
 async function loseNode(daemon) {
   await daemon.kill();
-  await execa("kill", ["-KILL", ...listProcesses(`${daemon.dataDir}/`)], { reject: false });
+  for (const pid of listProcesses(`${daemon.dataDir}/`)) {
+    try {
+      process.kill(Number(pid), "SIGKILL");
+    } catch (error) {
+      // A VM's filter ends with its VM.
+      if (error.code !== "ESRCH") throw error;
+    }
+  }
   await rm(daemon.dataDir, { recursive: true, force: true });
 }
 
