@@ -3,8 +3,8 @@
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startCluster } from "./local-cluster.mjs";
-import { readCpuS } from "./processor-time.mjs";
+import { startCluster, until } from "./local-cluster.mjs";
+import { measureIdleCores, readCpuS } from "./processor-time.mjs";
 import { printRow } from "./table.mjs";
 
 const SIZES = [10, 30, 60];
@@ -18,6 +18,8 @@ const CPU_PCT = 0.5;
 const BYTES_PER_SECOND = 2_000;
 /** Allowed ratio between the cost per node in the largest and in the smallest cluster. */
 const FLAT = 1.5;
+const LOAD_SAMPLE_MS = 1_000;
+const MIN_IDLE_CORES = 0.4;
 
 /** Proportional set size of a process in bytes: shared pages are divided among their users. */
 function memoryBytes(pid) {
@@ -73,6 +75,18 @@ const printIdleRow = ({ count, cpuPct, cpuMaxPct, bytesPerSecond, memory }) =>
     met: cpuPct <= CPU_PCT && bytesPerSecond <= BYTES_PER_SECOND,
   });
 
+/**
+ * Adds one daemon at a time. Every member connects to a new member, and all share this machine's
+ * cores, so joins in quick succession would delay the responses beyond their time limits.
+ */
+async function growGradually(cluster, size) {
+  const hasIdleTime = async () => (await measureIdleCores(LOAD_SAMPLE_MS)) >= MIN_IDLE_CORES;
+  for (let count = cluster.daemons.length; count < size; count++) {
+    await until(`idle processor time with ${count} daemons`, hasIdleTime);
+    await cluster.grow(count + 1);
+  }
+}
+
 /** Grows one cluster to each of the sizes and measures at each. */
 export async function benchIdle(sizes = SIZES) {
   const [first = 1, ...further] = sizes;
@@ -86,7 +100,7 @@ export async function benchIdle(sizes = SIZES) {
   try {
     await measure();
     for (const size of further) {
-      await cluster.grow(size);
+      await growGradually(cluster, size);
       await measure();
     }
   } finally {

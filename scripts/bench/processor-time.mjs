@@ -1,6 +1,8 @@
 // Reads the processor time of processes, in seconds. Each function throws when the process is gone.
 import { execFileSync } from "node:child_process";
 import { readFileSync, readdirSync } from "node:fs";
+import { cpus } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 
 const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 
@@ -33,3 +35,11 @@ export function readSpawnersCpuS(daemonPid) {
 /** Of the main thread alone, by the scheduler's exact count. */
 export const readMainThreadS = (pid) =>
   Number(readFileSync(`/proc/${pid}/task/${pid}/schedstat`, "utf8").split(" ")[0]) / 1e9;
+
+/** Of the whole machine. The load average would also count work that has just ended. */
+export async function measureIdleCores(sampleMs) {
+  const readIdleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const [before, began] = [readIdleMs(), performance.now()];
+  await sleep(sampleMs);
+  return (readIdleMs() - before) / (performance.now() - began);
+}

@@ -2,13 +2,14 @@
 // memory, and the time and the longest stall of the event loop for each operation. The catalogs are
 // filled through the storage layer while the daemons are stopped.
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { cpus, tmpdir } from "node:os";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import { RELEASES, buildReleased } from "../lib/released.mjs";
 import { makeDemoTemplate, startDaemon } from "./daemon-process.mjs";
 import { freePorts } from "./ports.mjs";
+import { measureIdleCores } from "./processor-time.mjs";
 import { FREQUENT, OPERATIONS } from "./scale-operations.mjs";
 import { probe } from "./stalls.mjs";
 import { median, printRow } from "./table.mjs";
@@ -35,16 +36,8 @@ const LOAD_SAMPLE_MS = 2_000;
 const MIN_IDLE_CORES = 1.5;
 const PROBE = ["--import", new URL("stall-probe.mjs", import.meta.url).href];
 
-/** The load average would also count the part of the bench that has just ended. */
-async function measureIdleCores() {
-  const readIdleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
-  const [before, began] = [readIdleMs(), performance.now()];
-  await sleep(LOAD_SAMPLE_MS);
-  return (readIdleMs() - before) / (performance.now() - began);
-}
-
 /** On a busy machine the clock measures the other programs, so processor time is reported. */
-const timeKey = (await measureIdleCores()) < MIN_IDLE_CORES ? "workMs" : "wallMs";
+const timeKey = (await measureIdleCores(LOAD_SAMPLE_MS)) < MIN_IDLE_CORES ? "workMs" : "wallMs";
 
 async function start(name) {
   const [port] = await freePorts(1);
