@@ -3,7 +3,8 @@
  * a complete holder gives out first, and how many are requested at once.
  */
 import { backoffMs } from "../base/backoff.ts";
-import { isHole, chunkCount, type ChunkManifest } from "../base/chunk-manifest.ts";
+import { chunkCount, type ChunkManifest } from "../base/chunk-manifest.ts";
+import { listDataChunks } from "./chunk-demand.ts";
 
 /**
  * One bit per chunk, starting with the lowest bit of the first byte. Keeps a count of the set bits.
@@ -57,8 +58,10 @@ export class Bitfield {
 
 /** Marks the chunks that are never transferred. */
 export function findHoles(manifest: ChunkManifest): Bitfield {
-  const holes = new Bitfield(chunkCount(manifest));
-  for (let i = 0; i < holes.length; i++) if (isHole(manifest, i)) holes.set(i);
+  const count = chunkCount(manifest);
+  const holes = new Bitfield(count, new Uint8Array(Math.ceil(count / 8)).fill(0xff));
+  // Most chunks of an image are holes, and the list skips them quickly.
+  for (const index of listDataChunks(manifest)) holes.clear(index);
   return holes;
 }
 

@@ -13,6 +13,7 @@ import {
 } from "../../domain/index.ts";
 import type { Deps, Transport } from "../ports/ports.ts";
 import type { FetchSubject, Holders } from "./holders.ts";
+import { copyManifestPart } from "./manifest-parts.ts";
 import {
   decodeMessage,
   encodeMessage,
@@ -96,19 +97,22 @@ export async function fetchManifest(
   const sum = createHash("sha256");
   let bytes: Uint8Array | undefined;
   for (let offset = 0; ;) {
-    const request = { v: 1, kind: "manifest", digest, offset } as const;
+    const request = { v: 1, kind: "manifest", digest, offset, sparse: true } as const;
     const response = await requester.request(peer, request, { timeoutMs: TIMEOUT_MS });
     const { head, body } = decodeMessage(manifestResponseSchema, response);
-    const end = offset + body.length;
+    const end = offset + (head.sparse?.length ?? body.length);
     const isWrong =
       head.total > MANIFEST_BYTES_MAX ||
       end > head.total ||
       head.total !== (bytes?.length ?? head.total) ||
-      (body.length === 0 && offset < head.total);
+      (end === offset && offset < head.total);
     if (isWrong) throw new AppError("wire_invalid", `the manifest of ${id} has a wrong length`);
     bytes ??= new Uint8Array(head.total);
-    bytes.set(body, offset);
-    sum.update(body);
+    const part = bytes.subarray(offset, end);
+    if (!copyManifestPart(head, body, part)) {
+      throw new AppError("wire_invalid", `the manifest of ${id} has wrong pages`);
+    }
+    sum.update(part);
     offset = end;
     if (offset === head.total) break;
   }

@@ -13,6 +13,8 @@ const HEAD_BYTES_MAX = 256 * 1024;
 export const HAVES_MAX = 4_096;
 /** Maximum number of bytes of a manifest in one response. */
 export const MANIFEST_PART_BYTES = 512 * 1024;
+/** Maximum number of bytes that a response describes, with the zeros that it leaves out. */
+export const MANIFEST_SPAN_BYTES = 4 * 1024 * 1024;
 export const FETCHERS_MAX = 32;
 
 const version = z.literal(1);
@@ -25,7 +27,14 @@ const log = z.string().max(32);
 const position = { log: log.optional(), cursor: cursor.optional() };
 
 export const swarmRequestSchema = z.discriminatedUnion("kind", [
-  z.object({ v: version, kind: z.literal("manifest"), digest, offset: cursor }),
+  z.object({
+    v: version,
+    kind: z.literal("manifest"),
+    digest,
+    offset: cursor,
+    /** The response may leave out pages of zeros. Nodes of earlier releases ignore this. */
+    sparse: z.boolean().optional(),
+  }),
   z.object({ v: version, kind: z.literal("have"), digest, ...position }),
   z.object({
     v: version,
@@ -50,7 +59,12 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
 ]);
 export type SwarmRequest = z.infer<typeof swarmRequestSchema>;
 
-export const manifestResponseSchema = z.object({ v: version, total: cursor });
+export const manifestResponseSchema = z.object({
+  v: version,
+  total: cursor,
+  /** The part has `length` bytes. The binary part has these pages of it; the others are zeros. */
+  sparse: z.object({ length: cursor.max(MANIFEST_SPAN_BYTES), pages: z.array(index) }).optional(),
+});
 
 export const startListResponseSchema = z.object({ v: version, indexes: startList.optional() });
 

@@ -11,6 +11,7 @@ import {
   encodeChunkManifest,
   findHoles,
   isHole,
+  listDataChunks,
   type ChunkImageStore,
   viewEncodedManifest,
   type ChunkManifest,
@@ -23,10 +24,10 @@ import { createThrottle } from "../ports/throttle.ts";
 import { Deflater, type Compressor } from "../channels/compression.ts";
 import type { FetchTask } from "./fetcher.ts";
 import type { Limiter } from "./limiter.ts";
+import { encodeManifestPart } from "./manifest-parts.ts";
 import {
   FETCHERS_MAX,
   HAVES_MAX,
-  MANIFEST_PART_BYTES,
   decodeMessage,
   encodeMessage,
   swarmRequestSchema,
@@ -120,7 +121,7 @@ export class SwarmServer {
     const served = this.#touch(head.digest, nodeId);
     switch (head.kind) {
       case "manifest":
-        return this.#manifestPart(served, head.digest, head.offset);
+        return this.#manifestPart(served, head);
       case "have":
         return this.#have(served, head, nodeId);
       case "chunks":
@@ -194,7 +195,7 @@ export class SwarmServer {
       const { store, task, onChunksKnown } = this.#deps;
       const manifest = task(digest)?.manifest ?? (await store.manifest(digest));
       served.manifest = manifest;
-      onChunksKnown(digest, chunkCount(manifest) - findHoles(manifest).count);
+      onChunksKnown(digest, listDataChunks(manifest).length);
       this.#dropIdleManifests(served);
     }
     return served.manifest;
@@ -240,10 +241,12 @@ export class SwarmServer {
     };
   }
 
-  async #manifestPart(served: Served, digest: string, offset: number): Promise<Uint8Array> {
+  async #manifestPart(
+    served: Served,
+    { digest, offset, sparse = false }: Extract<SwarmRequest, { kind: "manifest" }>,
+  ): Promise<Uint8Array> {
     served.encoded ??= viewEncodedManifest(await this.#manifest(served, digest));
-    const part = served.encoded.subarray(offset, offset + MANIFEST_PART_BYTES);
-    return encodeMessage({ v: 1, total: served.encoded.length }, [part]);
+    return encodeManifestPart(served.encoded, offset, sparse);
   }
 
   #haves(digest: string, position: { log?: string; cursor?: number }): HavesPart {

@@ -13,7 +13,7 @@ import {
   AppError,
   chunkCount,
   errorText,
-  findHoles,
+  listDataChunks,
   isAppError,
   seededRandom,
   timestampNow,
@@ -439,7 +439,7 @@ class NodeSwarm implements RunningSwarm {
     const known = this.#tallies.getChunkCount(digest);
     if (known !== undefined) return known;
     const manifest = this.#running.get(digest)?.task.manifest;
-    if (manifest !== undefined) return chunkCount(manifest) - findHoles(manifest).count;
+    if (manifest !== undefined) return listDataChunks(manifest).length;
     return chunkCount({ sizeBytes, chunkSizeBytes: 65_536 });
   }
 }

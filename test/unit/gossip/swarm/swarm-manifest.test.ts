@@ -1,8 +1,18 @@
 import { createHash, randomBytes } from "node:crypto";
 import { expect, it } from "vitest";
-import { CHUNK_SIZE_BYTES, encodeChunkManifest } from "../../../../src/domain/index.ts";
+import {
+  CHUNK_SIZE_BYTES,
+  createEmptyManifest,
+  encodeChunkManifest,
+  type ChunkManifest,
+} from "../../../../src/domain/index.ts";
 import { fetchManifest, type Requester } from "../../../../src/gossip/swarm/manifest.ts";
-import { MANIFEST_PART_BYTES, encodeMessage } from "../../../../src/gossip/swarm/messages.ts";
+import { encodeManifestPart } from "../../../../src/gossip/swarm/manifest-parts.ts";
+import {
+  MANIFEST_PART_BYTES,
+  MANIFEST_SPAN_BYTES,
+  encodeMessage,
+} from "../../../../src/gossip/swarm/messages.ts";
 import { hashedHere } from "../../../support/hashed.ts";
 import { createSidecar } from "../../../support/storage.ts";
 
@@ -52,4 +62,64 @@ it("a manifest with the wrong length or content is refused", async () => {
   }
   const other = createRequester(() => ({ total: 100, body: new Uint8Array(100) }));
   await expect(fetchFrom(other)).rejects.toMatchObject({ code: "artifact_corrupt" });
+});
+
+/** Fetches a manifest from a holder that may leave out zeros. @returns the responses' sizes */
+async function transfer(source: ChunkManifest, isSparse: boolean): Promise<number[]> {
+  const bytes = encodeChunkManifest(source);
+  const sizes: number[] = [];
+  const requester: Requester = {
+    async request(_peer, request) {
+      if (request.kind !== "manifest") throw new Error(`unexpected request: ${request.kind}`);
+      const response = encodeManifestPart(
+        bytes,
+        request.offset,
+        isSparse && request.sparse === true,
+      );
+      sizes.push(response.length);
+      return response;
+    },
+  };
+  const subject = {
+    artifact_id: "rfs-2",
+    digest: `sha256:${createHash("sha256").update(bytes).digest("hex")}`,
+    ext4_size_bytes: source.sizeBytes,
+  };
+  const { hashes } = await fetchManifest(requester, { peerId: "p" }, subject);
+  expect(Buffer.compare(hashes, source.hashes)).toBe(0);
+  return sizes;
+}
+
+const add = (sizes: number[]) => sizes.reduce((sum, size) => sum + size, 0);
+
+it("the free space of an image is not sent, except between nodes of different releases", async () => {
+  const image = createEmptyManifest(10 * 2 ** 30);
+  image.hashes.set(randomBytes(4_000 * 32));
+  // Single chunks, also at the end of a part and of the manifest.
+  for (const at of [300_000, MANIFEST_SPAN_BYTES - 25, image.hashes.length - 1])
+    image.hashes[at] = 1;
+  const sizes = await transfer(image, true);
+  expect(sizes).toHaveLength(2);
+  expect(add(sizes)).toBeLessThan(150_000);
+  expect(add(await transfer(image, false))).toBeGreaterThan(image.hashes.length);
+});
+
+it("manifests without holes and without data arrive whole, in responses of limited size", async () => {
+  for (const source of [manifest, createEmptyManifest(0), createEmptyManifest(20 * 2 ** 30)]) {
+    expect(Math.max(...(await transfer(source, true)))).toBeLessThan(MANIFEST_PART_BYTES + 1_024);
+  }
+});
+
+it.each([
+  { length: 0, pages: [], bytes: 0 },
+  { length: encoded.length + 1, pages: [], bytes: 0 },
+  { length: 8_192, pages: [2], bytes: 0 },
+  { length: 8_192, pages: [0, 1], bytes: 4_096 },
+  { length: 8_192, pages: [0], bytes: 8_192 },
+])("a part of $length bytes with the pages $pages in $bytes bytes is refused", async (part) => {
+  const { bytes, ...sparse } = part;
+  const response = encodeMessage({ v: 1, total: encoded.length, sparse }, [new Uint8Array(bytes)]);
+  await expect(fetchFrom({ request: async () => response })).rejects.toMatchObject({
+    code: "wire_invalid",
+  });
 });
