@@ -169,6 +169,9 @@ async function deleteAll({ daemons, clients }, images, emptyBytes) {
   console.log(
     `  after ${seconds(ms)}; catalogs: ${mib(catalogBytes)}, artifacts: ${mib(chunkBytes)}`,
   );
+  const templates = (await listTemplates(daemons[0])).filter(({ status }) => status === "DELETING");
+  const sandboxes = (await daemons[0].call("GET", "/v1/sandboxes?limit=1000")).items;
+  console.log(`  left: ${templates.length} unfinished deletions, ${sandboxes.length} sandboxes`);
   return row;
 }
 
