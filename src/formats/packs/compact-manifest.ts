@@ -11,6 +11,7 @@ import {
 } from "../../domain/core.ts";
 
 export const HASHES_PER_PAGE = 128;
+/** Nodes name pages by number when they send a manifest, so this size is part of the wire format. */
 export const PAGE_BYTES = HASHES_PER_PAGE * CHUNK_HASH_BYTES;
 const ZEROS = Buffer.alloc(PAGE_BYTES);
 

@@ -1,7 +1,7 @@
 /**
- * Splits an encoded manifest into responses, and joins them again. An ordinary image has 10 GiB of
- * free space, which makes 5 MiB of zeros in its manifest. The loss of a node calls for hundreds of
- * manifests, and their zeros would delay everything else on the members' connections.
+ * Splits an encoded manifest into responses, and joins them again. The responses leave out the
+ * zeros of an image's free space: the loss of a node calls for hundreds of manifests, and their
+ * zeros would delay everything else on the members' connections.
  */
 import type { z } from "zod";
 import { PAGE_BYTES, splitPages } from "../../formats/packs/compact-manifest.ts";

@@ -110,6 +110,14 @@ it("manifests without holes and without data arrive whole, in responses of limit
   }
 });
 
+it("a response names pages of 4,096 bytes", () => {
+  const bytes = new Uint8Array(10_000).fill(7, 4_096, 8_192);
+  const head = { v: 1, total: 10_000, sparse: { length: 10_000, pages: [1] } };
+  expect(encodeManifestPart(bytes, 0, true)).toEqual(
+    encodeMessage(head, [new Uint8Array(4_096).fill(7)]),
+  );
+});
+
 it.each([
   { length: 0, pages: [], bytes: 0 },
   { length: encoded.length + 1, pages: [], bytes: 0 },
