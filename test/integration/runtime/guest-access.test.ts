@@ -44,6 +44,7 @@ test("a clock that is wrong is put right, whichever way", async () => {
     log: on.log,
     isBusy: () => false,
     isDiskFull: () => false,
+    diskNote: () => undefined,
     openChannel,
   });
   const { connection } = await agents.get("late");

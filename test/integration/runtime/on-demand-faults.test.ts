@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { hash, randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, readdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { packPath } from "../../../src/domain/index.ts";
 import { decodeEntry } from "../../../src/formats/packs/entries.ts";
@@ -92,6 +93,9 @@ test("without a holder a guest waits with a note, can be deleted, and goes on la
     "its guest waits for parts of its image: no node that holds the image can be reached (a, b)";
   await expect.poll(() => on.driver.list(), POLL).toMatchObject([{ note }, { note }]);
   await expect(on.driver.pause({ sandboxId: "one" })).rejects.toThrow(note);
+  // The agent reads such a file itself, and so stops responding.
+  const download = (await on.driver.guest("two")).read("/data/f2").then(buffer);
+  await expect(download).rejects.toThrow(note);
 
   await on.driver.remove("two");
   expect(await on.processes()).toHaveLength(1);

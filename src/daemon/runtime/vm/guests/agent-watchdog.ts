@@ -19,6 +19,8 @@ export interface WatchdogDeps {
   readonly isBusy: (sandboxId: string) => boolean;
   /** Whether the guest is suspended until the host's disk has space. */
   readonly isDiskFull: (sandboxId: string) => boolean;
+  /** Describes what the guest waits for while its image does not arrive. */
+  readonly diskNote: (sandboxId: string) => string | undefined;
   /** Called when a guest has stopped responding, and when it responds again. */
   readonly onChange: (sandboxId: string, connection: AgentConnection, responds: boolean) => void;
 }
@@ -44,7 +46,9 @@ export class AgentWatchdog {
   /** Describes the problem. Undefined while the guest responds. */
   note(sandboxId: string): string | undefined {
     if (this.#deps.isDiskFull(sandboxId)) return DISK_FULL_NOTE;
-    return this.#unresponsive.has(sandboxId) ? NOTE : undefined;
+    if (!this.#unresponsive.has(sandboxId)) return undefined;
+    // The agent reads files of the image itself, and is silent while such a read waits.
+    return this.#deps.diskNote(sandboxId) ?? NOTE;
   }
 
   ids = (): string[] => [...this.#watched.keys()];

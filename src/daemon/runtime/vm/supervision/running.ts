@@ -71,6 +71,12 @@ export class RunningSandboxes {
   isBusy = (sandboxId: string): boolean => this.#lock.isBusy(sandboxId);
   get = (sandboxId: string): Running | undefined => this.#running.get(sandboxId);
 
+  /** Describes what the sandbox's VM waits for. Undefined while its reads are answered. */
+  diskNote = (sandboxId: string): string | undefined => {
+    const pid = this.#running.get(sandboxId)?.pid;
+    return pid === undefined ? undefined : this.#hypervisor.diskNote?.(pid);
+  };
+
   /** This process's connection to the VM, which may be closed. Opens none. */
   connectedVm(sandboxId: string): Vm | undefined {
     const { own, adopted } = this.#running.get(sandboxId) ?? {};

@@ -126,6 +126,7 @@ export class Supervisor {
       log,
       isBusy: this.running.isBusy,
       isDiskFull: (id) => this.running.connectedVm(id)?.isDiskFull === true,
+      diskNote: this.running.diskNote,
       openChannel: (id) => this.running.withVm(id, (vm) => vm.connectAgent()),
       onConnected: (id, agent) => this.exits.listenTo(id, agent),
     });

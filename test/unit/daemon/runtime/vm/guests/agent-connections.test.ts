@@ -17,6 +17,7 @@ const deps = {
   log: recordingLog(),
   isBusy: () => false,
   isDiskFull: () => false,
+  diskNote: () => undefined,
 };
 
 async function makeVmFolder(): Promise<string> {

@@ -15,6 +15,7 @@ import { recordingLog } from "../../../../../support/source-ports.ts";
 import { steppedClock } from "../../../../../support/stepped-clock.ts";
 
 const NOTE = "its guest has not responded for over 30 s";
+const IMAGE_NOTE = "its guest waits for parts of its image";
 
 /** Outside of a guest an agent ends with its channel, so each channel gets a new agent. */
 async function connect() {
@@ -27,7 +28,7 @@ async function connect() {
     origin: { ...machine, diskBytes: 1, rootfsPath: "none", versions: { ...versions, extra: {} } },
   });
   const programs: ReturnType<typeof spawn>[] = [];
-  const state = { isFrozen: false, isBusy: false, isDiskFull: false };
+  const state = { isFrozen: false, isBusy: false, isDiskFull: false, awaitsImage: false };
   const freeze = (isFrozen: boolean) => {
     state.isFrozen = isFrozen;
     for (const program of programs) program.kill(isFrozen ? "SIGSTOP" : "SIGCONT");
@@ -47,6 +48,7 @@ async function connect() {
     log: recordingLog(),
     isBusy,
     isDiskFull: () => state.isDiskFull,
+    diskNote: () => (state.awaitsImage ? IMAGE_NOTE : undefined),
     openChannel,
   };
   const agents = new AgentConnections(() => dir, deps);
@@ -101,6 +103,18 @@ test("an agent is not suspected while nobody waits for it, or during an operatio
   state.isBusy = true;
   clock.advance(600_000);
   expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
+});
+
+test("requests to an agent that waits for its image fail with that reason", async () => {
+  const { agents, clock, state, freeze, openSilentStream } = await connect();
+  const reading = (await openSilentStream()).collect();
+  state.awaitsImage = true;
+  // While only a command waits for the image, the agent takes requests.
+  expect(await (await agents.guest("one")).stat("/")).toMatchObject({ type: "folder" });
+  freeze(true);
+  clock.advance(45_000);
+  await expect(reading).rejects.toThrow(`sandbox one cannot be used: ${IMAGE_NOTE}`);
+  await expect(agents.guest("one")).rejects.toThrow(IMAGE_NOTE);
 });
 
 test("on a full disk, new requests fail at once and waiting requests in time, with that reason", async () => {
