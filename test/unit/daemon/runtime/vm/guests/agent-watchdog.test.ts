@@ -106,7 +106,7 @@ test("an agent is not suspected while nobody waits for it, or during an operatio
 });
 
 test("requests to an agent that waits for its image fail with that reason", async () => {
-  const { agents, clock, state, freeze, openSilentStream } = await connect();
+  const { agents, clock, state, freeze, programs, openSilentStream } = await connect();
   const reading = (await openSilentStream()).collect();
   state.awaitsImage = true;
   // While only a command waits for the image, the agent takes requests.
@@ -115,6 +115,9 @@ test("requests to an agent that waits for its image fail with that reason", asyn
   clock.advance(45_000);
   await expect(reading).rejects.toThrow(`sandbox one cannot be used: ${IMAGE_NOTE}`);
   await expect(agents.guest("one")).rejects.toThrow(IMAGE_NOTE);
+  await expect.poll(() => programs.length).toBe(2);
+  freeze(false);
+  await expect.poll(() => agents.note("one")).toBeUndefined();
 });
 
 test("on a full disk, new requests fail at once and waiting requests in time, with that reason", async () => {
