@@ -47,14 +47,14 @@ test("run of an image passes on the command's output and exit code", async () =>
 
 test("a pause ends the guest's process, and keeps its memory and disk", async () => {
   await writeNotes("shop", "first");
-  await cli(daemon, "sandbox pause shop");
+  await cli(daemon, "pause shop");
   await expect.poll(() => processesBelow(join(daemon.dataDir, "sandboxes"))).toEqual([]);
-  await cli(daemon, "sandbox resume shop");
+  await cli(daemon, "resume shop");
   await expectNotes("shop", "first");
 });
 
 test("a fork begins with the original's memory and disk, and then has its own", async () => {
-  const fork = (await cli(daemon, "sandbox fork shop")).trim();
+  const fork = (await cli(daemon, "fork shop")).trim();
   await expectNotes(fork, "first");
   await writeNotes(fork, "second");
   await expectNotes("shop", "first");

@@ -37,6 +37,7 @@ Examples:
   templatecenter build . --name web            make a template from a Dockerfile
   templatecenter run --name shop web           start a sandbox from the template's snapshot
   templatecenter ps                            list the sandboxes of all nodes
+  templatecenter fork shop                     start a copy of a sandbox, with its memory
   templatecenter snapshot create shop          save its state, to roll back to later
   templatecenter cluster token                 create a cluster, or let another node join it
   templatecenter --server http://10.0.0.5:7330 --token-file token tpl list

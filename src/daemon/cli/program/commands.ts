@@ -24,6 +24,7 @@ import type { CliContext, CommandTable } from "../kit/context.ts";
 import { registerMcp } from "../sandboxes/mcp.ts";
 import { registerPortForward } from "../sandboxes/port-forward.ts";
 import { registerSandbox } from "../sandboxes/sandbox.ts";
+import { registerFork, registerPause, registerResume } from "../sandboxes/sandbox-lifecycle.ts";
 import { registerNetworks } from "../sandboxes/network.ts";
 import { registerSecrets } from "../sandboxes/secret.ts";
 import { registerVolume } from "../sandboxes/volume.ts";
@@ -46,6 +47,9 @@ const COMMANDS: CommandTable = [
   [["artifact"], registerArtifact],
   [["upload"], registerUpload],
   [["sandbox"], registerSandbox],
+  [["fork"], registerFork],
+  [["pause"], registerPause],
+  [["resume", "unpause"], registerResume],
   [["port-forward"], registerPortForward],
   [["docker-api"], registerDockerApi],
   [["mcp"], registerMcp],

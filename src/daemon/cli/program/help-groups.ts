@@ -4,7 +4,7 @@ import { type Command, Help } from "commander";
 const GROUPS: Readonly<Record<string, string>> = {
   "Run sandboxes": "run create ps stop kill start restart wait rm inspect sandbox",
   "Work in a sandbox": "exec attach logs cp port-forward",
-  "Keep state, and connect sandboxes": "snapshot volume network secret",
+  "Keep state, and connect sandboxes": "fork pause resume snapshot volume network secret",
   "Make images and templates": "build pull images rmi tpl tag job upload import image",
   "Serve other programs": "docker-api mcp webhook",
   "Set up this host": "daemon config guest install-units runtime completion",

@@ -114,39 +114,8 @@ export function registerLifecycle(group: Command, context: CliContext): void {
         io.out(`${id} ${timeoutText(one)}\n`);
       });
     });
-  group
-    .command("pause")
-    .description("save sandboxes with their memory, and end their processes on this host")
-    .argument("<sandboxes...>", "sandbox ids or names")
-    .option("--no-memory", "keeps only their disks, from which a resume boots them")
-    .action(async (ids: string[], { memory }: { memory: boolean }, command: Command) =>
-      context.withClient(command, async (client) => {
-        for (const id of ids) {
-          await changeSandbox(client, id, "pause", memory ? {} : { mode: "filesystem" });
-          io.out(`sandbox paused: ${id}\n`);
-        }
-      }),
-    );
-  group
-    .command("resume")
-    .description("let paused sandboxes continue where they were paused")
-    .argument("<sandboxes...>", "sandbox ids or names")
-    .option("--timeout <time>", "time from now until they end: 90s, 15m, 1h30m, 1d", wholeSeconds)
-    .option("--boot", "boots them from their disks, without their memory")
-    .action(
-      async (
-        ids: string[],
-        { timeout, boot }: LifecycleFlags & { boot?: true },
-        command: Command,
-      ) =>
-        context.withClient(command, async (client) => {
-          for (const id of ids) {
-            const one = await changeSandbox(client, id, "resume", { timeout_s: timeout, boot });
-            const recovery = recoveryText(one);
-            io.out(`sandbox resumed: ${id}${recovery === undefined ? "" : ` (${recovery})`}\n`);
-          }
-        }),
-    );
+  registerPause(group, context);
+  registerResume(group, context);
   group
     .command("start")
     .description("boot stopped sandboxes from their disks")
@@ -166,6 +135,48 @@ export function registerLifecycle(group: Command, context: CliContext): void {
   registerRecover(group, context);
 }
 
+export function registerPause(group: Command, context: CliContext): void {
+  const { io } = context;
+  group
+    .command("pause")
+    .description("save sandboxes with their memory, and end their processes on this host")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("--no-memory", "keeps only their disks, from which a resume boots them")
+    .action(async (ids: string[], { memory }: { memory: boolean }, command: Command) =>
+      context.withClient(command, async (client) => {
+        for (const id of ids) {
+          await changeSandbox(client, id, "pause", memory ? {} : { mode: "filesystem" });
+          io.out(`sandbox paused: ${id}\n`);
+        }
+      }),
+    );
+}
+
+export function registerResume(group: Command, context: CliContext): void {
+  const { io } = context;
+  group
+    .command("resume")
+    .alias("unpause")
+    .description("let paused sandboxes continue where they were paused")
+    .argument("<sandboxes...>", "sandbox ids or names")
+    .option("--timeout <time>", "time from now until they end: 90s, 15m, 1h30m, 1d", wholeSeconds)
+    .option("--boot", "boots them from their disks, without their memory")
+    .action(
+      async (
+        ids: string[],
+        { timeout, boot }: LifecycleFlags & { boot?: true },
+        command: Command,
+      ) =>
+        context.withClient(command, async (client) => {
+          for (const id of ids) {
+            const one = await changeSandbox(client, id, "resume", { timeout_s: timeout, boot });
+            const recovery = recoveryText(one);
+            io.out(`sandbox resumed: ${id}${recovery === undefined ? "" : ` (${recovery})`}\n`);
+          }
+        }),
+    );
+}
+
 interface ForkFlags {
   readonly count?: number;
   readonly timeout?: number;
@@ -173,7 +184,7 @@ interface ForkFlags {
   readonly json?: boolean;
 }
 
-function registerFork(group: Command, context: CliContext): void {
+export function registerFork(group: Command, context: CliContext): void {
   const { io } = context;
   withJson(group.command("fork"))
     .description("start copies of a running sandbox, with its memory and disk")
