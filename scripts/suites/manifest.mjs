@@ -6,6 +6,7 @@ export const root = join(import.meta.dirname, "../..");
 export const MANIFEST = "test/manifest.txt";
 /** Holds the number of the slice that CI runs. */
 export const COUNTER = ".ci/slice";
+export const MAX_CHEAP_SECONDS = 30;
 
 const toWords = (text) => text.split(/\s+/).filter((word) => word !== "");
 const isEntry = (line) => !/^\s*(#|$)/.test(line);
@@ -39,6 +40,9 @@ export const readManifest = () => parseManifest(readFileSync(join(root, MANIFEST
 
 /** Every other entry is a program with its arguments. */
 export const isTestFile = ({ name }) => name.endsWith(".test.ts");
+
+/** CI runs a cheap test each time, and any other slow test only with its slice. */
+export const isCheap = ({ slice, seconds }) => slice !== undefined && seconds <= MAX_CHEAP_SECONDS;
 
 export const toPath = ({ name }) => name.split(" ")[0];
 

@@ -5,14 +5,17 @@ import { NEEDS } from "../setup/needs.mjs";
 import {
   COUNTER,
   MANIFEST,
+  MAX_CHEAP_SECONDS,
   countSlices,
   estimateSeconds,
+  isCheap,
   readCounter,
   root,
   toPath,
 } from "./manifest.mjs";
 
-const MAX_SLICE_MINUTES = 18;
+/** The tests of .ci/run should take 45 minutes. The margin lets a few new tests in without a move. */
+const MAX_CI_MINUTES = 48;
 /** `npm test` must pass without root, and with the demo's packages alone. */
 const QUICK_NEEDS = ["guests", "process"];
 
@@ -44,13 +47,24 @@ export function* checkEntries(entries) {
   }
 }
 
+/** Adds up the three commands by which .ci/run runs tests. */
+function estimateCiMinutes(entries, slice) {
+  const estimate = (isChosen) => estimateSeconds(entries.filter(isChosen));
+  const seconds =
+    estimate(({ suite }) => suite === "quick") +
+    estimate(({ suite }) => suite === "system") +
+    estimate((entry) => isCheap(entry) || entry.slice === slice);
+  return Math.ceil(seconds / 60);
+}
+
 export function* checkSlices(entries) {
   const count = countSlices(entries);
   for (let number = 1; number <= count; number++) {
-    const own = entries.filter(({ slice }) => slice === number);
-    if (own.length === 0) yield `${MANIFEST}: slice ${number} is empty`;
-    if (estimateSeconds(own) > MAX_SLICE_MINUTES * 60) {
-      yield `${MANIFEST}: slice ${number} takes over ${MAX_SLICE_MINUTES} minutes; move tests to another slice`;
+    if (!entries.some(({ slice }) => slice === number))
+      yield `${MANIFEST}: slice ${number} is empty`;
+    const minutes = estimateCiMinutes(entries, number);
+    if (minutes > MAX_CI_MINUTES) {
+      yield `${MANIFEST}: with slice ${number}, the tests of CI take ${minutes} minutes, but the limit is ${MAX_CI_MINUTES}; move tests of over ${MAX_CHEAP_SECONDS} seconds to another slice`;
     }
   }
   const counter = readCounter();

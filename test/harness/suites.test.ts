@@ -14,6 +14,9 @@ test/program.mjs 3 | slow 2 | 70 | | src/net
 test/program.mjs 0 | slow 2 | 80 | | src/net
 test/program.mjs 0 fresh | release | 90 | | src
 `;
+/** Has a cheap test in each slice, and a test that takes a second too long to be cheap. */
+const WITH_CHEAP = MANIFEST.replace("60", "30").replace("60", "31").replace("80", "5");
+const CHEAP = "test/disk.test.ts\ntest/program.mjs 0";
 const PROGRAM = `console.log("ran", process.argv[2], "with seed", process.env.TEST_SEED);
 process.exit(Number(process.argv[2]));`;
 
@@ -32,6 +35,15 @@ const run = (line: string) =>
     reject: false,
   });
 const list = async (line: string) => (await run(`test.mjs ${line} --list`)).stdout;
+const git = (line: string) =>
+  execa("git", ["-c", "user.name=a", "-c", "user.email=a@example.test", ...line.split(" ")], {
+    cwd,
+    env: { GIT_CONFIG_GLOBAL: "/dev/null" },
+  });
+
+async function createRepository(): Promise<void> {
+  for (const line of ["init", "add .", "commit -m first"]) await git(line);
+}
 
 beforeEach(() => {
   cwd = mkdtempSync(join(tmpdir(), "tc-suites-"));
@@ -53,6 +65,32 @@ test("each test is in one suite, and a release runs all suites", async () => {
   expect(await list("slow 1")).toBe("test/disk.test.ts\ntest/disks.test.ts");
   expect(await list("files unit disks")).toBe("test/unit.test.ts\ntest/disks.test.ts");
   expect((await list("release")).split("\n")).toHaveLength(7);
+});
+
+test("the cheap tests come from all slices, and run once together with a slice", async () => {
+  write("test/manifest.txt", WITH_CHEAP);
+  expect(await list("slow cheap")).toBe(CHEAP);
+  expect(await list("slow cheap 1")).toBe(`${CHEAP}\ntest/disks.test.ts`);
+});
+
+test("CI runs both suites, the cheap tests and its slice, each test once", async () => {
+  write("test/manifest.txt", WITH_CHEAP);
+  cpSync(join(import.meta.dirname, "../../.ci/run"), join(cwd, ".ci/run"));
+  const scripts = {
+    check: "node scripts/check-manifest.mjs",
+    demo: "true",
+    test: "node scripts/test.mjs quick --list",
+    "test:system": "node scripts/test.mjs system --list",
+    "test:slow": "node scripts/test.mjs slow --list",
+  };
+  write("package.json", JSON.stringify({ scripts }));
+  const { stdout } = await execa("bash", [".ci/run"], {
+    cwd,
+    env: { npm_config_update_notifier: "false" },
+  });
+  expect(stdout.match(/^test\/.*/gm)?.join("\n")).toBe(
+    `test/unit.test.ts\ntest/mount.test.ts\n${CHEAP}\ntest/disks.test.ts`,
+  );
 });
 
 test.each(["slow", "slow 3", "quick mount", "changed", "changed HEAD", "quick --retry 2"])(
@@ -83,12 +121,7 @@ test("a release draws a seed, and prints it", async () => {
 });
 
 test("test:changed chooses the slow tests of changed folders and of changed test code", async () => {
-  const git = (line: string) =>
-    execa("git", ["-c", "user.name=a", "-c", "user.email=a@example.test", ...line.split(" ")], {
-      cwd,
-      env: { GIT_CONFIG_GLOBAL: "/dev/null" },
-    });
-  for (const line of ["init", "add .", "commit -m first"]) await git(line);
+  await createRepository();
   expect(await list("changed HEAD")).toBe("");
   write("src/disks/code.ts", "changed");
   await git("commit -am second");
@@ -97,6 +130,37 @@ test("test:changed chooses the slow tests of changed folders and of changed test
   expect(await list("changed HEAD")).toBe("test/disk.test.ts");
   write("test/support/help.ts");
   expect(await list("changed HEAD")).toBe("test/disk.test.ts\ntest/disks.test.ts");
+});
+
+test("test:changed adds the cheap tests for a source file that no slow test lists", async () => {
+  write("test/manifest.txt", WITH_CHEAP);
+  await createRepository();
+  for (const path of ["README.md", "docs/page.png", "test/unit.test.ts"]) write(path, "changed");
+  expect(await list("changed HEAD")).toBe("");
+  for (const path of ["src/shared.ts", "native/init.c", "bin/start", "package-lock.json"]) {
+    write(path);
+    expect(await list("changed HEAD"), path).toBe(CHEAP);
+    rmSync(join(cwd, path));
+  }
+  write("src/disks/code.ts", "changed");
+  expect(await list("changed HEAD")).toBe("test/disks.test.ts");
+  write("src/shared.ts");
+  expect(await list("changed HEAD")).toBe(
+    "test/disk.test.ts\ntest/disks.test.ts\ntest/program.mjs 0",
+  );
+});
+
+test("the check counts both suites, the cheap tests and one slice against CI's limit", async () => {
+  const check = (seconds: number) => {
+    write("test/manifest.txt", WITH_CHEAP.replace("70", String(seconds)));
+    return run("check-manifest.mjs");
+  };
+  const remaining = 48 * 60 - (1 + 9 + 30 + 5);
+  expect(await check(remaining)).toMatchObject({ exitCode: 0, stderr: "" });
+  expect(await check(remaining + 1)).toMatchObject({
+    exitCode: 1,
+    stderr: expect.stringContaining("with slice 2, the tests of CI take 49 minutes"),
+  });
 });
 
 test("the counter advances by one, and begins again after the last slice", async () => {
@@ -119,7 +183,6 @@ test.each([
   ["guests", "gests", "no need gests"],
   ["slow 1", "slow", "line 4: the suite"],
   ["slow 1", "slow 4", "slice 3 is empty"],
-  ["70", "7000", "slice 2 takes over"],
 ])("the check refuses a manifest in which %s became %s", async (from, to, message) => {
   write("test/manifest.txt", MANIFEST.replace(from, to));
   const { exitCode, stderr } = await run("check-manifest.mjs");
