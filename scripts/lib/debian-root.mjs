@@ -17,6 +17,7 @@ exec chroot "$0" /usr/bin/env -i \\
   HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive \\
   PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \\
   NODE_EXTRA_CA_CERTS=${CERTIFICATES} npm_config_cafile=${CERTIFICATES} \\
+  $(env | grep ^TEMPLATECENTER_ACCELERATOR=) \\
   /bin/sh -c "$1"`;
 
 /** Opens the root in `dir`, and creates it with debootstrap if it does not exist. */

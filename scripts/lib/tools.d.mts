@@ -2,6 +2,7 @@ export const guestDir: string;
 export const pythonClientsDir: string;
 export const CURRENT_DOCKER: { readonly dir: string };
 export const CURRENT_RUNC: { readonly dir: string };
+export const ACTIONLINT: { readonly dir: string };
 export const BUILDX: { readonly dir: string };
 export const SEAWEEDFS: { readonly dir: string };
 export const CONTAINER_NODE: { readonly dir: string };

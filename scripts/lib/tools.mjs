@@ -55,6 +55,7 @@ export const CURRENT_DOCKER = describeConda("docker-clients", [
   "docker-compose=5.5.1",
   "docker-py=7.1.0",
 ]);
+export const ACTIONLINT = describeConda("actionlint", ["actionlint=1.7.12", "shellcheck=0.11.0"]);
 export const BUILDX = describeConda("docker-buildx", ["docker-buildx=0.34.1"]);
 export const CURRENT_RUNC = describeConda("runc", ["runc=1.4.1"]);
 export const CONTAINER_NODE = describeConda("container-node", ["nodejs=24.16.0"]);

@@ -10,6 +10,7 @@ import { unpackKubernetes } from "../lib/kubernetes.mjs";
 import { unpackSquid } from "../lib/squid.mjs";
 import { unpackSshServer } from "../lib/ssh-server.mjs";
 import {
+  ACTIONLINT,
   BUILDX,
   CONTAINER_NODE,
   CURRENT_DOCKER,
@@ -171,6 +172,7 @@ export const NEEDS = {
     provide: () =>
       addTool(join(unpackPackages([DOCKER_CLI], { suite: "trixie" }), "usr/bin/docker")),
   },
+  actionlint: { provide: (say) => installFromConda(ACTIONLINT, say) },
   buildx: { provide: (say) => installFromConda(BUILDX, say) },
   "current-docker": { provide: (say) => installFromConda(CURRENT_DOCKER, say) },
   "current-runc": { provide: (say) => installFromConda(CURRENT_RUNC, say) },

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { execa } from "execa";
 import { beforeAll, beforeEach, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { readRunAccelerator } from "../support/accelerator.ts";
 import { copyBuild } from "../support/build.ts";
 import { guestAssets } from "../support/guest.ts";
 
@@ -100,7 +101,8 @@ test("a guest of `npm start` runs below an XDG_DATA_HOME that is too long for a 
   const base = `/home/ann/${"long name ".repeat(12)}x`;
   const run = (script: string) => ann(`unset HOME; export XDG_DATA_HOME='${base}'; ${script}`);
   await expect(run(STATUS)).rejects.toMatchObject({ exitCode: 3 });
-  expect(await run(`${DAEMON} --driver qemu --detach`)).toContain(`${base}/templatecenter/`);
+  const start = `${DAEMON} --driver qemu --accelerator ${readRunAccelerator()} --detach`;
+  expect(await run(start)).toContain(`${base}/templatecenter/`);
   const guest = "templatecenter run --rm -m 128m --entrypoint /bin/busybox oci:/home/image:demo";
   expect(await run(`${guest} expr 6 '*' 7`)).toMatch(/^42$/m);
   expect(await run(`templatecenter daemon stop; ls '${base}'/*`)).not.toContain("center.sock");

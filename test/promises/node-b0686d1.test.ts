@@ -24,6 +24,8 @@ beforeAll(async () => {
   const { guest_image_version, agent_version, kernel_version } = replica!;
   guest.set({ guest_image_version, agent_version, kernel_version });
   const flags = ["--node-id", "alone", "--guest-dir", guest.dir, "--orphan-grace", "1s"];
+  // The guests' memory was saved under emulation, so KVM cannot run it.
+  flags.push("--accelerator", "emulation");
   const dataDir = join(dir, "alone");
   files = await filesBelow(dataDir);
   daemon = await guestDaemon(flags, { dataDir });

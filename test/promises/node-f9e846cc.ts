@@ -15,6 +15,8 @@ export async function startReleasedNode() {
   const files = await filesBelow(dataDir);
   const loopback = await PrivateLoopback.create();
   const flags = ["--node-id", "alone", "--orphan-grace", "1s"];
+  // The guests' memory was saved under emulation, so KVM cannot run it.
+  flags.push("--accelerator", "emulation");
   const daemon = await guestDaemon(flags, { dataDir, namespace: loopback.namespace });
   const remove = async () => {
     await daemon.remove();

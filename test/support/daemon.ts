@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Agent, fetch } from "undici";
 import { guestDir } from "../../scripts/lib/tools.mjs";
+import { toDaemonEnvironment } from "./accelerator.ts";
 import { buildExecutable } from "./build.ts";
 import { recordStart } from "./daemon-logs.ts";
 import { scaled } from "./time-scale.ts";
@@ -181,7 +182,7 @@ export class TestDaemon {
     const [program = "", ...rest] = [...limited, ...inside, ...command];
     const child = spawn(program, rest, {
       stdio: ["ignore", "ignore", "pipe"],
-      env: { ...process.env, ...env },
+      env: toDaemonEnvironment(own, env),
     });
     this.#child = child;
     recordStart(this);

@@ -13,6 +13,7 @@ import { volumeFileSystem } from "../../src/daemon/images/volume-image.ts";
 import { installGuestAssets } from "../../src/daemon/runtime/guest/guest-assets.ts";
 import { createDriver, listExtents, type DriverOptions } from "../../src/daemon/runtime/drivers.ts";
 import type { DriverSandbox, GuestSpec, Log } from "../../src/domain/index.ts";
+import { readRunAccelerator } from "./accelerator.ts";
 import { createDisks } from "./disks.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 import { scaled } from "./time-scale.ts";
@@ -156,7 +157,9 @@ export async function openDriver(
     workers: options.workers ?? { count: 2 },
     requested: options.requested ?? "qemu",
     guestDir: options.guestDir ?? guestDir,
-    accelerator: options.accelerator ?? "auto",
+    // A test that replaces the device means to run without KVM.
+    accelerator:
+      options.accelerator ?? (options.kvmDevice === undefined ? readRunAccelerator() : "auto"),
     trialMs: options.trialMs ?? 10_000,
     architectures: [options.architecture ?? HOST_ARCHITECTURE],
     cpu: options.cpu ?? "max",
