@@ -102,13 +102,9 @@ jobs:
           sudo rm -rf /usr/local/lib/android /usr/local/.ghcup /usr/share/{dotnet,swift}
           df -h /
 
-      - name: Keep the runner's Docker and cloud-init out of the tests
-        run: |
-          # Docker's firewall drops the packets that other bridges forward.
-          sudo systemctl disable --now docker.socket docker.service containerd.service
-          sudo iptables --policy FORWARD ACCEPT
-          # The test of cloud-init boots copies of this root file system as new hosts.
-          sudo rm -rf /etc/cloud/cloud.cfg.d /var/lib/cloud
+      # The test of cloud-init boots copies of this root file system as new hosts.
+      - name: Remove the runner's own cloud-init settings and state
+        run: sudo rm -rf /etc/cloud/cloud.cfg.d /var/lib/cloud
 
       # Git refuses another user's clone, and other users cannot enter the runner's home folder.
       - name: Copy the clone for root
