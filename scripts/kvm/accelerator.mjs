@@ -47,7 +47,7 @@ async function check() {
   done("a guest's processor");
 
   renameSync(DEVICE.there, DEVICE.away);
-  await assertWaits(/waiting for KVM.*cannot be opened/);
+  await assertWaits(/waiting for KVM.*does not exist/);
   const saved = await host.snapshot("service");
   await callApi("POST", "/v1/sandboxes/service/pause");
   await assert.rejects(callApi("POST", "/v1/sandboxes/service/resume", { boot: true }), /for KVM/);

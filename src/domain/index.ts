@@ -151,6 +151,8 @@ export * from "./guest/sandbox-limits.ts";
 export * from "./guest/limits-text.ts";
 export * from "./guest/memory-brake.ts";
 export * from "./node/accelerator.ts";
+export * from "./node/accelerator-report.ts";
+export * from "./node/kvm-diagnosis.ts";
 export * from "./node/guest-support.ts";
 export * from "./node/node-fact.ts";
 export * from "./node/node-labels.ts";

@@ -27,7 +27,7 @@ it("says everywhere that it waits for KVM, and keeps all memory meanwhile", asyn
   await expect.poll(() => readPage("/metrics")).toContain('accelerator{state="waiting"} 1');
   expect(await readPage("/readyz?verbose")).toMatch(/\[-\]kvm waiting for KVM[^]*unavailable/);
   expect((await daemon.cli(["doctor"])).stdout).toMatch(
-    /fail +driver .*waiting for KVM.*cannot be opened[^]*accelerator = "emulation"/,
+    /fail +driver .*waiting for KVM.*(cannot be opened|does not exist|may not open)[^]*accelerator = "emulation"/,
   );
   expect(await cli(daemon, "node list")).toMatch(/ACCELERATOR\n.* waiting for KVM/);
   expect(await readPage("/ui/nodes/a")).toContain("Waiting for KVM. It starts and resumes no");

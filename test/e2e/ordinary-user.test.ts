@@ -1,77 +1,24 @@
 /** Daemons and commands of users other than root, on a host in namespaces. The test needs root. */
-import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { execa } from "execa";
-import { beforeAll, beforeEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { readRunAccelerator } from "../support/accelerator.ts";
-import { copyBuild } from "../support/build.ts";
-import { guestAssets } from "../support/guest.ts";
+import {
+  DAEMON,
+  INSTALL,
+  OWN,
+  START,
+  STATUS,
+  SYSTEM,
+  ann,
+  annInGroup,
+  hostPid,
+  root,
+  service,
+  shellOf,
+  useUserHost,
+} from "./setup/user-host.ts";
 
-const SYSTEM = "/var/lib/templatecenter";
-const OWN = "/home/ann/.local/share/templatecenter";
-const DAEMON = "templatecenter daemon --p2p-listen /ip4/127.0.0.1/tcp/7331";
-const START = `${DAEMON} --driver rootfs --detach`;
-const STATUS = "templatecenter daemon status";
-const INSTALL = `install -d -m 750 -o 733 -g 733 ${SYSTEM}
-install -d -m 750 -g 733 /etc/templatecenter`;
-
-/** Mounts the project and Node.js where every user may read them, wherever they are installed. */
-const HOST = `umask 022; mount -t tmpfs -o mode=755 host "$DIR"; cd "$DIR"
-mkdir -p etc work lib home/ann home/clone/node_modules
-cp -r "$BUILD/." "$ROOT/bin" home/clone; cp -rL "$GUEST" home/guest; chmod -R a+rX home
-mount --bind "$ROOT/node_modules" home/clone/node_modules
-touch home/clone/bin/node; mount --bind "$NODE" home/clone/bin/node
-mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=work etc /etc
-mount -c --bind lib /var/lib; mount -c --rbind home /home
-rm -rf /etc/templatecenter; chown 1000 /home/ann
-printf '%s:/bin/sh\\n' root:x:0:0::/home/root ann:x:1000:1000::/home/ann \\
-  templatecenter:x:733:733::${SYSTEM} > /etc/passwd
-ip link set lo up; echo ready; cat; exit`;
-
-let buildDir = "";
-beforeAll(async () => {
-  buildDir = await mkdtemp(join(tmpdir(), "tc-user-build-"));
-  await copyBuild(buildDir);
-  return () => rm(buildDir, { recursive: true });
-});
-
-let hostPid = 0;
-beforeEach(async () => {
-  const env = {
-    DIR: await mkdtemp(join(tmpdir(), "tc-user-")),
-    ROOT: join(import.meta.dirname, "../.."),
-    BUILD: buildDir,
-    GUEST: join((await guestAssets()).kernel, ".."),
-    NODE: process.execPath,
-  };
-  const spaces = ["--mount", "--net", "--pid", "--mount-proc", "--kill-child"];
-  const host = execa("unshare", [...spaces, "sh", "-ec", HOST], { env });
-  await Promise.race([once(host.stdout, "data"), host]);
-  hostPid = host.pid!;
-  return async () => {
-    host.stdin.end();
-    await host;
-    await rm(env.DIR, { recursive: true });
-  };
-});
-
-/** Returns a function that runs a script as that user, and rejects if the script fails. */
-const shellOf =
-  (uid: number, home: string, group = uid) =>
-  async (script: string): Promise<string> => {
-    const enter = [`-t${hostPid}`, "-m", "-n", `--pid=/proc/${hostPid}/ns/pid_for_children`];
-    const user = ["setpriv", `--reuid=${uid}`, `--regid=${uid}`, `--groups=${group}`];
-    const env = { HOME: home, PATH: "/home/clone/bin:/usr/sbin:/usr/bin:/sbin:/bin" };
-    const options = { env, extendEnv: false, all: true, stdin: "ignore" } as const;
-    return (await execa("nsenter", [...enter, ...user, "sh", "-ec", script], options)).all;
-  };
-const root = shellOf(0, "/home/root");
-const ann = shellOf(1000, "/home/ann");
-const annInGroup = shellOf(1000, "/home/ann", 733);
-const service = shellOf(733, SYSTEM);
+useUserHost();
 
 test("commands find a user's daemon in the home folder without a flag", async () => {
   await expect(ann(STATUS)).rejects.toThrow("start it with: templatecenter daemon --detach");

@@ -5076,6 +5076,11 @@ export type Node = {
   driver_detail: string;
   /** why the driver does not respond; absent while it does */
   driver_error?: string;
+  /** why its guests do not run with KVM, and what to do; absent while they do */
+  kvm_diagnosis?: {
+    cause: string;
+    remedy: string;
+  };
   /** what it enforces on its VMs */
   isolation?: {
     /** version of Landlock, which limits a VM's files; 0: none */

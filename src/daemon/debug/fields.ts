@@ -31,7 +31,7 @@ const TEXTS = toSet(`
   msg err error reason why problem detail advice fix note warning error_message last_error
   write_error driver_detail driver_error source_image_ref image_info request_id actor started_by
   id name path dir folder host address url collector was state outcome action step webhook subject
-  data_dir
+  data_dir cause remedy
 `);
 
 /**
@@ -41,7 +41,7 @@ const TEXTS = toSet(`
 const NESTED = toSet(`
   quorum members leaders sessions divergence entries warnings messages tokens storage wire
   retention versions_extra phases replicas redo timings end checks retention_rule guest_support
-  architecture architectures platform variant_of
+  architecture architectures platform variant_of kvm_diagnosis
 `);
 
 /** A line of a log file may be any JSON, even JSON that is nested too deeply for the stack. */

@@ -13,6 +13,7 @@ import {
   type Clock,
   type ComponentVersions,
   type ForeignSandboxes,
+  type KvmDiagnosis,
   type Log,
   type NodeNetworkSource,
   type Random,
@@ -86,6 +87,8 @@ export interface SelectedDriver {
   readonly failure?: () => string | undefined;
   /** Why the driver waits for KVM. Undefined when it does not. */
   readonly kvmProblem?: () => string | undefined;
+  /** Why guests do not run with KVM. Undefined when they do, or while that is not known. */
+  readonly diagnoseKvm?: () => KvmDiagnosis | undefined;
   /** Calls the listener when a trial boot has ended, until the result is called. */
   readonly watchTrials?: (listener: () => void) => () => void;
 }

@@ -51,6 +51,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     ...state,
     driver: runtime.driver,
     driverDetail: runtime.detail,
+    diagnoseKvm: runtime.diagnoseKvm,
     ...(runtime.failure === undefined ? {} : { driverFailure: runtime.failure }),
     isApiExposed: () =>
       config.api_token_file === "" && !state.accessTokens.isRequired() && !state.isolateGuests,

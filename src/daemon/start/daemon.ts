@@ -4,7 +4,14 @@
  */
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
-import { HISTORY_SPANS, type AppError, type Catalog, type Services } from "../../domain/index.ts";
+import {
+  HISTORY_SPANS,
+  reportAccelerator,
+  type AcceleratorReport,
+  type AppError,
+  type Catalog,
+  type Services,
+} from "../../domain/index.ts";
 import { HealthChecks } from "../control/sandboxes/health-checks.ts";
 import { realHistoryFiles } from "../host/effects/history-files.ts";
 import { availableMemory, describeMemoryLimit, usableMemory } from "../host/effects/memory.ts";
@@ -37,6 +44,9 @@ export interface Daemon {
   readonly listening: Listening;
   /** One line for `systemctl status`. */
   status(): string;
+  /** The first part of that line: what the node has, or what it waits for. */
+  describeWork(): string;
+  readonly readAccelerator: () => AcceleratorReport | undefined;
   /** False when the core's heartbeat has stopped, even if timers still fire. */
   readonly alive: () => boolean;
   /** Resolves with the reason when the daemon must restart within this process. */
@@ -229,7 +239,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const uploadCopies = work.uploads && keepUploads({ ...state, uploads: work.uploads });
   opened.push(async () => void uploadCopies?.stop());
   if (channel !== undefined) await startFormation(state, channel, core, opened);
-  const status = () => {
+  const readAccelerator = () => {
+    const fact = state.facts.get("node", state.nodeId);
+    return fact && reportAccelerator(fact);
+  };
+  const describeWork = () => {
     const obstacle = state.formation.waitingFor();
     if (obstacle !== undefined) return `in no cluster yet; waits for ${obstacle}`;
     const active = queues
@@ -246,7 +260,15 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     catalog,
     services,
     listening,
-    status,
+    status() {
+      const report = readAccelerator();
+      const accelerator = report && `accelerator: ${report.summary}`;
+      const parts = [describeWork(), accelerator ?? [], report?.advice ?? []].flat();
+      // A cause may quote several lines of QEMU's output.
+      return parts.join("; ").replaceAll("\n", " ");
+    },
+    describeWork,
+    readAccelerator,
     restartWanted,
     failed: cluster.copied,
     alive: core.alive,

@@ -60,6 +60,7 @@ interface DriverDeps {
   /** Why the driver does not respond; undefined while it does. */
   readonly failure?: () => string | undefined;
   readonly kvmProblem?: SelectedDriver["kvmProblem"];
+  readonly diagnoseKvm?: SelectedDriver["diagnoseKvm"];
   readonly watchTrials?: SelectedDriver["watchTrials"];
   readonly nodeIp: string;
   /** Absent where no connections are redirected. */

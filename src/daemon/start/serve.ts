@@ -22,6 +22,7 @@ import { createRecentLog } from "../host/recent-log.ts";
 import { createNotifier } from "../host/systemd.ts";
 import { RestartListener } from "../http/server/restart-listener.ts";
 import { listExtents } from "../runtime/drivers.ts";
+import { logAccelerator } from "./accelerator-log.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
 import { createHealth, watchLoopLag } from "./health.ts";
@@ -102,6 +103,7 @@ export async function serve(
     await notifier.ready(daemon.status());
     serving = daemon;
     const quiet = keepManagerInformed(daemon, notifier, clock);
+    const endLog = logAccelerator(daemon, log, () => void notifier.status(daemon.status()));
     const ended = await Promise.race([
       stopped.then((signal) => ({ signal })),
       daemon.restartWanted.then((reason) => ({ reason })),
@@ -109,7 +111,8 @@ export async function serve(
     ]);
     serving = undefined;
     quiet();
-    const text = daemon.status();
+    endLog();
+    const text = daemon.describeWork();
     if ("signal" in ended) {
       log.info("stopping", { signal: ended.signal, status: text });
       await notifier.stopping();

@@ -4,7 +4,8 @@ import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts"
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import { lossAdvice, lossSummary } from "./loss-reports.ts";
 import type { ResnapshotView } from "./resnapshot.ts";
-import { KVM_ADVICE, waitsForKvm } from "../node/accelerator.ts";
+import { adviseOnAccelerator } from "../node/accelerator-report.ts";
+import { waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { Attention } from "../records/responses.ts";
 import { describeConsumers, consumersText } from "../node/disk-consumers.ts";
@@ -174,7 +175,8 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
   const { node_id: subject, started_at, driver, driver_error, driver_detail } = node;
   const about = { subject, kind: "node" } as const;
   if (driver_error !== undefined) {
-    if (waitsForKvm(node)) return [{ ...about, since: "", why: driver_error, next: KVM_ADVICE }];
+    if (waitsForKvm(node))
+      return [{ ...about, since: "", why: driver_error, next: adviseOnAccelerator(node) ?? "" }];
     const why = `the ${driver} driver does not respond: ${driver_error}`;
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }

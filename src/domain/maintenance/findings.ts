@@ -4,7 +4,8 @@ import { shellWord } from "../base/text.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
 import { nodeCapabilities } from "../guest/capabilities.ts";
 import { describeRegistryWait } from "../image/registry-wait.ts";
-import { KVM_ADVICE, waitsForKvm } from "../node/accelerator.ts";
+import { adviseOnAccelerator } from "../node/accelerator-report.ts";
+import { waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { chunkStoreText } from "../node/chunk-store-text.ts";
 import { imagePacksText } from "../node/image-packs-text.ts";
@@ -117,37 +118,28 @@ export function clockFinding(sandboxes: readonly SandboxInfo[]): Finding {
 /** Versions of QEMU with which all operations are tested. */
 const TESTED_QEMU = { first: 7.2, last: 11 } as const;
 
-function qemuFinding(found: Finding, extra: NodeFact["versions_extra"]): Finding {
-  const version = extra["qemu_version"] ?? "";
+function qemuFinding(found: Finding, node: NodeFact): Finding {
+  const version = node.versions_extra["qemu_version"] ?? "";
   const { first, last } = TESTED_QEMU;
   const series = Number.parseFloat(version);
-  if (series < first || series >= last + 1) {
-    const fix = `QEMU ${version} is untested: use one from ${first} to ${last}`;
-    return { ...found, result: "warn", fix };
-  }
-  if (extra["accelerator"] !== "tcg") return found;
-  return {
-    ...found,
-    result: "warn",
-    fix:
-      "without KVM, guests are emulated, which is many times slower and not for untrusted code: " +
-      "enable virtualisation in the firmware or the hypervisor, on x86-64 load kvm_intel or kvm_amd, " +
-      'add the daemon\'s user to the group kvm, and set accelerator = "kvm"',
-  };
+  const fixes = [adviseOnAccelerator(node) ?? []].flat();
+  if (series < first || series >= last + 1)
+    fixes.push(`QEMU ${version} is untested: use one from ${first} to ${last}`);
+  return fixes.length === 0 ? found : { ...found, result: "warn", fix: fixes.join("; ") };
 }
 
 export function driverFinding(node: NodeFact): Finding {
-  const { driver, driver_detail, driver_error, versions_extra } = node;
+  const { driver, driver_detail, driver_error } = node;
   if (driver_error !== undefined) {
     return {
       check: "driver",
       result: "fail",
       detail: `${driver}: ${driver_error}`,
-      fix: waitsForKvm(node) ? KVM_ADVICE : driverAdvice(driver),
+      fix: waitsForKvm(node) ? adviseOnAccelerator(node) : driverAdvice(driver),
     };
   }
   const found = { check: "driver", detail: `${driver}: ${driver_detail}` };
-  if (driver === "qemu") return qemuFinding({ ...found, result: "ok" }, versions_extra);
+  if (driver === "qemu") return qemuFinding({ ...found, result: "ok" }, node);
   // No package helps a host of another architecture or page size, which still builds and delivers.
   const isUnfit = driver_detail.includes("sandboxes need a");
   if (nodeCapabilities(node).runsGuests || isUnfit)

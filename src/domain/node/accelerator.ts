@@ -46,8 +46,3 @@ export function describeAccelerator(node: WithAccelerator): string | undefined {
   const state = findAccelerator(node);
   return state && STATE_TEXTS[state];
 }
-
-export const KVM_ADVICE =
-  "make /dev/kvm work, and the node continues by itself; a slow host may need a longer " +
-  'kvm_trial_timeout; accelerator = "emulation" gives KVM up, which is not for untrusted code, ' +
-  "and cannot resume memory that was saved with KVM";

@@ -44,6 +44,10 @@ export const nodeFactSchema = z.looseObject({
   driver_error: textSchema
     .optional()
     .describe("why the driver does not respond; absent while it does"),
+  kvm_diagnosis: z
+    .object({ cause: textSchema, remedy: textSchema })
+    .optional()
+    .describe("why its guests do not run with KVM, and what to do; absent while they do"),
   isolation: hostIsolationSchema.optional().describe("what it enforces on its VMs"),
   guest_image_version: shortTextSchema,
   agent_version: shortTextSchema,

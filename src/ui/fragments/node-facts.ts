@@ -1,9 +1,10 @@
-import { describeAccelerator, type NodeFact } from "../../domain/index.ts";
+import { reportAccelerator, type NodeFact } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formatSize } from "../frame/format.ts";
 import { nodeStatus } from "../frame/status.ts";
-import { nodeSentence, storageText } from "../models/templates.ts";
-import { confirmLink, copyable, facts, statusMark, timeAgo, unusualType } from "./bits.ts";
+import { nodeSentence, sentence, storageText } from "../models/templates.ts";
+import { acceleratorCell } from "./accelerators.ts";
+import { confirmLink, copyable, facts, prose, statusMark, timeAgo, unusualType } from "./bits.ts";
 
 const disk = (node: NodeFact): Html =>
   html`<meter
@@ -14,6 +15,11 @@ const disk = (node: NodeFact): Html =>
       aria-label="Disk used"
     ></meter>
     ${storageText(node)}`;
+
+function accelerator(node: NodeFact): Html | string | undefined {
+  const { summary, advice } = reportAccelerator(node) ?? {};
+  return advice === undefined ? summary : html`<span>${summary}. ${prose(sentence(advice))}</span>`;
+}
 
 /** Id: `node-facts-NODE`. */
 export const nodeFacts = (node: NodeFact, now: number): Html =>
@@ -33,7 +39,7 @@ export const nodeFacts = (node: NodeFact, now: number): Html =>
         ["Node", copyable(node.node_id)],
         ["Address", node.address === "" ? node.node_ip : copyable(node.address)],
         ["Driver", `${node.driver}${node.driver_detail === "" ? "" : ` · ${node.driver_detail}`}`],
-        ["Accelerator", describeAccelerator(node)],
+        ["Accelerator", accelerator(node)],
         ["Disk", disk(node)],
         ["Processors", String(node.cpu_count)],
         ["Memory", formatSize(node.memory_bytes)],
@@ -53,6 +59,7 @@ export const nodeCard = (node: NodeFact, now: number): Html =>
     <td>${statusMark(nodeStatus(node))}</td>
     <th scope="row"><a class="row" href="/ui/nodes/${node.node_id}">${node.node_id}</a></th>
     <td>${node.driver}</td>
+    ${acceleratorCell(node)}
     <td>${disk(node)}</td>
     <td><span class="clip">${node.guest_image_version || "unknown"}</span></td>
     <td class="num">${node.version}</td>

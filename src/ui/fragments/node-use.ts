@@ -10,6 +10,7 @@ import { formatSize } from "../frame/format.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
 import { nodeStatus } from "../frame/status.ts";
 import { formatAmount } from "../models/graphs.ts";
+import { acceleratorCell } from "./accelerators.ts";
 import { statusMark, useMeter } from "./bits.ts";
 import { table } from "./tables.ts";
 
@@ -39,6 +40,7 @@ function row(node: NodeFact, { items, unanswered }: NodeUseList): Html {
   return html`<tr>
     <td>${statusMark(nodeStatus(node))}</td>
     <th scope="row"><a class="row" href="/ui/nodes/${id}">${id}</a></th>
+    ${acceleratorCell(node)}
     ${
       use === undefined
         ? html`<td colspan="4" class="dim">Not known: ${reason}</td>`
@@ -47,7 +49,7 @@ function row(node: NodeFact, { items, unanswered }: NodeUseList): Html {
   </tr>`;
 }
 
-const HEADS = ["Status", "Node", "Sandboxes", "Memory", "Processors", "Disk"];
+const HEADS = ["Status", "Node", "Accelerator", "Sandboxes", "Memory", "Processors", "Disk"];
 
 /** Id: `node-use`. */
 export function nodeUse(nodes: readonly NodeFact[], use: NodeUseList): Html {
@@ -59,6 +61,7 @@ export function nodeUse(nodes: readonly NodeFact[], use: NodeUseList): Html {
           <th scope="row">
             ${use.items.length === nodes.length ? "All nodes" : `These ${use.items.length} nodes`}
           </th>
+          <td></td>
           ${cells(combineUse(use.items, total), "/ui/sandboxes")}
         </tr>`;
   return html`<div

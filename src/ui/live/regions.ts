@@ -30,6 +30,7 @@ import { clusterSentence, findLeader } from "../models/cluster.ts";
 import { compatSentence } from "../models/compat.ts";
 import { healthStrip } from "../fragments/health-strip.ts";
 import { tokenTable } from "../fragments/token-table.ts";
+import { emulationNotice } from "../fragments/accelerators.ts";
 import { nodeCard, nodeFacts } from "../fragments/node-facts.ts";
 import { snapshotTopic, snapshotsTopic } from "./snapshot-topics.ts";
 import { templateSwarm } from "../fragments/swarm-bars.ts";
@@ -114,6 +115,11 @@ const isJobEvent = (event: ChangeEvent): boolean =>
 /** A list of sandboxes asks every node and measures its guests, so it is loaded less often. */
 const SANDBOX_LIST_MS = 3_000;
 
+const emulationRegion = (services: Services): Region => ({
+  id: "emulation",
+  render: () => emulationNotice(services.nodes.list()),
+});
+
 function overviewTopic(services: Services): Topic {
   const all: Record<string, Region> = {
     tiles: { id: "tiles", render: () => tiles(services.status.overview()) },
@@ -141,7 +147,8 @@ function overviewTopic(services: Services): Topic {
       if (event.type === "resnapshot") return pick("attention");
       if (event.type === "sandbox") return pick("tiles");
       if (["job-log", "artifact", "swarm"].includes(event.type)) return [];
-      return pick("tiles", "attention", "active", "recent");
+      const regions = pick("tiles", "attention", "active", "recent");
+      return event.type === "node" ? [...regions, emulationRegion(services)] : regions;
     },
     refetch: ({ type }) => (type === "sandbox" ? "sandboxes-changed" : undefined),
     refetchMs: SANDBOX_LIST_MS,
@@ -326,6 +333,7 @@ function nodesTopic(services: Services): Topic {
               id: `node-card-${event.subject}`,
               render: (now) => nodeCard(services.nodes.get(event.subject), now),
             },
+            emulationRegion(services),
           ]
         : [],
     refetch: () => undefined,

@@ -2,6 +2,7 @@ import type { NodeContents, NodeFact, SandboxPage } from "../../domain/index.ts"
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count } from "../frame/format.ts";
 import { nodeCard, nodeFacts } from "../fragments/node-facts.ts";
+import { emulationNotice } from "../fragments/accelerators.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import {
@@ -13,7 +14,16 @@ import {
 import { commandLines } from "../models/command-lines.ts";
 import { drainProgress } from "./move.ts";
 
-const HEADS = ["Status", "Node", "Driver", "Disk", "Guest image", "Daemon", "Started"];
+const HEADS = [
+  "Status",
+  "Node",
+  "Driver",
+  "Accelerator",
+  "Disk",
+  "Guest image",
+  "Daemon",
+  "Started",
+];
 
 export const nodesPage = (nodes: readonly NodeFact[], now: number): Html =>
   html`<div class="head">
@@ -24,6 +34,7 @@ export const nodesPage = (nodes: readonly NodeFact[], now: number): Html =>
         </p>
       </div>
     </div>
+    ${emulationNotice(nodes)}
     <div class="tbl">
       <table class="rows">
         <caption class="vh">

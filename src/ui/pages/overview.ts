@@ -9,7 +9,7 @@ import { activeJobs, attentionList, recentTemplates, tiles } from "../fragments/
 export const overviewPage = (
   overview: Overview,
   cluster: ClusterView,
-  { nodes, sandboxes }: { readonly nodes: Html; readonly sandboxes: Html },
+  { emulation, nodes, sandboxes }: Readonly<Record<"emulation" | "nodes" | "sandboxes", Html>>,
   recent: readonly TemplateInfo[],
   findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   getName: JobNameLookup,
@@ -25,7 +25,7 @@ export const overviewPage = (
         ><a class="btn" href="/ui/templates/new">New template</a>
       </div>
     </div>
-    ${tiles(overview)}${attentionList(overview, now)}${sandboxes}
+    ${emulation}${tiles(overview)}${attentionList(overview, now)}${sandboxes}
     <section>
       <h2>Nodes</h2>
       ${nodes}

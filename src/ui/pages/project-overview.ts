@@ -1,6 +1,7 @@
 /** A project's newest sandboxes, its limits, and this month's usage. */
 import { html } from "hono/html";
 import type { QuotaStatus, UsageReport } from "../../domain/index.ts";
+import { emulationNotice } from "../fragments/accelerators.ts";
 import { missingNodes } from "../fragments/bits.ts";
 import { type SandboxRows, sandboxRows } from "../fragments/sandbox-list.ts";
 import type { Html } from "../frame/html.ts";
@@ -34,5 +35,5 @@ export function projectOverviewPage(
         ><a class="btn" href="/ui/templates/new">New template</a>
       </div>
     </div>
-    ${block("project", "sandboxes-changed", "/ui/", content)}`;
+    ${emulationNotice(rows.nodes)}${block("project", "sandboxes-changed", "/ui/", content)}`;
 }

@@ -77,6 +77,7 @@ import { registerVolumes } from "./volumes.ts";
 import { registerWebhooks } from "./webhooks.ts";
 import { registerRun } from "./run.ts";
 import { registerSelection } from "./selection.ts";
+import { emulationNotice } from "../fragments/accelerators.ts";
 import { nodeUse } from "../fragments/node-use.ts";
 import { registerWhy } from "./why.ts";
 
@@ -240,6 +241,7 @@ async function overview(ui: Ui, c: UiContext): Promise<Response> {
   ]);
   const state = services.status.overview();
   const recent = services.templates.list({ limit: 8, kind: "template" }).items;
+  const nodes = services.nodes.list();
   const waiting = state.attention.length;
   return ui.show(c, {
     title: waiting === 0 ? "Overview" : `(${waiting}) Overview`,
@@ -254,7 +256,7 @@ async function overview(ui: Ui, c: UiContext): Promise<Response> {
     body: overviewPage(
       state,
       services.cluster.view(),
-      { nodes: nodeUse(services.nodes.list(), use), sandboxes },
+      { emulation: emulationNotice(nodes), nodes: nodeUse(nodes, use), sandboxes },
       recent,
       (template) => findJob(services, template.job_id),
       nameOfJob(services),

@@ -59,13 +59,13 @@ test("KVM is tried again as soon as this host's access to it changes", async () 
   const kvmDevice = join(work, "kvm");
   const { driver, detail } = await openDriver(dir, { kvmDevice, ownTrial: true });
   await driver.probe();
-  expect(detail()).toContain("/dev/kvm cannot be opened");
+  expect(detail()).toContain("/dev/kvm does not exist");
   writeFileSync(kvmDevice, "");
   await driver.probe();
-  expect(detail()).not.toContain("/dev/kvm cannot be opened");
+  expect(detail()).not.toContain("/dev/kvm does not exist");
   rmSync(kvmDevice);
   await driver.probe();
-  expect(detail()).toContain("/dev/kvm cannot be opened");
+  expect(detail()).toContain("/dev/kvm does not exist");
   await driver.close({ keepSandboxes: false });
 });
 
@@ -94,7 +94,9 @@ describe("a host on which KVM has worked", () => {
     const { dir, isUnchanged } = await prepareHost();
     const { driver, failure } = await openDriver(dir, missing);
     expect(await driver.probe()).toEqual(waiting);
-    expect(failure?.()).toBe("waiting for KVM, which has worked here: /dev/kvm cannot be opened");
+    expect(failure?.()).toMatch(
+      /^waiting for KVM, which has worked here: \/dev\/kvm does not exist/,
+    );
     expect(await driver.versions()).toMatchObject({
       extra: { accelerator: "kvm", cpu_features: expect.any(String) },
       guest_support: { waits_for_kvm: true },

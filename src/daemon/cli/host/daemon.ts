@@ -8,7 +8,6 @@ import { traceTarget } from "../../host/tracing/target.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
 import { createContext } from "../kit/context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { withWaitNotice } from "../kit/wait-notice.ts";
 
 export const DEFAULT_FILE = "/etc/templatecenter/config.toml";
 
@@ -113,11 +112,7 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
       const { readConfig } = await import("./read-config.ts");
       const { config } = await readConfig(daemon, io, DEFAULT_FILE, defaultDataDir);
       const { startDetached } = await import("./detach.ts");
-      return withWaitNotice(
-        io,
-        () => "the daemon to open its catalog",
-        startDetached(io, config.data_dir),
-      );
+      return startDetached(io, config.data_dir);
     }
     const [{ readConfig }, { serve }] = await Promise.all([
       import("./read-config.ts"),

@@ -9,6 +9,8 @@ import { startInBackground, withoutDetach } from "../kit/background.ts";
 import { createClient, findTarget } from "../../../client/api/client.ts";
 import { Interrupted } from "../../../client/api/job-follow.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
+import { withWaitNotice } from "../kit/wait-notice.ts";
+import { printAccelerator } from "./accelerator-notice.ts";
 
 const POLL_MS = 50;
 const LAST_LINES = 20;
@@ -40,18 +42,26 @@ export async function startDetached(io: CliIo, dataDir: string): Promise<void> {
   const { pid } = child;
   if (pid === undefined)
     throw new AppError("internal", "the daemon's process could not be started");
-  while (child.exitCode === null && child.signalCode === null) {
-    const url = await findReady(io, dataDir, pid);
-    if (url !== undefined) {
-      io.out(`the daemon runs; its page is at ${url}/ui/\n`);
-      const option = dataDir === commandDataDir(io.env) ? "" : ` --data-dir ${shellWord(dataDir)}`;
-      return io.out(
-        `its log is ${logPath}; stop it with: templatecenter daemon stop${option}, or kill ${pid}\n`,
-      );
+  const isRunning = () => child.exitCode === null && child.signalCode === null;
+  const awaitUrl = async () => {
+    while (isRunning()) {
+      const url = await findReady(io, dataDir, pid);
+      if (url !== undefined) return url;
+      if (io.interrupted.aborted)
+        throw new Interrupted(`it goes on starting; stop it with: kill ${pid}`);
+      await io.clock.sleep(POLL_MS);
     }
-    if (io.interrupted.aborted)
-      throw new Interrupted(`it goes on starting; stop it with: kill ${pid}`);
-    await io.clock.sleep(POLL_MS);
+    return undefined;
+  };
+  const url = await withWaitNotice(io, () => "the daemon to open its catalog", awaitUrl());
+  if (url !== undefined) {
+    io.out(`the daemon runs; its page is at ${url}/ui/\n`);
+    const option = dataDir === commandDataDir(io.env) ? "" : ` --data-dir ${shellWord(dataDir)}`;
+    io.out(
+      `its log is ${logPath}; stop it with: templatecenter daemon stop${option}, or kill ${pid}\n`,
+    );
+    await printAccelerator(io, dataDir, isRunning);
+    if (isRunning()) return;
   }
   const lines = (await readLog()).trimEnd().split("\n");
   io.err(`${lines.slice(-LAST_LINES).join("\n")}\n`);

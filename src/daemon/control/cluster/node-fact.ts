@@ -24,6 +24,7 @@ export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly driverDetail: () => string;
   /** Reason why the driver does not respond, or undefined. */
   readonly driverFailure?: () => string | undefined;
+  readonly diagnoseKvm?: (() => NodeFact["kvm_diagnosis"]) | undefined;
   /** Whether guests have a network while the API on TCP needs no token. */
   readonly isApiExposed?: () => boolean;
   readonly meter: Pick<DiskMeter, "measure">;
@@ -78,6 +79,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     const { extra, ...versions } = await deps.driver.versions();
     const last = facts.get("node", facts.nodeId);
     const driver_error = deps.driverFailure?.();
+    const kvm_diagnosis = deps.diagnoseKvm?.();
     const isolation = deps.driver.isolation?.();
     const exposed = deps.isApiExposed?.() === true ? { reaches_open_api: true } : {};
     const memory_limit = deps.describeMemoryLimit?.();
@@ -102,6 +104,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       driver_capabilities: formatCapabilities(deps.driver.capabilities),
       driver_detail: deps.driverDetail(),
       ...(driver_error === undefined ? {} : { driver_error }),
+      ...(kvm_diagnosis && { kvm_diagnosis }),
       ...(isolation === undefined ? {} : { isolation: { ...isolation, ...exposed, ...limited } }),
       ...versions,
       versions_extra: { ...extra },

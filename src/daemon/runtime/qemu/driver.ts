@@ -149,6 +149,7 @@ export async function openQemuDriver(
     /** Why no guest can be started now. Undefined when guests can be started. */
     failure: () => hosts.first.failure(),
     kvmProblem: hosts.kvmProblem,
+    diagnoseKvm: () => hosts.first.diagnose(),
     watchTrials(listener: () => void) {
       listeners.add(listener);
       return () => void listeners.delete(listener);

@@ -13,6 +13,7 @@ import {
   type Clock,
   type ComponentVersions,
   type DriverProbe,
+  type KvmDiagnosis,
   type Log,
   backoffMs,
   describeArchitecture,
@@ -23,7 +24,15 @@ import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";
 import { LoadResults } from "./load-results.ts";
-import { KvmMissing, chooseAccelerator, mayOpenKvm, type Chosen } from "./trial.ts";
+import {
+  KvmMissing,
+  MAX_PROBLEM_LENGTH,
+  chooseAccelerator,
+  describeKvmWait,
+  diagnoseHost,
+  mayOpenKvm,
+  type Chosen,
+} from "./trial.ts";
 
 /** Minimum time between two searches for a missing QEMU, however often callers ask. */
 const SEARCH_INTERVAL_MS = 2_000;
@@ -133,7 +142,8 @@ interface Present extends FoundQemu {
   readonly trial: Promise<TriedQemu>;
   readonly loads: LoadResults;
   tried?: TriedQemu;
-  hasFailed?: true;
+  /** The error with which the trial has ended. */
+  failure?: string;
   /** Monotonic time of the trial. */
   readonly triedMs: number;
 }
@@ -190,7 +200,7 @@ export class QemuHost {
           if (this.#present === present) this.#noteResult(tried);
         },
         (error: unknown) => {
-          present.hasFailed = true;
+          present.failure = errorText(error).slice(0, MAX_PROBLEM_LENGTH);
           if (this.#closing.aborted || this.#present !== present) return;
           if (error instanceof KvmMissing) this.#waitForKvm(found, error);
           else log.error("the trial boot failed", { err: error });
@@ -252,22 +262,46 @@ export class QemuHost {
   }
 
   /** Why this host waits for KVM. Undefined if it does not. */
-  kvmProblem = (): string | undefined => this.#wait?.error.message;
+  kvmProblem(): string | undefined {
+    const wait = this.#wait;
+    if (wait === undefined) return undefined;
+    const diagnosis = this.diagnose();
+    return diagnosis && describeKvmWait(wait.error.hasWorked, diagnosis);
+  }
+
+  /** Why guests do not run with KVM. Undefined if they do, and until the first trial has ended. */
+  diagnose(): KvmDiagnosis | undefined {
+    const present = this.#present;
+    if (present === undefined || present.tried?.chosen.accelerator === "kvm") return undefined;
+    const result = present.tried?.chosen ?? this.#wait?.error;
+    if (result !== undefined)
+      return diagnoseHost({ ...this.#deps, ...present }, result.trialProblem);
+    if (present.failure === undefined) return undefined;
+    return {
+      cause: `no trial guest could be booted: ${present.failure}`,
+      remedy: "see the daemon's log; the daemon repeats the trial every minute",
+    };
+  }
 
   /** Describes QEMU without waiting for the trial boot. */
   detail(): string {
     if (this.#present === undefined) return this.failure() ?? "";
     const { tried, qemuVersion } = this.#present;
-    return tried === undefined
-      ? `QEMU ${qemuVersion}; ${this.kvmProblem() ?? "a trial guest is being booted"}`
-      : `QEMU ${qemuVersion} with ${tried.chosen.detail}`;
+    const cause = this.kvmProblem() ?? this.diagnose()?.cause;
+    if (tried === undefined)
+      return `QEMU ${qemuVersion}; ${cause ?? "a trial guest is being booted"}`;
+    return cause === undefined
+      ? `QEMU ${qemuVersion} with kvm: a trial guest booted with it`
+      : `QEMU ${qemuVersion} with tcg: emulation, because ${cause}`;
   }
 
   /** True until the trial boot has ended, while its guest may be running. */
   get isTrying(): boolean {
     if (this.#again !== undefined) return true;
     return (
-      this.#present !== undefined && this.#present.tried === undefined && !this.#present.hasFailed
+      this.#present !== undefined &&
+      this.#present.tried === undefined &&
+      this.#present.failure === undefined
     );
   }
 
@@ -292,7 +326,7 @@ export class QemuHost {
     const { clock, log } = this.#deps;
     const present = this.#present;
     if (present === undefined || this.#closing.aborted) return;
-    if (present.hasFailed && this.#isRetryDue(present)) this.#take(present);
+    if (present.failure !== undefined && this.#isRetryDue(present)) this.#take(present);
     if (present.tried === undefined) return;
     const { accelerator, hasKvm } = present.tried.chosen;
     if (mayOpenKvm(this.#deps, present.architecture) !== hasKvm) {

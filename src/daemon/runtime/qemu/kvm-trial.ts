@@ -2,10 +2,8 @@
  * Finds out whether KVM runs guests on this host. `/dev/kvm` may open and still hang every guest,
  * or refuse their processor, so a trial guest boots with that processor and a time limit.
  */
-import { closeSync, existsSync, openSync } from "node:fs";
 import { finished } from "node:stream";
 import { errorText } from "../../../domain/index.ts";
-import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { TRIAL_MARK } from "../guest/guest-init.ts";
 import { getMinMemoryMib } from "../guest/kernel-memory.ts";
 import { awaitProcessTime } from "../vm/guests/boot-progress.ts";
@@ -15,20 +13,6 @@ import { describeGuestCpu, toCpuArgument } from "./guest-cpu.ts";
 import { acceptsCpu, findHostCpu, type HostCpu } from "./host-cpu.ts";
 import { findMachineType } from "./machines/machine-types.ts";
 import { describeEnd, withTrialVm, type TrialDeps } from "./trial-vm.ts";
-
-/** Reports whether this process may use KVM. Groups, permissions and modules can change that. */
-export function canOpenKvm(architecture: string, device = "/dev/kvm"): boolean {
-  // Each start asks, and a synchronous call costs the least.
-  if (architecture !== HOST_ARCHITECTURE || !existsSync(device)) return false;
-  try {
-    // The device's mode shows neither a missing module nor a cgroup that denies it.
-    closeSync(openSync(device, "r+"));
-    return true;
-  } catch (error) {
-    // A process without free descriptors learns nothing about the device.
-    return ["EMFILE", "ENFILE"].includes((error as NodeJS.ErrnoException).code ?? "");
-  }
-}
 
 /** @returns the host's processor if a guest has booted, and otherwise why none has */
 export async function tryKvm(deps: TrialDeps, signal: AbortSignal): Promise<HostCpu | string> {

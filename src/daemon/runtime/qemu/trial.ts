@@ -6,11 +6,19 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
-import { AppError, KVM_ADVICE, type AcceleratorSetting } from "../../../domain/index.ts";
+import {
+  AppError,
+  CONFIGURED_EMULATION,
+  diagnoseForeignGuests,
+  diagnoseKvm,
+  type AcceleratorSetting,
+  type KvmDiagnosis,
+} from "../../../domain/index.ts";
 import { replaceFile } from "../../../storage/durable.ts";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { findHostCpu, hostCpuSchema, type HostCpu } from "./host-cpu.ts";
-import { canOpenKvm, tryKvm } from "./kvm-trial.ts";
+import { canOpenKvm, readKvmHost } from "./kvm-host.ts";
+import { tryKvm } from "./kvm-trial.ts";
 import type { Accelerator } from "./machines/machine-type.ts";
 import { findMachineType } from "./machines/machine-types.ts";
 import type { TrialDeps } from "./trial-vm.ts";
@@ -27,6 +35,8 @@ export const toResultFile = (name: string, architecture: string): string =>
 
 /** Results of earlier releases describe the processor less completely. */
 const FORMAT = 2;
+/** A problem may quote QEMU's output, and must fit into the node's fact. */
+export const MAX_PROBLEM_LENGTH = 1_000;
 
 const outcomeSchema = z.object({
   key: z.string(),
@@ -45,7 +55,8 @@ export interface Chosen {
   readonly accelerator: Accelerator;
   /** Absent with KVM, which provides the frequency to its guests itself. */
   readonly tscKhz: number | undefined;
-  readonly detail: string;
+  /** Why no trial guest has booted with KVM. Undefined if one has, or none was tried. */
+  readonly trialProblem: string | undefined;
   /** True if `/dev/kvm` could be opened, and the setting allows its use. */
   readonly hasKvm: boolean;
   readonly cpu: HostCpu;
@@ -53,6 +64,7 @@ export interface Chosen {
 
 export interface ChoiceDeps extends TrialDeps {
   readonly qemuVersion: string;
+  readonly cpuinfo: string;
   readonly accelerator: AcceleratorSetting;
   /** Device that must be accessible for KVM; `/dev/kvm` unless a test replaces it. */
   readonly kvmDevice?: string;
@@ -62,18 +74,25 @@ export interface ChoiceDeps extends TrialDeps {
   readonly isInDoubt: boolean;
 }
 
+export const describeKvmWait = (hasWorked: boolean, { cause }: KvmDiagnosis): string =>
+  `waiting for KVM, ${hasWorked ? "which has worked here" : 'as accelerator = "kvm" demands'}: ${cause}`;
+
 /** KVM does not work, and this host may not emulate. */
 export class KvmMissing extends AppError {
   readonly hasKvm: boolean;
   readonly hasWorked: boolean;
   /** The processor with which KVM has last worked. */
   readonly cpu: HostCpu | undefined;
+  readonly trialProblem: Chosen["trialProblem"];
 
-  constructor(why: string, host: Pick<KvmMissing, "hasKvm" | "hasWorked" | "cpu">) {
-    const reason = host.hasWorked ? "which has worked here" : 'as accelerator = "kvm" demands';
-    super("driver_unavailable", `waiting for KVM, ${reason}: ${why}`, {
-      meta: { hint: KVM_ADVICE },
+  constructor(
+    diagnosis: KvmDiagnosis,
+    host: Pick<KvmMissing, "hasKvm" | "hasWorked" | "cpu" | "trialProblem">,
+  ) {
+    super("driver_unavailable", describeKvmWait(host.hasWorked, diagnosis), {
+      meta: { hint: diagnosis.remedy },
     });
+    this.trialProblem = host.trialProblem;
     ({ hasKvm: this.hasKvm, hasWorked: this.hasWorked, cpu: this.cpu } = host);
   }
 }
@@ -103,25 +122,28 @@ export async function chooseAccelerator(deps: ChoiceDeps, signal: AbortSignal): 
   // The counter's frequency is the host's, whatever QEMU and guest are installed.
   const knownKhz = known?.key.startsWith(boot) === true ? known.tsc_khz : undefined;
 
+  let trialProblem: string | undefined;
   const tryHost = async (): Promise<Outcome> => {
-    const found = hasKvm ? await tryKvm(deps, signal) : explainClosedKvm(deps);
-    if (typeof found !== "string")
+    const found = hasKvm ? await tryKvm(deps, signal) : undefined;
+    if (typeof found === "object")
       return { accelerator: "kvm", detail: "kvm: a trial guest booted with it", cpu: found };
     const cpu = known?.accelerator === "kvm" ? known.cpu : undefined;
-    if (needsKvm) throw new KvmMissing(found, { hasKvm, hasWorked, cpu });
+    trialProblem = found?.slice(0, MAX_PROBLEM_LENGTH);
+    const diagnosis = diagnoseHost(deps, trialProblem);
+    if (needsKvm) throw new KvmMissing(diagnosis, { hasKvm, hasWorked, cpu, trialProblem });
     const tsc_khz = findMachineType(architecture).needsTscKhz
       ? (knownKhz ?? (await measureTscKhz({ ...deps, signal })))
       : undefined;
     return {
       accelerator: "tcg",
       tsc_khz,
-      detail: `tcg: ${found}`,
+      detail: `tcg: ${diagnosis.cause}`,
       ...(hasKvm && { kvm_failed: true }),
     };
   };
   const last = known?.key === key && isFinal(deps, known, needsKvm) ? known : undefined;
   const outcome = last === undefined ? await tryHost() : withCurrentCpu(last);
-  const { accelerator, tsc_khz: tscKhz, detail } = outcome;
+  const { accelerator, tsc_khz: tscKhz } = outcome;
   const cpu = outcome.cpu ?? (await findHostCpu(deps, accelerator, signal));
   if (cpu !== last?.cpu) {
     const text = `${JSON.stringify({ key, ...outcome, format: FORMAT, cpu })}\n`;
@@ -131,7 +153,7 @@ export async function chooseAccelerator(deps: ChoiceDeps, signal: AbortSignal): 
       deps.log.warn("the result of the trial boot was not stored", { err }),
     );
   }
-  return { accelerator, tscKhz, detail, hasKvm, cpu };
+  return { accelerator, tscKhz, trialProblem, hasKvm, cpu };
 }
 
 function toKey(deps: ChoiceDeps, boot: string, hasKvm: boolean): string {
@@ -153,8 +175,13 @@ function isFinal({ assets, isInDoubt }: ChoiceDeps, stored: Outcome, needsKvm: b
 const withCurrentCpu = (stored: Outcome): Outcome =>
   stored.format === FORMAT ? stored : { ...stored, cpu: undefined };
 
-function explainClosedKvm({ assets, accelerator }: ChoiceDeps): string {
-  const { architecture } = assets.record;
-  if (architecture !== HOST_ARCHITECTURE) return `${architecture} is emulated on this host`;
-  return accelerator === "emulation" ? 'accelerator = "emulation"' : "/dev/kvm cannot be opened";
+/** Reads the host anew, because the cause changes while an operator applies the remedy. */
+export function diagnoseHost(
+  deps: Pick<ChoiceDeps, "assets" | "accelerator" | "cpuinfo" | "kvmDevice">,
+  trialProblem: string | undefined,
+): KvmDiagnosis {
+  const { architecture } = deps.assets.record;
+  if (architecture !== HOST_ARCHITECTURE) return diagnoseForeignGuests(architecture);
+  if (deps.accelerator === "emulation") return CONFIGURED_EMULATION;
+  return diagnoseKvm(readKvmHost(deps.cpuinfo, deps.kvmDevice), trialProblem);
 }

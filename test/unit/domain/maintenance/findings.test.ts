@@ -107,17 +107,26 @@ describe("what doctor reports about orphan files", () => {
 });
 
 describe("what doctor reports about the driver", () => {
-  const found = (extra: Record<string, string>) =>
-    driverFinding({ driver: "qemu", driver_detail: "QEMU", versions_extra: extra } as NodeFact);
+  const found = (extra: Record<string, string>, kvm_diagnosis?: NodeFact["kvm_diagnosis"]) =>
+    driverFinding({
+      driver: "qemu",
+      driver_detail: "QEMU",
+      versions_extra: extra,
+      kvm_diagnosis,
+    } as NodeFact);
   test("with KVM and a tested version there is no problem", () => {
     for (const qemu_version of ["7.2.22", "11.1.4"]) {
       expect(found({ qemu_version, accelerator: "kvm" })).toMatchObject({ result: "ok" });
     }
   });
-  test("it warns without KVM, and says what to do", () => {
-    const { result, fix } = found({ qemu_version: "10.0.13", accelerator: "tcg" });
-    expect([result, fix]).toEqual(["warn", expect.stringContaining("group kvm")]);
-  });
+  test.each(["10.0.13", "6.2.0"])(
+    "it warns without KVM, and says what to do (%s)",
+    (qemu_version) => {
+      const diagnosis = { cause: "no access", remedy: "join the group kvm" };
+      const { result, fix } = found({ qemu_version, accelerator: "tcg" }, diagnosis);
+      expect([result, fix]).toEqual(["warn", expect.stringContaining("group kvm")]);
+    },
+  );
   test("it warns about untested versions", () => {
     for (const qemu_version of ["6.2.0", "12.0.0"]) {
       const { result, fix } = found({ qemu_version, accelerator: "kvm" });
