@@ -125,6 +125,7 @@ export type * from "./guest/driver-volumes.ts";
 export * from "./image/image-policy.ts";
 export * from "./image/image-inspection.ts";
 export type * from "./image/image-ports.ts";
+export * from "./image/builtin-image.ts";
 export * from "./image/local-image.ts";
 export * from "./image/packages.ts";
 export * from "./image/registry-mirror.ts";

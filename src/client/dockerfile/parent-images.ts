@@ -1,6 +1,12 @@
 /** Reads the configuration of the images that a Dockerfile's stages begin with. */
 import { resolve } from "node:path";
-import { AppError, errorText, isLoginFor, splitLocalImage } from "../../domain/core.ts";
+import {
+  AppError,
+  errorText,
+  isLoginFor,
+  isRegistryImage,
+  splitLocalImage,
+} from "../../domain/core.ts";
 import type { ImageInspection, InspectImageRequest } from "../../domain/index.ts";
 import { listImages, type TranslateOptions } from "./translate.ts";
 
@@ -58,7 +64,7 @@ export function pinnedDigests(
   images: readonly (string | undefined)[],
 ): Record<string, string> | undefined {
   const pinned = [...parents].flatMap(([image, { digest }]): [string, string][] =>
-    images.includes(image) && splitLocalImage(image) === undefined ? [[image, digest]] : [],
+    images.includes(image) && isRegistryImage(image) ? [[image, digest]] : [],
   );
   return pinned.length === 0 ? undefined : Object.fromEntries(pinned);
 }

@@ -50,7 +50,10 @@ export async function readTokens(config: Config): Promise<AuthToken[]> {
  * @throws AppError config_invalid if `registry_ca_file` has no certificate
  */
 export async function sourceOptions(
-  config: Pick<Config, "registry_auth_file" | "registry_mirrors" | "insecure_registries"> &
+  config: Pick<
+    Config,
+    "registry_auth_file" | "registry_mirrors" | "insecure_registries" | "guest_dir"
+  > &
     TrustConfig &
     ProxyConfig &
     PolicyConfig,
@@ -68,5 +71,9 @@ export async function sourceOptions(
     trust: trustPaths(environment, config),
     proxies: readProxies(config, environment),
     policy: imagePolicy(config),
+    async readBusybox(architecture) {
+      const { readGuestBusybox } = await import("../runtime/guest/guest-busybox.ts");
+      return readGuestBusybox(config.guest_dir, architecture);
+    },
   };
 }

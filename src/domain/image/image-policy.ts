@@ -4,6 +4,7 @@
  * registry client.
  */
 import { AppError } from "../base/errors.ts";
+import { BUILTIN_IMAGE, isBuiltinImage } from "./builtin-image.ts";
 import { splitLocalImage, type LocalImageKind } from "./local-image.ts";
 import { starPattern } from "../base/wildcards.ts";
 
@@ -15,6 +16,7 @@ export type NamedImage =
       readonly repository: string;
       readonly digest?: string;
     }
+  | { readonly kind: "builtin" }
   /** Without a path, only the kind counts. */
   | { readonly kind: LocalImageKind; readonly path?: string };
 
@@ -61,6 +63,8 @@ const patternWeight = (text: string): number => text.replaceAll("*", "").length;
  */
 export function parseImagePattern(text: string): ImagePattern {
   const given = text.trim();
+  if (isBuiltinImage(given))
+    return { text: given, isLocal: true, weight: 0, covers: ({ kind }) => kind === "builtin" };
   const local = splitLocalImage(given);
   if (local !== undefined) return localPattern(given, local.kind, local.rest);
   const bare = given.replace(/^(?:https?|docker):\/\//, "").replace(/(?<!\/)\/+$/, "");
@@ -160,8 +164,10 @@ export function assertImageAllowed(
   if (image.kind !== "registry") {
     if (isCovered) return;
     const why =
-      "an image on the node's disk has neither registry nor signature; to trust those of a " +
-      `folder, add ${image.kind}:/FOLDER/* there`;
+      image.kind === "builtin"
+        ? `the built-in image has neither registry nor signature; to trust it, add ${BUILTIN_IMAGE} there`
+        : "an image on the node's disk has neither registry nor signature; to trust those of a " +
+          `folder, add ${image.kind}:/FOLDER/* there`;
     throw refused("image_not_allowed", "image_registries", reference, why);
   }
   if (registries.length > 0 && !isCovered) {

@@ -78,7 +78,7 @@ export interface ResolvedImage {
 export interface ImageSource {
   /**
    * @param reference `host/name:tag`, `…@sha256:…`, `oci:DIR[:tag]`, `oci-archive:FILE`,
-   * `docker-archive:FILE`.
+   * `docker-archive:FILE`, `builtin:busybox`.
    * @throws AppError invalid_image_reference, image_not_found, image_platform_missing,
    *   registry_unauthorized, registry_unavailable, image_digest_mismatch, image_refused,
    *   image_not_allowed, image_digest_required, image_unsigned, image_signature_invalid,

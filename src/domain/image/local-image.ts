@@ -1,4 +1,4 @@
-/** How images on the node's own disk are written, by kind; all others come from a registry. */
+/** How images on the node's own disk are written, by kind. */
 const FORMS = {
   oci: "oci:DIR[:TAG]",
   "oci-archive": "oci-archive:FILE",
@@ -10,7 +10,7 @@ export type LocalImageKind = keyof typeof FORMS;
 /** For help texts: `oci:DIR[:TAG], oci-archive:FILE, …`. */
 export const LOCAL_IMAGE_FORMS = Object.values(FORMS).join(", ");
 
-/** Splits a local reference into its kind and the rest; undefined for an image of a registry. */
+/** Splits a local reference into its kind and the rest; undefined for any other image. */
 export function splitLocalImage(
   reference: string,
 ): { readonly kind: LocalImageKind; readonly rest: string } | undefined {

@@ -6,7 +6,7 @@ import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import type { LogicalValues } from "../catalog/carried.ts";
-import { splitLocalImage } from "../image/local-image.ts";
+import { isRegistryImage } from "../image/builtin-image.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import { isInService } from "../records/template.ts";
@@ -143,6 +143,5 @@ export function isIrreplaceable(
 ): boolean {
   const artifact = records.artifact.get(template.artifact_id ?? "");
   if (artifact === undefined || !isInService(template)) return false;
-  const isLocal = splitLocalImage(artifact.source_image_ref) !== undefined;
-  return isLocal || !isFromImage(template, artifact);
+  return !isRegistryImage(artifact.source_image_ref) || !isFromImage(template, artifact);
 }

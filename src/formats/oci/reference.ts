@@ -1,5 +1,12 @@
 /** Parses image references as people write them. Does not access the network or the disk. */
-import { AppError, isAppError, splitLocalImage, type LocalImageKind } from "../../domain/index.ts";
+import {
+  AppError,
+  BUILTIN_IMAGE,
+  isAppError,
+  isBuiltinImage,
+  splitLocalImage,
+  type LocalImageKind,
+} from "../../domain/index.ts";
 import { isDigest } from "./digest.ts";
 
 export interface RegistryReference {
@@ -21,7 +28,7 @@ export interface LocalReference {
   readonly select?: string;
 }
 
-export type ImageReference = RegistryReference | LocalReference;
+export type ImageReference = RegistryReference | LocalReference | { readonly kind: "builtin" };
 
 const COMPONENT = /^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$/;
 const TAG = /^[A-Za-z0-9_][A-Za-z0-9._-]{0,127}$/;
@@ -43,6 +50,11 @@ export function parseReference(input: string): ImageReference {
   if (text === "") throw invalid("it is empty");
   if (text.length > MAX_LENGTH) throw invalid(`it is longer than ${MAX_LENGTH} characters`);
   if (text.startsWith("-")) throw invalid("it begins with a hyphen");
+  if (/^(?:\.\.?|~)?(?:\/|$)/.test(text))
+    throw invalid(
+      "it is a path; write docker-archive:FILE for an archive, or oci:DIR for a folder",
+    );
+  if (isBuiltinImage(text)) return { kind: "builtin" };
   const local = splitLocalImage(text);
   return local === undefined ? parseRegistry(text) : parseLocal(local.kind, local.rest);
 }
@@ -136,6 +148,7 @@ function checkRepository(repository: string): void {
 
 /** Text for display and storage. Parsing it gives an equal reference. */
 export function normalizedReference(reference: ImageReference): string {
+  if (reference.kind === "builtin") return BUILTIN_IMAGE;
   if (reference.kind !== "registry") {
     const { kind, path, select } = reference;
     return select === undefined ? `${kind}:${path}` : `${kind}:${path}:${select}`;

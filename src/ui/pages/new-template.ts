@@ -1,4 +1,4 @@
-import { DEFAULT_COPIES, LOCAL_IMAGE_FORMS } from "../../domain/index.ts";
+import { DEFAULT_COPIES, BUILTIN_IMAGE, LOCAL_IMAGE_FORMS } from "../../domain/index.ts";
 import { html, type Html } from "../frame/html.ts";
 import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 import type { Field, FormProblems, FormValues } from "../frame/form.ts";
@@ -11,7 +11,7 @@ const MAIN: readonly Input<Field>[] = [
   {
     name: "source_image_ref",
     label: "Image",
-    hint: `As in docker pull, or ${LOCAL_IMAGE_FORMS}`,
+    hint: `As in docker pull, or ${BUILTIN_IMAGE}, ${LOCAL_IMAGE_FORMS}`,
     required: true,
   },
   {

@@ -14,6 +14,7 @@ import { readConfig } from "./read-config.ts";
 const KEYS = [
   ...["registry_auth_file", "registry_ca_file", "registry_mirrors", "insecure_registries"],
   ...["image_registries", "image_digests", "image_keys", "proxy", "no_proxy", "ca_file"],
+  "guest_dir",
 ];
 /** Errors about the image policy, which are fatal: a mistake in the policy must not disable it. */
 const POLICY = /\bimage_(?:registries|digests|keys)\b/;

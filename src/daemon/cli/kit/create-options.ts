@@ -4,7 +4,7 @@
  */
 import { isIP } from "node:net";
 import { InvalidArgumentError, type Command } from "commander";
-import { LOCAL_IMAGE_FORMS, PROBE_DEFAULTS } from "../../../domain/core.ts";
+import { BUILTIN_IMAGE, LOCAL_IMAGE_FORMS, PROBE_DEFAULTS } from "../../../domain/core.ts";
 import type { CreateFromImageRequest } from "../../../domain/index.ts";
 import { collect } from "./context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
@@ -84,7 +84,10 @@ export const withOnDemand = (command: Command): Command =>
 export function addCreateFlags(command: Command): Command {
   return withOnDemand(withEnvFile(withLabelFile(command)))
     .addOption(platformOption("of the template (default: those of the nodes)"))
-    .requiredOption("--image <reference>", `as in docker pull, or ${LOCAL_IMAGE_FORMS}`)
+    .requiredOption(
+      "--image <reference>",
+      `as in docker pull, or ${BUILTIN_IMAGE}, ${LOCAL_IMAGE_FORMS}`,
+    )
     .option(
       "--writable-layer-size <size>",
       "free space in the sandbox's filesystem, such as 512m or 2g; a bare number is GiB",

@@ -16,6 +16,7 @@ import {
   isInService,
   promoteTag,
   qualifiedName,
+  isBuiltinImage,
   splitLocalImage,
   timestampNow,
   readPurpose,
@@ -61,13 +62,13 @@ export const isOwnImage = (template: TemplateRecord, project: string | undefined
   isImage(template) &&
   isInService(template);
 
-/** Undefined unless the image has come from a registry. */
+/** Undefined unless the image has come from a registry, or is the built-in image. */
 function findSource(template: TemplateRecord) {
   const { image_info = "" } = template;
   const { key, digest } = readPurpose(template).image ?? {};
   if (!digest || splitLocalImage(image_info) !== undefined) return undefined;
   const [, repository = "", tag] = /^(.*?)(:[^:/@]+)?(@.*)?$/.exec(image_info) ?? [];
-  const pinned = `${repository}@${digest}`;
+  const pinned = isBuiltinImage(repository + (tag ?? "")) ? undefined : `${repository}@${digest}`;
   return {
     pinned,
     name: key !== undefined ? (tag ? repository + tag : pinned) : undefined,

@@ -27,7 +27,7 @@ import {
   readPurpose,
   sharingField,
   sleepField,
-  splitLocalImage,
+  isRegistryImage,
   statusFromReplicas,
   storageOptions,
   wantedGeneration,
@@ -160,9 +160,9 @@ function variantFields(
   } = job;
   if (variant_of !== undefined) return { variant_of, shared: false };
   const isFixed = platform !== undefined && build?.["variants"] === undefined;
-  const isSingle = (build ?? index_digest ?? splitLocalImage(source_image_ref)) === undefined;
+  const isSingle = (build ?? index_digest) === undefined && isRegistryImage(source_image_ref);
   if (isFixed || isSingle) return {};
-  const digest = splitLocalImage(source_image_ref) === undefined ? index_digest : undefined;
+  const digest = isRegistryImage(source_image_ref) ? index_digest : undefined;
   return {
     variants: current?.variants ?? {},
     variant_source: imageInfo(source_image_ref, digest ?? ""),

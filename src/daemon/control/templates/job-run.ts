@@ -19,7 +19,7 @@ import {
   isAppError,
   needsOwnBoot,
   parseReservedBuild,
-  splitLocalImage,
+  isRegistryImage,
   timestampNow,
   toErrorCode,
   toGuestSpec,
@@ -504,6 +504,6 @@ function assertBuildable(job: JobRecord, records: Records): void {
 /** A redo builds from the first build's image digest, wherever the tag points now. */
 function imageReference(job: JobRecord | undefined, request: CreateFromImageRequest): string {
   const { source_image_ref: reference } = request;
-  if (job?.operation !== "REDO" || splitLocalImage(reference) !== undefined) return reference;
+  if (job?.operation !== "REDO" || !isRegistryImage(reference)) return reference;
   return imageInfo(reference, job.source_image_digest ?? "");
 }

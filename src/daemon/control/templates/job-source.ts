@@ -7,7 +7,7 @@ import {
   AppError,
   imageInfo,
   isFromImage,
-  splitLocalImage,
+  isRegistryImage,
   type CreateFromImageRequest,
   type JobRecord,
 } from "../../../domain/index.ts";
@@ -33,7 +33,7 @@ export function recordedSource(
   const artifact = records.get("artifact", template?.artifact_id ?? "");
   if (!template || !artifact || !isFromImage(template, artifact)) return undefined;
   const { source_image_ref: image, artifact_id: artifactId, build_key: buildKey } = artifact;
-  const isLocal = splitLocalImage(image) !== undefined;
+  const isLocal = !isRegistryImage(image);
   const injected = template.request.annotations?.[ANNOTATIONS.injectEnvd] ?? "";
   return {
     request: {

@@ -17,7 +17,7 @@ import {
   imageInfo,
   isLoginFor,
   parseStoredBuild,
-  splitLocalImage,
+  isRegistryImage,
   unsupportedError,
   packUdpPorts,
 } from "../../../domain/index.ts";
@@ -111,7 +111,7 @@ export async function resolveStageImage(
   }
   // Every run of the job, and of its redo, uses the images that the first run has resolved.
   const digest = build.image_digests?.[reference];
-  const isFixed = digest !== undefined && splitLocalImage(reference) === undefined;
+  const isFixed = digest !== undefined && isRegistryImage(reference);
   return deps.source.resolve(isFixed ? imageInfo(reference, digest) : reference, {
     platform: toPlatform(architecture),
     scratchDir: await deps.scratchDir(job.job_id),

@@ -1,8 +1,10 @@
 /** Opens images from all supported sources, as far as the node's policy allows. */
 import { realpath } from "node:fs/promises";
 import { resolve as resolvePath } from "node:path";
+import { Readable } from "node:stream";
 import {
   AppError,
+  BUILTIN_IMAGE,
   assertImageAllowed,
   isAppError,
   isBelowAny,
@@ -24,6 +26,7 @@ import type {
 } from "../../../domain/index.ts";
 import { openArchive, type ArchiveFiles } from "../../../formats/oci/archive.ts";
 import { sniffCompression } from "../../../formats/compression/compression.ts";
+import { makeBuiltinImage } from "./builtin.ts";
 import { findLogin } from "./credentials.ts";
 import type { LoginPaths } from "./credentials.ts";
 import { limitStream } from "../../../formats/oci/digest.ts";
@@ -65,6 +68,8 @@ export interface SourceOptions {
   readonly proxies?: Proxies | undefined;
   /** Absent: every image may be used. */
   readonly policy?: ImagePolicy | undefined;
+  /** Returns the static busybox of which the built-in image is made. */
+  readonly readBusybox?: ((architecture: string) => Promise<Buffer>) | undefined;
 }
 
 interface SourceInput {
@@ -102,6 +107,7 @@ export function createImageSource(input: SourceInput): ImageSource {
       options.signal?.throwIfAborted();
       try {
         if (reference.kind === "registry") return await resolveRemote(deps, reference, options);
+        if (reference.kind === "builtin") return await resolveBuiltin(input, options.platform);
         if (input.locateUpload !== undefined && /^@[0-9a-f]{64}$/.test(reference.path)) {
           const path = await input.locateUpload(reference.path.slice(1), options.reach?.name);
           const image = await resolveLocal(
@@ -295,6 +301,20 @@ async function resolveRemote(
   };
 }
 
+/** Projects need no permission for this image, because every guest already has its busybox. */
+async function resolveBuiltin(
+  { options }: SourceInput,
+  platform: Platform,
+): Promise<ResolvedImage> {
+  checkReference(BUILTIN_IMAGE, options?.policy);
+  const busybox = await options?.readBusybox?.(platform.architecture);
+  if (busybox === undefined) throw new AppError("image_not_found", "there is no built-in image");
+  const { layer, ...image } = await makeBuiltinImage(busybox, platform);
+  // A reader may pass its buffers on to another thread, so each reader gets a copy.
+  const open = () => Readable.from([Buffer.from(layer)]);
+  return localImage(undefined, image, BUILTIN_IMAGE, open);
+}
+
 async function resolveLocal(
   reference: LocalReference,
   { platform, scratchDir, signal }: ResolveOptions,
@@ -343,7 +363,7 @@ async function layoutImage(
 }
 
 function localImage(
-  files: FileSet,
+  files: FileSet | undefined,
   { digest, config, layers }: ImageContent,
   reference: string,
   open: (index: number, signal?: AbortSignal) => AsyncIterable<Uint8Array>,
@@ -356,7 +376,7 @@ function localImage(
     layers,
     openLayer: (index, options) => counting(open(index, options?.signal), options),
     close: async () => {
-      closed ??= files.close();
+      closed ??= files?.close();
       await closed;
     },
   };

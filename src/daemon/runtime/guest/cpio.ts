@@ -1,7 +1,7 @@
 /**
- * Writes "newc" cpio archives, which the kernel unpacks as its initial root (kernel documentation,
- * driver-api/early-userspace/buffer-format). Equal entries give equal bytes: there are no
- * timestamps, and the owner is always 0.
+ * Writes and reads "newc" cpio archives, which the kernel unpacks as its initial root (kernel
+ * documentation, driver-api/early-userspace/buffer-format). Equal entries give equal bytes: there
+ * are no timestamps, and the owner is always 0.
  */
 export interface CpioEntry {
   /** Relative, without a leading slash. Parents must come before their children. */
@@ -43,4 +43,21 @@ export function makeCpio(entries: readonly CpioEntry[]): Buffer {
   const parts = entries.flatMap((entry, index) => record(entry, index + 1));
   parts.push(...record({ path: "TRAILER!!!", mode: 0 }, 0));
   return Buffer.concat(parts);
+}
+
+const HEADER_BYTES = 110;
+const align = (offset: number): number => Math.ceil(offset / 4) * 4;
+
+/** Returns the content of an entry that `makeCpio` has written. */
+export function findCpioFile(archive: Buffer, path: string): Buffer | undefined {
+  const readField = (at: number) => Number(`0x${archive.toString("latin1", at, at + 8)}`);
+  for (let at = 0; at + HEADER_BYTES <= archive.length;) {
+    const [contentBytes, nameBytes] = [readField(at + 54), readField(at + 94)];
+    const nameEnd = at + HEADER_BYTES + nameBytes;
+    const start = align(nameEnd);
+    if (archive.toString("utf8", at + HEADER_BYTES, nameEnd) === `${path}\0`)
+      return archive.subarray(start, start + contentBytes);
+    at = align(start + contentBytes);
+  }
+  return undefined;
 }
