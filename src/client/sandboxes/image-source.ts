@@ -1,6 +1,13 @@
 /** Completes an image's reference and login with what only this machine knows. */
-import { resolve } from "node:path";
-import { AppError, parsePassword, splitLocalImage } from "../../domain/core.ts";
+import { existsSync, statSync } from "node:fs";
+import { join, resolve } from "node:path";
+import {
+  AppError,
+  isAppError,
+  parsePassword,
+  shellWord,
+  splitLocalImage,
+} from "../../domain/core.ts";
 import type { CliIo } from "../api/io.ts";
 import { readTextFile } from "../../system/text-file.ts";
 
@@ -12,6 +19,28 @@ export function absoluteReference(image: string): string {
   const at = rest.indexOf(":");
   const path = at < 0 ? rest : rest.slice(0, at);
   return `${kind}:${resolve(path)}${at < 0 ? "" : rest.slice(at)}`;
+}
+
+const NO_SUCH_IMAGE = /^(?:invalid_image_reference|image_not_found|registry_\w+)$/;
+
+/** Returns the advice for a file or folder that was named in place of an image. */
+function findPathHint(path: string): string | undefined {
+  if (existsSync(join(path, "oci-layout")))
+    return `to use the image in this folder, write ${shellWord(`oci:${path}`)}`;
+  if (existsSync(join(path, "Dockerfile")))
+    return `build the folder's image first: templatecenter build -t NAME ${shellWord(path)}`;
+  // A program such as `busybox` may lie in the working folder by chance.
+  const isArchive = /^[./]|\.(?:tar|tgz|gz|xz|bz2|zst)$/.test(path);
+  return isArchive && existsSync(path) && statSync(path).isFile()
+    ? `to use the image in this file, write ${shellWord(`docker-archive:${path}`)}`
+    : undefined;
+}
+
+/** Adds the right reference to the error about an image that is a path on this machine. */
+export function withPathHint(error: unknown, typed: string): unknown {
+  if (typed === "" || !isAppError(error) || !NO_SUCH_IMAGE.test(error.code)) return error;
+  const hint = findPathHint(typed);
+  return hint ? new AppError(error.code, error.message, { meta: { ...error.meta, hint } }) : error;
 }
 
 /** @throws AppError invalid_request when two flags give a password */

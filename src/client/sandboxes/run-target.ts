@@ -1,9 +1,9 @@
 /** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
-import { AppError, isAppError, splitLocalImage } from "../../domain/core.ts";
+import { AppError, isAppError, isBuiltinImage, splitLocalImage } from "../../domain/core.ts";
 import type { ImageTemplate } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { followJob, requireReady } from "../api/job-follow.ts";
-import { absoluteReference, registryPassword } from "./image-source.ts";
+import { absoluteReference, registryPassword, withPathHint } from "./image-source.ts";
 import { expandId } from "../api/id-prefix.ts";
 import { plain } from "../api/plain-text.ts";
 import { awaitRegistry, createWaitPrinter } from "../api/registry-wait.ts";
@@ -58,7 +58,9 @@ export async function prepareImage(
   };
   const image = await awaitRegistry(waiting, (options) =>
     client.call("POST /v1/images/template", { body, ...options }),
-  );
+  ).catch((error: unknown) => {
+    throw withPathHint(error, reference);
+  });
   if (image.job_id === undefined) return image;
   if (!quiet) io.err(`converting ${plain(reference)}; later runs reuse its template\n`);
   requireReady(await followJob(io, client, image.job_id, { quiet, isAside: true }));
@@ -103,7 +105,8 @@ export async function findRunTarget(
     const image = await prepareImage(io, client, typed, wanted);
     return { templateId: image.template_id, image };
   } catch (error) {
-    if (!isAppError(error) || !mayBeTemplate || /[./]/.test(typed)) throw error;
+    if (!isAppError(error) || !mayBeTemplate || isBuiltinImage(typed) || /[./]/.test(typed))
+      throw error;
     const text = `there is no template ${typed}, and as an image: ${error.message}`;
     const meta = { hint: "list the templates: templatecenter images", ...error.meta };
     throw new AppError(error.code, text, { meta });

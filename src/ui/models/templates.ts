@@ -504,7 +504,7 @@ const ADVICE: Readonly<Record<string, string>> = {
   image_too_large: "Use a smaller image or raise the limit in the configuration.",
   image_platform_missing: "Publish the image for this node's platform.",
   registry_unauthorized: "Correct the login, which needs no restart, then redo the template.",
-  registry_unavailable: "Try again later. The registry or the network is down.",
+  registry_unavailable: "Try again later, or use a proxy, a mirror or a saved image.",
   disk_space_low: "Delete unused templates, or add disk space to the node.",
   driver_unavailable: "The node's page shows what the driver needs.",
   guest_assets_missing: "Run templatecenter guest install on the node.",

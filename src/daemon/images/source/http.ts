@@ -12,6 +12,7 @@ import { LOGIN_STATUS, ProxyError, loginError } from "../../host/outgoing/proxy-
 import { CERTIFICATE_ERRORS, NO_TLS_ERRORS, errorCode } from "../../../system/tls-failures.ts";
 import { TransientFailure } from "./retry.ts";
 import type { HttpTimeouts, Received, Transport, TransportOptions } from "./transport.ts";
+import { describeCause, unreachable } from "./unreachable.ts";
 
 export interface HttpOptions {
   /** Certificates to trust and to present; those of Node.js by default. */
@@ -246,7 +247,7 @@ export function networkFailure(error: unknown, host: string, signal: AbortSignal
   if (signal.aborted) return signal.reason;
   if (error instanceof AppError || error instanceof TransientFailure) return error;
   if (error instanceof ProxyError) {
-    const failure = unavailable(host, error.message);
+    const failure = unreachable(host, error.message);
     // After a refused tunnel, an insecure registry is tried with plain HTTP.
     return error.isTransient || error.failure === "refused"
       ? new TransientFailure(failure)
@@ -263,6 +264,6 @@ export function networkFailure(error: unknown, host: string, signal: AbortSignal
     const what = "it does not use TLS; write http:// before the image, or list it as insecure";
     return new TransientFailure(unavailable(host, what));
   }
-  if (code === "ENOTFOUND") return unavailable(host, "the host name is unknown", { cause: error });
-  return new TransientFailure(unavailable(host, "the connection failed", { cause: error }));
+  const failure = unreachable(host, describeCause(error), error);
+  return code === "ENOTFOUND" ? failure : new TransientFailure(failure);
 }

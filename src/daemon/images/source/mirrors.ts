@@ -1,8 +1,15 @@
 /** Reads an image from the mirrors of its registry, in their order, and last from the registry. */
-import { errorText, type Log, type RegistryMirror } from "../../../domain/index.ts";
+import {
+  AppError,
+  errorText,
+  isAppError,
+  type Log,
+  type RegistryMirror,
+} from "../../../domain/index.ts";
 import { wrongSize, type ExpectedContent } from "../../../formats/oci/digest.ts";
 import type { RegistryReference } from "../../../formats/oci/reference.ts";
 import type { RegistrySession } from "./registry.ts";
+import { withoutAdvice } from "./unreachable.ts";
 
 export interface MirroredInput {
   readonly reference: RegistryReference;
@@ -19,6 +26,8 @@ export class MirroredRegistry {
   readonly #mirrors: RegistryReference[];
   /** The mirrors that have sent bytes of each blob, by its digest. */
   readonly #senders = new Map<string, Set<RegistryReference>>();
+  /** Why each mirror was skipped. */
+  readonly #failures: string[] = [];
 
   constructor(input: MirroredInput) {
     const { reference, mirrors } = input;
@@ -103,13 +112,22 @@ export class MirroredRegistry {
     return session;
   }
 
+  /** Where only a mirror can be reached, the mirror's failure is the real cause. */
+  #withMirrorFailures(error: unknown): unknown {
+    if (this.#failures.length === 0 || !isAppError(error, "registry_unavailable")) return error;
+    const { code, message, meta, cause } = error;
+    return new AppError(code, [message, ...this.#failures].join("; "), { meta, cause });
+  }
+
   /** @throws the error if it is that of the registry itself, or if the pull has ended */
   #skipMirror(server: RegistryReference, error: unknown, signal: AbortSignal): void {
-    if (server === this.#input.reference || signal.aborted) throw error;
+    if (signal.aborted) throw error;
+    if (server === this.#input.reference) throw this.#withMirrorFailures(error);
     // A parallel download may have skipped the mirror already.
     if (server !== this.#server) return;
     this.#mirrors.shift();
-    const fields = { mirror: server.host, reason: errorText(error) };
+    const fields = { mirror: server.host, reason: withoutAdvice(error) };
+    this.#failures.push(`a mirror had failed before: ${fields.reason}`);
     this.#input.log.warn("a registry mirror has failed, so the next server is tried", fields);
   }
 }
