@@ -4,8 +4,7 @@ import { cpus, loadavg, totalmem } from "node:os";
 import { provide } from "./setup/provide.mjs";
 
 const parts = {
-  // It has no targets.
-  quick: async () => (await import("./bench/quick.mjs")).measureHost().then(() => []),
+  quick: async () => (await import("./bench/quick.mjs")).measureHost(),
   run: async () => (await import("./bench/run.mjs")).benchRun(),
   "first-run": async () => (await import("./bench/run.mjs")).benchFirstRun(),
   throughput: async (groups) => (await import("./bench/throughput.mjs")).benchThroughput(groups),

@@ -17,7 +17,7 @@ const PARTS = {
   /** The guests' processor, and the loss and return of KVM. */
   accelerator:
     "init=/opt/scripts/kvm/init.sh PART=accelerator PART_USER=root TEMPLATECENTER_GUEST_DIR=/opt/guest",
-  /** The bench for operators, with base snapshots and the warm pool. */
+  /** `doctor --sandboxes`, with base snapshots and the warm pool. */
   bench: "init=/opt/scripts/kvm/init.sh PART=bench TEMPLATECENTER_GUEST_DIR=/opt/guest",
   /** The cgroups of sandboxes under the systemd unit. */
   isolation: "init=/usr/lib/systemd/systemd systemd.unit=isolation.service systemd.show_status=0",

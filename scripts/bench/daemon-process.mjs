@@ -15,7 +15,7 @@ export const cacheDir = join(cache, "templatecenter");
 const guestDir = process.env.TEMPLATECENTER_GUEST_DIR ?? join(cacheDir, "guest");
 
 /** With this variable, each start of Node.js would read certificates. */
-const CLI_ENVIRONMENT = { ...process.env, NODE_EXTRA_CA_CERTS: undefined };
+export const CLI_ENVIRONMENT = { ...process.env, NODE_EXTRA_CA_CERTS: undefined };
 
 /** Running daemons. They are killed when the bench exits, however it ends. */
 const running = new Set();

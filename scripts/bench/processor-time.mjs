@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, readdirSync } from "node:fs";
 import { cpus } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
+import { importTypeScript } from "./typescript.mjs";
 
 const TICKS_PER_SECOND = Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "utf8" }));
 
@@ -32,9 +33,7 @@ export function readSpawnersCpuS(daemonPid) {
   return spawners.reduce((sum, pid) => sum + readCpuS(pid) + readChildrenCpuS(pid), 0);
 }
 
-/** Of the main thread alone, by the scheduler's exact count. */
-export const readMainThreadS = (pid) =>
-  Number(readFileSync(`/proc/${pid}/task/${pid}/schedstat`, "utf8").split(" ")[0]) / 1e9;
+export const { readMainThreadS } = await importTypeScript("src/daemon/cli/host-check/processes.ts");
 
 /** Of the whole machine. The load average would also count work that has just ended. */
 export async function measureIdleCores(sampleMs) {

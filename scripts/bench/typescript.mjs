@@ -1,5 +1,6 @@
-// Runs a TypeScript file of test/bench in a process of its own.
+// Lets the benches use TypeScript: files of test/bench as processes, and others as modules.
 import { execFileSync } from "node:child_process";
+import { pathToFileURL } from "node:url";
 import { execa } from "execa";
 import { compileProgram } from "../lib/program.mjs";
 
@@ -17,3 +18,6 @@ export async function runTypeScript(file, args, flags = []) {
 export async function runTypeScriptAside(file, args) {
   await execa(process.execPath, [await compileProgram(`test/bench/${file}`), ...args.map(String)]);
 }
+
+/** @param path from the project's folder */
+export const importTypeScript = async (path) => import(pathToFileURL(await compileProgram(path)));

@@ -1,12 +1,22 @@
-// Runs `npm run bench -- quick` with KVM, in the emulated host (see kvm.mjs). That host is so slow
-// that the sizes are reduced, and its figures say nothing about real hardware.
+// Runs `doctor --sandboxes` of the installed package with KVM, in the emulated host (see kvm.mjs).
+// That host is so slow that the sizes are reduced, and its figures say nothing about real hardware.
 import assert from "node:assert/strict";
-import { measureHost } from "../bench/quick.mjs";
-import { PASSED } from "./host.mjs";
+import { spawnSync } from "node:child_process";
+import { PASSED, PROGRAM } from "./host.mjs";
 
-const flags =
-  "--kvm-trial-timeout 300s --storage-thresholds 100,100,100 --session-term 120 --log-level warn";
-const figures = await measureHost({ runs: 1, burst: 3, transferMib: 4, flags: flags.split(" ") });
-assert.equal(figures.accelerator, "KVM");
-assert.equal(Object.values(figures).filter((value) => value > 0).length, 12);
+const command = "doctor --sandboxes --accelerator kvm --runs 1 --burst 3 --timeout 15m --json";
+const { status, stdout } = spawnSync(process.execPath, [PROGRAM, ...command.split(" ")], {
+  env: {
+    ...process.env,
+    TEMPLATECENTER_KVM_TRIAL_TIMEOUT: "300s",
+    TEMPLATECENTER_SESSION_TERM: "120",
+  },
+  stdio: ["ignore", "pipe", "inherit"],
+  encoding: "utf8",
+});
+console.log(stdout);
+assert.equal(status, 0);
+const { accelerator, figures } = JSON.parse(stdout).sandboxes;
+assert.equal(accelerator, "kvm");
+assert.equal(Object.values(figures).filter((value) => value > 0).length, 14);
 console.log(PASSED);

@@ -17,9 +17,10 @@ const MAIN = "daemon/main.ts";
 const MAIN_LOADER = "daemon/host/code-cache/main.ts";
 const VM_WORKER = "daemon/runtime/qemu/worker-thread.ts";
 
-/** The executable, the disk server and the worker threads, which are started by path. */
+/** The executable, its helper programs and the worker threads, which are started by path. */
 export const ENTRIES = [
   MAIN,
+  "daemon/cli/host-check/cleaner.ts",
   "daemon/host/bulk/bulk-thread.ts",
   "daemon/host/memory-brake/brake-thread.ts",
   "daemon/images/rootfs-thread.ts",

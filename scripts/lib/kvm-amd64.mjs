@@ -20,11 +20,6 @@ async function makeDisk(work, withContainer) {
   rmSync(join(dir, "opt/image"), { recursive: true, force: true });
   await assembleDemoImage(join(dir, "opt/image"));
   cpSync(join(source, "scripts"), join(dir, "opt/scripts"), { recursive: true });
-  // The bench expects the folders of a clone.
-  root.run("ln -sfn templatecenter/node_modules/templatecenter/dist /opt/dist");
-  cpSync(join(source, "node_modules/undici"), join(dir, "opt/node_modules/undici"), {
-    recursive: true,
-  });
   const unit = "isolation.service";
   cpSync(join(source, "scripts/kvm", unit), join(dir, "etc/systemd/system", unit));
   run(process.execPath, [

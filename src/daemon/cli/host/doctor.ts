@@ -2,11 +2,13 @@
  * `doctor`: checks through the daemon whether this host and its cluster are healthy, and says how
  * to fix what is not.
  */
-import { InvalidArgumentError, type Command } from "commander";
+import { InvalidArgumentError, Option, type Command } from "commander";
 import { AppError, daemonFailure, isAppError } from "../../../domain/core.ts";
 import type { Finding } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
+import { seconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
+import type { SandboxFlags } from "./doctor-sandboxes.ts";
 
 const OLDEST_NODE = [20, 19] as const;
 
@@ -15,8 +17,25 @@ function parseUrl(text: string): string {
   throw new InvalidArgumentError("It must be a URL such as https://registry.example.com");
 }
 
+const SANDBOX_GROUP = "Options of --sandboxes:";
+const MAX_COUNT = 1_000;
+
+interface DoctorFlags extends SandboxFlags {
+  readonly url?: string;
+  readonly sandboxes?: boolean;
+}
+
+function parseCount(text: string): number {
+  if (/^[1-9]\d*$/.test(text) && Number(text) <= MAX_COUNT) return Number(text);
+  throw new InvalidArgumentError(`must be a whole number from 1 to ${MAX_COUNT}.`);
+}
+
+function parseTimeout(text: string): number {
+  if (seconds(text) > 0) return seconds(text);
+  throw new InvalidArgumentError("must be more than 0 seconds.");
+}
+
 export function registerDoctor(program: Command, context: CliContext): void {
-  const { io } = context;
   withJson(program.command("doctor"))
     .description("check this host and its cluster; exit code 1 if a check fails")
     .option(
@@ -24,13 +43,49 @@ export function registerDoctor(program: Command, context: CliContext): void {
       "also check that the node reaches this server, through its proxy",
       parseUrl,
     )
-    .action(async (flags: { json?: boolean; url?: string }, command: Command) => {
-      const findings = await collectFindings(context, command, flags.url);
-      io.out(flags.json === true ? json({ items: findings }) : findingsText(findings));
-      const failed = findings.filter(({ result }) => result === "fail").length;
-      if (failed > 0)
-        throw new AppError("internal", `${failed} of ${findings.length} checks failed`);
-    });
+    .option("--sandboxes", "also try and measure real sandboxes on this host, within two minutes")
+    .optionsGroup(SANDBOX_GROUP)
+    .addOption(
+      new Option(
+        "--accelerator <mode>",
+        "with kvm, fail instead of emulating (default: as configured)",
+      ).choices(["auto", "kvm", "emulation"]),
+    )
+    .option("--config <file>", "the daemon's configuration file, if it is not the default one")
+    .option("--burst <count>", "sandboxes that start at the same time", parseCount, 20)
+    .option("--runs <count>", "repetitions of each measurement", parseCount, 3)
+    .option(
+      "--timeout <duration>",
+      "time limit of each check, in seconds or as 5m",
+      parseTimeout,
+      120,
+    )
+    .action((flags: DoctorFlags, command: Command) => runDoctor(context, command, flags));
+}
+
+/** @throws AppError invalid_request for an option that would have no effect */
+function refuseSandboxOptions(command: Command): void {
+  const given = command.options.find(
+    (option) =>
+      option.helpGroupHeading === SANDBOX_GROUP &&
+      command.getOptionValueSource(option.attributeName()) === "cli",
+  );
+  if (given !== undefined) throw new AppError("invalid_request", `${given.long} needs --sandboxes`);
+}
+
+async function runDoctor(context: CliContext, command: Command, flags: DoctorFlags): Promise<void> {
+  const { io } = context;
+  const host = flags.sandboxes === true ? await import("./doctor-sandboxes.ts") : undefined;
+  if (host === undefined) refuseSandboxOptions(command);
+  const config = await host?.readHostConfig(io, command);
+  const needsDaemon = host === undefined || flags.url !== undefined;
+  const items = await collectFindings(context, command, flags.url, needsDaemon);
+  if (flags.json !== true) io.out(findingsText(items));
+  const sandboxes = config && (await host?.checkSandboxes(io, config, flags));
+  if (flags.json === true) io.out(json({ items, sandboxes }));
+  const all = [...items, ...(sandboxes?.items ?? [])];
+  const failed = all.filter(({ result }) => result === "fail").length;
+  if (failed > 0) throw new AppError("internal", `${failed} of ${all.length} checks failed`);
 }
 
 /** Gets the findings from the daemon. A daemon that does not respond is a finding. */
@@ -38,6 +93,7 @@ export async function collectFindings(
   context: CliContext,
   command: Command,
   url?: string,
+  needsDaemon = true,
 ): Promise<Finding[]> {
   const findings = [runtimeFinding()];
   try {
@@ -50,7 +106,8 @@ export async function collectFindings(
     });
   } catch (error) {
     if (!isAppError(error)) throw error;
-    findings.push(daemonFailure(error));
+    // A host is often checked before its daemon's first start.
+    findings.push({ ...daemonFailure(error), ...(!needsDaemon && { result: "warn" }) });
   }
   return findings;
 }

@@ -20,7 +20,7 @@ export const withoutDetach = (): string[] =>
 export async function startInBackground(
   words: readonly string[],
   logPath: string,
-  { isPrivate = false, env = process.env } = {},
+  { isPrivate = false, env = process.env, cwd = undefined as string | undefined } = {},
 ) {
   const { O_WRONLY, O_CREAT, O_APPEND, O_NOFOLLOW } = constants;
   const log = await open(
@@ -32,7 +32,7 @@ export async function startInBackground(
   const child = spawn(
     process.execPath,
     [...process.execArgv, ...process.argv.slice(1, 2), ...words],
-    { detached: true, env, stdio: ["ignore", isPrivate ? "pipe" : log.fd, log.fd] },
+    { detached: true, env, cwd, stdio: ["ignore", isPrivate ? "pipe" : log.fd, log.fd] },
   );
   child.on("error", () => undefined).unref();
   await log.close();

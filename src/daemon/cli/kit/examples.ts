@@ -58,7 +58,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   inspect: ["@ web", "@ -f '{{.ExitCode}} {{.node_id}}' web"],
   version: ["@", "@ --json"],
   daemon: ["@ --data-dir ./data", "@ --detach --listen 127.0.0.1:7330"],
-  doctor: ["@", "@ --json", "@ --url https://registry.example.com"],
+  doctor: ["@", "@ --sandboxes", "@ --json", "@ --url https://registry.example.com"],
   gc: ["@ --dry-run", "@"],
   audit: ["@ --since 1h", "@ -f --actor token:ci"],
   "sandbox run": ["@ web --name shop", "@ web --count 20 --timeout 10m", "@ --rm web echo hello"],
