@@ -5,7 +5,6 @@ import { spawn } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { assembleDemoImage } from "./lib/demo-image.mjs";
 
 const seconds = (ms) => `${(ms / 1_000).toFixed(1)} s`;
 const step = (text) => console.log(`\n\x1b[1m▸ ${text}\x1b[0m`);
@@ -102,7 +101,6 @@ async function enter(node, seed) {
 
 /** Resolves when every step succeeded, and throws otherwise. */
 export async function runClusterDemo({ main, work, count, flags, stay }) {
-  const image = await assembleDemoImage(join(work, "image"));
   const nodes = [];
   const add = async () => {
     const name = `node-${nodes.length + 1}`;
@@ -113,11 +111,13 @@ export async function runClusterDemo({ main, work, count, flags, stay }) {
   };
   const create = (node, name) =>
     node.call("POST", "/v1/templates/from-image", {
-      source_image_ref: image.reference,
+      source_image_ref: "builtin:busybox",
       writable_layer_size: "1Gi",
       display_name: name,
       exposed_ports: [8080],
       container_overrides: {
+        command: ["httpd"],
+        args: ["-f", "-p", "8080", "-h", "/www"],
         // A different environment makes a different artifact, so each template is really built.
         envs: [{ key: "DEMO", value: name }],
         resources: { cpu: "500", mem: "256Mi" },

@@ -1,5 +1,5 @@
-// Shows the whole product on this machine: sets up, starts a daemon in a temporary directory,
-// creates a template from a small OCI image, starts a sandbox from its snapshot, queries it by
+// Shows the main job on this machine: sets up, starts a daemon in a temporary directory,
+// creates a template from the built-in image, starts a sandbox from its snapshot, queries it by
 // HTTP, and prints timings and the address of the status page. `--exit` stops after the checks.
 import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -38,21 +38,21 @@ const main = join(root, "dist/daemon/main.js");
 
 provide(["demo"]);
 
-const { assembleDemoImage } = await import("./lib/demo-image.mjs");
 const work = mkdtempSync(join(tmpdir(), "templatecenter-demo-"));
 const dataDir = options["data-dir"] ?? join(work, "data");
 let daemon;
 let stopping = false;
+let sandboxId;
 
-/** Runs a CLI command. Prints its output unless `capture` is set. */
-function cli(args, { capture = false } = {}) {
+/** Runs a command of the command line, and returns its output. */
+function cli(args) {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, [main, ...args, "--data-dir", dataDir], {
-      stdio: ["ignore", capture ? "pipe" : "inherit", "inherit"],
+      stdio: ["ignore", "pipe", "inherit"],
     });
     let output = "";
-    child.stdout?.on("data", (bytes) => (output += bytes));
-    child.on("exit", (code) =>
+    child.stdout.on("data", (bytes) => (output += bytes));
+    child.on("close", (code) =>
       code === 0
         ? resolve(output)
         : reject(new Error(`templatecenter ${args.join(" ")} ended with code ${code}`)),
@@ -62,7 +62,7 @@ function cli(args, { capture = false } = {}) {
 
 async function startDaemon() {
   const args = [main, "daemon", "--data-dir", dataDir, "--listen", options.listen];
-  args.push("--log-level", "warn", "--guest-dir", guestDir);
+  args.push("--log-level", "error", "--guest-dir", guestDir);
   // Lets the demo run on a nearly full disk, as long as its files fit.
   args.push("--storage-thresholds", "100,100,100");
   if (options.driver) args.push("--driver", options.driver);
@@ -85,6 +85,12 @@ async function startDaemon() {
   })();
   const url = await Promise.race([ready, ended]);
   return { url, milliseconds: performance.now() - began };
+}
+
+/** A sandbox would outlive its daemon, also when the demo fails. */
+async function deleteSandbox() {
+  if (sandboxId !== undefined) await cli(["sandbox", "delete", sandboxId]);
+  sandboxId = undefined;
 }
 
 async function stopDaemon() {
@@ -111,26 +117,32 @@ async function fetchFromSandbox(sandbox, began) {
 
 const ms = (value) => (value === undefined ? "-" : `${Math.round(value)} ms`);
 
-async function run() {
-  step("An OCI image, created here: static busybox, a web page, 3 layers");
-  const image = await assembleDemoImage(join(work, "image"));
-  console.log(`  ${image.layers} layers, ${image.bytes} bytes: ${image.reference}`);
+/** Names the accelerator, on which all the demo's times depend. */
+async function printDriver(url) {
+  const { items } = await (await fetch(`${url}/v1/doctor`)).json();
+  const { detail, fix } = items.find(({ check }) => check === "driver");
+  console.log(`  driver ${detail}`);
+  if (fix !== undefined) console.log(`  ${fix}`);
+}
 
+async function run() {
   step("A one-node daemon");
   const { url, milliseconds } = await startDaemon();
   console.log(`  ready after ${ms(milliseconds)}; data in ${dataDir}; page at ${url}/ui/`);
 
-  step("A template from the image");
-  const created = [
-    "tpl",
-    "create-from-image",
-    ...["--image", image.reference, "--name", "demo", "--writable-layer-size", "1Gi"],
+  step("A template from the image builtin:busybox, with a running web server");
+  const submitted = performance.now();
+  await cli([
+    ...["tpl", "create-from-image", "--image", "builtin:busybox", "--name", "demo"],
+    ...["--cmd", "httpd", "--arg=-f", "--arg=-p8080", "--arg=-h/www"],
     ...["--expose-port", "8080", "--probe", "8080", "--probe-path", "/health"],
-    ...["--cpu", "1000", "--memory", "256", "--wait"],
-  ];
-  await cli(created);
-  const template = JSON.parse(await cli(["tpl", "info", "demo", "--json"], { capture: true }));
+    ...["--writable-layer-size", "1Gi", "--cpu", "1000", "--memory", "256", "--wait"],
+  ]);
+  const madeMs = performance.now() - submitted;
+  const template = JSON.parse(await cli(["tpl", "info", "demo", "--json"]));
   if (template.status !== "READY") throw new Error(`the template is ${template.status}`);
+  console.log(`  template ${template.template_id} ready after ${ms(madeMs)}`);
+  await printDriver(url);
 
   step("A sandbox from its snapshot");
   const began = performance.now();
@@ -141,6 +153,7 @@ async function run() {
   });
   const sandbox = await response.json();
   if (!response.ok) throw new Error(`the sandbox did not start: ${JSON.stringify(sandbox)}`);
+  sandboxId = sandbox.sandbox_id;
   const running = performance.now() - began;
   const firstResponse = await fetchFromSandbox(sandbox, began);
   // Only one of the nodes has booted the guest.
@@ -160,14 +173,13 @@ async function run() {
       );
     }
   }
-  await cli(["sandbox", "list"]);
 
   if (!options.exit) {
     step(`The status page is at ${url}/ui/ — Ctrl-C ends the demo`);
     await interrupted();
   }
   step("Clean-up");
-  await cli(["sandbox", "delete", sandbox.sandbox_id]);
+  await deleteSandbox();
   await cli(["tpl", "delete", template.template_id]);
   await stopDaemon();
   console.log("  sandbox, template and daemon were removed\n\nThe demo succeeded.");
@@ -200,6 +212,7 @@ try {
 } catch (error) {
   console.error(`\nThe demo failed: ${error.message}`);
   code = 1;
+  await deleteSandbox().catch((failure) => console.error(failure.message));
   await stopDaemon().catch((failure) => console.error(failure.message));
 } finally {
   rmSync(work, { recursive: true, force: true });

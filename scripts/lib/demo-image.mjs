@@ -1,5 +1,5 @@
-// Creates the image of the demo and the benches: static busybox, a web page and its server, in 3
-// layers.
+// Creates the OCI layout of the tests and the benches: static busybox, a web page and its server,
+// in 3 layers.
 import { mkdirSync, readFileSync } from "node:fs";
 import { findStaticBusybox } from "./busybox.mjs";
 import { unpackPackages } from "./unpacked-packages.mjs";

@@ -17,7 +17,7 @@ it("the README's lines work as they are", async () => {
   const readme = await readFile(join(import.meta.dirname, "../../README.md"), "utf8");
   const [, part = ""] = /\[E2B's SDKs\][^]*?```sh\n([^]*?)```/.exec(readme) ?? [];
   const lines = part
-    .replace("npm install e2b\n", "")
+    .replace(/^.*npm install e2b\n/, "")
     .replaceAll("http://127.0.0.1:7330", nodes.address.url);
   const path = `${dirname(CLIENTS_NODE)}:${process.env["PATH"]}`;
   const { stdout } = await promisify(execFile)("sh", ["-ec", lines], {

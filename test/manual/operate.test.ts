@@ -12,5 +12,4 @@ const ELSEWHERE = ["docs/operate/bucket.md", "docs/operate/container.md"];
 
 const others = listPages("docs/operate").filter((path) => !ELSEWHERE.includes(path));
 
-// The README runs here, because its template needs the three nodes.
-testPages(3, [...FIRST, "README.md", ...others]);
+testPages(3, [...FIRST, ...others]);

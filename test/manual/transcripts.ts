@@ -10,7 +10,7 @@ import { stripVTControlCharacters } from "node:util";
 import { expect } from "vitest";
 import { type Hosts, ROOT } from "./hosts.ts";
 
-const BLOCK = /^```(?:console|\w+ file=(\S+))\n([^]*?)^```/gm;
+const BLOCK = /^```(?:console|sh|\w+ file=(\S+))\n([^]*?)^```/gm;
 /** A prompt, a command with its continued lines, and the lines before the next prompt. */
 const STEP = /^(?:host-(\d))?\$ ((?:.*\\\n)*.*)\n((?:(?!(?:host-\d)?\$ ).*\n)*)/gm;
 
@@ -46,11 +46,20 @@ function findMissing(shown: string, lines: string[]): string[] {
   });
 }
 
-export async function runPage(hosts: Hosts, path: string): Promise<void> {
+/** @param runScript gets the `sh` blocks, which are otherwise left out */
+export async function runPage(
+  hosts: Pick<Hosts, "run" | "write">,
+  path: string,
+  runScript?: (script: string) => Promise<void>,
+): Promise<void> {
   const page = await readFile(join(ROOT, path), "utf8");
   let updated = page;
   for (const block of page.matchAll(BLOCK)) {
     const [whole, file, text = ""] = block;
+    if (whole.startsWith("```sh\n")) {
+      await runScript?.(text);
+      continue;
+    }
     if (file !== undefined) await hosts.write(file, text);
     for (const step of file === undefined ? whole.matchAll(STEP) : []) {
       const [, host = "1", command = "", shown = ""] = step;

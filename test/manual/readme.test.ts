@@ -1,0 +1,78 @@
+/**
+ * Runs the README's commands in their order, as an ordinary user, in an unbuilt copy of the project.
+ * The host has only loopback, so the npm packages and the guest's kernel are provided in advance.
+ */
+import { realpathSync } from "node:fs";
+import { writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { execa } from "execa";
+import { expect, test } from "vitest";
+import { listProjectFiles } from "../../scripts/lib/project-files.mjs";
+import { findPrograms } from "../../scripts/lib/tools.mjs";
+import { ann, hostPid, root, useUserHost } from "../e2e/setup/user-host.ts";
+import { CLIENTS_DIR } from "../support/npm-clients.ts";
+import { scaled } from "../support/time-scale.ts";
+import { ROOT } from "./hosts.ts";
+import { runPage } from "./transcripts.ts";
+
+const CLONE = "/home/ann/templatecenter";
+/** Stands for `npm install e2b`. The pinned SDK needs the newer Node.js that lies beside it. */
+const LINK_SDK = `ln -s /home/sdk/node_modules && PATH=$PWD/node_modules/node-linux-${process.arch}/bin:$PATH`;
+
+useUserHost();
+const onHost = (path: string) => `/proc/${hostPid}/root${path}`;
+const locate = (program: string) => realpathSync(findPrograms(program)[0]!);
+
+async function prepareClone(): Promise<void> {
+  await root(`mkdir -p ${CLONE}/node_modules /home/ann/.cache/templatecenter /home/ann/tmp`);
+  await execa("xargs", ["-0", "cp", "--parents", "-t", onHost(CLONE)], {
+    cwd: ROOT,
+    input: listProjectFiles(ROOT).join("\0"),
+  });
+  await execa("cp", ["-r", CLIENTS_DIR, onHost("/home/sdk")]);
+  await execa("cp", ["-r", dirname(dirname(locate("npm"))), onHost("/home/npm")]);
+  await execa("cp", [locate("docker"), onHost("/home/clone/bin/docker")]);
+  await root(`cd /home; rm clone/bin/templatecenter; ln -s /home/npm/bin/npm-cli.js clone/bin/npm
+    cp -r guest ann/.cache/templatecenter; chown -R 1000 ann; chmod -R a+rX sdk npm
+    mount --bind clone/node_modules ${CLONE}/node_modules`);
+  await ann(`echo 'cd ${CLONE}; export NO_COLOR=1 TMPDIR=~/tmp' > ~/state`);
+}
+
+/** Runs commands on a terminal. Their variables and their folder last for later commands. */
+async function run(commands: string) {
+  const script = `. ~/state; set -ae -o pipefail; stty cols 120\n${commands}
+    { export -p; printf 'cd %q\\n' "$PWD"; } > ~/state`;
+  await writeFile(onHost("/home/commands"), script);
+  // A user types into a sandbox's shell when its prompt appears.
+  const type = `until grep -q 'Script done' ~/screen; do
+    ! grep -q '/ # ' ~/screen || \${typed:-echo} 'echo $((6 * 7)) in $HOSTNAME; exit'
+    ! grep -q '42 in' ~/screen || typed=true; sleep 1; done`;
+  return ann(`: > ~/screen; (${type}) | script -qefc 'bash /home/commands' ~/screen`).then(
+    (output) => ({ exitCode: 0, output }),
+    (error: { exitCode: number; all: string }) => ({ ...error, output: error.all }),
+  );
+}
+
+test(
+  "the whole README works for an ordinary user without a registry",
+  async () => {
+    await prepareClone();
+    const outputs: string[] = [];
+    const write = (path: string, text: string) => writeFile(onHost(join(CLONE, path)), text);
+    await runPage({ run, write }, "README.md", async (block) => {
+      // CI runs this command itself.
+      if (block === "npm test\n") return;
+      const { exitCode, output } = await run(block.replace("npm install e2b", LINK_SDK));
+      expect(exitCode, `${block}\n${output}`).toBe(0);
+      outputs.push(output.replaceAll("\r", ""));
+    });
+    expect(outputs).toEqual([
+      expect.stringMatching(/^accelerator: [^]*^42 in sb-/m),
+      expect.stringMatching(/^hello$/m),
+      expect.stringMatching(/^hello from sb-/m),
+      expect.stringMatching(/^ok +burst +20 [^]*^ok +clean-up [^]*^pause +\d+ ms$/m),
+    ]);
+    expect(await root("cat /proc/[0-9]*/comm || true")).not.toContain("qemu");
+  },
+  scaled(900_000),
+);
