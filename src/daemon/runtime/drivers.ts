@@ -35,8 +35,6 @@ import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
 import { endVm, findVmProcesses } from "./vm/folders/vm-folder.ts";
 import { endProcess } from "../host/process-id.ts";
 
-export { listExtents } from "./qemu/launcher.ts";
-
 export interface DriverOptions extends Pick<
   QemuDriverDeps,
   "accelerator" | "makeFileSystem" | "content" | "locks" | "workers"

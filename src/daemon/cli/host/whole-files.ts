@@ -15,7 +15,7 @@ import { realRandom } from "../../host/effects/random.ts";
 import { LayeredDisks } from "../../runtime/disk/layered-disks.ts";
 import { NodeLocks } from "../../runtime/disk/shared-locks.ts";
 import { DigestCache } from "../../runtime/memory/digest-cache.ts";
-import { listExtents } from "../../runtime/drivers.ts";
+import { listExtents } from "../../host/effects/file-extents.ts";
 import { MemoryDigests } from "../../runtime/memory/memory-digests.ts";
 import { expandDataFolder } from "../../runtime/vm/snapshots/expand-memory.ts";
 import { flattenDataFolder, listLayeredVms } from "../../runtime/vm/snapshots/flatten-disks.ts";

@@ -5,7 +5,6 @@ import { dirname, join, resolve } from "node:path";
 import type { Duplex } from "node:stream";
 import { promisify } from "node:util";
 import { z } from "zod";
-import type { Extent } from "../../../domain/index.ts";
 import { findProgram } from "../../host/architecture.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import { spawnDetached } from "./spawner.ts";
@@ -110,16 +109,6 @@ export type KernelSupport = z.infer<typeof supportSchema>;
 export async function probeKernel(): Promise<KernelSupport> {
   const { stdout } = await promisify(execFile)(LAUNCHER, ["probe"], { timeout: 30_000 });
   return supportSchema.parse(JSON.parse(stdout));
-}
-
-/** Node.js cannot seek holes. @throws Error when the launcher cannot be run or read the file */
-export async function listExtents(path: string): Promise<Extent[]> {
-  const options = { timeout: 30_000, maxBuffer: 64 * 1024 ** 2 };
-  const { stdout } = await promisify(execFile)(LAUNCHER, ["extents", path], options);
-  return [...stdout.matchAll(/^(\d+) (\d+)$/gm)].map(([, start, end]) => ({
-    start: Number(start),
-    end: Number(end),
-  }));
 }
 
 /** A file for reading, or a connection to a Unix socket. */

@@ -6,7 +6,7 @@ import { createBulk } from "../../host/bulk/bulk.ts";
 import { skipHoles } from "../../host/bulk/skip-holes.ts";
 import { realRandom as random } from "../../host/effects/random.ts";
 import type { HostServices } from "./host-services.ts";
-import { listExtents } from "./launcher.ts";
+import { listExtents } from "../../host/effects/file-extents.ts";
 import { delegateSpawnerStart } from "./spawner.ts";
 import { serveWorker, type QemuWorkerSetup } from "./worker.ts";
 

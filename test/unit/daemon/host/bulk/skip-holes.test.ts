@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { readManifest } from "../../../../../src/daemon/host/bulk/file-manifest.ts";
 import { skipHoles } from "../../../../../src/daemon/host/bulk/skip-holes.ts";
-import { listExtents } from "../../../../../src/daemon/runtime/qemu/launcher.ts";
+import { listExtents } from "../../../../../src/daemon/host/effects/file-extents.ts";
 import { findCorruptChunks } from "../../../../../src/storage/scrub.ts";
 
 const MIB = 1024 ** 2;
