@@ -63,6 +63,14 @@ afterEach(async () => {
   await rm(dir, { recursive: true });
 });
 
+it("keeps idle connections for longer than the 600 s of Google's load balancers", async () => {
+  const client = new Client((await serve()).url);
+  const { headers, body } = await get(client, "/healthz");
+  await body.dump();
+  await client.close();
+  expect(headers["keep-alive"]).toBe("timeout=620");
+});
+
 it("serves requests that offer another protocol in the usual one, with their body", async () => {
   const { url } = await serve();
   const body = JSON.stringify({ template_id: "tpl-000000000000000000000001" });

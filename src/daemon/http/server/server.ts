@@ -33,8 +33,11 @@ import { OPEN, type RoutePolicy } from "../kit/route-table.ts";
  */
 const HEADERS_MS = 10_000;
 const REQUEST_MS = 30_000;
-/** Clients keep connections for up to 5 minutes, and must not find one closed as they use it. */
-const KEEP_ALIVE_MS = 310_000;
+/**
+ * Google's load balancers keep idle connections for 10 minutes, and other clients for less. None
+ * must find a connection closed as it sends a request.
+ */
+const KEEP_ALIVE_MS = 620_000;
 /** Connections that the kernel holds until they are accepted. One more is delayed by a second. */
 const BACKLOG = 4_096;
 const SOCKET_MODE = 0o660;
