@@ -3,6 +3,7 @@ import { constants } from "node:os";
 import {
   AppError,
   type DriverVolume,
+  errorText,
   type GuestSpec,
   explainFailure,
 } from "../../../domain/index.ts";
@@ -153,8 +154,13 @@ export async function closeVolumes(
   await handOverSessions(connection, "stop");
   for (const { mountPath, readOnly } of volumes) {
     if (readOnly) continue;
-    const output = await runTool(connection, "fsfreeze", "--freeze", mountPath);
+    const problem = await runTool(connection, "fsfreeze", "--freeze", mountPath).catch(errorText);
+    if (problem === "") continue;
     // Busybox may lack this part. Then the next mount plays the journal back.
-    if (output !== "") await workOn(connection, "s", "/");
+    const { error } = await workOn(connection, "s", "/");
+    // Linux refuses every fork with this error once the sandbox's command has ended. The agent
+    // then writes everything by itself and powers off, and must not be ended before that.
+    if (error === constants.errno.ENOMEM) return connection.closed;
+    if (error !== 0) throw new Error(`the guest cannot sync its disks: error ${error}`);
   }
 }
