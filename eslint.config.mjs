@@ -92,6 +92,12 @@ export default tseslint.config(
   },
   // Scripts run as they are, before anything is compiled.
   { files: ["**/*.mjs", "vitest.config.ts"], ...tseslint.configs.disableTypeChecked },
+  // These check the version of Node.js, also where ES modules cannot be loaded.
+  {
+    files: ["**/*.cjs"],
+    extends: [tseslint.configs.disableTypeChecked],
+    rules: { "@typescript-eslint/no-require-imports": "off" },
+  },
   {
     files: ["src/**"],
     ignores: ["src/daemon/host/effects/**", "src/system/clock.ts"],

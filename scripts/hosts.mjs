@@ -65,10 +65,10 @@ const node = (version) => () => {
   }
 };
 
-/** The first release that `engines` allows: 20.19.0 for ">=20.19". */
+/** The first release that `engines` allows: 20.19.0 for "^20.19 || >=22.12". */
 function oldestNode() {
   const { engines } = JSON.parse(readFileSync(join(source, "package.json"), "utf8"));
-  const [major, minor = 0, patch = 0] = engines.node.match(/\d+/g);
+  const [major, minor = 0, patch = 0] = /[\d.]+/.exec(engines.node)[0].split(".");
   return `${major}.${minor}.${patch}`;
 }
 

@@ -1,8 +1,8 @@
 // Builds dist/ when npm installs or packs this folder, also if npm has not installed its packages.
 // That is so in a fresh clone, and with `npm install --global git+…`.
-import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, realpathSync, unlinkSync } from "node:fs";
 import { join } from "node:path";
+import { installMissingPackages } from "./setup/npm-packages.mjs";
 
 const root = realpathSync(join(import.meta.dirname, ".."));
 
@@ -25,14 +25,6 @@ function removeLinkToTemporaryClone() {
   mkdirSync(installed);
 }
 
-function installBuildTools() {
-  if (existsSync(join(root, "node_modules/rolldown"))) return;
-  // These flags override the settings that the calling npm passes on in the environment.
-  const here = ["--global=false", "--location=project", "--prefix", root, "--dry-run=false"];
-  const args = ["ci", ...here, "--include=dev", "--ignore-scripts", "--no-audit", "--no-fund"];
-  execFileSync("npm", args, { cwd: root, stdio: ["ignore", 2, 2] });
-}
-
 removeLinkToTemporaryClone();
-installBuildTools();
+installMissingPackages();
 await import("./build.mjs");

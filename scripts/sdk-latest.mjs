@@ -4,6 +4,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { INSTALL_FLAGS } from "./setup/npm-packages.mjs";
 import { root } from "./suites/manifest.mjs";
 
 const CLIENTS = ["e2b", "@e2b/code-interpreter", "@e2b/cli"];
@@ -13,8 +14,7 @@ const dir = mkdtempSync(join(tmpdir(), "sdk-latest-"));
 try {
   cpSync(join(root, "test/clients"), dir, { recursive: true });
   const npm = (...args) => execFileSync("npm", args, { cwd: dir, stdio: "inherit" });
-  const flags = ["--no-engine-strict", "--no-audit", "--no-fund", "--ignore-scripts"];
-  npm("install", ...flags, "--loglevel=error", ...CLIENTS.map((name) => `${name}@latest`));
+  npm("install", ...INSTALL_FLAGS, ...CLIENTS.map((name) => `${name}@latest`));
   npm("ls", ...CLIENTS);
   const args = [join(root, "scripts/test.mjs"), "files", ...TESTS, ...process.argv.slice(2)];
   const env = { ...process.env, TEST_CLIENTS_DIR: dir };

@@ -8,6 +8,7 @@ import { join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { rolldown } from "rolldown";
 import { minifySync } from "rolldown/utils";
+import { checkNodeVersion } from "../setup/node-version.cjs";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const source = `${root}src/`;
@@ -154,15 +155,20 @@ export async function bundle(entries, folder) {
 async function bundleMain(folder) {
   const output = await bundleEntry(MAIN, "chunks/main-[hash].js", folder);
   const MAIN_CHUNK = JSON.stringify(posix.basename(output.find((file) => file.isEntry).fileName));
-  return [...output, ...(await bundleEntry(MAIN_LOADER, "daemon/main.js", folder, { MAIN_CHUNK }))];
+  const loader = await bundleEntry(MAIN_LOADER, "daemon/main.js", folder, {
+    // A Node.js that is too old must parse the whole file to reach the check.
+    transform: { define: { MAIN_CHUNK }, target: "es2019" },
+    intro: `(${checkNodeVersion})(false);`,
+  });
+  return [...output, ...loader];
 }
 
-/** @param define replaces global names by code */
-async function bundleEntry(path, entryFileNames, folder, define = {}) {
+/** @param options.intro code that runs before the imports */
+async function bundleEntry(path, entryFileNames, folder, { transform, intro } = {}) {
   const build = await rolldown({
     ...COMPILER,
     input: `src/${path}`,
-    transform: { ...COMPILER.transform, define },
+    transform: { ...COMPILER.transform, ...transform },
     preserveEntrySignatures: false,
     plugins: [sourceUrls, asciiPages, lazyBuiltins, compactMain],
   });
@@ -171,6 +177,7 @@ async function bundleEntry(path, entryFileNames, folder, define = {}) {
       dir: folder,
       format: "cjs",
       strict: true,
+      intro,
       dynamicImportInCjs: false,
       // What an entry imports at its start is in one file, also if other files need parts of it.
       codeSplitting: { groups: [{ name: "start", tags: ["$initial"] }] },

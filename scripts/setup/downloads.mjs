@@ -19,6 +19,7 @@ import {
   toolsDir,
 } from "../lib/tools.mjs";
 import { unpackPackages } from "../lib/unpacked-packages.mjs";
+import { INSTALL_FLAGS } from "./npm-packages.mjs";
 
 const root = join(import.meta.dirname, "../..");
 const stdio = ["ignore", 2, 2];
@@ -63,9 +64,7 @@ export function installNpmClients(say) {
   const cwd = mkdtempSync(`${dir}-`);
   try {
     cpSync(join(root, "test/clients"), cwd, { recursive: true });
-    // The clients run on the newer Node.js that is among the packages.
-    const flags = ["--no-engine-strict", "--ignore-scripts", "--no-audit", "--no-fund"];
-    execFileSync("npm", ["ci", ...flags, "--loglevel=error"], { cwd, stdio });
+    execFileSync("npm", ["ci", ...INSTALL_FLAGS], { cwd, stdio });
     if (!existsSync(dir)) renameSync(cwd, dir);
   } finally {
     rmSync(cwd, { recursive: true, force: true });

@@ -1,11 +1,12 @@
 // Prepares a fresh clone: the host's packages, npm packages, the build, and downloads. Announces
 // each step, and skips what is already there.
 import { execFileSync } from "node:child_process";
-import { existsSync, readFileSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { addToolsToPath } from "../lib/tools.mjs";
 import { providePackages } from "./host-packages.mjs";
 import { NEEDS } from "./needs.mjs";
+import { installLockedPackages } from "./npm-packages.mjs";
 
 const root = join(import.meta.dirname, "../..");
 const say = (text) => console.error(`setup: ${text}`);
@@ -17,15 +18,6 @@ function newest(folder) {
     if (entry.isFile()) time = Math.max(time, statSync(join(entry.parentPath, entry.name)).mtimeMs);
   }
   return time;
-}
-
-function installModules() {
-  const lock = readFileSync(join(root, "package-lock.json"), "utf8");
-  const mark = join(root, "node_modules/.templatecenter-lock");
-  if (existsSync(mark) && readFileSync(mark, "utf8") === lock) return;
-  say("npm ci: installing the packages of package-lock.json");
-  run("npm", ["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
-  writeFileSync(mark, lock);
 }
 
 function build() {
@@ -53,7 +45,8 @@ export function provide(names) {
       needs.flatMap(({ packages = [] }) => packages),
       say,
     );
-    installModules();
+    for (const need of needs) need.check?.();
+    installLockedPackages();
     build();
     for (const need of needs) need.provide?.(say);
   } catch (error) {

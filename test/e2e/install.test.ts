@@ -10,21 +10,21 @@ import { listProjectFiles } from "../../scripts/lib/project-files.mjs";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { guestAssets, guestDir } from "../support/guest.ts";
+import { installNode } from "../support/node-releases.ts";
 import { npmEnvironment } from "../support/npm.ts";
 import { scaled } from "../support/time-scale.ts";
 
 /** The settings of this project's .npmrc, which npm passes on, are not those of a user. */
 const env = Object.fromEntries(
-  Object.entries(npmEnvironment()).filter(
-    ([name]) => !/^npm_config_(engine_strict|omit_|audit|fund)/.test(name),
-  ),
+  Object.entries(npmEnvironment()).filter(([name]) => !/^npm_config_(omit_|audit|fund)/.test(name)),
 );
-const run = (file: string, args: string[], cwd = dir) =>
-  promisify(execFile)(file, args, { cwd, env });
+const run = (file: string, args: string[], cwd = dir, PATH = env["PATH"]) =>
+  promisify(execFile)(file, args, { cwd, env: { ...env, PATH } });
 const source = join(import.meta.dirname, "../..");
 const dir = mkdtempSync(join(tmpdir(), "tc-install-"));
 const repository = join(dir, "repository");
 const QUIET = ["--no-audit", "--no-fund"];
+const ALLOW_GIT = "--allow-git=all";
 const git = (...args: string[]) => execFileSync("git", args, { cwd: repository });
 const commit = (...args: string[]) =>
   git("-c", "user.name=test", "-c", "user.email=test@example.org", "commit", "--quiet", ...args);
@@ -106,18 +106,24 @@ test(
 test("a git repository is built by its installation, and works", async () => {
   const folder = join(dir, "empty");
   mkdirSync(folder);
-  await run("npm", ["install", ...QUIET, `git+file://${repository}`], folder);
+  await run("npm", ["install", ...QUIET, ALLOW_GIT, `git+file://${repository}`], folder);
   await mainJob(join(folder, "node_modules/templatecenter"));
 });
 
 test(
-  "a git repository is installed globally, also over an earlier installation",
+  "a git repository is installed globally, and then replaced by npm 12",
   async () => {
     const prefix = join(dir, "global-from-git");
     const folder = join(prefix, "lib/node_modules/templatecenter");
     for (const round of ["first", "second"]) {
+      const PATH = round === "first" ? env["PATH"] : await installNode(dir, "24.24.0", "12.2.3");
       const url = `git+file://${repository}`;
-      await run("npm", ["install", "--global", "--prefix", prefix, ...QUIET, url]);
+      await run(
+        "npm",
+        ["install", "--global", "--prefix", prefix, ...QUIET, ALLOW_GIT, url],
+        dir,
+        PATH,
+      );
       // A link would lead to npm's temporary clone.
       expect(lstatSync(folder).isDirectory(), round).toBe(true);
       const { stdout } = await run(join(prefix, "bin/templatecenter"), ["--version"]);

@@ -10,8 +10,6 @@ import { seconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 import type { SandboxFlags } from "./doctor-sandboxes.ts";
 
-const OLDEST_NODE = [20, 19] as const;
-
 function parseUrl(text: string): string {
   if (/^https?:\/\//i.test(text) && URL.canParse(text)) return new URL(text).origin;
   throw new InvalidArgumentError("It must be a URL such as https://registry.example.com");
@@ -123,11 +121,11 @@ export function findingsText(findings: readonly Finding[]): string {
 
 function runtimeFinding(): Finding {
   const [major = 0, minor = 0] = process.versions.node.split(".").map(Number);
-  const [least, leastMinor] = OLDEST_NODE;
-  const isFit = major > least || (major === least && minor >= leastMinor);
-  return {
-    check: "Node.js",
-    result: isFit ? "ok" : "fail",
-    detail: `${process.versions.node}; ${least}.${leastMinor} or newer is required`,
-  };
+  const found = { check: "Node.js", detail: process.versions.node };
+  // The executable has already refused the versions before 20.19.
+  const isSupported = major !== 21 && (major !== 22 || minor >= 12);
+  if (isSupported) return { ...found, result: "ok" };
+  const fix =
+    "21 to 22.11 are not supported: get a newer release from https://nodejs.org/en/download";
+  return { ...found, result: "warn", fix };
 }
