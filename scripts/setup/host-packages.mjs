@@ -21,6 +21,10 @@ const MANAGERS = [
   },
 ];
 
+/** RHEL builds its QEMU without our machine types. These distributions also count as like Fedora. */
+const WITHOUT_QEMU = /\b(rhel|centos|ol|amzn)\b/;
+export const CONTAINER_ADVICE = "run templatecenter in a container (docs/operate/container.md)";
+
 /** The programs by which the scripts of Debian's packages enable and start services. */
 const SERVICE_PROGRAMS = [
   "deb-systemd-helper",
@@ -74,6 +78,18 @@ export function installWithApt(names) {
   }
 }
 
+/** @param names Debian's names of the packages that a host of the RHEL family or Amazon Linux lacks */
+function refuseUnpackaged(names) {
+  const hosts = "the RHEL family and Amazon Linux";
+  if (names.some((name) => name.startsWith("qemu-system-")))
+    throw new Error(`${hosts} come without a suitable QEMU, so ${CONTAINER_ADVICE}`);
+  if (names.includes("busybox-static")) {
+    throw new Error(
+      `${hosts} come without busybox: put a static busybox into /usr/bin, or ${CONTAINER_ADVICE}`,
+    );
+  }
+}
+
 /**
  * Installs the missing packages if this is root on a host with apt.
  * @param packages each has its name for `apt`, optionally for `dnf` and `pacman`, and `isPresent`
@@ -82,6 +98,7 @@ export function installWithApt(names) {
 export function providePackages(packages, say) {
   const missing = packages.filter(({ isPresent }) => !isPresent());
   if (missing.length === 0) return;
+  if (WITHOUT_QEMU.test(readDistributions())) refuseUnpackaged(missing.map(({ apt }) => apt));
   const manager = findManager();
   const listNames = (key) => [...new Set(missing.map((entry) => entry[key]))];
   const names = listNames(manager?.name);

@@ -1,5 +1,5 @@
 // Defines what a command or a test of test/manifest.txt can need. A need has `packages` of the
-// host, a function `provide` for everything else, or both.
+// host, a function `provide` for everything else, or both. Its `check` refuses unfit packages.
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync } from "node:fs";
 import { dirname, join } from "node:path";
@@ -29,9 +29,11 @@ import {
   unpackProgram,
   unpackPythonClients,
 } from "./downloads.mjs";
+import { CONTAINER_ADVICE } from "./host-packages.mjs";
 
 const withProgram = (apt, program = apt) => ({
   apt,
+  program,
   isPresent: () => findPrograms(program).length > 0,
 });
 const withFile = (apt, path) => ({ apt, isPresent: () => existsSync(path) });
@@ -42,6 +44,7 @@ const server = (program, from, libraries) => ({
 
 const AMD64 = {
   name: "amd64",
+  machine: "microvm",
   triplet: "x86_64-linux-gnu",
   qemu: {
     ...withProgram("qemu-system-x86", "qemu-system-x86_64"),
@@ -51,6 +54,7 @@ const AMD64 = {
 };
 const ARM64 = {
   name: "arm64",
+  machine: "virt-7.2",
   triplet: "aarch64-linux-gnu",
   qemu: {
     ...withProgram("qemu-system-arm", "qemu-system-aarch64"),
@@ -72,6 +76,14 @@ const PYTHON_CLIENTS = [
   ...["httpx=0.28.1*", "httpcore=1.0.7*", "h2=4.2.0*", "h11", "hpack", "hyperframe"],
   ...["docker=7.1.0*", "requests=2.32.3*", "urllib3=2.3.0*", "chardet", "idna", "certifi"],
 ].map((name) => `python3-${name}`);
+
+function checkMachine({ qemu: { program }, machine }) {
+  const machines = execFileSync(program, ["-machine", "help"], { encoding: "utf8" });
+  if (machines.includes(`\n${machine} `)) return;
+  throw new Error(
+    `${program} lacks the machine type ${machine}: install a complete QEMU 7.2 or newer, or ${CONTAINER_ADVICE}`,
+  );
+}
 
 /** Does nothing when the guest's files are complete and of this version. */
 function installGuest(...flags) {
@@ -95,6 +107,7 @@ export const NEEDS = {
         isPresent: () => findStaticBusybox() !== undefined,
       },
     ],
+    check: () => checkMachine(HOST),
     provide: () => installGuest(),
   },
 
@@ -152,7 +165,8 @@ export const NEEDS = {
     `usr/lib/${HOST.triplet}/systemd`,
   ),
   "cloud-init": {
-    packages: [PYTHON],
+    // The test's hosts have this host's packages, and cannot download more.
+    packages: [PYTHON, withFile("libatomic1", `/usr/lib/${HOST.triplet}/libatomic.so.1`)],
     provide() {
       unpackCloudInit();
       downloadKernelPackages();

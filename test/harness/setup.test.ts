@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { execa } from "execa";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { REDUCED_QEMU, WITHOUT_QEMU_PACKAGE } from "../support/distributions.ts";
 
 const root = join(import.meta.dirname, "../..");
 const cwd = mkdtempSync(join(tmpdir(), "tc-setup-"));
@@ -50,6 +51,23 @@ test.each([
     `${AS_USER} node scripts/start.mjs`,
   );
   expect([exitCode, stderr]).toEqual([1, expect.stringMatching(command)]);
+});
+
+test.each(WITHOUT_QEMU_PACKAGE)("a user with %j is told to use the container", async (lines) => {
+  const { exitCode, stderr } = await runOnHost(
+    `echo '${lines}' >/etc/os-release; touch /usr/bin/dnf`,
+    WITHOUT_QEMU,
+    `${AS_USER} node scripts/start.mjs`,
+  );
+  expect([exitCode, stderr]).toEqual([1, expect.stringMatching(/^setup: .*container\.md\)$/)]);
+});
+
+test("a QEMU without the guests' machine type is named", async () => {
+  const { exitCode, stderr } = await runOnHost(
+    `printf %s '${REDUCED_QEMU}' >/usr/bin/qemu-system-$(uname -m)`,
+    `${AS_USER} node scripts/start.mjs`,
+  );
+  expect([exitCode, stderr]).toEqual([1, expect.stringContaining("lacks the machine type")]);
 });
 
 test("a host with an unknown package manager is told what it lacks", async () => {

@@ -10,8 +10,8 @@ export interface Architecture {
   readonly programSuffix: string;
   /** QEMU's machine type, which the versions of a saved guest name. */
   readonly machine: string;
-  /** The package of Debian and Ubuntu that has its QEMU. */
-  readonly qemuPackage: string;
+  /** The package that has its QEMU, in each family of distributions. */
+  readonly qemuPackages: Readonly<Record<"debian" | "fedora" | "arch", string>>;
   /** `e_machine` in its ELF files. */
   readonly elfMachine: number;
 }
@@ -22,7 +22,11 @@ export const ARCHITECTURES: Readonly<Record<string, Architecture>> = {
     node: "x64",
     programSuffix: "x86-64",
     machine: "microvm",
-    qemuPackage: "qemu-system-x86",
+    qemuPackages: {
+      debian: "qemu-system-x86",
+      fedora: "qemu-system-x86-core",
+      arch: "qemu-system-x86",
+    },
     elfMachine: 62,
   },
   // A type with a version has the same devices and addresses in every later QEMU.
@@ -31,7 +35,11 @@ export const ARCHITECTURES: Readonly<Record<string, Architecture>> = {
     node: "arm64",
     programSuffix: "arm64",
     machine: "virt-7.2",
-    qemuPackage: "qemu-system-arm",
+    qemuPackages: {
+      debian: "qemu-system-arm",
+      fedora: "qemu-system-aarch64-core",
+      arch: "qemu-system-aarch64",
+    },
     elfMachine: 183,
   },
 };

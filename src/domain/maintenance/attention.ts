@@ -170,6 +170,14 @@ export const driverAdvice = (driver: string): string =>
       'guests, delete its sandboxes and set driver = "rootfs"'
     : "repair its executable, then check it with `templatecenter runtime check`";
 
+export const CONTAINER_ADVICE = "run templatecenter in a container (docs/operate/container.md)";
+
+/** @param detail why the node has no QEMU driver; only that node knows its distribution */
+export const missingDriverAdvice = (detail: string): string =>
+  detail.includes(CONTAINER_ADVICE)
+    ? CONTAINER_ADVICE
+    : "install QEMU, run `templatecenter guest install`, and start the daemon with --driver auto";
+
 /** Reports a driver that does not respond, or a host without a driver unless that is configured. */
 export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly Attention[] {
   const { node_id: subject, started_at, driver, driver_error, driver_detail } = node;
@@ -181,8 +189,7 @@ export function driverAttention(node: NodeFact, rootfsOnly: boolean): readonly A
     return [{ ...about, since: "", why, next: driverAdvice(driver) }];
   }
   if (nodeCapabilities(node).runsGuests || rootfsOnly) return [];
-  const next =
-    "install qemu-system-x86 (on arm64: qemu-system-arm) and run `templatecenter guest install`, then restart";
+  const next = missingDriverAdvice(driver_detail);
   const why = `this host has no micro-VM driver: ${driver_detail}`;
   return [{ ...about, since: started_at, why, next }];
 }

@@ -18,6 +18,7 @@ import {
   deadAdvice,
   differingOn,
   driverAdvice,
+  missingDriverAdvice,
   storageAdvice,
   storageDetail,
   WAITING_ADVICE,
@@ -144,10 +145,7 @@ export function driverFinding(node: NodeFact): Finding {
   const isUnfit = driver_detail.includes("sandboxes need a");
   if (nodeCapabilities(node).runsGuests || isUnfit)
     return { ...found, result: isUnfit ? "warn" : "ok" };
-  const fix =
-    "to run sandboxes here, install qemu-system-x86 (on arm64: qemu-system-arm)," +
-    " run `templatecenter guest install`, and start " +
-    "the daemon with --driver auto";
+  const fix = `to run sandboxes here, ${missingDriverAdvice(driver_detail)}`;
   return { ...found, result: "warn", fix };
 }
 

@@ -13,6 +13,10 @@ const supportSchema = z.looseObject({
     .number()
     .optional()
     .describe("the widest physical addresses that it can give to amd64 guests"),
+  min_memory_mib: z
+    .number()
+    .optional()
+    .describe("the least memory in which its guest kernel boots; absent for 128"),
   waits_for_kvm: z
     .boolean()
     .optional()

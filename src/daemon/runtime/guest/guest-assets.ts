@@ -34,6 +34,7 @@ import {
   type Kernel,
   type KernelFiles,
 } from "./guest-kernel.ts";
+import { adviseOnBusybox, readOsRelease } from "../../host/package-advice.ts";
 import { estimateMinMemoryMib } from "./kernel-memory.ts";
 
 const KERNEL = "vmlinuz";
@@ -253,9 +254,9 @@ async function staticBusybox(
   log.info("downloading busybox", { package: "busybox-static" });
   const found = await withPackages((packages) => unpackPackages(["busybox-static"], packages)).then(
     (root) => busyboxIn(root, architecture),
-    (cause: unknown) => {
+    async (cause: unknown) => {
       throw new Error(
-        `there is no static busybox: install the package busybox-static (busybox on Fedora and Arch), or name a file for ${architecture} with --busybox`,
+        `there is no static busybox: ${adviseOnBusybox(await readOsRelease())}, or name a file for ${architecture} with --busybox`,
         { cause },
       );
     },

@@ -6,7 +6,6 @@
 import { statSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { execa } from "execa";
 import {
   type AcceleratorSetting,
   AppError,
@@ -15,6 +14,7 @@ import {
   type DriverProbe,
   type KvmDiagnosis,
   type Log,
+  MIN_GUEST_MEMORY_MIB,
   backoffMs,
   describeArchitecture,
   errorText,
@@ -24,6 +24,7 @@ import { readGuestAssets, type GuestAssets } from "../guest/guest-assets.ts";
 import { GuestVersions } from "./guest-versions.ts";
 import { SEARCH_PATH } from "./launcher.ts";
 import { LoadResults } from "./load-results.ts";
+import { checkProgram } from "./program-check.ts";
 import {
   KvmMissing,
   MAX_PROBLEM_LENGTH,
@@ -89,20 +90,16 @@ export async function findQemu(
 ): Promise<FoundQemu> {
   describeArchitecture(HOST_ARCHITECTURE);
   assertPageSize(await readFile("/proc/self/smaps", "utf8").catch(() => ""));
-  const { uname, qemuPackage } = describeArchitecture(architecture);
-  const program = `qemu-system-${uname}`;
-  const assets = await readGuestAssets(guestDir, architecture);
+  const program = `qemu-system-${describeArchitecture(architecture).uname}`;
   const fileId = readFileId(program);
-  const requested = await execa(program, ["--version"], { reject: false, timeout: 10_000 });
-  const qemuVersion = /version (\S+)/.exec(requested.stdout)?.[1];
-  if (requested.failed || qemuVersion === undefined) {
-    throw new AppError("driver_unavailable", `${program} cannot be run: install ${qemuPackage}`);
-  }
+  const qemuVersion = await checkProgram(program, architecture);
   // VMs do not get the daemon's PATH.
   if (fileId === "") {
     const what = `${program} is not in ${SEARCH_PATH}: link it into one of these folders`;
     throw new AppError("driver_unavailable", what);
   }
+  // QEMU comes first, because `guest install` is of no use on a host that cannot get QEMU.
+  const assets = await readGuestAssets(guestDir, architecture);
   const cpuinfo = await readFile("/proc/cpuinfo", "utf8");
   return { architecture, program, qemuVersion, fileId, cpuinfo, assets };
 }
@@ -432,6 +429,7 @@ export class QemuHost {
     const { qemuVersion, tried, loads } = this.#present;
     const wait = this.#wait;
     const versions = tried?.versions ?? wait?.versions;
+    const { min_memory_mib = 0 } = this.#assets?.record ?? {};
     const untried = {
       qemu_version: qemuVersion,
       machine: describeArchitecture(this.#deps.architecture).machine,
@@ -446,6 +444,7 @@ export class QemuHost {
       guest_support: {
         cpu_models: [],
         ...versions?.support,
+        ...(min_memory_mib > MIN_GUEST_MEMORY_MIB && { min_memory_mib }),
         ...(wait !== undefined && { waits_for_kvm: true }),
         unloadable_qemu: loads.listUnloadable(),
       },
