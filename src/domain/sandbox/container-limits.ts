@@ -8,6 +8,7 @@ import {
   MIN_CPU_MILLIS,
   MIN_GUEST_MEMORY_MIB,
   type ResizeSandboxRequest,
+  findMinMemoryMib,
   withSize,
 } from "./guest-size.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
@@ -33,13 +34,14 @@ function toSize(
 /** Fills in the size that a request leaves open. As in docker, a limit may exceed every node. */
 export function withContainerSize(
   request: RunSandboxRequest,
-  listNodes: () => readonly Pick<NodeFact, "memory_bytes">[],
+  listNodes: () => readonly Pick<NodeFact, "memory_bytes" | "guest_support">[],
 ): RunSandboxRequest {
   const limits = request.guest?.container;
   if (limits === undefined) return request;
-  const largest = Math.max(0, ...listNodes().map(({ memory_bytes }) => memory_bytes));
+  const nodes = listNodes();
+  const largest = Math.max(0, ...nodes.map(({ memory_bytes }) => memory_bytes));
   const maxMib = Math.min(MAX_GUEST_SIZE.memoryMib, Math.floor(largest / MIB) || Infinity);
-  const { cpus, memory } = toSize(limits, { maxMib });
+  const { cpus, memory } = toSize(limits, { minMib: findMinMemoryMib(nodes), maxMib });
   return { ...request, cpus: request.cpus ?? cpus, memory: request.memory ?? memory };
 }
 

@@ -1,6 +1,7 @@
 /** The processors and memory of one sandbox: as requests choose them, and as its guest has them. */
 import { z } from "zod";
 import { formatMebibytes } from "../base/bytes.ts";
+import type { NodeFact } from "../node/node-fact.ts";
 import { containerLimitsSchema } from "../guest/guest-options.ts";
 import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
@@ -11,6 +12,11 @@ import { assertNoProblems } from "../base/field-problems.ts";
 export const MAX_GUEST_SIZE: GuestSize = { cpus: 64, memoryMib: 65_536 };
 /** Minimum for a kernel to unpack itself and its initial root. */
 export const MIN_GUEST_MEMORY_MIB = 128;
+
+/** The least memory in which the guest kernels of all these nodes boot. */
+export const findMinMemoryMib = (nodes: readonly Pick<NodeFact, "guest_support">[]): number =>
+  Math.max(MIN_GUEST_MEMORY_MIB, ...nodes.map((node) => node.guest_support?.min_memory_mib ?? 0));
+
 export const MIN_CPU_MILLIS = 100;
 
 type Cpus = string | number;

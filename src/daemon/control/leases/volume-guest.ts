@@ -4,13 +4,14 @@ import {
   type SandboxInfo,
   type SandboxService,
   type TemplateService,
+  findMinMemoryMib,
   splitName,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 const ACTOR = "volume-server";
 
-export interface VolumeGuestDeps extends NodeDeps<"random"> {
+export interface VolumeGuestDeps extends NodeDeps<"random" | "nodes"> {
   readonly templates: Pick<TemplateService, "ensureEmptyImage">;
   /** Starts the sandbox on this node. */
   readonly run: SandboxService["run"];
@@ -18,7 +19,7 @@ export interface VolumeGuestDeps extends NodeDeps<"random"> {
 
 /** The guest counts in the quota of the volume's project. @throws AppError as `SandboxService.run` */
 export async function startVolumeGuest(
-  { templates, random, run }: VolumeGuestDeps,
+  { templates, random, nodes, run }: VolumeGuestDeps,
   key: string,
 ): Promise<SandboxInfo> {
   const { name, project } = splitName(key);
@@ -28,5 +29,10 @@ export async function startVolumeGuest(
     caller: { actor: ACTOR, role: "write", project },
   };
   const template_id = await templates.ensureEmptyImage(context);
-  return run({ template_id, purpose: "volume", mounts: [{ name, path: "/volume" }] }, context);
+  // The template may have been built for another guest kernel.
+  const memory = `${findMinMemoryMib([nodes.get(nodes.self) ?? {}])}Mi`;
+  return run(
+    { template_id, memory, purpose: "volume", mounts: [{ name, path: "/volume" }] },
+    context,
+  );
 }

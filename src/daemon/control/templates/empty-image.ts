@@ -4,6 +4,7 @@ import {
   type BuildTemplateRequest,
   type CallContext,
   SCRATCH,
+  findMinMemoryMib,
   isActiveJob,
   isInService,
   readPurpose,
@@ -16,7 +17,6 @@ const REQUEST: BuildTemplateRequest = {
   stages: [{ image: SCRATCH, steps: [] }],
   as_image: true,
   cpu: "1000m",
-  memory: "128Mi",
   writable_layer_size: "64Mi",
 };
 
@@ -38,10 +38,11 @@ export async function ensureEmptyImage(
       deps.canStart(template.template_id),
   );
   if (known !== undefined) return known.template_id;
+  const request = { ...REQUEST, memory: `${findMinMemoryMib(deps.nodes.all())}Mi` };
   const begun =
     [...records.list("job")].find(
       (job) => isOwn(job) && job.purpose === "empty" && isActiveJob(job),
-    ) ?? records.get("job", await submitBuild(deps, REQUEST, context, undefined, "empty"));
+    ) ?? records.get("job", await submitBuild(deps, request, context, undefined, "empty"));
   const ended = begun && (await jobEndInTime(deps, begun, context.signal));
   if (ended?.status !== "READY") {
     const why = ended?.error_message || "its job has not ended";

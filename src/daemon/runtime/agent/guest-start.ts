@@ -19,12 +19,12 @@ import { createIdentity } from "./identity.ts";
 /** Started beside the command if the image has it. */
 const ENVD = "/usr/local/bin/envd";
 const MAY_RUN = 0o111;
-export const IDLE_SLEEP = "sleep 2147483647";
 /**
  * Idles in busybox, which need not be in the image, and collects the ends of orphans. It begins
- * again when somebody ends all processes.
+ * again when somebody ends all processes. Only some builds of busybox let their shell find `sleep`,
+ * so the shell reads from a pipe that it also holds open for writing.
  */
-export const IDLE = ["sh", "-c", `while :; do ${IDLE_SLEEP} & wait; done`];
+export const IDLE = ["sh", "-c", "while :; do : | read -r idle <>/proc/self/fd/0 & wait; done"];
 
 /**
  * Reports whether the guest has no command that lasts. A prompt would end at once, since nobody

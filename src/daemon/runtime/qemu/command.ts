@@ -143,6 +143,8 @@ export const kernelCommandLine = (
 ): string =>
   // The last two keep an idle guest from waking its host.
   [`console=${type.console}`, "panic=-1", "random.trust_cpu=on", "nowatchdog", "psi=0"]
+    // Ubuntu's kernels would set much of a small guest's memory aside for kexec handover.
+    .concat("kho=off")
     // Emulated processors have none of the flaws that these defences cover, and each defence costs
     // time.
     .concat(accelerator === "tcg" ? ["mitigations=off"] : [])

@@ -25,6 +25,13 @@ it.each([
   expect(withContainerSize({ ...request, memory: "1g" }, listNodes).memory).toBe("1g");
 });
 
+it("a small limit gives a guest in which every node's kernel boots", () => {
+  const guest_support = { min_memory_mib: 256, cpu_models: [], unloadable_qemu: [] };
+  const nodes = [...listNodes(), { memory_bytes: 4_000 * MIB, guest_support }];
+  const request = { template_id: "box", guest: { container: { memory_bytes: 6 * MIB } } };
+  expect(withContainerSize(request, () => nodes).memory).toBe("256Mi");
+});
+
 it("a new limit enlarges the guest, never shrinks it, and needs a container", () => {
   const spec = { guest: { container: { init: true } } };
   const resize = (mib: number) => withResize(spec, { container: { memory_bytes: mib * MIB } }, 512);
