@@ -5125,6 +5125,8 @@ export type Node = {
     arm_features?: string;
     /** the widest physical addresses that it can give to amd64 guests */
     cpu_address_bits?: number;
+    /** the least memory in which its guest kernel boots; absent for 128 */
+    min_memory_mib?: number;
     /** it starts and resumes no guest until KVM works; its versions are those with KVM */
     waits_for_kvm?: boolean;
     /** the values of guest_cpu that it can run, beginning with the most features */
@@ -5141,6 +5143,8 @@ export type Node = {
         arm_features?: string;
         /** the widest physical addresses that it can give to amd64 guests */
         cpu_address_bits?: number;
+        /** the least memory in which its guest kernel boots; absent for 128 */
+        min_memory_mib?: number;
         /** it starts and resumes no guest until KVM works; its versions are those with KVM */
         waits_for_kvm?: boolean;
         /** the values of guest_cpu that it can run, beginning with the most features */
