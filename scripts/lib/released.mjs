@@ -13,6 +13,7 @@ const COMMITS = new Map([
   ["f9e846cc", "f9e846ccb594818ec6743fdb50f3949c28bef470"],
   ["799d1cc9", "799d1cc9e62b65f9bfa3939970edc7890248da2f"],
   ["19376bf9", "19376bf9b8a289d6eae6c08043d8c23d8bcfe8fd"],
+  ["df53355a", "df53355a0ea91eeecae38761cf112bb7edb34c22"],
 ]);
 
 /** The releases, oldest first. */

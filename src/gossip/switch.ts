@@ -71,6 +71,10 @@ export function createTransportSwitch(): TransportSwitch {
       if (real === undefined) throw notClustered();
       return real.dial(addresses, options);
     },
+    async hasProtocol(peer, protocol) {
+      if (real === undefined) throw notClustered();
+      return real.hasProtocol(peer, protocol);
+    },
     hangUp: (peer) => real?.hangUp(peer),
     connections: () => real?.connections() ?? [],
     connectionsTo: (peer) => real?.connectionsTo(peer) ?? [],

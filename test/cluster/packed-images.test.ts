@@ -98,7 +98,7 @@ it.each(["bundle", "backup"])("gives a packed image to another cluster in a %s",
   await other.remove();
 });
 
-it("unpacks an image for the previous release, and packs it again across a kill", async () => {
+it("unpacks an image into a whole file, and packs it again across a kill", async () => {
   await cli(node, "run", "-d", "--name", "reader", "tools");
   await node.stop();
   expect(await cli(node, "guest", "unpack-images")).toContain(hex());

@@ -57,7 +57,7 @@ const logs = (node: TestDaemon, { job_id }: Job, text: string) =>
 const requested = (layer: Buffer) =>
   waitFor("the layer's request", () => family.countRequests(layer) > 0);
 
-/** Converts the layers into a file, as the previous release does. */
+/** Converts the layers into a file, as 0.3.0 did. */
 async function expectFreshDigest(artifact: Row, tars: readonly Buffer[]): Promise<void> {
   const layers = tars.map((tar) => ({ blob: toBlob(tar), diffId: sha256(tar) }));
   const { image } = createImage(layers, String(artifact["source_image_digest"]));

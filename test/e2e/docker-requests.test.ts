@@ -15,14 +15,10 @@ const POLL = { timeout: scaled(60_000) };
 
 const requests: string[] = [];
 let events: IncomingMessage | undefined;
-/** Makes the daemon ignore `Prefer` and refuse `follow`, as a node of 0.3.0 does. */
-let isOlder = false;
 const proxy = createServer((incoming, outgoing) => {
   const { method, url = "", headers } = incoming;
   requests.push(`${method} ${url.replace(/\?.*/, "")}`);
-  if (isOlder) delete headers["prefer"];
-  const path = isOlder ? url.replace("follow=", "unknown=") : url;
-  const sent = request(daemon.url + path, { method, headers }, (response) => {
+  const sent = request(daemon.url + url, { method, headers }, (response) => {
     outgoing.writeHead(response.statusCode ?? 502, response.headers).flushHeaders();
     if (url.startsWith("/v1/events")) events = response;
     response.on("data", (bytes) => outgoing.write(bytes)).on("close", () => outgoing.end());
@@ -40,7 +36,6 @@ beforeAll(async () => {
 });
 afterEach(() => {
   events?.resume();
-  isOlder = false;
 });
 afterAll(() => proxy.close().closeAllConnections());
 
@@ -113,16 +108,6 @@ test("the responses show what another client has done, before its events arrive"
   expect(await listActions(id)).toEqual(["create", "start"]);
   expect(await listActions(paused)).toEqual(["create", "start", "pause"]);
   await docker("rm -f", id, paused);
-});
-
-test("a run needs neither the state after the start nor a wait with two lines", async () => {
-  isOlder = true;
-  events?.pause();
-  expect(await attempt(`run --rm --name older ${BOX} sh -c`, ["echo out; exit 3"])).toMatchObject({
-    exitCode: 3,
-    stdout: "out",
-  });
-  expect(await listActions("older")).toEqual(["create", "start", "die", "destroy"]);
 });
 
 test("a short id of `docker ps` is found without another list, until its container is gone", async () => {

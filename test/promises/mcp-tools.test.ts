@@ -2,10 +2,9 @@
 import { Client } from "@modelcontextprotocol/client";
 import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { RELEASES } from "../../scripts/lib/released.mjs";
 import { buildExecutable } from "../support/build.ts";
 import { TestDaemon } from "../support/daemon.ts";
-import { readReleased } from "../support/released.ts";
+import { listReleasesSince, readReleased } from "../support/released.ts";
 import { SchemaChange, type Schema } from "./schema-change.ts";
 
 /** The schema of each tool's arguments, by the tool's name. */
@@ -35,7 +34,7 @@ beforeAll(async () => {
 });
 afterAll(() => client.close().finally(() => daemon.remove()));
 
-describe.each(RELEASES.slice(RELEASES.indexOf("19376bf9")))("the MCP server of %s", (release) => {
+describe.each(listReleasesSince("19376bf9"))("the MCP server of %s", (release) => {
   const then = readReleased(release, "mcp") as Tools;
 
   it("has every tool, argument and value of the release, and no new requirements", () => {

@@ -112,6 +112,12 @@ describe.each(RELEASES)("the configuration of %s", (release) => {
     const needed = {
       ...(value === "exec" && { [environmentName("exec_driver")]: "/usr/lib/driver" }),
       ...(key === "bucket_url" && { [environmentName("bucket_key_file")]: "/etc/bucket.key" }),
+      ...(["peers", "bootstrap_expect"].includes(key) && {
+        [environmentName("cluster_secret_file")]: "/etc/cluster.secret",
+      }),
+      ...(["cluster_secret_file", "bootstrap_expect"].includes(key) && {
+        [environmentName("peers")]: "nodes.example.test",
+      }),
     };
     const base = { flags: {}, environment: needed, hostname: "host-a" };
     const file = { path: "config.toml", text: `${key} = ${JSON.stringify(value)}\n` };

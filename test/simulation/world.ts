@@ -402,6 +402,7 @@ export class Network {
       handle: (protocol, handler) => void port.handlers.set(protocol, handler),
       setMembers: () => undefined,
       dial: async () => self,
+      hasProtocol: async () => true,
       connections: () => [...this.#ports.keys()].filter((peer) => peer !== self),
       connectionsTo: () => ["only"],
       onConnection: () => () => undefined,

@@ -6,6 +6,7 @@ import { fakeHistory } from "./fake-history.ts";
 import { FAKE_MOVE, fakeVolumes } from "./fake-volumes.ts";
 import {
   AppError,
+  FEATURES,
   getCompatMatrix,
   isActiveJob,
   nodeCapabilities,
@@ -161,6 +162,7 @@ export const aNode = (over: Partial<NodeFact> = {}): NodeFact => ({
   drained: false,
   driver: "rootfs",
   driver_detail: "",
+  features: [...FEATURES],
   guest_image_version: "g1",
   agent_version: "a1",
   kernel_version: "k1",

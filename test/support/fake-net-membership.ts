@@ -135,6 +135,7 @@ export class Net {
       handle: (protocol, handler) => void host.handlers.set(protocol, handler),
       setMembers: () => undefined,
       dial: async (addresses) => addresses[0]!.split("/p2p/")[1]!,
+      hasProtocol: async () => true,
       connections: () =>
         [...this.hosts.keys()].filter((peer) => peer !== peerId && !this.down.has(peer)),
       connectionsTo: () => ["only"],

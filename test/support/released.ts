@@ -3,10 +3,13 @@ import { readFileSync } from "node:fs";
 import { readdir, rm, stat } from "node:fs/promises";
 import { join, relative } from "node:path";
 import { execa } from "execa";
-import type { Release } from "../../scripts/lib/released.mjs";
+import { RELEASES, type Release } from "../../scripts/lib/released.mjs";
 import type { Row } from "./daemon.ts";
 
-const fixturePath = (release: Release, name: string) =>
+export const listReleasesSince = (first: Release): Release[] =>
+  RELEASES.slice(RELEASES.indexOf(first));
+
+export const fixturePath = (release: Release, name: string) =>
   join(import.meta.dirname, "../fixtures/released", release, name);
 
 export const readReleased = (release: Release, name: string): unknown =>

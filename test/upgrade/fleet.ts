@@ -106,14 +106,6 @@ export class Fleet {
       ? buildReleased(inject("release"))
       : buildExecutable());
     expect((await node.stop()).code).not.toBe("timeout");
-    // The manual's step before going back.
-    if (
-      version === "released" &&
-      (await node.names("artifacts/chunks/held").catch(() => [])).length > 0
-    ) {
-      const unpack = ["--data-dir", node.dataDir, "guest", "unpack-images"];
-      expect(await runCli(await buildExecutable(), unpack)).toMatchObject({ code: 0, stderr: "" });
-    }
     const link = this.mainPath(node);
     await rm(link, { force: true });
     await symlink(main, link);

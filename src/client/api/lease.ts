@@ -1,7 +1,6 @@
 /** Holds a lease of a guest that runs no command. */
 import { PassThrough } from "node:stream";
 import { finished } from "node:stream/promises";
-import { isAppError } from "../../domain/core.ts";
 import type { Client } from "./client.ts";
 
 /**
@@ -19,10 +18,8 @@ export async function takeLease(client: Client, id: string): Promise<() => Promi
     })
     .catch((error: unknown) => {
       stream.end();
-      // A node with 0.3.0 has no such route. Its running sandboxes need no lease.
-      if (!isAppError(error, "not_found")) throw error;
+      throw error;
     });
-  if (response === undefined) return () => Promise.resolve();
   // Work that needs the guest reports a lost lease by its own error.
   const ended = finished(response.resume()).catch(() => undefined);
   return () => {

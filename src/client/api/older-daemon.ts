@@ -2,9 +2,9 @@
 import { AppError } from "../../domain/core.ts";
 
 const NEW_FIELD =
-  /: \/(mounts|owner|purpose|default_network|if_unused|rules|delete_after_s|expire_after_s|step_network|step_rules) is not a known field/;
+  /: \/(mounts|owner|purpose|default_network|if_unused|with_sandboxes|rules|delete_after_s|expire_after_s|step_network|step_rules) is not a known field/;
 const NEW_ROUTE =
-  /^\/v1\/(sandboxes\/[^/]+\/egress\/\w+|secrets\/[^/]+\/sandboxes) does not exist$/;
+  /^\/v1\/(sandboxes\/[^/]+\/(egress\/\w+|lease)|secrets\/[^/]+\/sandboxes) does not exist$/;
 
 /** Puts the advice into the message, because docker's clients and MCP show no hints. */
 export function withUpgradeAdvice(error: AppError): AppError {

@@ -8,7 +8,6 @@ import {
   fromDockerHealthCheck,
   isMainRunning,
   parseReference,
-  isAppError,
 } from "../../domain/index.ts";
 import { changeArchive } from "../../formats/archives.ts";
 import { requireReady } from "../api/job-follow.ts";
@@ -59,14 +58,8 @@ async function withTemplate<T>(
 ): Promise<T> {
   const { sandbox_id, node_id } = container.sandbox;
   const job = await containers.withGuest(container, async () => {
-    const submit = (mode?: "filesystem") =>
-      client.call("POST /v1/templates/commit", {
-        body: { sandbox_id, distribution_scope: [node_id], mode },
-      });
-    const { job_id } = await submit("filesystem").catch((error: unknown) => {
-      // A node of 0.3.0 also saves the memory, which the image leaves out.
-      if (!isAppError(error, "upgrade_incomplete")) throw error;
-      return submit();
+    const { job_id } = await client.call("POST /v1/templates/commit", {
+      body: { sandbox_id, distribution_scope: [node_id], mode: "filesystem" },
     });
     return watchJob(
       client,

@@ -132,17 +132,11 @@ async function startSandbox(
 }
 
 /** Signs the ports and binds of a new container. A failure deletes the container. */
-async function sign(
-  { containers, ports, signatures }: Engine,
-  made: Container,
-  warnings: string[],
-): Promise<Container> {
+async function sign({ containers, signatures }: Engine, made: Container): Promise<Container> {
   try {
-    const limitation = await ports.checkNode(made.sandbox, made.ports);
-    if (limitation !== undefined) warnings.push(limitation);
     const signed = {
       ...made,
-      fromOutside: limitation === undefined,
+      fromOutside: true,
       signature: signatures.signContainer(made),
       origin: signatures.origin,
     };
@@ -160,7 +154,7 @@ async function create(engine: Engine, call: Exchange): Promise<void> {
   const image = await getImage(engine.client, given.Image);
   const { id, sandbox } = await engine.watch.create(async () => {
     const made = await startSandbox(engine, call, given, image);
-    return made.ports.length + made.binds.length > 0 ? sign(engine, made, warnings) : made;
+    return made.ports.length + made.binds.length > 0 ? sign(engine, made) : made;
   });
   call.send(201, { Id: id, Warnings: warnings.concat(sandbox.warning ?? []) });
 }

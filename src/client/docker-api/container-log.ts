@@ -1,5 +1,5 @@
 /** Sends a container's log as docker's lines, without holding more than a batch of them. */
-import { type LogEvent, isAppError, isMainRunning } from "../../domain/index.ts";
+import { type LogEvent, isMainRunning } from "../../domain/index.ts";
 import { readJsonLines } from "../api/json-lines.ts";
 import type { Container } from "./containers.ts";
 import type { Engine } from "./engine.ts";
@@ -70,15 +70,11 @@ async function* readLines(
   for (;;) {
     // Even for no lines one is read, because a later request needs its position.
     const query = { events: true, follow, tail: isLive ? undefined : tail === 0 ? 1 : tail };
-    const request = (more: { from?: number; since_ms?: number; kernel?: boolean }) =>
-      client.stream("GET /v1/sandboxes/{id}/log", { params, query: { ...query, ...more }, signal });
-    const response = await request({ from: next, since_ms: sinceMs, kernel: false }).catch(
-      (error: unknown) => {
-        // A node of 0.3.0 lacks these parameters, and has only small logs.
-        if (!isAppError(error, "invalid_request")) throw error;
-        return request({});
-      },
-    );
+    const response = await client.stream("GET /v1/sandboxes/{id}/log", {
+      params,
+      query: { ...query, from: next, since_ms: sinceMs, kernel: false },
+      signal,
+    });
     for await (const event of readJsonLines<Partial<LogEvent>>(response)) {
       const { source, at = "", position = 0, bytes = "" } = event;
       if (source === "stdout" || source === "stderr") {
@@ -110,7 +106,7 @@ export async function sendLog(
   const selection = {
     follow: follow && isMainRunning(container.sandbox),
     tail: /^\d{1,9}$/.test(call.text("tail")) ? Number(call.text("tail")) : undefined,
-    sinceMs: Math.max(0, Math.floor(since)),
+    sinceMs: Math.min(Math.max(0, Math.floor(since)), Number.MAX_SAFE_INTEGER),
   };
   const wanted = { stdout: call.flag("stdout"), stderr: call.flag("stderr") };
   const hasTimes = call.flag("timestamps");

@@ -203,7 +203,7 @@ export class ContainerWatch {
     return true;
   }
 
-  #onEvent({ subject: id = "", data = {}, node_id }: Partial<ChangeEvent>): void {
+  #onEvent({ subject: id = "", data = {} }: Partial<ChangeEvent>): void {
     const sandbox = data as SandboxInfo;
     const handle = async (): Promise<void> => {
       const isDone = await this.#lock.run(id, () =>
@@ -221,9 +221,7 @@ export class ContainerWatch {
     const release = this.#held.get(id);
     release?.();
     if (this.#known.has(id) || data["deleted"] === true) return void handle();
-    // The events of a node with 0.3.0 may lack the owner.
-    const mayBeContainer = node_id !== undefined || readOwner(sandbox)?.client === OWNER.client;
-    if (sandbox.main === undefined || !mayBeContainer) return;
+    if (sandbox.main === undefined || readOwner(sandbox)?.client !== OWNER.client) return;
     if (release !== undefined || this.#creations.size === 0 || sandbox.main.pending !== true)
       return void handle();
     const timer = this.#deps.io.clock.after(MAX_HOLD_MS, () => this.#held.get(id)?.());

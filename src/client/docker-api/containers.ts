@@ -184,7 +184,6 @@ export class Containers {
     if (stored?.sandbox !== undefined) {
       return this.#isOwn(stored.sandbox) ? toContainer(stored.sandbox, stored) : undefined;
     }
-    // A node of 0.3.0 sends the configuration without the state.
     const named =
       stored &&
       (await this.#client
@@ -258,16 +257,10 @@ export class Containers {
 
   /** Gives a stopped container a guest for the work, in which its command does not run. */
   async withGuest<T>(container: Container, work: () => Promise<T>): Promise<T> {
-    const { sandbox_id, node_id, status } = container.sandbox;
+    const { sandbox_id, status } = container.sandbox;
     if (status === "STOPPED" && container.binds.length > 0)
       this.#signatures.assertServable(container);
-    // A node of 0.3.0 lacks the route.
-    const release = await takeLease(this.#client, sandbox_id).catch(ignoreErrors("not_found"));
-    if (release === undefined && status === "STOPPED")
-      throw new DockerError(
-        409,
-        `start container ${container.name}, or upgrade its node ${node_id}`,
-      );
+    const release = await takeLease(this.#client, sandbox_id);
     return work().finally(release);
   }
 }

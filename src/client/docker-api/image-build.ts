@@ -12,7 +12,6 @@ import type { ParentImage } from "../dockerfile/scope.ts";
 import { type TranslateOptions, translateDockerfile } from "../dockerfile/translate.ts";
 import { followLog } from "../api/job-lines.ts";
 import { allowsSecret, toPolicyNetwork, toPolicyRules } from "../sandboxes/policy.ts";
-import { supportsPublishing } from "../sandboxes/port-publisher.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError } from "./errors.ts";
 import type { Query } from "./exchange.ts";
@@ -83,20 +82,17 @@ export async function buildImage(
   for (const note of [...plan.notes, ...files.notes]) print(`note: ${note}`);
   await sendUploads(io, client, files.uploads, false);
 
-  const { exposed_udp_ports: udpPorts, ...otherChanges } = plan.image_changes;
-  const dropsUdp = udpPorts !== undefined && !(await supportsPublishing(client, "self"));
-  if (dropsUdp) print("note: EXPOSE of UDP ports has no effect on a node with 0.3.0");
   const body = complete({
     as_image: true,
     stages: files.stages,
     cpu: size.cpus,
     memory: size.memory,
-    // Other builds run no program, and so also work with nodes of 0.3.0.
+    // Other builds run no program, and so need no rules.
     ...(files.stages.some(({ steps }) => steps.some(({ type }) => type === "run")) && {
       step_network: toPolicyNetwork(policy),
       step_rules: toPolicyRules(policy),
     }),
-    image_changes: dropsUdp ? otherChanges : plan.image_changes,
+    image_changes: plan.image_changes,
   });
   const { job_id: jobId } = await client.call("POST /v1/templates/build", { body });
   const progress = new BuildProgress(files.stages, files.labels);

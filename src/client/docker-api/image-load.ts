@@ -4,12 +4,7 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { z } from "zod";
-import {
-  type ImageIdentity,
-  type ImageInfo,
-  imageIdentitySchema,
-  isAppError,
-} from "../../domain/index.ts";
+import { type ImageIdentity, type ImageInfo, imageIdentitySchema } from "../../domain/index.ts";
 import { type ArchiveFiles, openArchive } from "../../formats/oci/archive.ts";
 import { computeDigest } from "../../formats/oci/digest.ts";
 import { createUpload, type Upload } from "../dockerfile/archive.ts";
@@ -81,11 +76,7 @@ async function loadEntry(
   // Any archive can note any id, so such an image never stands in for the original.
   const mayReuse = identity.unverified === true || known?.identity?.unverified !== true;
   const request = { image, identity, same_as: mayReuse ? known?.template_id : undefined };
-  const loaded = await convertImage(engine, call, request, []).catch((error: unknown) => {
-    // A node of 0.3.0 lacks these fields.
-    if (!isAppError(error, "invalid_request")) throw error;
-    return convertImage(engine, call, { image }, []);
-  });
+  const loaded = await convertImage(engine, call, request, []);
   const isReplaced =
     known !== undefined &&
     known.template_id !== loaded.template_id &&

@@ -24,17 +24,10 @@ const SIGKILL = 9;
 /** A wait outlasts a move, and a restart of a daemon. */
 const WAIT_RETRY = { times: 60, pauseMs: 500 };
 
-/** @throws DockerError if the container would lack a port, a bind or a volume */
+/** @throws DockerError if the container would lack a port or a bind */
 function assertStartable({ containers, signatures }: Engine, container: Container): void {
-  const { name, shares, sandbox } = container;
   containers.assertAllowed(container);
   signatures.assertServable(container);
-  if (shares.length > 0 && sandbox.mounts === undefined) {
-    throw new DockerError(
-      409,
-      `container ${name} shares a volume: upgrade its node ${sandbox.node_id}, or use the docker-api of 0.3.0`,
-    );
-  }
 }
 
 /** Another client has started, paused or deleted the container. */
@@ -49,7 +42,7 @@ function takeAttachments({ waiting }: Engine, { id }: Container): Attachment[] {
 
 const endAll = (attachments: Attachment[]) => attachments.forEach(({ call }) => call.end());
 
-/** Resolves when the command runs. @returns the started container, unless its node runs 0.3.0 */
+/** Resolves when the command runs. @returns the started container, unless the response ends early */
 async function startMain(engine: Engine, container: Container): Promise<Container | undefined> {
   const { client } = engine;
   const { params } = container;
@@ -90,9 +83,8 @@ async function start(engine: Engine, container: Container): Promise<void> {
   await watch.changeTo(container, async () => {
     try {
       await ports.open(container);
-      // `main` boots a guest itself, but not on a node of 0.3.0, and binds would connect late.
-      const bootsFirst = sandbox.mounts === undefined || container.binds.length > 0;
-      if (sandbox.status === "STOPPED" && bootsFirst)
+      // `main` boots a guest itself, but binds would connect late.
+      if (sandbox.status === "STOPPED" && container.binds.length > 0)
         await containers
           .post(container, "start", { idle: true })
           .catch(ignoreErrors("wrong_status"));
@@ -149,7 +141,7 @@ const readStop = (call: Exchange): StopSandboxRequest => ({
 
 /**
  * Reads a container's state and begins the wait for it in one request.
- * @returns undefined if only a lookup can tell more: the container is gone, or its node runs 0.3.0
+ * @returns undefined if only a lookup can tell more, as when the container is gone
  */
 async function beginWait(client: Client, call: Exchange, seen: Container, deleted: boolean) {
   try {

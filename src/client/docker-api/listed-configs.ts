@@ -32,7 +32,7 @@ function splitIntoPages(sandboxes: readonly SandboxInfo[]) {
 
 /**
  * A sandbox that the result lacks needs a request of its own: it has just moved or ended, or its
- * node runs 0.3.0 or does not respond.
+ * node does not respond.
  * @returns by id; undefined for a sandbox in which the caller may not work
  */
 export async function readListedConfigs(

@@ -1,9 +1,8 @@
 /** Listens on this machine for the published ports of containers that were created here. */
-import { type SandboxInfo, errorText } from "../../domain/index.ts";
+import { errorText } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { type PortListener, isPortTaken, listenForPort } from "../sandboxes/port-listener.ts";
-import { supportsPublishing } from "../sandboxes/port-publisher.ts";
 import { listPorts } from "../sandboxes/port-range.ts";
 import { type ContainerConfig, unsupported } from "./container-config.ts";
 import type { ClientData } from "./client-data.ts";
@@ -105,21 +104,6 @@ export class PublishedPorts {
       chosen.push({ ...port, local });
     }
     return chosen;
-  }
-
-  /**
-   * @returns a warning if the new container's node connects only from the guest's loopback
-   * @throws DockerError if that node cannot serve a port at all
-   */
-  async checkNode({ node_id }: SandboxInfo, ports: readonly Port[]): Promise<string | undefined> {
-    if (ports.length === 0 || (await supportsPublishing(this.#client, node_id))) return undefined;
-    const reason = `node ${node_id} runs 0.3.0`;
-    if (ports.some(({ protocol }) => protocol === "udp"))
-      throw new DockerError(400, `${reason}, which publishes no UDP ports: upgrade it`);
-    return (
-      `${reason}, so clients of the published ports count as local, and may need no password: ` +
-      "upgrade the node, and create the container again"
-    );
   }
 
   #listen({ sandbox, fromOutside, dualStackPorts }: Container, entry: Port, index: number) {

@@ -1,12 +1,6 @@
 /** Routes of `docker volume`. */
 import { z } from "zod";
-import {
-  AppError,
-  type VolumeInfo,
-  isAppError,
-  labelFilter,
-  withoutOwnerLabels,
-} from "../../domain/index.ts";
+import { type VolumeInfo, labelFilter, withoutOwnerLabels } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { readBindData, toBindVolumeFields } from "./bind-volumes.ts";
 import { unsupported } from "./container-config.ts";
@@ -70,17 +64,8 @@ export async function listVolumes(engine: Engine) {
 
 /** @throws AppError volume_in_use, volume_not_found; peer_unreachable if the use is unknown */
 export async function removeVolume(engine: Engine, name: string): Promise<void> {
-  const send = (query: { if_unused?: boolean }) =>
-    engine.client.call("DELETE /v1/volumes/{name}", { params: { name }, query });
-  try {
-    await send({ if_unused: true });
-  } catch (error) {
-    if (!isAppError(error, "invalid_request")) throw error;
-    // A node of 0.3.0 refuses the query, but the node that this client asks knows the users.
-    if (!withUsers(await getVolume(engine.client, name)).isUnused)
-      throw new AppError("volume_in_use", `the volume ${name} may be in use`);
-    await send({});
-  }
+  const query = { if_unused: true };
+  await engine.client.call("DELETE /v1/volumes/{name}", { params: { name }, query });
 }
 
 async function remove(engine: Engine, name: string): Promise<void> {

@@ -259,7 +259,7 @@ export class McpSession {
     return findPolicyExcess(this.#options.policy, sandbox);
   }
 
-  /** A node with 0.3.0 has no `delete_after_s`, and a driver that cannot pause no `on_timeout`. */
+  /** A sandbox of 0.3.0 has no `delete_after_s`, and a driver that cannot pause no `on_timeout`. */
   #isKept = (sandbox: SandboxInfo): boolean =>
     this.#sandboxes.get(sandbox.sandbox_id)?.isKept ??
     (readOwner(sandbox)?.id !== this.#identity.id ||

@@ -1,7 +1,6 @@
 /** Deletes a sandbox that may have anonymous volumes. */
 import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
-import { deleteSandbox } from "./deletion.ts";
 
 /** Like `deleteSandbox`, and says whether the sandbox's anonymous volumes are deleted or kept. */
 export async function deleteContainer(
@@ -16,9 +15,6 @@ export async function deleteContainer(
       silenceMs: 0,
     });
   } catch (error) {
-    // A node with 0.3.0 refuses the parameter, and has no anonymous volumes.
-    if (isAppError(error, "invalid_request") && error.message.includes("/volumes is not a known"))
-      return deleteSandbox(client, id, force);
     if (!force || !isAppError(error, "sandbox_not_found")) throw error;
   }
 }

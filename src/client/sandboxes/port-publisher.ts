@@ -11,18 +11,6 @@ const POLL_MS = 1_000;
 /** A node that has just restarted may not know a sandbox's node yet. */
 const MAX_MISSES = 3;
 
-/** @throws AppError driver_unsupported */
-async function assertNodePublishes(client: Client, { node_id: id }: SandboxInfo): Promise<void> {
-  if (await supportsPublishing(client, id)) return;
-  const text = `node ${id} runs 0.3.0, which publishes only TCP ports, on its own host`;
-  throw new AppError("driver_unsupported", text, { meta: { hint: "upgrade the node" } });
-}
-
-export async function supportsPublishing(client: Client, nodeId: string): Promise<boolean> {
-  const node = await client.call("GET /v1/nodes/{id}", { params: { id: nodeId } });
-  return node.features?.includes("published_ports") === true;
-}
-
 /** Yields whether the sandbox needs its ports, until it is gone or this process is interrupted. */
 async function* followSandbox(io: CliIo, client: Client, sandbox: SandboxInfo) {
   const { interrupted: signal } = io;
@@ -51,7 +39,7 @@ function describeMapping({ host = "127.0.0.1", candidates, port, protocol }: Por
 
 /**
  * Prints the addresses when all ports listen, and resolves when the sandbox is gone.
- * @throws AppError host_port_in_use, driver_unsupported
+ * @throws AppError host_port_in_use
  */
 export async function publishPorts(
   io: CliIo,
@@ -78,7 +66,6 @@ export async function publishPorts(
     return opened;
   };
 
-  await assertNodePublishes(client, sandbox);
   const chosen = await open(wanted);
   io.out(chosen.map(describeMapping).join(""));
   try {

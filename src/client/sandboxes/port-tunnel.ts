@@ -18,7 +18,7 @@ export interface Destination {
   readonly sandboxId: string;
   readonly port: number;
   readonly protocol?: "udp" | undefined;
-  /** Otherwise the server sees a client on its loopback. Nodes of 0.3.0 refuse this. */
+  /** Otherwise the server sees a client on its loopback. */
   readonly fromOutside?: boolean | undefined;
 }
 

@@ -1,5 +1,5 @@
 /** Finds the nodes of sandboxes, and connects to the API of those nodes. */
-import { AppError, isAppError, sharesAddress, type Clock } from "../../domain/index.ts";
+import { AppError, isAppError, type Clock } from "../../domain/index.ts";
 import type { Members, Transport } from "../../gossip/index.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Inventory } from "../control/inventory/inventory.ts";
@@ -45,7 +45,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
       const what = `volume ${name} is on ${nodeId}, which does not respond`;
       throw new AppError("peer_unreachable", what, { meta: { nodes: [nodeId] } });
     },
-    servesPage: (nodeId) => sharesAddress(nodes.get(nodeId)),
+    servesPage: (nodeId) => nodes.get(nodeId)?.healthy === true,
     connect: (nodeId) => connectToMember(deps, nodeId),
   };
 }

@@ -12,7 +12,7 @@ import {
   type MemoryBrake,
   type PacketForwarder,
   type RuntimeDriver,
-  supportsMounts,
+  isTooOld,
   withoutFields,
 } from "../../domain/index.ts";
 import { readDescriptorLimit, usableCores } from "../host/effects/own-limits.ts";
@@ -275,7 +275,7 @@ export async function createRuntime(
     others: () => state.members.others(),
     fetchVolumes: (nodeId, key, user) => sandboxRpc.volumes(nodeId, key, user),
     fetchSandboxes: (nodeId, key) => sandboxRpc.listNeeding(nodeId, key),
-    publishesNeeds: (nodeId) => supportsMounts(state.nodes.get(nodeId)),
+    publishesNeeds: (nodeId) => !isTooOld(state.nodes.get(nodeId) ?? {}),
     claimName: (key, create) => sandboxRpc.claimVolume(key, create),
   });
   const compatScan = new CompatScanWorker(forModule(state, "compat"));

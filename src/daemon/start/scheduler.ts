@@ -1,6 +1,5 @@
 /** The part of the composition root that puts the scheduler in front of this node's sandboxes. */
 import {
-  adaptContainerToNode,
   assertMayRun,
   isAppError,
   qualifiedName,
@@ -11,7 +10,7 @@ import {
   withContainerSize,
   withIgnoredOptions,
 } from "../../domain/index.ts";
-import { adaptNetworksToNode, planNetworks } from "../control/networks/network-starts.ts";
+import { planNetworks } from "../control/networks/network-starts.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import { toOrder, type Moves } from "../control/ownership/moves/moves.ts";
 import { countHandovers } from "../control/replicas/only-copies.ts";
@@ -27,7 +26,6 @@ import { Scheduler } from "../control/scheduler/start.ts";
 import { idOfTemplateOrSnapshot } from "../control/snapshots/snapshot-names.ts";
 import { templateNames } from "../control/templates/template-names.ts";
 import { isEarlierAgent } from "../runtime/guest/guest-agent.ts";
-import { assertNodesKnowPaths } from "../control/secrets/earlier-nodes.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
 import { createDurability } from "./durability.ts";
@@ -84,18 +82,7 @@ export function createScheduling(
     ...forModule(state, "scheduler"),
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
-    startOn: async (target, request, context, options) =>
-      rpc.start(
-        target,
-        await adaptNetworksToNode(
-          state,
-          target,
-          adaptContainerToNode(request, nodes.get(target)),
-          context,
-        ),
-        context,
-        options,
-      ),
+    startOn: (target, request, context, options) => rpc.start(target, request, context, options),
     findTemplate(idOrName, { caller }) {
       const template_id = idOfTemplateOrSnapshot(state.records, templates, idOrName);
       assertMayRun(caller, () => templateNames(catalog, template_id));
@@ -132,7 +119,6 @@ export function createScheduling(
   const sandboxes: SandboxService = {
     ...local,
     async run(given, context, options = {}) {
-      assertNodesKnowPaths(nodes, given.egress?.rules);
       const { request, preferredNode } = given.networks
         ? await planNetworks(state, given, context)
         : { request: given };
@@ -148,11 +134,9 @@ export function createScheduling(
         },
       );
       const node = nodes.get(started.node_id);
-      return withIgnoredOptions(
-        started,
-        request,
-        node && { features: node.features, hasEarlierAgent: isEarlierAgent(node.agent_version) },
-      );
+      return node && isEarlierAgent(node.agent_version)
+        ? withIgnoredOptions(started, request)
+        : started;
     },
     fork: (...input) => starts.admit("sandboxes", () => local.fork(...input)),
     move: (id, request, context) => moves.moveSandbox(id, toOrder(request, context)),

@@ -1,8 +1,7 @@
 /**
- * Reads an object's `owner`, and repeats the owner in a label. Release 0.3.0 refuses the field in
- * requests and drops it from volumes, but keeps labels. Scripts also filter by the released labels.
+ * Reads an object's `owner`, and repeats the owner in a label. Nodes of 0.4.0 send only the label,
+ * and 0.3.0 has stored only labels. Scripts also filter by the released labels.
  */
-import { withoutFields } from "../base/fields.ts";
 import type { ManagingClient } from "./managing-client.ts";
 
 type Labels = Readonly<Record<string, string>>;
@@ -78,12 +77,4 @@ export function completeOwner<T extends Owned>(object: T): T {
   if (readOwner({ labels })?.client !== formatOwner(owner))
     labels[OWNER_LABEL] = formatOwner(owner);
   return { ...object, owner, labels };
-}
-
-/** Returns the form of a request that 0.3.0 accepts as well. `completeOwner` restores the field. */
-export function withOwnerInLabels<T extends Owned>(request: T): T {
-  const { owner, labels } = completeOwner(request);
-  if (owner === undefined) return request;
-  const labeled = { ...request, labels: { ...labels, [OWNER_LABEL]: formatOwner(owner) } };
-  return withoutFields<Owned>(labeled, "owner") as T;
 }

@@ -52,7 +52,7 @@ const REWORDINGS: readonly (readonly [RegExp, string])[] = [
 
 /**
  * Turns a default message of zod into one that continues a field's name. It works on the text,
- * because daemons of the previous release send these messages to clients.
+ * because daemons of 0.3.0 send these messages to clients.
  */
 export function toPlainDetail(message: string): string {
   const rewording = REWORDINGS.find(([pattern]) => pattern.test(message));
@@ -129,7 +129,7 @@ export function assertNoProblems(errors: readonly FieldProblem[]): void {
 
 /**
  * Reports whether a message only repeats problems of fields, as opposed to being a sentence of its
- * own. Daemons of the previous release put a pointer before the detail.
+ * own. Daemons of 0.3.0 put a pointer before the detail.
  */
 export const listsProblems = (message: string, problems: readonly FieldProblem[]): boolean =>
   problems.some(

@@ -203,7 +203,7 @@ export function assertBuild(request: BuildTemplateRequest): void {
 
 /**
  * Returns the stored form of the request: without password and request id. The platform and the
- * options for storage are in other fields of the job, because 0.3.0 refuses unknown fields here.
+ * options for storage are in other fields of the job, where 0.4.0 reads them.
  */
 export function storedBuild(request: BuildTemplateRequest): StoredBuild {
   const { registry_password: _secret, request_id: _id, platform: _job, ...stored } = request;

@@ -1,14 +1,15 @@
-/** Says which releases may share a cluster: this release and the previous one. */
+/**
+ * Says which releases may share a cluster: this release and the previous one. Stored forms that
+ * were chosen for the sake of 0.3.0 are still written, because 0.4.0 reads these forms.
+ */
 
 /** Oldest and newest version of the protocols between nodes. */
 export const WIRE = { min: 1, max: 1 } as const;
 
 /** Level of the records that this release reads. */
 export const RECORD_LEVEL = 4;
-/** Level of the previous release, which stays when a new kind of record raises RECORD_LEVEL. */
-const PREVIOUS_LEVEL = 4;
 
-/** Each node publishes this list. 0.3.0 takes a member without the first four for 0.2.0. */
+/** Each node publishes this list. 0.4.0 takes a member that lacks an entry for 0.3.0. */
 export const FEATURES = [
   "idle_timeouts",
   "cube_api",
@@ -26,21 +27,13 @@ export const FEATURES = [
   "shared_address",
 ] as const;
 
-/** 0.3.0 would run a sandbox without its `mounts`, and brings no volume to a sandbox. */
-export const supportsMounts = (
-  node: { features?: readonly string[] | undefined } | undefined,
-): boolean => node?.features?.includes("mounts") === true;
+/** Reports whether a node's fact is from before the previous release, which added this feature. */
+export const isTooOld = ({ features }: { features?: readonly string[] | undefined }): boolean =>
+  features?.includes("handovers") !== true;
 
-/** Reports whether a node is up, and shares its page and its idempotency keys with the others. */
-export const sharesAddress = (
-  node: { healthy: boolean; features?: readonly string[] | undefined } | undefined,
-): boolean => node?.healthy === true && node.features?.includes("shared_address") === true;
-
-/** Reports whether a node's fact or its request to join is from before the previous release. */
-export const isTooOld = ({ record_level = 1 }: { record_level?: number | undefined }): boolean =>
-  record_level < PREVIOUS_LEVEL;
+export const TOO_OLD_REASON =
+  "runs 0.3.0 or earlier, which cannot be in one cluster with 0.5.0: " +
+  "upgrade every node to 0.4.0 first, or stop all nodes and upgrade them together";
 
 /** @param subject such as `node a` */
-export const tooOldText = (subject: string): string =>
-  `${subject} runs 0.2.0 or earlier, which cannot be in one cluster with 0.4.0: ` +
-  "upgrade every node to 0.3.0 first, or stop all nodes and upgrade them together";
+export const tooOldText = (subject: string): string => `${subject} ${TOO_OLD_REASON}`;

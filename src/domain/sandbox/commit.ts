@@ -68,7 +68,7 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
 
 /**
  * Returns the form that is stored and compared: without request ids and `wait`. The mode and the
- * options for storage are fields of the job, because 0.3.0 refuses unknown fields here.
+ * options for storage are fields of the job, where 0.4.0 reads them.
  */
 export function storedCommit(request: CommitTemplateRequest): CommitTemplateRequest {
   const { request_id: _id, wait: _wait, mode: _mode, ...others } = request;

@@ -1,7 +1,7 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { isTooOld, supportsMounts, tooOldText } from "../cluster/releases.ts";
+import { isTooOld, tooOldText } from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat.ts";
 import { misfit } from "../guest/frozen.ts";
@@ -18,12 +18,6 @@ export interface MoveNeeds {
   /** Absent for a volume alone, and if the node only has to keep the files. */
   readonly architecture?: string | undefined;
   readonly hasVolumes: boolean;
-  /** The node must know `mounts`, or fetch or hand over a volume at a sandbox's next start. */
-  readonly needsMounts?: boolean;
-  /** The sandbox has `guest.container`. */
-  readonly hasContainer?: boolean;
-  /** Its guest has another range of addresses than the default. */
-  readonly hasSubnet?: boolean;
   /** A sandbox of the node needs the volume, so the node may be drained. */
   readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
@@ -72,20 +66,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   if (!node.healthy) return obstacle("peer_unreachable", "is down");
   if (needs.architecture !== undefined && waitsForKvm(node, needs.architecture))
     return obstacle("driver_unavailable", "waits for KVM");
-  // Such a member is not disconnected, and would delete disks that it cannot read.
+  // Such a member is not disconnected, and would drop the options and disks that it cannot read.
   if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
-  if (needs.needsMounts === true && !supportsMounts(node))
-    return obstacle(
-      "upgrade_incomplete",
-      "runs 0.3.0, which neither shares volumes nor lets them follow their sandboxes",
-    );
-  if (needs.hasContainer === true && !supportsMounts(node))
-    return obstacle(
-      "upgrade_incomplete",
-      "runs 0.3.0, which would cut a new container's log, and serve neither its ports nor its names",
-    );
-  if (needs.hasSubnet === true && !supportsMounts(node))
-    return obstacle("upgrade_incomplete", "runs 0.3.0, which knows no guest_subnet");
   return node.drained && needs.isWanted !== true
     ? obstacle("no_capacity", "is drained")
     : undefined;

@@ -7,6 +7,7 @@ import { z } from "zod";
 import { describeUnrun } from "../base/architectures.ts";
 import type { Random } from "../base/effects.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
+import { TOO_OLD_REASON } from "../cluster/releases.ts";
 import {
   capabilityAction,
   type DriverCapabilities,
@@ -25,8 +26,8 @@ export interface Candidate {
   readonly capabilities: DriverCapabilities;
   /** The sandbox's architecture, if the node does not run it. */
   readonly lacksArchitecture?: string | undefined;
-  /** The node runs 0.3.0. */
-  readonly lacksMounts?: boolean;
+  /** The node runs a release that cannot share a cluster with this release. */
+  readonly isTooOld?: boolean;
   /** The node prefers another architecture than the sandbox's. */
   readonly isEmulated?: boolean;
   /** The node would run the sandbox without KVM, which another member has. */
@@ -42,10 +43,6 @@ export interface Candidate {
 
 export interface PlacementNeeds {
   readonly capabilities: readonly DriverCapability[];
-  /** The request has `mounts` or a `purpose`. */
-  readonly needsMounts?: boolean;
-  /** The request has `guest.container`, which a node with 0.3.0 ignores. */
-  readonly hasContainer?: boolean;
   /** Labels that the node must have, with these values. */
   readonly labels: Labels;
   /** The node that the request names, or that has its volumes. */
@@ -92,11 +89,6 @@ const FILTERS: readonly Filter[] = [
       `has a driver that cannot ${capabilityAction(missingCapability(node, needs) ?? "runsGuests")}`,
   },
   {
-    passes: ({ lacksMounts }, { needsMounts }) => lacksMounts !== true || needsMounts !== true,
-    code: "driver_unsupported",
-    reason: () => "runs 0.3.0, which has neither shared volumes nor temporary guests",
-  },
-  {
     passes: ({ replica }) => replica !== "none",
     code: "template_has_no_ready_replica",
     reason: () => "has no ready replica",
@@ -108,6 +100,11 @@ const FILTERS: readonly Filter[] = [
     reason: () => "has a stale replica, whose memory cannot run there",
   },
   { passes: ({ isHealthy }) => isHealthy, code: "peer_unreachable", reason: () => "is down" },
+  {
+    passes: ({ isTooOld }) => isTooOld !== true,
+    code: "upgrade_incomplete",
+    reason: () => TOO_OLD_REASON,
+  },
   {
     passes: ({ waitsForKvm }) => waitsForKvm !== true,
     code: "driver_unavailable",
@@ -123,11 +120,10 @@ export const fitsNode = (node: Candidate, needs: PlacementNeeds): boolean =>
   isWanted(node, needs) && FILTERS.every(({ passes }) => passes(node, needs));
 
 /** Nodes of a higher tier get sandboxes only when no node of a lower tier is left. */
-function findTier(node: Candidate, { hasContainer }: PlacementNeeds): number {
-  const { isEmulated, isTroubled, isCold, capabilities, lacksMounts } = node;
-  if (isEmulated === true) return 4;
-  if (node.yieldsToKvm === true) return 3;
-  if (lacksMounts === true && hasContainer === true) return 2;
+function findTier(node: Candidate): number {
+  const { isEmulated, isTroubled, isCold, capabilities } = node;
+  if (isEmulated === true) return 3;
+  if (node.yieldsToKvm === true) return 2;
   const mustDownload = isCold && !capabilities.onDemand;
   return isTroubled || mustDownload ? 1 : 0;
 }
@@ -164,7 +160,6 @@ export interface SampleInput {
 export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleInput): Candidate[] {
   const left = needs.nodeId === undefined ? [...(needs.among ?? nodeIds)] : [needs.nodeId];
   const draw = createDraw(random);
-  const tier = (node: Candidate) => findTier(node, needs);
   let sample: Candidate[] = [];
   let cold: Candidate[] = [];
   let bestTier = Infinity;
@@ -173,8 +168,8 @@ export function sampleNodes({ nodeIds, describe, needs, count, random }: SampleI
     const node = describe(left[at] ?? "");
     left[at] = left.at(-1) ?? "";
     left.pop();
-    if (node === undefined || tier(node) > bestTier || !fitsNode(node, needs)) continue;
-    if (tier(node) < bestTier) [sample, cold, bestTier] = [[], [], tier(node)];
+    if (node === undefined || findTier(node) > bestTier || !fitsNode(node, needs)) continue;
+    if (findTier(node) < bestTier) [sample, cold, bestTier] = [[], [], findTier(node)];
     const drawn = node.isCold ? cold : sample;
     if (drawn.length < count) drawn.push(node);
   }

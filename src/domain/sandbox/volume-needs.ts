@@ -8,7 +8,7 @@ import type { SandboxInfo } from "./sandbox.ts";
 /** Lists the volumes that a client serves to a sandbox. 0.3.0's docker-api sets and reads it too. */
 export const SERVED_LABEL = "templatecenter.docker.shares";
 
-/** Moves `served_volumes` into the label, because 0.3.0 refuses the field but keeps labels. */
+/** Moves `served_volumes` into the label, which is the form that all releases store. */
 export function withServedLabel({
   served_volumes = [],
   ...request

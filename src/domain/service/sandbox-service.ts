@@ -139,7 +139,7 @@ export interface SandboxService {
   setNetwork(id: string, network: NetworkConfig, context: CallContext): Promise<SandboxInfo>;
   /**
    * Replaces the HTTP rules and the upstream proxy of a running sandbox.
-   * @throws AppError secret_not_found, forbidden, driver_unsupported, upgrade_incomplete
+   * @throws AppError secret_not_found, forbidden, driver_unsupported
    */
   setEgress(id: string, rules: EgressRules, context: CallContext): Promise<ChangedEgress>;
   /** Like `setEgress`, but keeps what the change does not name. */

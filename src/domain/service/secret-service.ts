@@ -13,9 +13,9 @@ export interface SecretService {
   get(name: string): Promise<SecretInfo>;
   /** Lists the sandboxes of all nodes that use the secret. @throws AppError secret_not_found */
   listUsers(name: string): Promise<SecretUsers>;
-  /** @throws AppError invalid_request, secret_already_exists, quota_exceeded, upgrade_incomplete */
+  /** @throws AppError invalid_request, secret_already_exists, quota_exceeded */
   create(request: CreateSecretRequest, context: CallContext): Promise<SecretInfo>;
-  /** @throws AppError invalid_request, secret_not_found, secret_key_missing, upgrade_incomplete */
+  /** @throws AppError invalid_request, secret_not_found, secret_key_missing */
   update(name: string, request: UpdateSecretRequest): Promise<SecretInfo>;
   /** @throws AppError secret_not_found */
   delete(name: string): Promise<void>;

@@ -13,7 +13,7 @@ import type {
   PeerRequestOptions,
   Protocol,
   QuarantinedMessage,
-  DialOptions,
+  RequestOptions,
   Topic,
   Traffic,
   Transport,
@@ -272,14 +272,18 @@ class Libp2pTransport implements Transport {
     }
   }
 
-  async dial(addresses: readonly string[], { timeoutMs, needs }: DialOptions): Promise<PeerId> {
-    const peer = await this.#links.dial(addresses, timeoutMs);
-    if (needs === undefined) return peer;
-    await this.#caller(peer, needs).catch((error: unknown) => {
-      if (asError(asError(error).cause).name !== "UnsupportedProtocolError") throw error;
-      throw new AppError("upgrade_incomplete", `peer ${peer} does not have the protocol ${needs}`);
-    });
-    return peer;
+  dial(addresses: readonly string[], { timeoutMs }: RequestOptions): Promise<PeerId> {
+    return this.#links.dial(addresses, timeoutMs);
+  }
+
+  async hasProtocol(peer: PeerId, protocol: Protocol): Promise<boolean> {
+    try {
+      await this.#caller(peer, protocol);
+      return true;
+    } catch (error) {
+      if (asError(asError(error).cause).name === "UnsupportedProtocolError") return false;
+      throw error;
+    }
   }
 
   hangUp(peer: PeerId): void {

@@ -14,7 +14,6 @@ import {
   timestampNow,
   RECORD_LEVEL,
   WIRE,
-  isTooOld,
   tooOldText,
   type ClusterConfig,
   type CreatedToken,
@@ -61,12 +60,11 @@ const joinSchema = z.looseObject({
   node_id: z.string().min(1).max(256),
   addresses: z.array(z.string().max(1_024)).max(32),
   wire: z.object({ min: z.number(), max: z.number() }),
-  record_level: z.number().optional(),
   now: z.number(),
 });
 /** Needs no token, because the connection proves the identity of the former member. */
 const returnSchema = joinSchema
-  .pick({ v: true, addresses: true, wire: true, record_level: true, now: true })
+  .pick({ v: true, addresses: true, wire: true, now: true })
   .extend({ type: z.literal("return"), is_emptied: z.boolean() });
 export const requestSchema = z.discriminatedUnion("type", [joinSchema, returnSchema, helloSchema]);
 type JoinBody = z.infer<typeof joinSchema>;
@@ -182,18 +180,21 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     await change((config) => removeMember(config, nodeId, removal ?? { at: stamp() }));
   };
 
-  const assertCompatible = (nodeId: string, body: JoinBody | ReturnBody): void => {
+  /** 0.3.0 and 0.4.0 send equal requests and responses, so only a protocol tells them apart. */
+  const runsTooOld = async (peer: PeerId): Promise<boolean> =>
+    !(await transport.hasProtocol(peer, "handover"));
+
+  const assertCompatible = (body: JoinBody | ReturnBody): void => {
     if (body.wire.min > WIRE.max || body.wire.max < WIRE.min) {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
-    if (isTooOld(body)) throw tooOldRefusal(nodeId);
     checkSkew(clock.now(), body.now);
   };
 
   const onReturn = async (from: PeerId, body: ReturnBody): Promise<Uint8Array> => {
     const node = members.config()?.removed[from]?.node_id ?? members.findNode(from);
     if (node === undefined) throw new AppError("not_a_member", `${from} has never been a member`);
-    assertCompatible(node, body);
+    assertCompatible(body);
     const entry = await change((config) => {
       const next = readmit(config, { peerId: from, addresses: body.addresses }, stamp());
       return body.is_emptied ? next : undefined;
@@ -203,7 +204,8 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   };
 
   const onJoin = async (from: PeerId, body: JoinBody): Promise<Uint8Array> => {
-    assertCompatible(body.node_id, body);
+    if (await runsTooOld(from)) throw tooOldRefusal(body.node_id);
+    assertCompatible(body);
     const applicant = {
       clusterId: body.cluster_id,
       peerId: from,
@@ -247,12 +249,12 @@ export function createAdmission(deps: AdmissionDeps): Admission {
    */
   const knock = async (token: JoinToken, options: RequestOptions): Promise<PeerId> => {
     try {
-      // A member before 0.3.0 would admit this node. Only its protocols show its release.
-      return await transport.dial(token.addresses, { ...options, needs: "layers" });
+      const peer = await transport.dial(token.addresses, options);
+      // Such a member would admit this node.
+      if (await runsTooOld(peer))
+        throw new AppError("upgrade_incomplete", tooOldText("the member that made the join token"));
+      return peer;
     } catch (error) {
-      if (isAppError(error, "upgrade_incomplete")) {
-        throw new AppError(error.code, tooOldText("the member that made the join token"));
-      }
       if (!isAppError(error, "peer_unreachable") || Date.parse(token.expires_at) > clock.now()) {
         throw error;
       }
@@ -266,6 +268,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     fields: object,
     options: RequestOptions,
   ): Promise<ConfigEntry> => {
+    // A member of 0.4.0 refuses a request without the level.
     const about = { wire: WIRE, record_level: RECORD_LEVEL, now: clock.now() };
     const body = encodeAdmission({ ...fields, ...about });
     const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);

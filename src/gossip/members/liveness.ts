@@ -74,7 +74,7 @@ export const ackSchema = z.looseObject({
   v: z.literal(1),
   /** For an indirect probe: whether the target responded. */
   ok: z.boolean(),
-  /** For an indirect probe: who the target is here, and its `downMs`. Absent in 0.3.0. */
+  /** For an indirect probe: who the target is here, and its `downMs`. */
   down: z.object({ peer_id: z.string().max(256), ms: z.number().nonnegative() }).optional(),
   state: stateResponseSchema.optional(),
   incarnation: z
@@ -178,7 +178,7 @@ class Detector implements Liveness, Downtimes {
   }
 
   async findWitnesses(nodeId: string, ms: number): Promise<readonly string[]> {
-    const { members, clock } = this.#deps;
+    const { members } = this.#deps;
     const peerId = members.findPeer(nodeId);
     const ask = async (voter: string): Promise<number | "reached"> => {
       if (voter === members.self) {
@@ -187,10 +187,7 @@ class Detector implements Liveness, Downtimes {
       const ack = await this.#send(voter, nodeId, 2 * RESPONSE_MS);
       if (ack === undefined) return 0;
       if (ack.ok) return "reached";
-      if (ack.down !== undefined) return ack.down.peer_id === peerId ? ack.down.ms : 0;
-      // 0.3.0 does not tell. While it was up, it would have passed on any sign of the member.
-      const { changedAt = Infinity } = this.#peers.get(voter) ?? {};
-      return Math.min(this.downMs(nodeId), clock.monotonic() - changedAt);
+      return ack.down !== undefined && ack.down.peer_id === peerId ? ack.down.ms : 0;
     };
     const voters = (members.voters()?.nodes ?? []).filter((voter) => voter !== nodeId);
     const times = await Promise.all(voters.map(ask));

@@ -133,11 +133,6 @@ export interface RequestOptions {
   readonly signal?: AbortSignal;
 }
 
-export interface DialOptions extends RequestOptions {
-  /** The dial fails with upgrade_incomplete if the peer does not have this protocol. */
-  readonly needs?: Protocol;
-}
-
 export interface PeerRequestOptions extends RequestOptions {
   /** Restricts the request to one of `connectionsTo`. */
   readonly connection?: string;
@@ -199,7 +194,9 @@ export interface Transport {
     removed: ReadonlyMap<PeerId, string>,
   ): void;
   /** Connects to an address, for joining. @throws AppError peer_unreachable */
-  dial(addresses: readonly string[], options: DialOptions): Promise<PeerId>;
+  dial(addresses: readonly string[], options: RequestOptions): Promise<PeerId>;
+  /** Also works for a connected peer that is not a member. @throws AppError peer_unreachable */
+  hasProtocol(peer: PeerId, protocol: Protocol): Promise<boolean>;
   /**
    * Closes the connections to a member that is believed dead, so that the next request dials again
    * instead of waiting for TCP to give up. Keeps them if something has just arrived from it.

@@ -59,7 +59,6 @@ it("keeps running and paused guests and their volumes through an upgrade and bac
   const built = await finished(old, await must(old, "POST", "/v1/templates/build", build));
   await fleet.agree();
   await fleet.expectCompatible();
-  // 0.3.0 stores long steps in another form than this release, and must read both forms.
   const reverse = { ...build, distribution_scope: ["n1"] };
   await finished(old, await must(node, "POST", "/v1/templates/build", reverse));
   await run(node, "leaving", { template_id: built });

@@ -1,4 +1,4 @@
-/** On-demand images between a node that keeps packs and a node that keeps whole files. */
+/** On-demand images between a node of the previous release and a node of this release. */
 import { expect, it, onTestFinished } from "vitest";
 import type { Row, TestDaemon } from "../../support/daemon.ts";
 import { runShell } from "../../support/guest-shell.ts";
@@ -6,7 +6,7 @@ import { Fleet, finished, must } from "../fleet.ts";
 
 const READ = "sync; echo 3 > /proc/sys/vm/drop_caches; cat /www/index.html";
 
-it("packs, exchanges and unpacks on-demand images while sandboxes read them", async () => {
+it("exchanges on-demand images while sandboxes read them, and keeps them through a downgrade", async () => {
   const fleet = await Fleet.make();
   onTestFinished(() => fleet.remove());
   const node = await fleet.add("qemu");
@@ -30,13 +30,11 @@ it("packs, exchanges and unpacks on-demand images while sandboxes read them", as
       await must(at, "DELETE", `/v1/sandboxes/${id}`);
     }
   };
-  const countPacked = async () => (await node.names("artifacts/chunks/held")).length;
 
   const before = await convert(node, "before");
   const first = await start(node, before);
   await fleet.restart(node, "present");
   await fleet.installGuest(node, "present");
-  await expect.poll(countPacked).toBe(1);
   expect(await read(first)).toBe("before");
   await expectOnBoth(before, "before");
 
@@ -65,7 +63,6 @@ it("packs, exchanges and unpacks on-demand images while sandboxes read them", as
   await fleet.installGuest(node, "released");
   await fleet.restart(node, "released");
   await fleet.agree();
-  expect(await countPacked()).toBe(0);
   expect([await read(first), await read(changed)]).toEqual(["before", "committed"]);
   for (const [id, text] of made) await expectOnBoth(id, text);
   expect(fleet.complaints()).toEqual([]);

@@ -1,13 +1,12 @@
 /** `network`: private networks between sandboxes. */
 import type { Command } from "commander";
-import { isAppError, qualifiedName } from "../../../domain/core.ts";
+import { qualifiedName } from "../../../domain/core.ts";
 import type { NetworkRecord } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { json, lines, table } from "../kit/table.ts";
 import { type ListFlags, addListFlags } from "../lists/list-flags.ts";
 import type { Client } from "../../../client/api/client.ts";
-import { deleteSandbox } from "../../../client/sandboxes/deletion.ts";
 import { parseLink } from "../../../client/sandboxes/link.ts";
 
 interface CreateFlags {
@@ -72,17 +71,8 @@ const networkTable = (items: readonly NetworkRecord[]): string =>
   );
 
 async function deleteWithSandboxes(client: Client, name: string): Promise<void> {
-  const call = { params: { name }, silenceMs: 0 };
-  try {
-    await client.call("DELETE /v1/networks/{name}", { ...call, query: { with_sandboxes: true } });
-  } catch (error) {
-    // A node with 0.3.0 refuses the parameter.
-    if (!isAppError(error, "invalid_request") || !error.message.includes("/with_sandboxes"))
-      throw error;
-    const { members } = await client.call("GET /v1/networks/{name}", call);
-    for (const { sandbox_id } of members) await deleteSandbox(client, sandbox_id, true);
-    await client.call("DELETE /v1/networks/{name}", call);
-  }
+  const query = { with_sandboxes: true };
+  await client.call("DELETE /v1/networks/{name}", { params: { name }, query, silenceMs: 0 });
 }
 
 export function registerNetworks(program: Command, context: CliContext): void {

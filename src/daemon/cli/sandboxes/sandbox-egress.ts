@@ -31,7 +31,7 @@ export interface EgressFlags {
   proxy?: string;
 }
 
-/** The daemon checks rules too, but one of 0.3.0 does not, and a mistake should show before a pull. */
+/** The daemon checks rules too, but a mistake should show before a pull. */
 export function readRuleFlag(parse: () => HttpRule): HttpRule {
   try {
     return parse();
@@ -141,8 +141,6 @@ async function showEgress(
 ): Promise<void> {
   const changed = await sendChange(client, id, flags);
   if (changed?.removed !== undefined) reportRemoved(io, changed.removed);
-  else if (changed !== undefined)
-    io.err("removed all earlier rules and any proxy; a node of 0.3.0 does not name them\n");
   const rules = changed?.egress?.rules ?? [];
   if (rules.every(({ action }) => action === "allow") && rules.some(({ headers }) => !headers))
     io.err(

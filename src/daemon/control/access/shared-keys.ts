@@ -3,7 +3,7 @@
  * its key, and a node that sees a key for the first time asks the members that are up.
  */
 import { z } from "zod";
-import { AppError, isAppError, sharesAddress, type ErrorCode } from "../../../domain/index.ts";
+import { AppError, isAppError, type ErrorCode } from "../../../domain/index.ts";
 import type { IdempotencyStore } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
@@ -54,7 +54,7 @@ export function shareIdempotencyKeys(
     const connected = new Set<string | undefined>(deps.transport.connections());
     return members
       .others()
-      .filter((id) => sharesAddress(nodes.get(id)) && connected.has(members.findPeer(id)));
+      .filter((id) => nodes.get(id)?.healthy === true && connected.has(members.findPeer(id)));
   };
   return {
     ...store,

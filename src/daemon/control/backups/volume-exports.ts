@@ -5,7 +5,6 @@ import {
   AppError,
   type CheckpointFiles,
   type StoredFile,
-  isAppError,
   splitName,
 } from "../../../domain/index.ts";
 import { closing } from "../bundles/exports.ts";
@@ -48,7 +47,7 @@ export const volumeExportProtocol = defineProtocol({
 export interface VolumeExportDeps
   extends
     Pick<VolumeChangesDeps, "nodeId" | "volumes" | "sandboxes" | "driver" | "space">,
-    NodeDeps<"clock" | "random" | "transport" | "members" | "nodes"> {
+    NodeDeps<"clock" | "random" | "transport" | "members"> {
   readonly checkpointFiles: Pick<CheckpointFiles, "manifest">;
 }
 
@@ -136,7 +135,7 @@ async function exportOwn(deps: VolumeExportDeps, key: string): Promise<VolumeExp
   }
 }
 
-/** @throws AppError volume_not_found, peer_unreachable, upgrade_incomplete, and as `freeze` */
+/** @throws AppError volume_not_found, peer_unreachable, and as `freeze` */
 export type OpenVolume = (
   nodeId: string,
   key: string,
@@ -153,15 +152,7 @@ export function createVolumeExports(deps: VolumeExportDeps): OpenVolume {
   const client = createRpcClient(deps, volumeExportProtocol);
   return async (nodeId, key, signal) => {
     if (nodeId === deps.nodeId) return exportOwn(deps, key);
-    const { export_id, manifest } = await client
-      .call(nodeId, "open", { key }, { signal })
-      .catch((error: unknown) => {
-        const { healthy, features = [] } = deps.nodes.get(nodeId) ?? {};
-        if (!isAppError(error) || healthy !== true || features.includes("volume_backups"))
-          throw error;
-        const text = `node ${nodeId} runs 0.3.0: upgrade that node, or move the volume`;
-        throw new AppError("upgrade_incomplete", text);
-      });
+    const { export_id, manifest } = await client.call(nodeId, "open", { key }, { signal });
     return { manifest, body: readPieces(client, nodeId, export_id, signal) };
   };
 }

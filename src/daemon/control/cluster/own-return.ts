@@ -30,7 +30,7 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
   const isListed = () => members.has(members.self);
   let emptiedUntilMs = deps.wasEmptied && !isListed() ? clock.monotonic() + EMPTIED_MS : -Infinity;
 
-  /** Members of 0.3.0 never say that this node may return. */
+  /** Finds a member that says that this node may return. */
   const findInviting = async (): Promise<string | undefined> => {
     const peers = transport.connections().filter((peer) => members.findNode(peer) !== undefined);
     for (const peer of peers) {

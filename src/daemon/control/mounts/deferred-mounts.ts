@@ -13,7 +13,6 @@ import {
   findSourceSandbox,
   isEnclosedFolder,
   isMainRunning,
-  supportsMounts,
   withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -38,7 +37,7 @@ export const folderVolumeProtocol = defineProtocol({
   },
 });
 
-interface DeferredDeps extends NodeDeps<"transport" | "members" | "nodes"> {
+interface DeferredDeps extends NodeDeps<"transport" | "members"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "update">;
   readonly sandboxRpc: Pick<SandboxRpc, "find">;
   readonly created: Pick<CreatedVolumes, "exists">;
@@ -132,14 +131,12 @@ export class DeferredMounts {
 
   /** @returns false while the volume's files are in a container that runs */
   async #save({ name }: SandboxMount, project: string | undefined): Promise<boolean> {
-    const { sandboxRpc, nodes } = this.#deps;
+    const { sandboxRpc } = this.#deps;
     const { location } = await sandboxRpc.find(findSourceSandbox(name) ?? "");
     if (location === undefined || location.isEnded) return true;
     const { nodeId: node_id, sandboxId: sandbox_id, isUnreachable } = location;
     const what = `the volume ${name} comes from a container on node ${node_id}`;
     if (isUnreachable) throw new AppError("peer_unreachable", `${what}, which does not respond`);
-    if (!supportsMounts(nodes.get(node_id)))
-      throw new AppError("volume_elsewhere", `${what}, which runs 0.3.0: upgrade that node first`);
     return !(await this.#client.call(node_id, "save", { sandbox_id, project })).is_running;
   }
 }

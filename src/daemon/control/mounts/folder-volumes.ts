@@ -12,7 +12,6 @@ import {
   type SandboxService,
   VOLUME_BYTES,
   chooseMountBytes,
-  convertReleased,
   errorText,
   findSourceSandbox,
   isMainRunning,
@@ -102,10 +101,6 @@ export class FolderVolumes {
       await rows.convert(id);
       if (this.listUnsaved(id).length === 0) return true;
       const { info, spec } = sandboxes.read(id);
-      if (convertReleased(info, spec) !== undefined) {
-        const what = `sandbox ${id} has a volume on a node with 0.3.0: upgrade that node first`;
-        throw new AppError("volume_elsewhere", what);
-      }
       if (isMainRunning(info) && !kills) return false;
       await this.powerOff(id);
       const folders = listFolderVolumes(info, spec);

@@ -10,7 +10,7 @@ import {
   timestampNow,
   withoutUndefined,
 } from "../../../domain/index.ts";
-import { describeForks, listCopyIds } from "./fork-records.ts";
+import { describeForks } from "./fork-records.ts";
 import {
   type MemberRequestDeps,
   MemberRequests,
@@ -138,11 +138,7 @@ export class Environments {
       const failure = await copyAndConnect().catch((error: unknown) => ({
         error: toAppError(error),
       }));
-      const unexpected = members.flatMap((member) => {
-        const ids = listCopyIds(operationId, member, count);
-        return copies.get(member.sandbox_id)?.filter((one) => !ids.includes(one.sandbox_id)) ?? [];
-      });
-      await this.#end(attempt, name, failure, { fork: { ...plan, copies: unexpected } });
+      await this.#end(attempt, name, failure);
       return made;
     });
   }
@@ -203,12 +199,7 @@ export class Environments {
   }
 
   /** Commits the operation, or after a failure undoes it and throws. */
-  async #end(
-    attempt: Attempt,
-    name: string,
-    failure: Failure | undefined,
-    fields?: Pick<Operation, "fork">,
-  ): Promise<void> {
+  async #end(attempt: Attempt, name: string, failure: Failure | undefined): Promise<void> {
     const { kind } = attempt.operation;
     const commit = () =>
       attempt.commit().catch((cause: unknown) => {
@@ -217,13 +208,13 @@ export class Environments {
         throw new AppError(code, `${what}: ${message}`);
       });
     if (failure === undefined && (await commit())) return;
-    const settled = await attempt.settle(fields);
+    const settled = await attempt.settle();
     const lost = new AppError("peer_unreachable", `${this.#deps.nodeId} was cut off meanwhile`);
     const state = settled ? describeState(kind, settled) : "another node puts its members back";
     throw toError(kind, name, failure ?? { error: lost }, state);
   }
 
-  /** @param copies gets the copies of each member, also after a failure */
+  /** @param copies gets the copies of each member */
   async #copy(
     { operation_id, members }: Operation,
     networks: readonly NetworkRecord[],

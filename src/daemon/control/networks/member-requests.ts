@@ -30,7 +30,6 @@ const TIMEOUT_MS = 10 * 60_000;
 const id = z.string().max(256);
 const count = z.number().int().min(1).max(100);
 
-/** 0.3.0 ignores the fields from `operation_id` on. */
 const runSchema = z.object({
   operation: z.enum(["pause", "resume", "fork", "delete"]),
   sandbox_id: id,
@@ -181,8 +180,8 @@ export class MemberRequests {
   /** Deletes the copies that a fork has made of the member, or is still making. */
   async discard({ node_id, sandbox_id }: Target, undoes: string, count: number): Promise<void> {
     const { nodes, nodeId } = this.#deps;
-    // A node that was removed, or has 0.3.0, has no copies with the expected ids.
-    if (node_id !== nodeId && !nodes.get(node_id)?.features?.includes("network_operations")) return;
+    // A node that was removed has no copies any more.
+    if (node_id !== nodeId && nodes.get(node_id) === undefined) return;
     await this.#whileUp(node_id, (signal) =>
       this.#rpc.call(node_id, "discard", { sandbox_id, count, undoes }, { signal }),
     );

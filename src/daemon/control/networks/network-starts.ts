@@ -6,7 +6,6 @@ import {
   candidateOrder,
   ownReference,
   withoutFields,
-  supportsMounts,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { assertMayUseNetwork } from "./network-members.ts";
@@ -20,26 +19,6 @@ const readNetworks = (
   { caller }: CallContext,
 ) =>
   Promise.all(networks.map(({ name }) => readNetwork(deps, ownReference(caller?.project, name))));
-
-/** A node with 0.3.0 refuses `default_network`, and gets the rules with that effect instead. */
-export async function adaptNetworksToNode(
-  deps: NodeDeps<"records" | "nodes">,
-  nodeId: string,
-  request: RunSandboxRequest,
-  context: CallContext,
-): Promise<RunSandboxRequest> {
-  const { default_network, ...released } = request;
-  const node = deps.nodes.get(nodeId);
-  // The field and `mounts` came with the same release.
-  if (node === undefined || supportsMounts(node)) return request;
-  if (request.networks?.some(({ links, name_server }) => (links ?? name_server) !== undefined))
-    throw new AppError("no_capacity", `upgrade node ${nodeId} for links and the name server`);
-  if (default_network === undefined) return request;
-  const hasWayOut =
-    default_network ||
-    (await readNetworks(deps, request, context)).some(({ internal }) => !internal);
-  return hasWayOut ? released : { ...released, network: CLOSED };
-}
 
 /** @throws AppError network_not_found, forbidden, invalid_request */
 export async function planNetworks(

@@ -19,7 +19,6 @@ import {
   isMainRunning,
   networkKey,
   pickFields,
-  supportsMounts,
   toAddressNumber,
   usesNameServer,
 } from "../../../domain/index.ts";
@@ -168,8 +167,7 @@ export class PacketSwitch {
     const info = node_id === nodeId ? sandboxes.findRow(sandbox_id)?.info : undefined;
     if (info?.created_at === created_at) return isMainRunning(info) ? "running" : "stopped";
     const node = nodes.get(node_id);
-    // A node with 0.3.0 does not clear the field of a member that has moved there.
-    if (stopped === true && supportsMounts(node)) return "stopped";
+    if (stopped === true && node !== undefined) return "stopped";
     return node?.healthy === true ? "running" : "unknown";
   };
 

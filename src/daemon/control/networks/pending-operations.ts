@@ -29,11 +29,11 @@ const operationSchema = z.object({
   operation_id: z.string(),
   kind: z.enum(["pause", "resume", "fork", "delete"]),
   actor: z.string(),
-  /** A node with 0.3.0 copies all fields of a record into its forks. */
+  /** 0.3.0 has copied all fields of a record into its forks. */
   network_id: z.string(),
   /** The members that are left to settle. */
   members: z.array(targetSchema),
-  /** `copies` are those of nodes with 0.3.0, which choose the ids themselves. */
+  /** Only 0.4.0 fills `copies`, with those whose ids a node of 0.3.0 has chosen. */
   fork: z
     .object({ count: z.number(), names: z.array(z.string()), copies: z.array(targetSchema) })
     .optional(),
@@ -66,7 +66,7 @@ export interface Attempt {
    */
   commit(): Promise<boolean>;
   /** @returns undefined if another node has taken the operation, and settles it */
-  settle(fields?: Pick<Operation, "fork">): Promise<Settlement | undefined>;
+  settle(): Promise<Settlement | undefined>;
 }
 
 export type PendingDeps = NodeDeps<
@@ -173,10 +173,10 @@ export class PendingOperations {
     return {
       operation,
       commit: () => this.#commit(key, operation),
-      settle: async (fields) => {
+      settle: async () => {
         // A fork may have made more than the other node has seen.
         if (changesStatus(plan) && !this.#list(key).some(hasClaim(operation))) return undefined;
-        const settled = await this.#settle(key, { ...operation, ...fields });
+        const settled = await this.#settle(key, operation);
         // After a failure, the queue repeats the attempt.
         await this.#release(key, operation, settled.rest).catch(() => undefined);
         return settled;
@@ -188,8 +188,7 @@ export class PendingOperations {
 
   #isAble = (id: string): boolean => {
     const { nodeId, nodes, isUp } = this.#deps;
-    const knows = nodes.get(id)?.features?.includes("network_operations") === true;
-    return id === nodeId || (knows && isUp(id));
+    return id === nodeId || (nodes.get(id) !== undefined && isUp(id));
   };
 
   #runsElsewhere = ({ state, node_id }: Operation): boolean =>

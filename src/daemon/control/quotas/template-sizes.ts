@@ -29,10 +29,7 @@ class RootfsCount {
   /** The digests of artifacts without parts, which are the first part of what is built on them. */
   readonly #wholes: ReadonlySet<string>;
 
-  readonly #sharesParts: boolean;
-
-  constructor(all: readonly (ArtifactRecord | undefined)[], sharesParts: boolean) {
-    this.#sharesParts = sharesParts;
+  constructor(all: readonly (ArtifactRecord | undefined)[]) {
     this.#wholes = new Set(all.flatMap((one) => (one && !one.parts ? one.digest : [])));
   }
 
@@ -40,9 +37,8 @@ class RootfsCount {
   add(artifact: ArtifactRecord | undefined): number {
     if (artifact === undefined) return 0;
     const whole = [{ key: artifact.artifact_id, bytes: artifact.data_bytes }];
-    const parts = this.#sharesParts ? (artifact.parts ?? whole) : whole;
     let added = 0;
-    for (const { key, bytes } of parts) {
+    for (const { key, bytes } of artifact.parts ?? whole) {
       if (!this.#keys.has(key) && !this.#wholes.has(key)) added += bytes;
       this.#keys.add(key);
     }
@@ -60,10 +56,7 @@ export class TemplateSizes {
   /** Project of each template or snapshot that has one. Absent until the first use. */
   #owners: Map<string, string> | undefined;
   readonly #byProject = new Map<string, Set<string>>();
-  readonly #lists = new Map<
-    string,
-    { bytesPerMib: number; sharesParts: boolean; sizes: readonly TemplateSize[] }
-  >();
+  readonly #lists = new Map<string, { bytesPerMib: number; sizes: readonly TemplateSize[] }>();
 
   constructor(deps: TemplateSizeDeps) {
     this.#deps = deps;
@@ -84,14 +77,9 @@ export class TemplateSizes {
     const artifact = this.#findArtifact(artifactId);
     if (artifact === undefined) return undefined;
     const paid = this.#records(project).map((record) => this.#findPaidRootfs(record));
-    const count = new RootfsCount(paid, this.#sharesParts());
+    const count = new RootfsCount(paid);
     for (const one of paid) count.add(one);
     return { added: count.add(artifact), whole: artifact.data_bytes };
-  }
-
-  /** A node of 0.3.0 counts each image whole, and would stop guests above its own count. */
-  #sharesParts(): boolean {
-    return this.#deps.nodes.all().every(({ features }) => features?.includes("shared_parts"));
   }
 
   #findArtifact(id = ""): ArtifactRecord | undefined {
@@ -113,18 +101,18 @@ export class TemplateSizes {
 
   /** Each start of a sandbox asks for this list, so it is kept until the catalog changes it. */
   list(project: string): readonly TemplateSize[] {
-    const [bytesPerMib, sharesParts] = [this.memoryBytes(1), this.#sharesParts()];
+    const bytesPerMib = this.memoryBytes(1);
     const known = this.#lists.get(project);
-    if (known?.bytesPerMib === bytesPerMib && known.sharesParts === sharesParts) return known.sizes;
-    const sizes = this.#measure(project, bytesPerMib, sharesParts);
-    this.#lists.set(project, { bytesPerMib, sharesParts, sizes });
+    if (known?.bytesPerMib === bytesPerMib) return known.sizes;
+    const sizes = this.#measure(project, bytesPerMib);
+    this.#lists.set(project, { bytesPerMib, sizes });
     return sizes;
   }
 
-  #measure(project: string, bytesPerMib: number, sharesParts: boolean): TemplateSize[] {
+  #measure(project: string, bytesPerMib: number): TemplateSize[] {
     const records = this.#records(project);
     const paid = records.sort(byPrecedence).map((record) => this.#findPaidRootfs(record));
-    const count = new RootfsCount(paid, sharesParts);
+    const count = new RootfsCount(paid);
     return records.map((record, at) => {
       const { template_id: id, kind } = record;
       if (record.artifact_released === true) return { id, kind, bytes: 0 };

@@ -21,7 +21,6 @@ import {
   type SandboxInfo,
   type SandboxPage,
   type SandboxSummary,
-  ownerFilter,
 } from "../../../domain/index.ts";
 import type { Members } from "../../../gossip/index.ts";
 import type { Inventory } from "../inventory/inventory.ts";
@@ -101,8 +100,7 @@ async function readNode(
   const items: SandboxInfo[] = [];
   for (let request: SandboxFilter = { ...filter, limit }; ;) {
     const { items: more, next_token } = await pageOf(nodeId, request);
-    // A member with 0.3.0 ignores the filter's owner.
-    items.push(...more.filter(ownerFilter(filter.owner)));
+    items.push(...more);
     if (next_token === undefined || items.length >= count) return items;
     request = { ...request, next_token };
   }

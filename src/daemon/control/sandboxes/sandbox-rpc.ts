@@ -98,7 +98,7 @@ export const sandboxProtocol = defineProtocol({
           until: word.optional(),
           project: word.optional(),
         }),
-        /** Only sandboxes that need this volume, or without a key any volume. 0.3.0 ignores this. */
+        /** Only sandboxes that need this volume, or without a key any volume. */
         needing: z.object({ key: word.optional() }).optional(),
       }),
       response: z.looseObject({ items: z.array(sandboxSchema), next_token: z.string().optional() }),

@@ -19,7 +19,7 @@ import {
   requireVariant,
   runsArchitecture,
   startsOnDemand,
-  supportsMounts,
+  isTooOld,
   waitsForKvm,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
@@ -92,7 +92,7 @@ export class Candidates {
       replica: isCold || startsFromImage ? "ready" : verdict,
       isCold,
       lacksArchitecture: runsArchitecture(fact, needed) ? undefined : needed,
-      lacksMounts: !supportsMounts(fact),
+      isTooOld: isTooOld(fact),
       isEmulated: needed !== getPreferredArchitecture(fact),
       yieldsToKvm: this.#hasAnyKvm() && lacksKvm(fact, needed),
       waitsForKvm: waitsForKvm(fact, needed),

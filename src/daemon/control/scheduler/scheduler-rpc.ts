@@ -18,7 +18,6 @@ import {
   type StartOptions,
   type Tracer,
   type VolumeInfo,
-  withOwnerInLabels,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
@@ -224,7 +223,7 @@ export function createSchedulerRpc(deps: SchedulerRpcDeps): SchedulerRpc {
     context.signal?.addEventListener("abort", cancel, { once: true });
     const body = {
       start_id,
-      request: withOwnerInLabels(request),
+      request,
       context: encodeContext(context),
       with_tokens: options.withTokens,
       monitored: options.isMonitored,
@@ -245,7 +244,7 @@ export function createSchedulerRpc(deps: SchedulerRpcDeps): SchedulerRpc {
       nodeId === members.self ? starts.start(...input) : startThere(nodeId, ...input),
     async createVolume(nodeId, request, context) {
       if (nodeId === members.self) return starts.createVolume(request, context);
-      const body = { request: withOwnerInLabels(request), context: encodeContext(context) };
+      const body = { request, context: encodeContext(context) };
       const { volume, error } = await whileUp(nodeId, "created the volume", (signal) =>
         startClient.call(nodeId, "volume", body, { signal }),
       );

@@ -162,8 +162,6 @@ export class Scheduler {
       },
       needs: {
         capabilities: neededCapabilities(request, options),
-        needsMounts: (request.mounts ?? request.purpose) !== undefined,
-        hasContainer: request.guest?.container !== undefined,
         labels: node_labels,
         nodeId,
         among,
@@ -215,7 +213,7 @@ export class Scheduler {
       candidates.describe(nodeId, request.template_id, request.platform);
     const [node] = sampleNodes({ nodeIds: [preferredNode], describe, needs, count: 1, random });
     if (this.#findsKvmElsewhere(node, plan)) return undefined;
-    return node?.lacksMounts === true && needs.hasContainer === true ? undefined : node?.nodeId;
+    return node?.nodeId;
   }
 
   /** True if the node would emulate the sandbox, and a node with KVM fits. */

@@ -29,7 +29,6 @@ import {
   withoutFields,
   withoutUndefined,
 } from "../../../domain/index.ts";
-import { assertNodesKnowPaths } from "./earlier-nodes.ts";
 import { type SecretDeps, decryptSecret, readSecret } from "./secret-service.ts";
 
 const MAX_RULES_BYTES = 65_536;
@@ -266,8 +265,7 @@ export class EgressPolicies {
     project: string | undefined,
     isNarrowed: boolean,
   ): Promise<void> {
-    assertNodesKnowPaths(this.#deps.nodes, rules);
-    // Also here, because a member of 0.3.0 passes a start on without checking its rules.
+    // The API checks this too, but such a rule would send a secret to any host, or unencrypted.
     if (
       rules.some(
         ({ headers, host, scheme }) => headers && (host === undefined || scheme === "http"),

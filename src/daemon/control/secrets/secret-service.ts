@@ -17,7 +17,6 @@ import {
   withoutUndefined,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { assertNodesKnowSecretRules } from "./earlier-nodes.ts";
 import { SecretKeys } from "./secret-keys.ts";
 import { describeSecret, toSecretPurpose, toSecretRecord } from "./secret-record.ts";
 import type { SecretUserFinder } from "./secret-users.ts";
@@ -26,7 +25,7 @@ import type { SecretUserFinder } from "./secret-users.ts";
 const MAX_SECRETS = 1_000;
 const MAX_RULES_BYTES = 16_384;
 
-export interface SecretDeps extends NodeDeps<"clock" | "random" | "records" | "nodes"> {
+export interface SecretDeps extends NodeDeps<"clock" | "random" | "records"> {
   readonly secretKeys: Pick<SecretKeys, "encrypt" | "decrypt" | "isLost">;
 }
 
@@ -61,11 +60,10 @@ export async function readSecret(
 export const decryptSecret = ({ secretKeys }: SecretDeps, record: SecretRecord): Promise<string> =>
   secretKeys.decrypt(record.encrypted, toSecretPurpose(describeSecret(record)));
 
-function assertRules({ nodes }: SecretDeps, { rules = [], hosts }: SecretInfo): void {
+function assertRules({ rules = [], hosts }: SecretInfo): void {
   assertNoProblems(secretRuleProblems(rules, hosts));
   if (countBytes([JSON.stringify(rules)]) > MAX_RULES_BYTES)
     assertNoProblems([{ pointer: "/rules", detail: `must have at most ${MAX_RULES_BYTES} bytes` }]);
-  assertNodesKnowSecretRules(nodes, rules);
 }
 
 /** The value is encrypted for the hosts and the rules, so a concurrent change means a new attempt. */
@@ -83,7 +81,7 @@ async function updateSecret(
     version: known.version + 1,
     updated_at: timestampNow(clock),
   };
-  if ((fields.rules ?? fields.hosts) !== undefined) assertRules(deps, info);
+  if ((fields.rules ?? fields.hosts) !== undefined) assertRules(info);
   const encrypted = await secretKeys.encrypt(value, toSecretPurpose(info));
   const stored = await records.update(
     "secret",
@@ -129,7 +127,7 @@ export function createSecretService(
         created_at: now,
         updated_at: now,
       });
-      assertRules(deps, info);
+      assertRules(info);
       const encrypted = await secretKeys.encrypt(value, toSecretPurpose(info));
       const stored = await records.update("secret", toSecretKey(project, name), (current) =>
         current === undefined ? toSecretRecord(info, encrypted) : undefined,

@@ -39,7 +39,7 @@ const commitJobId = (requestId: string): string =>
  * @returns the job's id
  * @throws AppError sandbox_not_found, peer_unreachable, storage_not_writable, request_id_conflict,
  * snapshot_operation_in_progress, no_template_nodes, invalid_request, no_quorum,
- * driver_unsupported, upgrade_incomplete
+ * driver_unsupported
  */
 export async function submitCommit(
   deps: CommitDeps,
@@ -57,11 +57,6 @@ export async function submitCommit(
   }
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
   assertNodeCapability(nodes.get(node_id), "commit");
-  const isNewer = request.mode === "filesystem" || wanted.commit_storage !== undefined;
-  if (isNewer && !nodes.get(node_id)?.features?.includes("disk_commits")) {
-    const text = `node ${node_id} runs 0.3.0, which cannot commit only the filesystem or take options for storage: upgrade the node`;
-    throw new AppError("upgrade_incomplete", text, { meta: { nodes: [node_id] } });
-  }
   assertWritable(node_id, nodes.get(node_id)?.storage);
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);

@@ -66,21 +66,12 @@ function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps)
   );
 }
 
-/** Any node may run the steps. @throws AppError upgrade_incomplete */
 async function withStoredRestrictions(
-  { nodes, secretKeys }: BuildRequestDeps,
+  { secretKeys }: BuildRequestDeps,
   build: StoredBuild,
   project: string | undefined,
 ): Promise<StoredBuild> {
   if (!restrictsSteps(build)) return build;
-  const behind = nodes
-    .all()
-    .filter(({ features }) => features?.includes("step_restrictions") !== true)
-    .map(({ node_id }) => node_id);
-  if (behind.length > 0) {
-    const text = `0.3.0 cannot apply rules to the steps of a build: upgrade ${behind.join(", ")}`;
-    throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind } });
-  }
   const { step_network: network, step_rules } = build;
   const rules =
     step_rules &&
@@ -163,7 +154,7 @@ async function cancelOlder(deps: BuildRequestDeps, jobId: string, name = ""): Pr
  * @param purpose of the template, if the request has `as_image`
  * @returns the job's id
  * @throws AppError invalid_request, invalid_image_reference, template_not_found, no_template_nodes,
- * driver_unsupported, job_not_found, job_not_active, no_quorum, upgrade_incomplete
+ * driver_unsupported, job_not_found, job_not_active, no_quorum
  */
 export async function submitBuild(
   deps: BuildRequestDeps,

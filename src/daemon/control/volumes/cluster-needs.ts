@@ -28,7 +28,7 @@ export interface ClusterNeedsDeps extends NodeDeps<"nodeId"> {
   readonly sandboxes: { listByVolume(key?: string): readonly SandboxInfo[] };
   /** Other members. */
   readonly others: () => readonly string[];
-  /** False for a member with 0.3.0, whose inventory names no volumes. */
+  /** False for a member that has been down since it ran 0.3.0: its inventory names no volumes. */
   readonly publishesNeeds: (nodeId: string) => boolean;
   /** Lists at least the node's sandboxes that need the volume, or without a key any volume. */
   readonly fetchSandboxes: (nodeId: string, key?: string) => Promise<readonly SandboxInfo[]>;

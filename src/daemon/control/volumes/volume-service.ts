@@ -217,11 +217,6 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       const key = qualifiedName(info.project, name);
       const [here] = await own(key, user);
       const { node_id, unreachable, copies } = here ?? (await find(key, user));
-      if (unreachable !== true && node_id !== self && !deps.publishesNeeds(node_id)) {
-        const what = `the volume ${name} is on node ${node_id}, which runs 0.3.0`;
-        const advice = "upgrade that node, or move the volume";
-        throw new AppError("volume_elsewhere", `${what}: ${advice}`, { meta: { node_id } });
-      }
       if (unreachable !== true) continue;
       // Also a sandbox that only reads takes a lost volume over.
       if (copies !== undefined) await volumes.hooks.bringHere?.(key);

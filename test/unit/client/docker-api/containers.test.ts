@@ -213,7 +213,7 @@ describe("the list of containers", () => {
     expect(rows).toEqual(items.map(({ name }) => `/${name} running`));
   });
 
-  it("asks separately about moved containers and those on 0.3.0, and hides foreign ones", async () => {
+  it("asks separately about moved containers and those of a node that sends no list, and hides foreign ones", async () => {
     const items = [
       toSandbox("moved"),
       toSandbox("foreign"),

@@ -6,7 +6,7 @@ import {
   chooseOwner,
   mayUse,
 } from "../../../../src/client/mcp/owners.ts";
-import { completeOwner, withOwnerInLabels } from "../../../../src/domain/index.ts";
+import { completeOwner } from "../../../../src/domain/index.ts";
 
 const first = { id: "first", isNamed: false };
 const named = { id: "named", isNamed: true };
@@ -20,10 +20,9 @@ test.each<[ServerIdentity, boolean, string[]]>([
   [first, true, ["first", "second"]],
   [named, false, ["named"]],
   [named, true, ["named"]],
-])("a sandbox of %j with keep %s serves %j, also on a node with 0.3.0", (server, isKept, users) => {
+])("a sandbox of %j with keep %s serves %j", (server, isKept, users) => {
   const request = { owner: chooseOwner(server, isKept), labels: {} };
   expect(listUsers(completeOwner(request))).toEqual(users);
-  expect(listUsers(withOwnerInLabels(request))).toEqual(users);
 });
 
 test("the released label offers a sandbox to the servers without a name", () => {

@@ -9,7 +9,6 @@ import {
   summarizeSandbox,
   summarizeVolume,
   toInventoryFact,
-  withOwnerInLabels,
   withoutOwnerLabels,
 } from "../../../../src/domain/index.ts";
 
@@ -19,12 +18,11 @@ test.each<ManagingClient>([
   { client: "mcp", id: "a:b" },
   { client: "constructor" },
   { client: "ci", id: "7" },
-])("the owner %j survives a node that keeps only labels", (owner) => {
+])("the owner %j is read from the labels alone", (owner) => {
   for (const other of ["team", "templatecenter.docker", "templatecenter.owner"]) {
     const labels = { [other]: "x:y", team: "a" };
-    const sent = withOwnerInLabels({ owner, labels });
-    expect(Object.keys(sent)).toEqual(["labels"]);
-    expect(completeOwner(sent).owner).toEqual(owner);
+    const sent = { labels: completeOwner({ owner, labels }).labels };
+    expect(readOwner(sent)).toEqual(owner);
     expect(withoutOwnerLabels(sent.labels)).toEqual({ team: "a" });
   }
 });

@@ -37,7 +37,7 @@ test("a client's names replace the field, and the fields that its problem mentio
   });
 });
 
-test("the pointer and zod's wording from a daemon of the previous release are replaced", () => {
+test("the pointer and zod's wording from a daemon of 0.3.0 are replaced", () => {
   const errors = [
     { pointer: "/main/user", detail: "too big: expected string to have <=9 characters" },
   ];

@@ -1,7 +1,5 @@
 import { expect, it } from "vitest";
 import {
-  FEATURES,
-  adaptContainerToNode,
   toGuestSpec,
   withContainerSize,
   withIgnoredOptions,
@@ -40,23 +38,9 @@ it("a new limit enlarges the guest, never shrinks it, and needs a container", ()
   expect(() => withResize({}, { container: {} }, 512)).toThrow("without guest.container");
 });
 
-it("a node of 0.3.0 gets only the options that it knows", () => {
-  const guest = { container: {}, domain_name: "example.test", hostname: "box" };
-  const request = { template_id: "box", guest };
-  expect(adaptContainerToNode(request, { features: [...FEATURES] })).toEqual(request);
-  expect(adaptContainerToNode(request, { features: ["containers"] }).guest).toEqual({
-    hostname: "box",
-    sysctls: { "kernel.domainname": "example.test" },
-  });
-});
-
-it("a start warns about the options that an earlier daemon or agent ignores", () => {
-  const warn = (guest: object, features: string[], hasEarlierAgent: boolean) =>
-    withIgnoredOptions(aSandbox(), { template_id: "box", guest }, { features, hasEarlierAgent })
-      .warning;
-  expect(warn({ container: {} }, [...FEATURES], false)).toBeUndefined();
-  expect(warn({ container: {} }, [...FEATURES], true)).toMatch(/count as local.*guest install/);
-  expect(warn({ log_bytes: MIB }, [...FEATURES], true)).toBeUndefined();
-  expect(warn({ log_bytes: MIB }, [], true)).toContain("runs 0.3.0 (the log keeps 2 MiB)");
-  expect(warn({ hostname: "box" }, [], true)).toBeUndefined();
+it("a start warns about the options that an earlier agent ignores", () => {
+  const warn = (guest: object) =>
+    withIgnoredOptions(aSandbox(), { template_id: "box", guest }).warning;
+  expect(warn({ container: {} })).toMatch(/count as local.*guest install/);
+  expect(warn({ log_bytes: MIB, hostname: "box" })).toBeUndefined();
 });

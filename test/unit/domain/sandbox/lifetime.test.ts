@@ -1,11 +1,9 @@
 import { expect, test } from "vitest";
 import {
-  adaptContainerToNode,
   assertLifetimeLeft,
   assertTimeoutAllowed,
   endRun,
   findDeadline,
-  withIgnoredOptions,
   withTimeLimits,
   type SandboxInfo,
 } from "../../../../src/domain/index.ts";
@@ -73,13 +71,4 @@ test.each<[Partial<SandboxInfo>, number | undefined]>([
   expect(findDeadline({ ...sandbox, delete_after_s: 60, end, ...fields })).toBe(
     deadline && at(deadline),
   );
-});
-
-test("a node with 0.3.0 gets no delete_after_s, and the sandbox has a warning", () => {
-  const request = { template_id: "web", delete_after_s: 60 };
-  expect(adaptContainerToNode(request, { features: ["mounts"] })).toEqual(request);
-  expect(adaptContainerToNode(request, { features: [] })).toEqual({ template_id: "web" });
-  expect(
-    withIgnoredOptions(sandbox, request, { features: [], hasEarlierAgent: true }).warning,
-  ).toContain("not deleted");
 });

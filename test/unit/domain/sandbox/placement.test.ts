@@ -2,7 +2,7 @@
 import { expect, it } from "vitest";
 import {
   DRIVER_CAPABILITIES,
-  RECORD_LEVEL,
+  FEATURES,
   findMoveObstacle,
   sampleNodes,
   toCapabilities,
@@ -12,7 +12,7 @@ import {
 import { aNode } from "../../../support/fake-http-service.ts";
 import { realRandom } from "../../../support/http-app.ts";
 
-const NODES = ["a", "b", "c"].map((nodeId): Candidate => ({
+const NODES = ["a", "b", "c", "old"].map((nodeId): Candidate => ({
   nodeId,
   isHealthy: true,
   isDrained: false,
@@ -21,7 +21,7 @@ const NODES = ["a", "b", "c"].map((nodeId): Candidate => ({
   replica: "ready",
   isCold: false,
   isTroubled: false,
-  lacksMounts: nodeId === "a",
+  isTooOld: nodeId === "old",
 }));
 const toNeeds = (more: Partial<PlacementNeeds>) => ({ capabilities: [], labels: {}, ...more });
 
@@ -43,19 +43,12 @@ it("draws only among the allowed nodes", () => {
 
 it("moves nothing to a member that is too old, and does not judge a stopped member's release", () => {
   const move = { hasVolumes: false, labels: {}, scope: [] };
-  const old = aNode({ driver_capabilities: ["move"], record_level: 3 });
-  expect(findMoveObstacle(old, move)?.message).toContain("runs 0.2.0 or earlier");
+  const old = aNode({ driver_capabilities: ["move"], features: FEATURES.slice(0, 4) });
+  expect(findMoveObstacle(old, move)?.message).toContain("runs 0.3.0 or earlier");
   expect(findMoveObstacle({ ...old, healthy: false }, move)?.code).toBe("peer_unreachable");
-  expect(findMoveObstacle({ ...old, record_level: RECORD_LEVEL }, move)).toBeUndefined();
+  expect(findMoveObstacle({ ...old, features: [...FEATURES] }, move)).toBeUndefined();
 });
 
-it("gives a container to a node of 0.3.0 only as the last choice, and moves none there", () => {
-  expect(sample({ hasContainer: true })).toEqual(["b", "c"]);
-  expect(sample({ hasContainer: true, among: ["a"] })).toEqual(["a"]);
-  const move = { hasVolumes: false, hasContainer: true, labels: {}, scope: [] };
-  const old = aNode({ driver_capabilities: ["move"], record_level: RECORD_LEVEL, features: [] });
-  expect(findMoveObstacle(old, move)?.code).toBe("upgrade_incomplete");
-  expect(findMoveObstacle({ ...old, features: ["mounts"] }, move)).toBeUndefined();
-  const withSubnet = { ...move, hasContainer: false, hasSubnet: true };
-  expect(findMoveObstacle(old, withSubnet)?.message).toContain("knows no guest_subnet");
+it("starts nothing on a member that is too old", () => {
+  expect(sample({ nodeId: "old" })).toEqual([]);
 });

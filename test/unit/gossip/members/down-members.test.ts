@@ -96,20 +96,6 @@ test("time without a majority does not count, and a voter that has just started 
   await net.stop();
 });
 
-test("a voter of the previous release, which tells no time, is a witness too", async () => {
-  const { net, nodes } = await form("b", "c");
-  const [a, , c] = nodes;
-  const { handlers } = net.hosts.get("pb")!;
-  const respond = handlers.get("probe")!;
-  handlers.set("probe", async (from, body) => {
-    const ack = JSON.parse(Buffer.from(await respond(from, body)).toString()) as object;
-    return Buffer.from(JSON.stringify({ ...ack, down: undefined }));
-  });
-  await net.halt(c);
-  expect(await keepTrying(net, a, "c")).toEqual(["node_name_taken", "done"]);
-  await net.stop();
-});
-
 test("a voter that was away finds the new member, and no acknowledged change is lost", async () => {
   const { net, nodes } = await form("b", "c", "d", "e");
   const [a, b, c, d, e] = nodes;

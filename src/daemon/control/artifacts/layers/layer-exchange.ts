@@ -124,7 +124,7 @@ export class LayerExchange {
   }
 
   /**
-   * Asks the members that are up, this one included. Members of 0.3.0 do not respond.
+   * Asks the members that are up, this one included.
    * @param artifactId of the asking conversion; blank if the caller waits for nothing
    * @returns first the nodes with the most states
    */

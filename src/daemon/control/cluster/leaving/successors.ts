@@ -40,10 +40,9 @@ export async function giveToSuccessor(
   { preferred = [], excluded = [], copies = 1 }: Choice = {},
 ): Promise<void> {
   const failures: string[] = [];
-  const able = listSuccessors(deps).flatMap(({ node_id, features = [], storage }) => {
+  const able = listSuccessors(deps).flatMap(({ node_id, storage }) => {
     if (excluded.includes(node_id)) return [];
-    if (!features.includes("handovers")) failures.push(`${node_id} must be upgraded first`);
-    else if (!isWritable(storage.mode)) failures.push(`${node_id} has no disk space`);
+    if (!isWritable(storage.mode)) failures.push(`${node_id} has no disk space`);
     else return node_id;
     return [];
   });

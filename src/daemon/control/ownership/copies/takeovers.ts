@@ -169,7 +169,6 @@ export class Takeovers implements WorkKind {
     const needs = {
       driver: subject.sandbox && driver.name,
       hasVolumes: subject.volumes.length > 0,
-      needsMounts: subject.sandbox?.info.mounts !== undefined,
       labels: {},
       scope: [],
     };

@@ -32,8 +32,6 @@ export interface MoveOrder extends MoveRequest {
   readonly isWanted?: boolean;
   /** In a drain: the node of the volumes and sandboxes that belong with the subject. */
   readonly groupNode?: string | undefined;
-  /** Reports whether the move to a node leaves a sandbox and its volume on different nodes. */
-  readonly separates?: (nodeId: string) => boolean;
 }
 
 export const namedNode = ({ node }: MoveOrder): string | undefined =>
@@ -49,8 +47,6 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     driver: sandbox && deps.driver.name,
     architecture: info && getArchitecture(info),
     hasVolumes: volumes.length > 0,
-    hasSubnet: info?.guest_subnet !== undefined,
-    hasContainer: sandbox?.spec.guest?.container !== undefined,
     isWanted: order.isWanted,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
     labels: (isForced ? undefined : info?.node_labels) ?? {},
@@ -71,7 +67,7 @@ export function filterNodes(
   { includesSelf = false } = {},
 ): { readonly fitting: readonly NodeFact[]; readonly obstacles: readonly AppError[] } {
   const { nodes } = deps;
-  const { mounts, volumes = [] } = subject.sandbox?.info ?? {};
+  const { volumes = [] } = subject.sandbox?.info ?? {};
   // Readers with `volumes` can run at the same time only on one node.
   const isReader = volumes.some(({ read_only }) => read_only === true);
   const named = namedNode(order) ?? (isReader ? order.groupNode : undefined);
@@ -84,10 +80,7 @@ export function filterNodes(
     throw new AppError("node_not_found", `node ${JSON.stringify(named)} not found`);
   }
   const needs = { ...toNeeds(deps, subject, order), versions };
-  const judged = candidates.map((node) => {
-    const needsMounts = mounts !== undefined || order.separates?.(node.node_id) === true;
-    return { node, obstacle: findMoveObstacle(node, { ...needs, needsMounts }) };
-  });
+  const judged = candidates.map((node) => ({ node, obstacle: findMoveObstacle(node, needs) }));
   return {
     fitting: judged.flatMap(({ node, obstacle }) => (obstacle === undefined ? [node] : [])),
     obstacles: judged.flatMap(({ obstacle }) => obstacle ?? []),

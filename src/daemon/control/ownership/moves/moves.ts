@@ -100,10 +100,7 @@ export class Moves {
       listVolumes: () => volumes.list(),
       findGroupNode: (keys) => findGroupNode(given, keys),
       moveSandbox: (id, groupNode) =>
-        this.#moveWithDisks(sandboxes.handOver.read(id).info, {
-          groupNode,
-          separates: (nodeId) => nodeId !== (groupNode ?? nodeId),
-        }),
+        this.#moveWithDisks(sandboxes.handOver.read(id).info, { groupNode }),
       moveVolume: (key, groupNode) => this.moveVolume(key, { groupNode }),
       listSnapshots: () => given.snapshots.listStranded(),
       copySnapshot: (id) => given.snapshots.rescue(id, closing),
@@ -137,16 +134,10 @@ export class Moves {
 
   /** @throws AppError as `SandboxService.move` */
   async moveSandbox(idOrName: string, order: MoveOrder): Promise<MovedSandbox> {
-    const { sandboxes, volumes, inventory, nodes, log } = this.#deps;
+    const { sandboxes, volumes, nodes, log } = this.#deps;
     const { info } = sandboxes.handOver.read(idOrName);
     const keys = listNeededKeys(info);
-    const separates = (nodeId: string): boolean =>
-      keys.some((key) =>
-        volumes.has(key)
-          ? this.#listNeeding(key).some(({ sandbox_id }) => sandbox_id !== info.sandbox_id)
-          : inventory.findVolumes(key).some(({ node_id }) => node_id !== nodeId),
-      );
-    const moved = await this.#moveWithDisks(info, { ...order, separates });
+    const moved = await this.#moveWithDisks(info, order);
     const { node_id: node } = moved.sandbox;
     for (const key of node === nodes.self ? [] : keys) {
       const isUsed = this.#listNeeding(key).some(({ status }) => status !== "STOPPED");
@@ -200,7 +191,7 @@ export class Moves {
     volumes.require(named === nodes.self ? key : reference);
     const move = () => {
       signal?.throwIfAborted();
-      return this.#move(read, { ...order, separates: () => this.#listNeeding(key).length > 0 });
+      return this.#move(read, order);
     };
     const { subject, nodeId: node_id, ...report } = await volumes.hooks.withDisksFree([key], move);
     const [moved] = subject.volumes;

@@ -1,5 +1,5 @@
 /** Brings a volume to the node on which a sandbox is about to start: the volume's node moves it. */
-import { AppError, KeyedLock, isAppError, supportsMounts } from "../../../../domain/index.ts";
+import { AppError, KeyedLock, isAppError } from "../../../../domain/index.ts";
 import { pollUntilDone } from "../../transfer/transfer-rpc.ts";
 import type { SideDeps } from "./deps.ts";
 
@@ -38,7 +38,6 @@ export class VolumeFetches {
     try {
       volumes.assertNotHeld(key);
       if (node_id !== undefined) {
-        if (!supportsMounts(nodes.get(node_id))) throw oldNodeError(key, node_id, nodes.self);
         const request = { key, to: nodes.self };
         await pollUntilDone(clock, () => client.call(node_id, "sendVolume", request, { signal }));
       }
@@ -56,8 +55,3 @@ export class VolumeFetches {
     }
   }
 }
-
-const oldNodeError = (key: string, node_id: string, self: string): AppError =>
-  new AppError("volume_elsewhere", `the volume ${key} is on node ${node_id}, which runs 0.3.0`, {
-    meta: { node_id, hint: `templatecenter volume move ${key} ${self}` },
-  });

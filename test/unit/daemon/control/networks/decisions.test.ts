@@ -5,14 +5,10 @@ import {
   MemberAccess,
 } from "../../../../../src/daemon/control/networks/member-access.ts";
 import { NetworkIndex } from "../../../../../src/daemon/control/networks/network-index.ts";
-import {
-  adaptNetworksToNode,
-  planNetworks,
-} from "../../../../../src/daemon/control/networks/network-starts.ts";
+import { planNetworks } from "../../../../../src/daemon/control/networks/network-starts.ts";
 import { assertNetworkUnused } from "../../../../../src/daemon/control/networks/network-use.ts";
 import {
   type Caller,
-  FEATURES,
   type NetworkRecord,
   type SandboxInfo,
   type SandboxRequest,
@@ -205,15 +201,11 @@ describe("a network", () => {
 });
 
 describe("a start", () => {
-  const nodes = [
-    { node_id: "a", features: FEATURES },
-    { node_id: "old", features: [] },
-  ];
+  const nodes = [{ node_id: "a" }, { node_id: "old" }];
   const deps = {
     records: { read: async (_kind: string, key: string) => makeNetwork(key) },
     nodes: {
       all: () => nodes.map((node) => ({ ...node, healthy: true })),
-      get: (id: string) => nodes.find(({ node_id }) => node_id === id),
     },
   } as unknown as Parameters<typeof planNetworks>[0];
   const context = { requestId: "", actor: "" };
@@ -227,20 +219,4 @@ describe("a start", () => {
     const request = { ...toRequest("inner"), default_network: false };
     expect((await planNetworks(deps, request, context)).request).toEqual(request);
   });
-
-  test.each([
-    ["inner", false, CLOSED],
-    ["inner", true, SOME],
-    ["outer", false, SOME],
-  ])(
-    "in %s with default_network %s sends 0.3.0 the rules %j",
-    async (name, default_network, network) => {
-      const request = { ...toRequest(name), default_network };
-      expect(await adaptNetworksToNode(deps, "a", request, context)).toBe(request);
-      expect(await adaptNetworksToNode(deps, "old", request, context)).toEqual({
-        ...toRequest(name),
-        network,
-      });
-    },
-  );
 });

@@ -3,18 +3,16 @@ import {
   TemplateSizes,
   type TemplateSizeDeps,
 } from "../../../../../src/daemon/control/quotas/template-sizes.ts";
-import { FEATURES } from "../../../../../src/domain/index.ts";
 
 function createProject() {
   const values = new Map<string, unknown>();
   const listeners: ((entry: { kind: string; id: string }) => void)[] = [];
-  const facts: { features: readonly string[] }[] = [{ features: FEATURES }];
   const put = (kind: string, id: string, value: unknown) => {
     values.set(`${kind} ${id}`, value);
     for (const listener of listeners) listener({ kind, id });
   };
   const sizes = new TemplateSizes({
-    nodes: { all: () => facts },
+    nodes: { all: () => [] },
     catalog: {
       subscribe: (listener: (typeof listeners)[number]) => listeners.push(listener),
       get: (_owner: string, kind: string, id: string) => ({ value: values.get(`${kind} ${id}`) }),
@@ -32,7 +30,7 @@ function createProject() {
     const record = { template_id: id, artifact_id: id, created_at: id, project: "acme" };
     put("template", id, { ...record, kind: "template", on_demand: true, request: {} });
   };
-  return { facts, put, list, addImage };
+  return { put, list, addImage };
 }
 
 test("the oldest image pays for a common base, and the next one after its deletion", () => {
@@ -41,13 +39,4 @@ test("the oldest image pays for a common base, and the next one after its deleti
   expect(list()).toEqual([105, 5]);
   put("template", "a", undefined);
   expect(list()).toEqual([105]);
-});
-
-test("each image counts whole as long as a node of 0.3.0 would count it so", () => {
-  const { facts, list, addImage } = createProject();
-  for (const id of ["a", "b"]) addImage(id);
-  facts.push({ features: ["containers"] });
-  expect(list()).toEqual([105, 105]);
-  facts.pop();
-  expect(list()).toEqual([105, 5]);
 });

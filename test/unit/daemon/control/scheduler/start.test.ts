@@ -113,7 +113,7 @@ describe("a start", () => {
   });
 
   it("prefers the node with most of its shared volumes, and does without that node", async () => {
-    const fact = { driver_capabilities: ["volumes", "guest_access"], features: ["mounts"] };
+    const fact = { driver_capabilities: ["volumes", "guest_access"] };
     const drained = { fact: { ...fact, drained: true } };
     const { run } = await simulateScheduler([...many(3, { fact }), drained]);
     const on = (...names: string[]) => names.map((name) => ({ name, path: `/${name}` }));
@@ -164,7 +164,6 @@ describe("starts of an on-demand template", () => {
 });
 
 describe("starts in a cluster with KVM and emulation", () => {
-  // Nodes of 0.3.0 publish the same.
   const kvm = { fact: { versions_extra: { accelerator: "kvm" } } };
   const emulator = { fact: { versions_extra: { accelerator: "tcg" } } };
   const guest_support = { cpu_models: [], unloadable_qemu: [], waits_for_kvm: true };

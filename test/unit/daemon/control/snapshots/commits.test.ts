@@ -62,7 +62,6 @@ const nothing = { artifacts: [], scratch: [], files: [] };
 
 describe("a commit", () => {
   it("fails with copies, unless it or the sandbox's template is on demand", async () => {
-    Object.assign(node.node, { features: ["disk_commits"] });
     await expect(commit("c1", { copies: 3 })).rejects.toThrow("needs on_demand");
     expect(await settled(await commit("c2", { copies: 3, mode: "filesystem" }))).toMatchObject({
       status: "FAILED",
@@ -74,8 +73,6 @@ describe("a commit", () => {
     await expect(commit("c1", { on_demand: true })).rejects.toThrow(
       "on_demand is only for a commit without memory",
     );
-    await expect(commit("c1", { expire_after_s: 60 })).rejects.toThrow("runs 0.3.0");
-    Object.assign(node.node, { features: ["disk_commits"] });
     const id = await commit("c1", { expire_after_s: 60 });
     expect(job(id).commit).toEqual({ sandbox_id: "sb-1" });
     expect(await committed(id)).toMatchObject({ expire_after_s: 60 });

@@ -8,7 +8,6 @@ import {
 } from "../../../../../src/daemon/control/templates/build-request.ts";
 import {
   buildTemplateSchema,
-  FEATURES,
   parseStoredBuild,
   storageOptions,
   unpackRestrictions,
@@ -76,16 +75,12 @@ test.each([
   await expect(submitBuild(deps, { ...request, ...options }, context)).rejects.toThrow(text);
 });
 
-test("restricted steps need upgraded nodes, and are stored so that 0.3.0 reads but cannot run them", async () => {
+test("restricted steps are stored in the form that 0.4.0 reads", async () => {
   const records = memoryRecords(await openMemoryCatalog());
   const stages = [{ image: "example.com/a:1", steps: [{ type: "run" as const, words: ["true"] }] }];
   const restricted = { stages, step_network: { allow_internet_access: false } };
   const deps = createDeps(records);
-  await expect(submitBuild(deps, restricted, context)).rejects.toMatchObject({
-    code: "upgrade_incomplete",
-  });
-  const nodes = { ...deps.nodes, all: () => [aNode({ driver: "qemu", features: [...FEATURES] })] };
-  const job = records.get("job", await submitBuild({ ...deps, nodes }, restricted, context));
+  const job = records.get("job", await submitBuild(deps, restricted, context));
   expect(Object.keys(job?.build ?? {})).toEqual(["stages", "image_digests"]);
   const stored = parseStoredBuild(job ?? {})!;
   expect(stored.stages[0]?.steps).toMatchObject([
