@@ -73,7 +73,14 @@ const refuseFiles = (message, files, ignores = []) => ({
 // No rule limits the width of lines: layout is left to Prettier.
 export default tseslint.config(
   {
-    ignores: ["dist", "node_modules", "coverage", "src/ui/assets", "src/client/api/schema.ts"],
+    ignores: [
+      "dist",
+      "node_modules",
+      "coverage",
+      "src/ui/assets",
+      "src/client/api/schema.ts",
+      "test/fixtures/released",
+    ],
   },
   ...tseslint.configs.strictTypeChecked,
   {

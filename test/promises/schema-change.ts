@@ -180,7 +180,7 @@ function refusedValues(had: Schema, has: Schema): string[] {
   }
   // Listed values need no check of their limits.
   if (had.enum !== undefined) return lost;
-  for (const name of ["pattern", "format"]) {
+  for (const name of ["pattern", "format", "const"]) {
     const allowed = [undefined, had[name], ...(WIDER_PATTERNS.get(had[name]) ?? [])];
     if (!allowed.includes(has[name])) lost.push(` has another ${name} now`);
   }

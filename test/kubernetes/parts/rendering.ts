@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { parse as parseToml } from "smol-toml";
 import { parseAllDocuments } from "yaml";
 import { CHART, create, done, helm, run } from "../commands.ts";
+import { checkReleasedCharts } from "./released-charts.ts";
 
 const image = { repository: "registry.example.com/templatecenter" };
 
@@ -139,4 +140,5 @@ async function checkValues(): Promise<void> {
 export async function checkRendering(): Promise<void> {
   await checkVariants();
   await checkValues();
+  await checkReleasedCharts();
 }

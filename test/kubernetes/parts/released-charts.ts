@@ -1,0 +1,34 @@
+/** Renders the chart with each release's values, and compares what an upgrade must not change. */
+import assert from "node:assert/strict";
+import { parseAllDocuments } from "yaml";
+import { fixturePath, listReleasesSince, readReleased } from "../../support/released.ts";
+import { CHART, done, helm } from "../commands.ts";
+
+interface Rendered {
+  kind: string;
+  metadata: { name: string };
+  data?: object;
+  spec?: { ports?: { name: string; port: number }[] };
+}
+
+/** Lists an object's fields, ports and keys, as `KIND NAME FIELD` with the value. */
+function listFields({ kind, metadata, data = {}, spec = {} }: Rendered): [string, unknown][] {
+  const fields: Record<string, unknown> = { clusterIP: "", ...spec };
+  for (const { name, port } of spec.ports ?? []) fields[name] = port;
+  for (const key of Object.keys(data)) fields[key] = true;
+  return Object.entries(fields).map(([key, value]) => [`${kind} ${metadata.name} ${key}`, value]);
+}
+
+export async function checkReleasedCharts(): Promise<void> {
+  const image = { repository: "registry.example.com/templatecenter" };
+  for (const release of listReleasesSince("df53355a")) {
+    const values = `--values=${fixturePath(release, "chart/values.yaml")}`;
+    const text = await helm(["template", "shop", CHART, values], { image });
+    const now = new Map(
+      parseAllDocuments(text).flatMap((one) => listFields(one.toJS() as Rendered)),
+    );
+    for (const [key, value] of Object.entries(readReleased(release, "chart/fixed") as object))
+      assert.deepEqual(now.get(key), value, `${key} differs from ${release}`);
+  }
+  done("the names, ports and immutable fields are those of the released charts");
+}
