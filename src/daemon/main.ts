@@ -27,7 +27,8 @@ const ports = { clock: realClock, random: realRandom, version: manifest.version 
 const argv = process.argv.slice(2);
 const interrupted = new AbortController();
 // The daemon stops by its own rules; a client command is interrupted.
-const isService = argv[0] === "daemon" && !argv.includes("--detach");
+const isService =
+  argv[0] === "daemon" && /^(-|$)/.test(argv[1] ?? "") && !argv.includes("--detach");
 if (!isService) process.once("SIGINT", () => interrupted.abort());
 // libuv reads this variable at the first use of its threads.
 if (isService) {

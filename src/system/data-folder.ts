@@ -7,6 +7,7 @@ type Environment = Readonly<Record<string, string | undefined>>;
 
 export const SYSTEM_DATA_DIR = "/var/lib/templatecenter";
 export const SOCKET_NAME = "templatecenter.sock";
+export const DATA_ID_FILE = "data-id";
 const SERVICE_USER = "templatecenter";
 
 /** Reports whether this process may create the folder, or files in it. */

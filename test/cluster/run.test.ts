@@ -116,7 +116,7 @@ test("without a daemon a command says how to start one, which --detach does", as
     expect((await runCli(main, [...data, "ps"])).code).toBe(0);
     const second = await runCli(main, [...daemon, "--listen", "127.0.0.1:0"]);
     expect(second.code).toBeGreaterThan(0);
-    expect(second.stderr).toContain("error: ");
+    expect(second.stderr).toContain("error: a daemon already runs");
   } finally {
     process.kill(pid, "SIGKILL");
   }

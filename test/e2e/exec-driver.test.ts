@@ -70,6 +70,16 @@ describe("a daemon with an exec driver", () => {
     expect(metrics).toContain('templatecenter_work_keys{queue="replicas",state="failing"} 0');
   });
 
+  it("refuses daemon stop --pause while a sandbox runs, and names the way to end it", async () => {
+    await start(templateId, "sb-unpaused");
+    const { code, stderr } = await daemon.cli(["daemon", "stop", "--pause"]);
+    expect(code).toBeGreaterThan(0);
+    expect(stderr).toMatch(/exec driver cannot pause[^]*rm -f sb-unpaused/);
+    expect(await daemon.cli(["rm", "-f", "sb-unpaused"])).toMatchObject({ code: 0 });
+    expect(await daemon.cli(["daemon", "stop", "--pause"])).toMatchObject({ code: 0 });
+    await daemon.start();
+  });
+
   it("starts sandboxes, takes snapshots, rolls back, and ends them without leftovers", async () => {
     const one = await start(templateId, "sb-one");
     expect(await note(one, "before")).toBe("before");

@@ -5057,6 +5057,8 @@ export type NetworkConfig = {
 
 export type Node = {
   node_id: string;
+  /** changes when its data folder is replaced */
+  data_id?: string;
   node_ip: string;
   address: string;
   instance_type: string;

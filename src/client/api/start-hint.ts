@@ -12,10 +12,16 @@ const UNIT_FOLDERS = ["/etc", "/usr/local/lib", "/usr/lib"];
 const hasUnit = (): boolean =>
   UNIT_FOLDERS.some((dir) => existsSync(join(dir, "systemd/system/templatecenter.service")));
 
+/** Undefined unless the folder belongs to an installed service. */
+export function findServiceCommand(dataDir: string, verb: string): string | undefined {
+  if (dataDir !== SYSTEM_DATA_DIR || !hasUnit()) return undefined;
+  return `${process.getuid?.() === 0 ? "" : "sudo "}systemctl ${verb} templatecenter`;
+}
+
 export function startCommand(dataDir: string): string {
+  const service = findServiceCommand(dataDir, "start");
+  if (service !== undefined) return service;
   const isSystem = dataDir === SYSTEM_DATA_DIR;
-  const isRoot = process.getuid?.() === 0;
-  if (isSystem && hasUnit()) return `${isRoot ? "" : "sudo "}systemctl start templatecenter`;
   const isDefault = isSystem || dataDir === daemonDataDir(process.env);
   const options = `${isDefault ? "" : `--data-dir ${shellWord(resolve(dataDir))} `}--detach`;
   // In a clone, `npm start` also installs QEMU and the guest's kernel.

@@ -15,6 +15,7 @@ interface FolderDeps {
 export class ServedFolders {
   readonly #deps: FolderDeps;
   readonly #served = new Map<string, AbortController>();
+  readonly #serving = new Set<Promise<unknown>>();
 
   constructor(deps: FolderDeps) {
     this.#deps = deps;
@@ -33,7 +34,18 @@ export class ServedFolders {
     setMaxListeners(0, ended.signal);
     this.#served.set(sandbox.sandbox_id, ended);
     const link = { ...this.#deps, sandbox, signal: ended.signal };
-    for (const bind of binds) serveFolder(link, bind).catch(warnUnserved(link, bind.path));
+    for (const bind of binds) {
+      const serving: Promise<unknown> = serveFolder(link, bind)
+        .catch(warnUnserved(link, bind.path))
+        .finally(() => this.#serving.delete(serving));
+      this.#serving.add(serving);
+    }
+  }
+
+  /** Resolves when each folder's server has cleaned up. */
+  async closeAll(reason: unknown): Promise<void> {
+    for (const ended of this.#served.values()) ended.abort(reason);
+    await Promise.all(this.#serving);
   }
 
   close(sandboxId: string): void {

@@ -98,11 +98,15 @@ async function listen(server: Server, path: string): Promise<void> {
   });
 }
 
-/** Resolves when a signal ends the service. Containers keep running. */
+/**
+ * Resolves when a signal ends the service. Containers keep running.
+ * @param gone ends the service too, when its daemon's data is gone
+ */
 export async function serveEngine(
   deps: Pick<Engine, "io" | "client" | "version" | "size" | "policy">,
   path: string,
   onReady: () => void,
+  gone: AbortSignal,
 ): Promise<void> {
   const { io, client } = deps;
   const { project } = await client.call("GET /v1/caller");
@@ -136,7 +140,8 @@ export async function serveEngine(
     await watch.start();
     const ended = new Promise((resolve) => io.catchSignals?.(resolve));
     onReady();
-    await ended;
+    if (!gone.aborted) await Promise.race([ended, once(gone, "abort")]);
+    if (gone.aborted) await folders.closeAll(gone.reason);
   } finally {
     server.close();
   }

@@ -12,6 +12,7 @@ import {
   toErrorCode,
 } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
+import { DataGone } from "../api/data-watch.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
 import { toStatePath } from "../api/state-folder.ts";
@@ -178,7 +179,8 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     }
   }).finally(async () => {
     server.close();
-    if (!(await hasEnded(deps))) return locks.disconnect();
+    const isOver = deps.signal.reason instanceof DataGone || (await hasEnded(deps));
+    if (!isOver) return locks.disconnect();
     state?.remove();
     await locks.release();
   });

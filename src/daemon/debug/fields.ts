@@ -23,7 +23,7 @@ const PLAIN = toSet(`
   display_name instance_type writable_layer_size node_ip addresses channel
   artifact_ids origin_node_id network_type storage_backend spec queue restart restarted_at
   cpu_identity cpu_features cpu_models unloadable_qemu cpu_address_bits cpu_counters arm_revision
-  arm_features
+  arm_features data_id
 `);
 
 /** Free text, which is searched for secrets. */

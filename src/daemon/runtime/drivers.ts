@@ -203,4 +203,4 @@ export function createForeignSandboxes(deps: {
   };
 }
 
-export { VM_MARK } from "./qemu/vm-process.ts";
+export { VM_MARK, findVms } from "./qemu/vm-process.ts";

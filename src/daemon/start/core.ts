@@ -29,6 +29,7 @@ export interface HostDeps extends HostLoad, HistoryHost {
   /** URL of the API; blank until it listens. */
   readonly address: () => string;
   readonly certificateEnd: () => number | undefined;
+  readonly dataId?: string | undefined;
   readonly sharedPort?: SharedPort | undefined;
   readonly describeMemoryLimit?: () => HostIsolation["memory_limit"];
   readonly bucket?: BucketWork | undefined;
@@ -56,6 +57,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     isApiExposed: () =>
       config.api_token_file === "" && !state.accessTokens.isRequired() && !state.isolateGuests,
     nodeIp: runtime.nodeIp,
+    dataId: host.dataId,
     address: host.address,
     certificateEnd: host.certificateEnd,
     bucket: host.bucket?.fact,

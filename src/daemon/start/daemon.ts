@@ -32,6 +32,7 @@ import { openApiTokens } from "./api-tokens.ts";
 import { openBackups } from "./backups.ts";
 import { openBuilds } from "./builds.ts";
 import { createCore } from "./core.ts";
+import { openDataId } from "./data-id.ts";
 import { createDebugReport } from "./debug.ts";
 import { createDisk, guardDisk } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
@@ -105,6 +106,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const channel = createSecretChannel(deps);
   opened.push(async () => channel?.discovery.close());
   const core = createCore(state, runtime, work, {
+    dataId: await openDataId(deps),
     sharedPort: channel?.discovery.sharedPort,
     bucket,
     isDraining: () => draining,

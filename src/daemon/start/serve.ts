@@ -39,11 +39,13 @@ export interface ProcessPorts {
 /**
  * Runs the daemon until a signal ends it, and restarts it when its cluster membership changes.
  * @param readAgain reads the configuration, at the start and at each reload
+ * @param recordStart called once this process has the data folder
  */
 export async function serve(
   readAgain: () => Promise<LoadedConfig>,
   env: NodeJS.ProcessEnv,
   { clock, random, version }: ProcessPorts,
+  recordStart: (dataDir: string) => Promise<void>,
 ): Promise<void> {
   const loaded = await readAgain();
   let { config } = loaded;
@@ -96,6 +98,9 @@ export async function serve(
     return startDaemon({ ...own, debug, config: running, metrics, health, restartListener });
   };
   let daemon = await begin(config);
+  await recordStart(config.data_dir).catch((err: unknown) =>
+    log.warn("the options of this start were not stored for `daemon restart`", { err }),
+  );
   await joinAtFirstStart(daemon, joinToken, log);
   for (;;) {
     const { url } = daemon.listening;

@@ -16,6 +16,7 @@ export type BucketFact = z.infer<typeof bucketFactSchema>;
 
 export const nodeFactSchema = z.looseObject({
   node_id: shortTextSchema,
+  data_id: shortTextSchema.optional().describe("changes when its data folder is replaced"),
   node_ip: shortTextSchema,
   address: textSchema,
   instance_type: shortTextSchema,

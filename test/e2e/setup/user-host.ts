@@ -19,7 +19,8 @@ install -d -m 750 -g 733 /etc/templatecenter`;
 /** Mounts the project and Node.js where every user may read them, wherever they are installed. */
 const HOST = `umask 022; mount -t tmpfs -o mode=755 host "$DIR"; cd "$DIR"
 mkdir -p etc work lib home/ann home/clone/node_modules
-cp -r "$BUILD/." "$ROOT/bin" home/clone; cp -rL "$GUEST" home/guest; chmod -R a+rX home
+cp -r "$BUILD/." "$ROOT/bin" "$ROOT/systemd" home/clone; cp -rL "$GUEST" home/guest; chmod -R a+rX home
+install -D -m 644 "$ROOT/scripts/lib/tools.mjs" home/clone/scripts/lib/tools.mjs
 mount --bind "$ROOT/node_modules" home/clone/node_modules
 touch home/clone/bin/node; mount --bind "$NODE" home/clone/bin/node
 mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=work etc /etc
@@ -74,3 +75,7 @@ export const root = shellOf(0, "/home/root");
 export const ann = shellOf(1000, "/home/ann");
 export const annInGroup = shellOf(1000, "/home/ann", 733);
 export const service = shellOf(733, SYSTEM);
+
+/** Returns the command lines of the host's processes. An ended process has none. */
+export const listProcesses = () =>
+  root(`set -- /proc/[0-9]*/cmdline; cat "$@" 2>/dev/null | tr '\\0' ' '`);

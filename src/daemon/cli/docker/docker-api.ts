@@ -1,9 +1,10 @@
 /** `docker-api`. Its server is loaded when it is needed. */
+import { rm } from "node:fs/promises";
 import { resolve } from "node:path";
 import { Command, InvalidArgumentError } from "commander";
 import { shellWord } from "../../../domain/core.ts";
 import { MAX_SOCKET_BYTES } from "../../../system/socket-address.ts";
-import { startInBackground, withoutDetach } from "../kit/background.ts";
+import { isLoggingTo, startInBackground, withoutDetach } from "../kit/background.ts";
 import type { CliContext } from "../kit/context.ts";
 import { type CliIo, ExitCode } from "../../../client/api/io.ts";
 import { mebibytes } from "../kit/quantities.ts";
@@ -41,22 +42,25 @@ export function registerDockerApi(program: Command, context: CliContext): void {
       const path = resolve(flags.socket);
       if (Buffer.byteLength(path) > MAX_SOCKET_BYTES)
         throw new InvalidArgumentError(`the path of --socket may have ${MAX_SOCKET_BYTES} bytes.`);
-      if (flags.detach === true) return detach(io, `${path}.log`);
+      const logPath = `${path}.log`;
+      if (flags.detach === true) return detach(io, logPath);
       const { serveEngine } = await import("../../../client/docker-api/server.ts");
       const onReady = () =>
         io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
-      await context.withClient(command, async (client) =>
-        serveEngine(
-          {
-            io,
-            client: withCallOptions(client, { silenceMs: SILENCE_MS }),
-            version: program.version() ?? "",
-            size: toSizeFields(flags),
-            policy: await readPolicy(client, flags),
-          },
-          path,
-          onReady,
-        ),
-      );
+      const { DataGone, whileDataLasts } = await import("../../../client/api/data-watch.ts");
+      await context.withClient(command, async (client) => {
+        const deps = {
+          io,
+          client: withCallOptions(client, { silenceMs: SILENCE_MS }),
+          version: program.version() ?? "",
+          size: toSizeFields(flags),
+          policy: await readPolicy(client, flags),
+        };
+        await whileDataLasts(io, client, async (gone) => {
+          await serveEngine(deps, path, onReady, gone);
+          if (gone.reason instanceof DataGone && isLoggingTo(logPath))
+            await rm(logPath, { force: true });
+        });
+      });
     });
 }

@@ -1,8 +1,9 @@
 /** Tells the user who has started a daemon how its guests will run. */
-import { createClient, findTarget } from "../../../client/api/client.ts";
+import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { nodeCapabilities, reportAccelerator, type NodeFact } from "../../../domain/index.ts";
 import { withWaitNotice } from "../kit/wait-notice.ts";
+import { withLocalClient } from "./daemon-process.ts";
 
 const POLL_MS = 100;
 /** Enough for a trial of KVM that reaches its default time limit, and the emulated boot after it. */
@@ -22,16 +23,16 @@ function formatNotice(node: NodeFact): string | undefined {
   return state === "trying" ? undefined : `accelerator: ${summary}\n`;
 }
 
-/** Waits for the trial boot, as the first sandbox would. Prints nothing if the daemon ends. */
+/** Waits for the trial boot, as the first sandbox would. */
 export async function printAccelerator(
   io: CliIo,
   dataDir: string,
-  isRunning: () => boolean,
+  assertRunning: () => Promise<void>,
 ): Promise<void> {
-  const client = createClient(await findTarget(io, { dataDir, server: "" }), io.interrupted);
   const deadline = io.clock.monotonic() + MAX_WAIT_MS;
-  const awaitNotice = async () => {
-    while (isRunning()) {
+  const awaitNotice = async (client: Client) => {
+    for (;;) {
+      await assertRunning();
       // A daemon that has just joined a cluster opens its socket anew.
       const notice = await client
         .call("GET /v1/nodes/{id}", { params: { id: "self" } })
@@ -40,8 +41,7 @@ export async function printAccelerator(
       if (io.interrupted.aborted || io.clock.monotonic() > deadline) return UNKNOWN;
       await io.clock.sleep(POLL_MS);
     }
-    return "";
   };
-  const notice = awaitNotice().finally(() => client.close());
+  const notice = withLocalClient(io, dataDir, awaitNotice);
   io.out(await withWaitNotice(io, () => "a trial guest to boot", notice));
 }

@@ -8,7 +8,7 @@ import { serverTrustPaths } from "../../images/source/search-paths.ts";
 import { TrustStore } from "../../images/source/trust.ts";
 import type { AptAccess } from "../../runtime/guest/apt-access.ts";
 import { formatError } from "../kit/error-text.ts";
-import { DEFAULT_FILE } from "./daemon.ts";
+import { DEFAULT_FILE } from "./default-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
 
 /** @throws AppError config_invalid for a file that `--config` names */

@@ -2,14 +2,13 @@
  * The commands `daemon` and `config`. The service's code is loaded only when it runs, so that the
  * other commands start fast.
  */
+import { resolve } from "node:path";
 import type { Command } from "commander";
-import { daemonDataDir } from "../../../system/data-folder.ts";
 import { traceTarget } from "../../host/tracing/target.ts";
 import type { ProcessPorts } from "../../start/serve.ts";
-import { createContext } from "../kit/context.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-
-export const DEFAULT_FILE = "/etc/templatecenter/config.toml";
+import { DEFAULT_FILE } from "./default-file.ts";
+import type { DaemonFlags } from "./start-record.ts";
 
 const FLAGS: readonly [flags: string, description: string][] = [
   ["--node-id <name>", "this node's name (default: the host name)"],
@@ -96,8 +95,21 @@ To uninstall, with every sandbox and template of this node:
   templatecenter daemon stop --pause
   templatecenter install-units --remove    # if it is a service; prints the remaining steps
   npm uninstall --global templatecenter    # or delete the clone
-  rm -r /var/lib/templatecenter /etc/templatecenter ~/.cache/templatecenter
-  rm -r ~/.local/share/templatecenter      # the data of an ordinary user's daemon`;
+  rm -rf ~/.local/share/templatecenter ~/.local/state/templatecenter ~/.cache/templatecenter
+  rm -rf /var/lib/templatecenter /etc/templatecenter    # of the service, or of root's daemon`;
+
+/** Paths become absolute, because a restart may add flags from another working directory. */
+function readFlags(daemon: Command): DaemonFlags {
+  const values = daemon.optsWithGlobals<Record<string, unknown>>();
+  const names = ["dataDir", ...daemon.options.map((option) => option.attributeName())];
+  const entries = names.flatMap((name) => {
+    const value = values[name];
+    if (typeof value !== "string") return [];
+    const isPath = value !== "" && /^config$|(Dir|File)$/.test(name);
+    return [[name, isPath ? resolve(value) : value] as const];
+  });
+  return Object.fromEntries(entries);
+}
 
 export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts): void {
   const daemon = program
@@ -107,37 +119,40 @@ export function registerDaemon(program: Command, io: CliIo, ports: ProcessPorts)
     .option("--config <file>", `configuration file (default ${DEFAULT_FILE})`);
   for (const [flags, description] of FLAGS) daemon.option(flags, description);
   daemon.action(async ({ detach }: { detach?: boolean }) => {
-    const defaultDataDir = daemonDataDir(io.env);
-    if (detach === true) {
-      const { readConfig } = await import("./read-config.ts");
-      const { config } = await readConfig(daemon, io, DEFAULT_FILE, defaultDataDir);
-      const { startDetached } = await import("./detach.ts");
-      return startDetached(io, config.data_dir);
-    }
-    const [{ readConfig }, { serve }] = await Promise.all([
-      import("./read-config.ts"),
-      import("../../start/serve.ts"),
-    ]);
-    await serve(() => readConfig(daemon, io, DEFAULT_FILE, defaultDataDir), io.env, ports);
+    const { runDetached, runInForeground } = await import("./daemon-start.ts");
+    const flags = readFlags(daemon);
+    await (detach === true ? runDetached(io, flags) : runInForeground(io, flags, ports));
   });
 
-  const control =
-    (name: "showDaemon" | "stopDaemon") => async (flags: object, command: Command) => {
-      const { showDaemon, stopDaemon } = await import("./daemon-process.ts");
-      await createContext(io).withClient(command, (client) =>
-        ({ showDaemon, stopDaemon })[name](io, client, flags),
-      );
-    };
+  const findFolder = async () => (await import("./daemon-folder.ts")).findDaemonFolder(io, daemon);
+  daemon
+    .command("start")
+    .description("start this host's daemon in the background; takes the options of `daemon`")
+    .action(async () => {
+      const { runDetached } = await import("./daemon-start.ts");
+      await runDetached(io, readFlags(daemon), { yieldsToService: true });
+    });
+  daemon
+    .command("restart")
+    .description("restart it with the options of its last start, and any that you add")
+    .action(async () => {
+      const { restartDaemon } = await import("./daemon-start.ts");
+      await restartDaemon(io, await findFolder(), readFlags(daemon));
+    });
   daemon
     .command("status")
     .description("show whether this host's daemon runs; exit code 3 if it does not")
     .option("--json", "print JSON")
-    .action(control("showDaemon"));
+    .action(async (flags: { json?: boolean }) =>
+      (await import("./daemon-status.ts")).showDaemon(io, await findFolder(), flags),
+    );
   daemon
     .command("stop")
     .description("stop this host's daemon, and wait for its end; sandboxes keep running")
-    .option("--pause", "pause the sandboxes too; the next daemon continues them")
-    .action(control("stopDaemon"));
+    .option("--pause", "pause the sandboxes until the next start; fails if a guest runs on")
+    .action(async (flags: { pause?: boolean }) =>
+      (await import("./daemon-stop.ts")).stopDaemon(io, await findFolder(), flags),
+    );
   daemon.addHelpText("after", UNINSTALL);
 
   const config = program.command("config").description("the daemon's configuration");

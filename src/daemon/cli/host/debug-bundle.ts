@@ -15,7 +15,7 @@ import type { LoadedConfig } from "../../host/config.ts";
 import { ARCHIVE_END, paddingFor, tarHeaders } from "../../../formats/tar/tar-writer.ts";
 import { checkConfig, checkDriver } from "../../start/check.ts";
 import type { CliContext } from "../kit/context.ts";
-import { DEFAULT_FILE } from "./daemon.ts";
+import { DEFAULT_FILE } from "./default-file.ts";
 import { collectFindings, findingsText } from "./doctor.ts";
 import { checkOutput, writeFailure } from "../kit/output-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";

@@ -1,7 +1,7 @@
 /** The command `debug bundle`. Its work is loaded only when it runs. */
 import type { Command } from "commander";
 import type { CliContext } from "../kit/context.ts";
-import { DEFAULT_FILE } from "./daemon.ts";
+import { DEFAULT_FILE } from "./default-file.ts";
 
 export function registerDebug(program: Command, context: CliContext): void {
   program

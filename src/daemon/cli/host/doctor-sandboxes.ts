@@ -7,7 +7,7 @@ import { daemonDataDir } from "../../../system/data-folder.ts";
 import type { Config } from "../../host/config.ts";
 import { checkHost } from "../host-check/host-check.ts";
 import { type HostReport, formatFinding, formatSummary } from "../host-check/report.ts";
-import { DEFAULT_FILE } from "./daemon.ts";
+import { DEFAULT_FILE } from "./default-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
 
 export interface SandboxFlags {

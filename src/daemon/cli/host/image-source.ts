@@ -6,7 +6,7 @@ import { environmentName, loadConfig, type Config } from "../../host/config.ts";
 import type { SourceOptions } from "../../images/source/source.ts";
 import { sourceOptions } from "../../start/secrets.ts";
 import { registryPassword } from "../../../client/sandboxes/image-source.ts";
-import { DEFAULT_FILE } from "./daemon.ts";
+import { DEFAULT_FILE } from "./default-file.ts";
 import { formatError } from "../kit/error-text.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { readConfig } from "./read-config.ts";

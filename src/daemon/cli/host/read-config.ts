@@ -1,6 +1,5 @@
 /** Reads the daemon's configuration from flags, environment and file. */
 import { hostname } from "node:os";
-import type { Command } from "commander";
 import { isNoFile } from "../../../domain/core.ts";
 import { usableCores } from "../../host/effects/own-limits.ts";
 import { usableMemory } from "../../host/effects/memory.ts";
@@ -9,6 +8,11 @@ import { SYSTEM_DATA_DIR, commandDataDir, namedDataDir } from "../../../system/d
 import { readTextFile } from "../../../system/text-file.ts";
 import { checkConfig } from "../../start/check.ts";
 import type { CliIo } from "../../../client/api/io.ts";
+
+/** A command, or the recorded flags of an earlier command. */
+interface FlagSource {
+  optsWithGlobals(): Readonly<Record<string, string | undefined>>;
+}
 
 const isMissing = (error: unknown): boolean => error instanceof Error && isNoFile(error.cause);
 const isDenied = (error: unknown): boolean =>
@@ -20,7 +24,7 @@ const isDenied = (error: unknown): boolean =>
  * @throws AppError config_invalid
  */
 export async function readConfig(
-  command: Command,
+  command: FlagSource,
   io: CliIo,
   defaultFile: string,
   defaultDataDir?: string,
@@ -32,12 +36,12 @@ export async function readConfig(
 
 /** Reads the configuration without the files that it names. @throws AppError config_invalid */
 export async function readUncheckedConfig(
-  command: Command,
+  command: FlagSource,
   io: CliIo,
   defaultFile: string,
   defaultDataDir = commandDataDir(io.env),
 ): Promise<LoadedConfig> {
-  const options = command.optsWithGlobals<Record<string, string | undefined>>();
+  const options = command.optsWithGlobals();
   const path = options["config"] ?? defaultFile;
   const name = "the configuration file";
   const text = await readTextFile(path, name, "config_invalid").catch((error: unknown) => {

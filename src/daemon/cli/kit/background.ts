@@ -1,5 +1,6 @@
 /** Runs a command of this program as a process that outlives its caller. */
 import { spawn } from "node:child_process";
+import { fstatSync, statSync } from "node:fs";
 import { constants, open, readFile } from "node:fs/promises";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
@@ -15,6 +16,12 @@ export const toClientEnvironment = (io: CliIo, { target }: Client) => ({
 /** The words of this process, for a command that has `--detach`. */
 export const withoutDetach = (): string[] =>
   process.argv.slice(2).filter((word) => word !== "--detach");
+
+/** Reports whether this process writes its standard error to that file, as a background one does. */
+export function isLoggingTo(logPath: string): boolean {
+  const [own, log] = [fstatSync(2), statSync(logPath, { throwIfNoEntry: false })];
+  return own.ino === log?.ino && own.dev === log.dev;
+}
 
 /** @param options.isPrivate the log may be in a shared folder, and the caller reads the output */
 export async function startInBackground(

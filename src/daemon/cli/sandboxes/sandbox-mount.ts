@@ -24,16 +24,16 @@ export function registerMount(group: Command, context: CliContext): void {
           throw new AppError("invalid_request", "a source must begin with / or ./");
         const sandbox = await client.call("GET /v1/sandboxes/{id}", { params: { id } });
         const { serveFolder } = await import("../../../client/folders/folder-link.ts");
-        await Promise.all(
-          folders.map((folder) =>
-            serveFolder({ io, client, sandbox, signal: io.interrupted }, folder),
-          ),
-        );
+        const { whileDataLasts } = await import("../../../client/api/data-watch.ts");
+        await whileDataLasts(io, client, (gone) => {
+          const link = { io, client, sandbox, signal: AbortSignal.any([io.interrupted, gone]) };
+          return Promise.all(folders.map((folder) => serveFolder(link, folder)));
+        });
       }),
     );
 }
 
-/** The process ends with the sandbox. */
+/** The process ends with the sandbox, or with the daemon's data. */
 export async function mountInBackground(
   io: CliIo,
   client: Client,

@@ -25,7 +25,14 @@ export function registerPublish(group: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const sandbox = await client.call("GET /v1/sandboxes/{id}", { params: { id } });
         const { publishPorts } = await import("../../../client/sandboxes/port-publisher.ts");
-        await publishPorts(context.io, client, sandbox, ports.flatMap(parsePortMappings));
+        const { whileDataLasts } = await import("../../../client/api/data-watch.ts");
+        await whileDataLasts(context.io, client, (gone) => {
+          const io = {
+            ...context.io,
+            interrupted: AbortSignal.any([context.io.interrupted, gone]),
+          };
+          return publishPorts(io, client, sandbox, ports.flatMap(parsePortMappings));
+        });
       }),
     );
 }

@@ -29,6 +29,7 @@ export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly isApiExposed?: () => boolean;
   readonly meter: Pick<DiskMeter, "measure">;
   readonly version: string;
+  readonly dataId?: string | undefined;
   readonly nodeIp: string;
   readonly address: () => string;
   /** When the certificate of the API expires, if it has one. */
@@ -89,6 +90,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     const audit_head = await deps.auditHead();
     const fact: NodeFact = {
       node_id: facts.nodeId,
+      ...(deps.dataId !== undefined && { data_id: deps.dataId }),
       node_ip: deps.nodeIp,
       address: deps.address(),
       instance_type: "cubebox",

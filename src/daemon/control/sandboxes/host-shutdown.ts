@@ -46,7 +46,8 @@ export async function pauseForShutdown(
 ): Promise<void> {
   const { registry, driver, durability, clock, log } = context;
   context.isHostStopping = true;
-  if (!driver.capabilities.pause) return;
+  if (!driver.capabilities.pause)
+    return log.info("the driver cannot pause sandboxes", { driver: driver.name });
   const forEach = (
     sandboxes: readonly Sandbox[],
     failure: string,

@@ -24,6 +24,7 @@ function publicFact(node: NodeFact): NodeFact {
   const { usage_pct, total_bytes, free_bytes, mode, last_updated_at } = node.storage;
   return {
     node_id: node.node_id,
+    data_id: node.data_id,
     node_ip: node.node_ip,
     address: node.address,
     instance_type: node.instance_type,

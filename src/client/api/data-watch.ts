@@ -1,0 +1,99 @@
+/**
+ * Ends a long-running client when its daemon's data is deleted or replaced. A daemon that is only
+ * stopped or unreachable may return, so its clients go on.
+ */
+import { readFile, stat } from "node:fs/promises";
+import { join } from "node:path";
+import { AppError, isAppError } from "../../domain/core.ts";
+import { DATA_ID_FILE } from "../../system/data-folder.ts";
+import type { Client } from "./client.ts";
+import type { CliIo } from "./io.ts";
+
+const POLL_MS = { local: 1_000, remote: 5_000 };
+/** Checks in a row that must agree: a folder may be remounted, or a node be about to join. */
+const MAX_MISSES = 3;
+/** The list of a large cluster is long, so only one in this many checks looks for new members. */
+const LIST_EVERY = 12;
+
+/** The reason of the signal. Nothing that a client keeps about sandboxes is needed after it. */
+export class DataGone extends AppError {
+  constructor(name: string) {
+    super("daemon_unreachable", `the daemon's data at ${name} was deleted or replaced`, {
+      meta: { hint: "run this command again for a new daemon" },
+    });
+  }
+}
+
+/** Resolves with false if the data of the earlier checks is gone. Rejects if that is not known. */
+type Check = () => Promise<boolean>;
+
+function ignoreMissing(error: NodeJS.ErrnoException): undefined {
+  if (error.code !== "ENOENT") throw error;
+}
+
+function createLocalCheck(dataDir: string): Check {
+  let known: string | undefined;
+  let wasSeen = false;
+  return async () => {
+    const id = await readFile(join(dataDir, DATA_ID_FILE), "utf8").catch(ignoreMissing);
+    if (id !== undefined) {
+      wasSeen = true;
+      return id === (known ??= id);
+    }
+    // Folders of earlier releases have no id, and a container may see nothing but the socket.
+    const isThere = (await stat(join(dataDir, "daemon.json")).catch(ignoreMissing)) !== undefined;
+    wasSeen ||= isThere;
+    return isThere || !wasSeen;
+  };
+}
+
+/** Any member may respond at the address, so the data lasts while one known member does. */
+function createRemoteCheck(client: Client, signal: AbortSignal): Check {
+  const known = new Set<string | undefined>();
+  let checks = 0;
+  return async () => {
+    const self = await client.call("GET /v1/nodes/{id}", { params: { id: "self" }, signal });
+    if (known.has(self.data_id) && ++checks % LIST_EVERY !== 0) return true;
+    const ids = (await client.call("GET /v1/nodes", { signal })).items.map((one) => one.data_id);
+    // A node of an earlier release has no id, and may be any of the known nodes.
+    const isOpen = known.size === 0 || known.has(undefined) || ids.includes(undefined);
+    if (!isOpen && !ids.some((id) => known.has(id))) return false;
+    known.delete(undefined);
+    for (const id of ids) known.add(id);
+    return true;
+  };
+}
+
+/**
+ * @param work its signal aborts with `DataGone`, or with the refusal of this client's token
+ * @throws AppError the signal's reason, when the work has ended
+ */
+export async function whileDataLasts(
+  { clock }: CliIo,
+  client: Client,
+  work: (gone: AbortSignal) => Promise<unknown>,
+): Promise<void> {
+  const { socketPath, dataDir, name } = client.target;
+  const [gone, done] = [new AbortController(), new AbortController()];
+  const isLocal = socketPath !== undefined;
+  const check = isLocal ? createLocalCheck(dataDir) : createRemoteCheck(client, done.signal);
+  const findLoss = () =>
+    check().then(
+      (isThere) => (isThere ? undefined : new DataGone(isLocal ? dataDir : name)),
+      // New data does not know the token, and this process never reads another token.
+      (error: unknown) => (isAppError(error, "unauthorized") ? error : undefined),
+    );
+  const watch = async () => {
+    for (let misses = 0; !gone.signal.aborted;) {
+      await clock.sleep(isLocal ? POLL_MS.local : POLL_MS.remote, { signal: done.signal });
+      const loss = await findLoss();
+      misses = loss === undefined ? 0 : misses + 1;
+      if (misses === MAX_MISSES) gone.abort(loss);
+    }
+  };
+  await findLoss();
+  // The watch ends with the rejection of its sleep.
+  watch().catch(() => undefined);
+  await work(gone.signal).finally(() => done.abort());
+  gone.signal.throwIfAborted();
+}
