@@ -1,4 +1,5 @@
 /** Gives wrong values to every option, argument and field, and reads the errors as their user. */
+import { execFileSync } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Argument, Option } from "commander";
@@ -188,6 +189,33 @@ describe("the command line", () => {
   ])("says for `%s`: %s", async (line, text) => {
     const { err } = await node.run(line.split(" "));
     expect(err.slice(0, text.length + 7)).toBe(`error: ${text}`);
+  });
+
+  test("leads from the import of an image to pull, but not from that of a damaged bundle", async () => {
+    const path = (name: string) => join(node.dir, name);
+    const tar = (line: string) => execFileSync("tar", line.split(" "), { cwd: node.dir });
+    tar("-cf oci.tar -C image .");
+    tar("-czf oci.tgz -C image .");
+    await writeFile(path("manifest.json"), '[{"Config":"request.json","Layers":[]}]');
+    tar("-cf saved.tar request.json manifest.json");
+    const kinds = { image: "oci", "oci.tar": "oci-archive", "saved.tar": "docker-archive" };
+    for (const [name, kind] of Object.entries(kinds)) {
+      expect((await node.run(["import", path(name)])).err).toBe(
+        `error: ${path(name)} is an image, not a bundle\n` +
+          `hint: convert the image: templatecenter pull ${kind}:${path(name)}\n`,
+      );
+    }
+    expect((await node.run(["import", path("oci.tgz")])).err).toContain("pull docker-archive:");
+    await writeFile(path("manifest.json"), "{}");
+    tar("-cf damaged.bundle manifest.json");
+    expect((await node.run(["import", path("damaged.bundle")])).err).toMatch(
+      /^error: .*damaged.*\n$/,
+    );
+  });
+
+  test("does not repeat a secret's value that was given as its variable", async () => {
+    const { code, err } = await node.run("sandbox run web --secret KEY=sk-s3cret".split(" "));
+    expect([code, err]).toEqual([2, expect.not.stringContaining("s3cret")]);
   });
 
   test("names the file and its field for a request in a file", async () => {

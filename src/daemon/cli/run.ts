@@ -11,6 +11,8 @@ import {
   rewordParserError,
 } from "./kit/field-errors.ts";
 import { groupHelp } from "./program/help-groups.ts";
+import { findChild } from "./program/command-tree.ts";
+import { groupOptions } from "./program/option-groups.ts";
 import { keepNamedOptions } from "./program/named-options.ts";
 import { COMPLETE } from "./kit/completion.ts";
 import { createContext } from "./kit/context.ts";
@@ -29,6 +31,9 @@ const EXIT_USAGE = 2;
 /** As with docker: `run` itself has failed. 126 and 127 are for a command that cannot be run. */
 const EXIT_RUN_FAILED = 125;
 const EXIT_INTERRUPTED = 130;
+
+/** Commander's errors that `explainMistake` words instead. */
+const MISTAKE = /^error: (unknown command|unknown option|too many arguments)/;
 
 const EXAMPLES = `
 Examples:
@@ -91,6 +96,10 @@ export async function runCli(
     await program.parseAsync([...own, ...separated.args], { from: "user" });
     return 0;
   } catch (error) {
+    if (error instanceof CommanderError && MISTAKE.test(error.message)) {
+      const { explainMistake } = await import("./mistakes/explain.ts");
+      io.err(explainMistake(error, program, () => createProgram(io, options)));
+    }
     const code = report(error, io, typed);
     const isOwn = isRun && !(error instanceof ExitCode) && code > 0 && code < EXIT_RUN_FAILED;
     return isOwn ? EXIT_RUN_FAILED : code;
@@ -111,7 +120,9 @@ function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[])
     .configureOutput({
       writeOut: (text) => io.out(text),
       writeErr: (text) => io.err(text),
-      outputError: (text, write) => write(rewordParserError(text, argv ?? [])),
+      outputError: (text, write) => {
+        if (!MISTAKE.test(text)) write(rewordParserError(text, argv ?? []));
+      },
       getOutHelpWidth: () => io.columns || 100,
       getErrHelpWidth: () => io.columns || 100,
     })
@@ -121,12 +132,12 @@ function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[])
   if (argv !== undefined) keepNamedOptions(program, argv);
   registerCommands(program, context, name);
   options.extraCommands?.(program, name);
-  const isNamed = (command: Command) => [command.name(), ...command.aliases()].includes(name ?? "");
-  // The suggestion for a mistyped name needs all commands.
-  if (name !== undefined && !program.commands.some(isNamed)) return createProgram(io, options);
+  // After an unknown name, `--help` lists all commands.
+  if (name !== undefined && !findChild(program, name)) return createProgram(io, options);
   addExamples(program);
   inheritSettings(program);
   groupHelp(program);
+  groupOptions(program);
   requireLinuxForHostCommands(program);
   requireOptionsLast(program);
   expandIdArguments(program, context);

@@ -67,5 +67,6 @@ const variableProblems = (envs: readonly Variable[], pointer: string): FieldProb
   });
 
 export const CPU_DETAIL = "must be a number of cores such as 2000m or 2";
-export const MEMORY_DETAIL =
-  "must be a size of at least 1 MiB such as 2000Mi or 2g; a bare number is in bytes";
+/** A client whose users give memory in another unit replaces this part of an error. */
+export const BARE_MEMORY_DETAIL = "a bare number is in bytes";
+export const MEMORY_DETAIL = `must be a size of at least 1 MiB such as 2000Mi or 2g; ${BARE_MEMORY_DETAIL}`;

@@ -7,6 +7,7 @@ import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
+import { BARE_MEMORY_DETAIL } from "../base/request-rules.ts";
 
 /** The largest size that a request may choose. */
 export const MAX_GUEST_SIZE: GuestSize = { cpus: 64, memoryMib: 65_536 };
@@ -38,7 +39,7 @@ const memorySchema = z
   .refine(
     (text) =>
       toMemoryMib(text) >= MIN_GUEST_MEMORY_MIB && toMemoryMib(text) <= MAX_GUEST_SIZE.memoryMib,
-    "must be a size from 128Mi to 64Gi, such as 512Mi or 2g; a bare number is in bytes",
+    `must be a size from 128Mi to 64Gi, such as 512Mi or 2g; ${BARE_MEMORY_DETAIL}`,
   );
 
 /** Fields of a start request. */

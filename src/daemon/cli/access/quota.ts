@@ -3,7 +3,7 @@ import { InvalidArgumentError, type Command } from "commander";
 import { durationText, formatBytes, parseSizeBytes } from "../../../domain/core.ts";
 import type { Quota, QuotaStatus } from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
-import { mebibytes, wholeSeconds } from "../kit/quantities.ts";
+import { mebibytes, orWord, wholeSeconds } from "../kit/quantities.ts";
 import { json, table } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
 
@@ -12,13 +12,13 @@ const NONE = "none";
 
 function wholeNumber(text: string): number {
   if (/^\d{1,9}$/.test(text)) return Number(text);
-  throw new InvalidArgumentError(`must be a whole number, or ${NONE}.`);
+  throw new InvalidArgumentError("must be a whole number.");
 }
 
 function size(text: string): number {
   const bytes = /^0+$/.test(text) ? 0 : parseSizeBytes(text, MIB);
   if (bytes !== undefined) return Math.floor(bytes);
-  throw new InvalidArgumentError(`must be MiB, a size such as 512m or 20g, or ${NONE}.`);
+  throw new InvalidArgumentError("must be MiB, a size such as 512m or 20g.");
 }
 
 interface LimitOption {
@@ -99,7 +99,7 @@ export type QuotaFlags = { readonly [Name in keyof typeof OPTIONS]?: number | ty
 
 export function withQuotaOptions(command: Command): Command {
   for (const { flags, help, parse } of Object.values(OPTIONS)) {
-    command.option(flags, `${help}; or ${NONE}`, (text) => (text === NONE ? NONE : parse(text)));
+    command.option(flags, `${help}; or ${NONE}`, orWord(parse, NONE, NONE));
   }
   return command;
 }

@@ -3,7 +3,7 @@ import { InvalidArgumentError, Option, type Command } from "commander";
 import { collect, withJson, type CliContext, type CommandTable } from "../kit/context.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { addListFlags, type ListFlags } from "../lists/list-flags.ts";
-import { addPullFlags } from "../sandboxes/run-flags.ts";
+import { addPullFlags, IMAGE_FORMS } from "../sandboxes/run-flags.ts";
 import type { PullFlags } from "../pull/pull-many.ts";
 import { registerCopy } from "../sandboxes/sandbox-copy.ts";
 import { registerExec, registerLogs } from "../sandboxes/sandbox-exec.ts";
@@ -75,7 +75,7 @@ function registerPull(program: Command, context: CliContext): void {
   addPullFlags(program.command("pull"))
     .addOption(platformOption("of the image (default: those of the nodes)"))
     .description("convert images for run, and print the ids of their templates")
-    .argument("[images...]", "as in docker pull, or local images")
+    .argument("[images...]", IMAGE_FORMS)
     .option(
       "-f, --file <file>",
       "with an image in each line; - is standard input (repeat)",

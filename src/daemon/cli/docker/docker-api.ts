@@ -36,7 +36,11 @@ export function registerDockerApi(program: Command, context: CliContext): void {
     .requiredOption("--socket <path>", "the Unix socket, which only this user may open")
     .option("--detach", "continue in the background")
     .option("--cpus <number>", "processors of containers and builds that choose none", processors)
-    .option("--memory <size>", "memory of containers and builds that choose none", mebibytes)
+    .option(
+      "--memory <size>",
+      "memory of containers and builds that choose none; a bare number is MiB",
+      mebibytes,
+    )
     .action(async (flags: Flags, command: Command) => {
       const { io } = context;
       const path = resolve(flags.socket);

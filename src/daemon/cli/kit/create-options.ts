@@ -12,6 +12,7 @@ import { readLabels, readVariables, withEnvFile, withLabelFile, type Pair } from
 import { platformOption } from "./platform-flag.ts";
 import { mebibytes, wholeSeconds } from "./quantities.ts";
 import { absoluteReference, registryPassword } from "../../../client/sandboxes/image-source.ts";
+import { CPU_UNIT } from "./cpu-flag.ts";
 
 export interface CreateFlags {
   readonly image: string;
@@ -129,7 +130,7 @@ export function addCreateFlags(command: Command): Command {
       "--probe-path <path>",
       "path that must return a status from 200 to 399 (default: any response is enough)",
     )
-    .option("--cpu <millicores>", "processor share", positive, 2_000)
+    .option("--cpu <millicores>", `processors ${CPU_UNIT}`, positive, 2_000)
     .option("--memory <size>", "memory, such as 512m or 2g; a bare number is MiB", mebibytes, 2_000)
     .option(
       "--with-cube-ca",

@@ -1,5 +1,6 @@
 /** The examples in the help of single commands. Groups have theirs where they are registered. */
 import type { Command } from "commander";
+import { commandPath } from "../program/command-tree.ts";
 
 /** For commands that exist at the top and in a group. `@` stands for the command's path. */
 const SHARED = {
@@ -19,7 +20,7 @@ const SHARED = {
     "@ . -f docker/Dockerfile --target test --build-arg VERSION=1.2",
     "@ . -q --expose 8080 --memory 4g",
   ],
-  templates: ["@", "@ --filter reference=nginx:1.27 -q", "@ --format '{{.ID}} {{.Image}}'"],
+  templates: ["@", "@ -q nginx:1.27", "@ --format '{{.ID}} {{.Image}}'"],
   deleteTemplates: ["@ web", "@ tpl-0123456789ab old-web"],
 } as const;
 
@@ -129,12 +130,13 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "webhook create": ["@ alerts https://hooks.example.com/sandboxes"],
 };
 
-export function addExamples(group: Command, path: readonly string[] = []): void {
+export const listExamples = (path: string): string[] =>
+  EXAMPLES[path]?.map((line) => `templatecenter ${line.replace("@", path)}`) ?? [];
+
+export function addExamples(group: Command): void {
   for (const command of group.commands) {
-    const words = [...path, command.name()];
-    const name = words.join(" ");
-    const lines = EXAMPLES[name]?.map((line) => `  templatecenter ${line.replace("@", name)}\n`);
-    if (lines !== undefined) command.addHelpText("before", `\nExamples:\n${lines.join("")}`);
-    addExamples(command, words);
+    const lines = listExamples(commandPath(command)).map((line) => `  ${line}\n`);
+    if (lines.length > 0) command.addHelpText("before", `\nExamples:\n${lines.join("")}`);
+    addExamples(command);
   }
 }

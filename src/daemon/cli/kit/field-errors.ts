@@ -3,6 +3,7 @@ import type { Command, Option } from "commander";
 import type { CliIo } from "../../../client/api/io.ts";
 import {
   type AppError,
+  BARE_MEMORY_DETAIL,
   describeFields,
   durationText,
   fieldName,
@@ -94,7 +95,7 @@ const UNITS: readonly (readonly [field: RegExp, format: (value: number) => strin
 /** A field has its unit in its name, but an option takes values such as `2g` or `7d`. */
 function withUnit(detail: string, path: readonly string[]): string {
   const format = UNITS.find(([field]) => field.test(path.at(-1) ?? ""))?.[1];
-  if (format === undefined) return detail;
+  if (format === undefined) return detail.replace(BARE_MEMORY_DETAIL, "a bare number is MiB");
   return detail.replace(/(?<=^must be at (?:most|least) )\d+$/, (limit) => format(Number(limit)));
 }
 

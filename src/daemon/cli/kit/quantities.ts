@@ -21,3 +21,16 @@ export const mebibytes = (text: string): number => {
   if (mib >= 1) return mib;
   throw new InvalidArgumentError("must be MiB, or a size of at least 1 MiB such as 512m or 2g.");
 };
+
+/** Lets a parser also accept a word such as `never`, and names that word in the parser's errors. */
+export const orWord =
+  <T, const V>(parse: (text: string) => T, word: string, value: V) =>
+  (text: string): T | V => {
+    if (text === word) return value;
+    try {
+      return parse(text);
+    } catch (error) {
+      if (!(error instanceof InvalidArgumentError)) throw error;
+      throw new InvalidArgumentError(error.message.replace(/\.?$/, `, or ${word}.`));
+    }
+  };

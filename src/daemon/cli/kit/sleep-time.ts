@@ -1,13 +1,12 @@
 /** Reads and shows the idle time after which sandboxes sleep. */
 import { durationText } from "../../../domain/core.ts";
-import { wholeSeconds } from "./quantities.ts";
+import { orWord, wholeSeconds } from "./quantities.ts";
 
 /** Accepts a duration, or `never`. */
-export const sleepTime = (text: string): number => (text === "never" ? 0 : wholeSeconds(text));
+export const sleepTime = orWord(wholeSeconds, "never", 0);
 
 /** For a template or a project, which may also have no setting. */
-export const defaultSleepTime = (text: string): number | "none" =>
-  text === "none" ? text : sleepTime(text);
+export const defaultSleepTime = orWord(sleepTime, "none", "none");
 
 /** The line of a detail view. None without the setting. */
 export const sleepLines = ({

@@ -54,8 +54,16 @@ export const addGuestFlags = (command: Command): Command =>
     )
     .option("--dns <address>", "name server (repeat)", collect)
     .option("--tmpfs <folder[:options]>", "folder in the sandbox's memory (repeat)", collect)
-    .option("--shm-size <size>", "size of /dev/shm (default: half of the memory)", parseBytes)
-    .option("--log-size <size>", "size of the log (default: 2m)", parseBytes)
+    .option(
+      "--shm-size <size>",
+      "size of /dev/shm; a bare number is bytes (default: half of the memory)",
+      parseBytes,
+    )
+    .option(
+      "--log-size <size>",
+      "size of the log; a bare number is bytes (default: 2m)",
+      parseBytes,
+    )
     .option("--log-blocking", "while the daemon is down, let output wait instead of dropping it")
     .option("--ulimit <name=soft[:hard]>", "limit of commands (repeat)", parseUlimit)
     .option("--pids-limit <number>", "most processes and threads of all commands", positive)
@@ -63,7 +71,7 @@ export const addGuestFlags = (command: Command): Command =>
     .option("--container", "run the command as docker does: as process 1, in a cgroup")
     .option(
       "--container-memory <size>",
-      "that cgroup's memory.max; implies --container",
+      "that cgroup's memory.max; implies --container; a bare number is bytes",
       parseBytes,
     )
     .option(

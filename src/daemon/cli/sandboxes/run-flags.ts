@@ -1,5 +1,6 @@
 /** The options with which `run` and `sandbox run` start a command, as docker has them. */
 import { InvalidArgumentError, Option, type Command } from "commander";
+import { BUILTIN_IMAGE, LOCAL_IMAGE_FORMS } from "../../../domain/core.ts";
 import type { RunSandboxRequest } from "../../../domain/index.ts";
 import { parsePortMappings } from "../../../client/sandboxes/port-range.ts";
 import type { ProcessFlags } from "../../../client/sandboxes/process-stream.ts";
@@ -67,6 +68,12 @@ export const addImageFlags = (command: Command): Command =>
 
 export const addPullFlags = (command: Command): Command =>
   command
-    .option("--writable-layer-size <size>", "free space in an image's filesystem (default: 10Gi)")
+    .option(
+      "--writable-layer-size <size>",
+      "free space in an image's filesystem; a bare number is GiB (default: 10Gi)",
+    )
     .option("--registry-username <name>", "registry user (default: the node's saved login)")
     .option("--registry-password-file <file>", "read the registry password from a file");
+
+/** For the help of arguments that name an image. */
+export const IMAGE_FORMS = `a registry's NAME[:TAG], ${BUILTIN_IMAGE} (needs no registry), ${LOCAL_IMAGE_FORMS}`;

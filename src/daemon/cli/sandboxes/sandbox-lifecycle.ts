@@ -7,7 +7,7 @@ import { pair, positive } from "../kit/create-options.ts";
 import { recoveryText } from "../kit/durable-flags.ts";
 import { readLabels } from "../kit/pair-files.ts";
 import { platformOption } from "../kit/platform-flag.ts";
-import { wholeSeconds } from "../kit/quantities.ts";
+import { orWord, wholeSeconds } from "../kit/quantities.ts";
 import { sleepTime } from "../kit/sleep-time.ts";
 import { json } from "../kit/table.ts";
 import { registerMove } from "./move.ts";
@@ -15,8 +15,7 @@ import { registerRecover } from "./recover.ts";
 import { changeSandbox } from "../../../client/sandboxes/lifecycle.ts";
 
 /** Accepts a duration, or `none`. */
-const timeoutOrNone = (text: string): number | null =>
-  text === "none" ? null : wholeSeconds(text);
+const timeoutOrNone = orWord(wholeSeconds, "none", null);
 
 export interface LifecycleFlags {
   readonly name?: string;

@@ -21,11 +21,15 @@ function bytesPerSecond(text: string): number {
 export const addLimitFlags = (command: Command): Command =>
   command
     .option("--cpu-limit <millicores>", "most processor time; 1000 is one processor", positive)
-    .option("--disk-rate <size>", "most bytes read and written in a second: 20MiB", bytesPerSecond)
+    .option(
+      "--disk-rate <size>",
+      "most bytes read and written in a second: 20MiB; a bare number is bytes",
+      bytesPerSecond,
+    )
     .option("--disk-iops <number>", "most read and write requests in a second", positive)
     .option(
       "--network-rate <size>",
-      "most bytes in a second, in each direction: 5MiB",
+      "most bytes in a second, in each direction: 5MiB; a bare number is bytes",
       bytesPerSecond,
     );
 

@@ -24,7 +24,7 @@ export const addSizeFlags = (command: Command): Command =>
   command
     .option(
       "--cpus <number>",
-      "processors, such as 2 or 0.5 (default: as the template)",
+      "processors, such as 2 or 0.5; 1 equals a template's --cpu 1000 (default: as the template)",
       processors,
     )
     .option("-m, --memory <size>", `memory, ${MEMORY} (default: as the template)`, mebibytes)
@@ -33,7 +33,11 @@ export const addSizeFlags = (command: Command): Command =>
       "processors that `sandbox resize` must be able to reach",
       processors,
     )
-    .option("--max-memory <size>", "memory that `sandbox resize` must be able to reach", mebibytes);
+    .option(
+      "--max-memory <size>",
+      "memory that `sandbox resize` must be able to reach; a bare number is MiB",
+      mebibytes,
+    );
 
 const toMemory = (mib: number | undefined) => (mib === undefined ? undefined : `${mib}Mi`);
 

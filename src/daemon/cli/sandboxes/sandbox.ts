@@ -20,6 +20,7 @@ import {
   addImageFlags,
   listClientPorts,
   listNodePorts,
+  IMAGE_FORMS,
   type CommandFlags,
 } from "./run-flags.ts";
 import { type Mount, splitMounts } from "../../../client/sandboxes/mounts.ts";
@@ -223,10 +224,7 @@ export function registerRun(
           ? "like run, but the command waits for start"
           : "run a command in a new sandbox of an image or template",
       )
-      .argument(
-        "<image|template>",
-        "a template's name or id; otherwise an image, as in docker pull",
-      );
+      .argument("<image|template>", `a template's name or id, or an image: ${IMAGE_FORMS}`);
   } else {
     run
       .description("start a sandbox from a template's snapshot")

@@ -2,7 +2,7 @@
 import { type Command, Option } from "commander";
 import type { Client } from "../../../client/api/client.ts";
 import { plain } from "../../../client/api/plain-text.ts";
-import { formatHttpRule, parseSecretRule, qualifiedName } from "../../../domain/core.ts";
+import { AppError, formatHttpRule, parseSecretRule, qualifiedName } from "../../../domain/core.ts";
 import type { HttpRule, SecretInfo, SecretUsers } from "../../../domain/index.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
@@ -27,6 +27,18 @@ interface ValueFlags {
   clearHttp?: true;
   file?: string;
   json?: true;
+}
+
+/** For a user who has put the value on the command line. */
+export const secretValueHint = (verb: string): string =>
+  "give the value on standard input or with --file, because other users can see arguments: " +
+  `templatecenter secret ${verb} NAME${verb === "create" ? " --host HOST" : ""} < FILE`;
+
+/** `NAME=VALUE` must not reach the daemon, whose errors and audit log would repeat the value. */
+function refuseValueInName(name: string, verb: string): void {
+  if (!name.includes("=")) return;
+  const meta = { hint: secretValueHint(verb) };
+  throw new AppError("invalid_request", "the argument <name> must not contain =", { meta });
 }
 
 /** Never from an argument, which other users and the shell's history would see. */
@@ -127,6 +139,7 @@ export function registerSecrets(program: Command, context: CliContext): void {
       )
       .action((name: string, flags: ValueFlags, command: Command) =>
         context.withClient(command, async (client) => {
+          refuseValueInName(name, verb);
           const send = verb === "create" ? createSecret : updateSecret;
           setFieldSources(io, { nameSource: (path) => nameSource(path, flags) });
           const secret = await send(io, client, name, flags);

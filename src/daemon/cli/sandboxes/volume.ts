@@ -79,7 +79,7 @@ export function registerVolume(program: Command, context: CliContext): void {
     .argument("<name>", "lower-case letters, digits and dashes")
     .option(
       "--size <size>",
-      "capacity (default: 10GiB, less under a small quota, or that of the snapshot)",
+      "capacity; a bare number is GiB (default: 10GiB, less under a small quota, or that of the snapshot)",
       size,
     )
     .option("--copies <n>", "keep it on this many nodes, so that it outlives its own", positive)
@@ -147,7 +147,7 @@ export function registerVolume(program: Command, context: CliContext): void {
   withJson(group.command("resize"))
     .description("grow a volume, also while sandboxes have it")
     .argument("<name>")
-    .argument("<size>", "new capacity, such as 40GiB", size)
+    .argument("<size>", "new capacity, such as 40GiB; a bare number is GiB", size)
     .action(async (name: string, size_bytes: number, flags: { json?: boolean }, command: Command) =>
       context.withClient(command, async (client) => {
         const after = await client.call("POST /v1/volumes/{name}/resize", {

@@ -123,29 +123,34 @@ export function registerImport(program: Command, context: CliContext): void {
     .option("--trust <key>", "trust this signer besides the members of the cluster", collect)
     .addHelpText("before", EXAMPLES)
     .action(async (file: string, flags: ImportFlags, command: Command) =>
-      context.withClient(command, async (client) => {
-        const stream = await openInput(context, file);
-        const done = await client.call("POST /v1/import", {
-          query: {
-            template_id: flags.id,
-            new_id: flags.newId,
-            display_name: flags.name,
-            distribution_scope: flags.node?.join(","),
-            on_demand: flags.onDemand,
-            copies: flags.copies,
-            trust: flags.trust?.join(","),
-          },
-          stream,
-          headers: { "content-type": BUNDLE_TYPE },
-          signal: context.io.interrupted,
-          silenceMs: 0,
-        });
-        const isWaiting = flags.detach !== true && (flags.wait === true || context.io.isTty);
-        if (done.outcome === "accepted" && isWaiting) {
-          const quiet = flags.json === true;
-          requireReady(await followJob(context.io, client, done.job_id, { quiet }));
-        }
-        context.io.out(flags.json === true ? json(done) : importedText(done));
-      }),
+      context
+        .withClient(command, async (client) => {
+          const stream = await openInput(context, file);
+          const done = await client.call("POST /v1/import", {
+            query: {
+              template_id: flags.id,
+              new_id: flags.newId,
+              display_name: flags.name,
+              distribution_scope: flags.node?.join(","),
+              on_demand: flags.onDemand,
+              copies: flags.copies,
+              trust: flags.trust?.join(","),
+            },
+            stream,
+            headers: { "content-type": BUNDLE_TYPE },
+            signal: context.io.interrupted,
+            silenceMs: 0,
+          });
+          const isWaiting = flags.detach !== true && (flags.wait === true || context.io.isTty);
+          if (done.outcome === "accepted" && isWaiting) {
+            const quiet = flags.json === true;
+            requireReady(await followJob(context.io, client, done.job_id, { quiet }));
+          }
+          context.io.out(flags.json === true ? json(done) : importedText(done));
+        })
+        .catch(async (error: unknown) => {
+          const { explainFailedImport } = await import("../mistakes/image-import.ts");
+          throw await explainFailedImport(error, file === STANDARD ? undefined : file);
+        }),
     );
 }

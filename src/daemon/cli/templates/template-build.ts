@@ -7,6 +7,7 @@ import { withLabelFile } from "../kit/pair-files.ts";
 import { platformOption } from "../kit/platform-flag.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { withStorageFlags } from "../kit/storage-flags.ts";
+import { CPU_UNIT, warnAboutSmallCpu } from "../kit/cpu-flag.ts";
 
 export function registerBuild(group: Command, context: CliContext): void {
   withStorageFlags(withLabelFile(withJson(group.command("build"))))
@@ -26,9 +27,17 @@ export function registerBuild(group: Command, context: CliContext): void {
     .option("--target <stage>", "build this stage (default: the last one)")
     .option("--no-cache", "do every step again, even if its result is cached")
     .option("--label <key=value>", "label of the template (repeat for more)", pair)
-    .option("--cpu <millicores>", "processor share of the build and of sandboxes", positive, 2_000)
+    .option(
+      "--cpu <millicores>",
+      `processors of the build and of sandboxes, ${CPU_UNIT}`,
+      positive,
+      2_000,
+    )
     .option("--memory <size>", "memory of both, such as 2g; a bare number is MiB", mebibytes, 2_000)
-    .option("--writable-layer-size <size>", "free space in the filesystem (default: 10Gi)")
+    .option(
+      "--writable-layer-size <size>",
+      "free space in the filesystem; a bare number is GiB (default: 10Gi)",
+    )
     .option(
       "--expose <port>",
       "port that sandboxes serve, besides those of EXPOSE (repeat for more)",
@@ -57,6 +66,7 @@ export function registerBuild(group: Command, context: CliContext): void {
       ]),
     )
     .action(async (dir: string, flags: BuildFlags, command: Command) => {
+      warnAboutSmallCpu(context.io, flags.cpu);
       const { runBuild } = await import("./build-run.ts");
       await runBuild(context, command, dir, flags);
     });

@@ -12,6 +12,7 @@ import { registerExport } from "./bundle.ts";
 import type { Client } from "../../../client/api/client.ts";
 import { networkText } from "../cubemastercli/responses.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { warnAboutSmallCpu } from "../kit/cpu-flag.ts";
 import { followJob, requireReady } from "../../../client/api/job-follow.ts";
 import { addCreateFlags, createRequest, type CreateFlags } from "../kit/create-options.ts";
 import { jobLines, printJobResult } from "../kit/job-result.ts";
@@ -84,6 +85,7 @@ function registerCreate(group: Command, context: CliContext): void {
     .addOption(new Option("--interval <time>", "polling interval").argParser(seconds).hideHelp())
     .action(async (flags: CreateRun, command: Command) =>
       context.withClient(command, async (client) => {
+        warnAboutSmallCpu(io, flags.cpu);
         const { alias, ...own } = flags;
         const name = own.name ?? alias;
         const body = await createRequest(io, { ...own, ...(name === undefined ? {} : { name }) });
@@ -106,12 +108,13 @@ interface TemplateListFlags extends ListFlags {
 export function registerTemplateList(list: Command, context: CliContext): void {
   addListFlags(withJson(list), "id, name, reference, status, label, owner")
     .description("list templates, newest first")
+    .argument("[reference]", "only templates with this name or image, such as nginx or 'web*'")
     .option("-o, --output <format>", "wide, or json")
     .option("--status <status>", "only templates with this status")
     .option("--label <key[=value]>", "only templates with this label")
     .option("--text <text>", "only templates with this text in their id, name or image")
     .option("--project <name>", "only templates of this project")
-    .action(async (flags: TemplateListFlags, command: Command) =>
+    .action(async (reference: string | undefined, flags: TemplateListFlags, command: Command) =>
       context.withClient(command, async (client) => {
         const { output, json: wantsJson, ...filter } = flags;
         if (output !== undefined && !["wide", "json"].includes(output)) {
@@ -128,18 +131,32 @@ export function registerTemplateList(list: Command, context: CliContext): void {
         });
         const asJson = wantsJson === true || output === "json";
         const { printList, templateView } = await import("../lists/views.ts");
-        const needsNames = flags.filter?.some((text) => text.startsWith("reference="));
+        const filters = [
+          ...(flags.filter ?? []),
+          ...(reference === undefined ? [] : [`reference=${reference}`]),
+        ];
+        const needsNames = filters.some((text) => text.startsWith("reference="));
         const isWide = output === "wide";
         const io = isWide ? { ...context.io, isOutputTty: false } : context.io;
         const released = (some: readonly TemplateInfo[]) => templateTable(some, isWide);
         const wasReleased = isWide || list.name() === "list";
+        const view = templateView(
+          needsNames ? await fetchImageNames(client) : undefined,
+          io.isOutputTty,
+        );
         printList(
           io,
-          templateView(needsNames ? await fetchImageNames(client) : undefined, io.isOutputTty),
+          view,
           { items },
-          { ...flags, json: asJson },
+          { ...flags, filter: filters, json: asJson },
           wasReleased ? released : undefined,
         );
+        if (reference === undefined || asJson || (flags.quiet ?? flags.format) !== undefined)
+          return;
+        // The argument may have been meant as a command, as in `images ls`.
+        const { filterItems } = await import("../lists/print.ts");
+        if (filterItems(view, items, filters).length === 0)
+          io.err("no template matches; list them all: templatecenter images\n");
       }),
     );
 }
