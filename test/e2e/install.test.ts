@@ -93,12 +93,12 @@ test(
     expect(existsSync(join(installed, "dist/daemon/runtime/assets/musl-licence.txt"))).toBe(true);
     await mainJob(installed);
     const flags = `--runs 1 --burst 2 --timeout ${scaled(180)} --json`.split(" ");
-    const { stdout } = await promisify(execFile)(
+    const doctor = await promisify(execFile)(
       join(prefix, "bin/templatecenter"),
       ["--data-dir", join(dir, "unused"), "doctor", "--sandboxes", ...flags],
       { cwd: dir, env: { ...env, TEMPLATECENTER_GUEST_DIR: guestDir } },
     );
-    expect(JSON.parse(stdout)).toHaveProperty("sandboxes.figures.run_ms");
+    expect(JSON.parse(doctor.stdout)).toHaveProperty("sandboxes.figures.run_ms");
   },
   scaled(600_000),
 );
