@@ -27,27 +27,30 @@ async function expectFailure(message: RegExp, stopping = stop()): Promise<void> 
   expect(code).toBeGreaterThan(0);
 }
 
-test("it fails if the daemon dies during a pause that hangs, and then completes the pause", async () => {
-  const pid = await run();
-  await daemon.cli(["exec", "box", "sh", "-c", "echo kept >/dev/shm/note"]);
-  process.kill(pid, "SIGSTOP");
-  const stopping = stop();
-  await daemon.says("SIGUSR2");
-  await daemon.kill();
-  await expectFailure(
-    new RegExp(`still run \\(box\\)[^]*daemon restart.*rm -f box.*kill ${pid}`),
-    stopping,
-  );
-  process.kill(pid, "SIGCONT");
-  expect((await daemon.cli(["daemon", "status"])).stderr).toContain("keep running (1)");
+test.each(["times out", "loses its daemon"])(
+  "it fails if a pause %s, and completes the pause later",
+  async (fault) => {
+    const pid = await run();
+    await daemon.cli(["exec", "box", "sh", "-c", "echo kept >/dev/shm/note"]);
+    process.kill(pid, "SIGSTOP");
+    const stopping = stop();
+    await daemon.says("SIGUSR2");
+    if (fault === "loses its daemon") await daemon.kill();
+    await expectFailure(
+      new RegExp(`still run \\(box\\)[^]*daemon restart.*rm -f box.*kill ${pid}`),
+      stopping,
+    );
+    process.kill(pid, "SIGCONT");
+    expect((await daemon.cli(["daemon", "status"])).stderr).toContain("keep running (1)");
 
-  expect(await stop()).toMatchObject({ code: 0, stdout: "the daemon has stopped\n" });
-  expect(await listVms()).toEqual([]);
-  await daemon.start();
-  await expect
-    .poll(() => daemon.cli(["exec", "box", "cat", "/dev/shm/note"]))
-    .toMatchObject({ stdout: "kept\n" });
-});
+    expect(await stop()).toMatchObject({ code: 0, stdout: "the daemon has stopped\n" });
+    expect(await listVms()).toEqual([]);
+    await daemon.start();
+    await expect
+      .poll(() => daemon.cli(["exec", "box", "cat", "/dev/shm/note"]))
+      .toMatchObject({ stdout: "kept\n" });
+  },
+);
 
 test("it ends warm VMs, and spares a sandbox whose daemon it cannot start", async () => {
   await daemon.stop();

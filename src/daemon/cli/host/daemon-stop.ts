@@ -6,7 +6,7 @@ import { type CliIo, ExitCode } from "../../../client/api/io.ts";
 import { startCommand } from "../../../client/api/start-hint.ts";
 import { AppError, isNoFile, nodeCapabilities } from "../../../domain/index.ts";
 import { endProcess } from "../../host/process-id.ts";
-import { findRunningGuests, type RunningGuest } from "../../runtime/running-guests.ts";
+import { findRunningGuests, type RunningGuest } from "./running-guests.ts";
 import {
   endDaemon,
   findDaemonPid,

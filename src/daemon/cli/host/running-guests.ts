@@ -1,9 +1,9 @@
 /** Finds the guests of a data folder without a daemon, by their processes and records. */
 import { join, relative } from "node:path";
-import { startTicks, type ProcessId } from "../host/process-id.ts";
-import { findVms } from "./drivers.ts";
-import { readSandbox } from "./exec/sandbox-folder.ts";
-import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
+import { startTicks, type ProcessId } from "../../host/process-id.ts";
+import { findVms } from "../../runtime/drivers.ts";
+import { readSandbox } from "../../runtime/exec/sandbox-folder.ts";
+import { findDriver, foldersIn } from "../../runtime/vm/folders/sandbox-folders.ts";
 
 /** Each may be a link to another disk. */
 const GUEST_FOLDERS = ["sandboxes", "templates", "snapshots", "volumes", "builds", "work"];
