@@ -1,5 +1,5 @@
 /** `doctor --sandboxes` tries real guests, reports a host that fails, and leaves nothing behind. */
-import { mkdir, mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
@@ -80,6 +80,19 @@ test.each([
     { check: "clean-up", result: "ok" },
   ]);
   expect([code, sandboxes.figures, await listLeftovers()]).toEqual([1, {}, []]);
+});
+
+test("a guest kernel that cannot boot fails before the time limit", async () => {
+  const damaged = join(dir, "guest");
+  await cp(guestDir, damaged, { recursive: true, dereference: true });
+  const kernel = join(damaged, "vmlinuz");
+  await writeFile(kernel, (await readFile(kernel)).fill(0));
+  const { code, sandboxes } = await check("--timeout 1h", { TEMPLATECENTER_GUEST_DIR: damaged });
+  expect(code).toBe(1);
+  expect(sandboxes.items.at(-2)).toMatchObject({
+    result: "fail",
+    detail: expect.stringMatching(/guest|QEMU/i),
+  });
 });
 
 test.each([

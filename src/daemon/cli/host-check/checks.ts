@@ -24,6 +24,7 @@ export type CheckResult = string | Omit<Finding, "check">;
 
 const TEMPLATE = "doctor";
 const PORT = 8080;
+const POLL_MS = 100;
 const READ_NOTES = `cat /dev/shm/note /tmp/note && wget -qO- http://127.0.0.1:${PORT}/health`;
 const toNotes = (word: string) => `${word}\n${word}\nok\n`;
 const writeNotes = (word: string) => `echo ${word} | tee /dev/shm/note >/tmp/note`;
@@ -112,7 +113,9 @@ async function checkAccelerator(context: CheckContext): Promise<CheckResult> {
       report.accelerator = state;
       break;
     }
-    await io.clock.sleep(100, { signal: io.interrupted });
+    // Not even an emulated guest has booted.
+    if (node.kvm_diagnosis !== undefined) throw new Error(node.kvm_diagnosis.cause);
+    await io.clock.sleep(POLL_MS, { signal: io.interrupted });
   }
   return readFinding(context, "driver");
 }
