@@ -24,7 +24,7 @@ export async function openTemporaryFolder(parent: string): Promise<TemporaryFold
   const first = await Promise.race([once(cleaner.stdout, "data"), ended]);
   if (typeof first === "string") {
     throw new AppError("config_invalid", `cannot create a folder in ${parent}: ${first}`, {
-      meta: { hint: "set TMPDIR to a folder with 2 GiB of free space" },
+      meta: { hint: "set TMPDIR to a folder with 1 GiB of free space" },
     });
   }
   const path = String(first[0]);
