@@ -49,7 +49,7 @@ async function run(commands: string) {
     ! grep -q '42 in' ~/screen || typed=true; sleep 1; done`;
   return ann(`: > ~/screen; (${type}) | script -qefc 'bash /home/commands' ~/screen`).then(
     (output) => ({ exitCode: 0, output }),
-    (error: { exitCode: number; all: string }) => ({ ...error, output: error.all }),
+    (error: unknown) => ({ exitCode: 1, output: (error as { all: string }).all }),
   );
 }
 

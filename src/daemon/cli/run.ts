@@ -11,7 +11,7 @@ import {
   rewordParserError,
 } from "./kit/field-errors.ts";
 import { groupHelp } from "./program/help-groups.ts";
-import { findChild } from "./program/command-tree.ts";
+import { findChild } from "./kit/command-tree.ts";
 import { groupOptions } from "./program/option-groups.ts";
 import { keepNamedOptions } from "./program/named-options.ts";
 import { COMPLETE } from "./kit/completion.ts";

@@ -7,11 +7,7 @@ import {
   NOUNS,
 } from "../../../src/daemon/cli/mistakes/known-mistakes.ts";
 import { listChildren, suggestCommands } from "../../../src/daemon/cli/mistakes/suggestions.ts";
-import {
-  commandPath,
-  findChild,
-  findCommand,
-} from "../../../src/daemon/cli/program/command-tree.ts";
+import { commandPath, findChild, findCommand } from "../../../src/daemon/cli/kit/command-tree.ts";
 import { openCliShell, type CliShell } from "../../support/cli-shell.ts";
 import { addLocal, findLeaves, parse, type Leaf } from "./cli-commands.ts";
 

@@ -1,6 +1,6 @@
 /** The examples in the help of single commands. Groups have theirs where they are registered. */
 import type { Command } from "commander";
-import { commandPath } from "../program/command-tree.ts";
+import { commandPath } from "./command-tree.ts";
 
 /** For commands that exist at the top and in a group. `@` stands for the command's path. */
 const SHARED = {

@@ -5,7 +5,7 @@
 import type { Command, CommanderError } from "commander";
 import { plain } from "../../../client/api/plain-text.ts";
 import { listExamples } from "../kit/examples.ts";
-import { commandPath, findChild, findCommand } from "../program/command-tree.ts";
+import { commandPath, findChild, findCommand } from "../kit/command-tree.ts";
 import { secretValueHint } from "../sandboxes/secret.ts";
 import { type Advice, KNOWN_OPTIONS } from "./known-mistakes.ts";
 import { listChildren, listSimilarNames, suggestCommands } from "./suggestions.ts";

@@ -1,7 +1,7 @@
 /** Finds the commands that a user may have meant by an unknown command. */
 import type { Command } from "commander";
 import { nearest } from "../../../domain/core.ts";
-import { commandPath, findChild, listNames } from "../program/command-tree.ts";
+import { commandPath, findChild, listNames } from "../kit/command-tree.ts";
 import { type Advice, KNOWN_COMMANDS, NOUNS, SYNONYMS } from "./known-mistakes.ts";
 
 /** Leaves out hidden commands and `help`. */

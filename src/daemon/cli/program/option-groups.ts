@@ -1,6 +1,6 @@
 /** Groups the options in the help of commands that have many, with the common options first. */
 import { type Command, Option } from "commander";
-import { commandPath } from "./command-tree.ts";
+import { commandPath } from "../kit/command-tree.ts";
 
 /** Long options without their dashes, by heading. A command need not have all of them. */
 type Groups = Readonly<Record<string, string>>;
