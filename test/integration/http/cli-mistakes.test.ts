@@ -180,21 +180,22 @@ test.each(["fork", "pause", "resume", "unpause"])(
 );
 
 describe("the help", () => {
-  test("has each option of a long list in exactly one group", () => {
+  test("has each option of a long list in exactly one group of the section Options", () => {
     // The daemon's options follow its configuration file.
     for (const { command, path } of leaves.filter((leaf) => leaf.path[0] !== "daemon")) {
       const options = command.createHelp().visibleOptions(command);
       if (options.length < 15) continue;
       const help = command.helpInformation();
-      expect(help, path.join(" ")).not.toMatch(/^(Other options|Options):/m);
-      expect(help.match(/^ {2}-/gm), path.join(" ")).toHaveLength(options.length);
+      expect(help, path.join(" ")).not.toMatch(/^( Other options:|Options:\n {2}-)/m);
+      const section = help.split(/\n(?=\S)/).find((part) => part.startsWith("Options:"));
+      expect(section?.match(/^ {2}-/gm), path.join(" ")).toHaveLength(options.length);
     }
   });
 
   test("of run begins with the forms of an image and the common options", async () => {
-    const [start] = (await run("run --help")).out.split("\nCommand:");
+    const [start] = (await run("run --help")).out.split("\n Command:");
     expect(start).toMatch(
-      /builtin:busybox.*oci:DIR.*docker-archive:FILE\n.*\nCommon options:\n {2}--name /s,
+      /builtin:busybox.*oci:DIR.*docker-archive:FILE\n.*\nOptions:\n Common options:\n {2}--name /s,
     );
     expect(start).toMatch(/--env .*--volume .*--cpus .*--cpu\s+1000/s);
   });

@@ -74,7 +74,11 @@ function sortIntoGroups<T>(groups: Groups, items: readonly T[]): Map<string, T[]
   );
   const placed = [...sorted.values()].flat();
   const others = items.filter((item) => !placed.includes(item));
-  return sorted.set("Other options:", others);
+  const filled = [...sorted.set("Other options:", others)].filter(([, list]) => list.length > 0);
+  // Scripts read the flags from "Options:" up to the next line that is not indented.
+  return new Map(
+    filled.map(([title, list], index) => [`${index === 0 ? "Options:\n" : ""} ${title}`, list]),
+  );
 }
 
 /** Must follow whatever copies settings to the commands. Options are sorted only for the help. */
