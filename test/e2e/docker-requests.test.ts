@@ -17,7 +17,9 @@ const requests: string[] = [];
 let events: IncomingMessage | undefined;
 const proxy = createServer((incoming, outgoing) => {
   const { method, url = "", headers } = incoming;
-  requests.push(`${method} ${url.replace(/\?.*/, "")}`);
+  // The regular check that the daemon's data still exists belongs to no command.
+  const isDataCheck = url.startsWith("/v1/nodes") && headers["cache-control"] === "no-cache";
+  if (!isDataCheck) requests.push(`${method} ${url.replace(/\?.*/, "")}`);
   const sent = request(daemon.url + url, { method, headers }, (response) => {
     outgoing.writeHead(response.statusCode ?? 502, response.headers).flushHeaders();
     if (url.startsWith("/v1/events")) events = response;

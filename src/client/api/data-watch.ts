@@ -51,10 +51,12 @@ function createLocalCheck(dataDir: string): Check {
 function createRemoteCheck(client: Client, signal: AbortSignal): Check {
   const known = new Set<string | undefined>();
   let checks = 0;
+  // A proxy's stored response would hide that the data has changed.
+  const options = { signal, headers: { "cache-control": "no-cache" } };
   return async () => {
-    const self = await client.call("GET /v1/nodes/{id}", { params: { id: "self" }, signal });
+    const self = await client.call("GET /v1/nodes/{id}", { params: { id: "self" }, ...options });
     if (known.has(self.data_id) && ++checks % LIST_EVERY !== 0) return true;
-    const ids = (await client.call("GET /v1/nodes", { signal })).items.map((one) => one.data_id);
+    const ids = (await client.call("GET /v1/nodes", options)).items.map((one) => one.data_id);
     // A node of an earlier release has no id, and may be any of the known nodes.
     const isOpen = known.size === 0 || known.has(undefined) || ids.includes(undefined);
     if (!isOpen && !ids.some((id) => known.has(id))) return false;
