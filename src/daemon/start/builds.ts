@@ -179,9 +179,15 @@ export function createBuilds(
     concurrency: config.concurrent_builds,
     onJobEnd: (job) => metrics.jobEnded(job),
     fetchCredentials: (job) => jobRpc.credentials(job),
+    // A node of 0.4.0 refuses this request. The registry then sends the manifest again.
+    fetchManifest: async ({ submitted_to: nodeId = state.nodeId }, key) =>
+      nodeId !== state.nodeId && state.isUp(nodeId)
+        ? jobRpc.manifest(nodeId, key).catch(() => undefined)
+        : undefined,
   });
   serveJobRpc({
     ...state,
+    findManifest: sourceDeps.source.findManifest,
     getCredentials: (jobId) => builds.getCredentials(jobId),
   });
   return {

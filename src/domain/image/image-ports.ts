@@ -71,11 +71,33 @@ export interface ResolvedImage {
    * @returns that mirror's host, or undefined if reading again would not help
    */
   readonly rejectLayer?: (index: number, error: unknown) => Promise<string | undefined>;
+  /**
+   * Checks, without downloading, that the registry still has each layer. Absent for local images.
+   * @throws AppError image_not_found, registry_unauthorized, registry_unavailable
+   */
+  readonly checkLayers?: () => Promise<void>;
   /** Releases scratch files and connections; may be called twice. */
   close(): Promise<void>;
 }
 
+/** A manifest or an index. */
+export interface ManifestDocument {
+  readonly bytes: Uint8Array;
+  readonly mediaType: string;
+}
+
 export interface ImageSource {
+  /** Returns a manifest that was read lately, for another node's `fetchManifest`. */
+  readonly findManifest?: (key: string) => ManifestDocument | undefined;
+  /**
+   * Checks that a registry has the manifest of a reference with a digest, and gives this node access.
+   * Registries do not count that request as a pull.
+   * @throws AppError as `resolve`
+   */
+  readonly checkManifest?: (
+    reference: string,
+    options: { signal?: AbortSignal; reach?: ProjectReach | undefined },
+  ) => Promise<void>;
   /**
    * @param reference `host/name:tag`, `…@sha256:…`, `oci:DIR[:tag]`, `oci-archive:FILE`,
    * `docker-archive:FILE`, `builtin:busybox`.
@@ -92,6 +114,10 @@ export interface ImageSource {
       /** The job's own folder for files that must be on disk. `close` empties it. */
       scratchDir: string;
       signal?: AbortSignal;
+      /** What the reference's tag has named earlier. That digest is read instead of the tag. */
+      digest?: string | undefined;
+      /** Gets a manifest from the node that has read it before, which spares a download. */
+      fetchManifest?: (key: string) => Promise<ManifestDocument | undefined>;
       /** Digest of an index that lists the image. Its signature counts for the image too. */
       listedBy?: string;
       /** Limits paths, addresses and saved logins. Absent for the operator's images. */

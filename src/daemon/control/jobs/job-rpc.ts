@@ -1,6 +1,7 @@
 /**
- * Messages between daemons about data that only one of them has: lines of a job's log, and registry
- * credentials that came with a request (kept in memory while in use, never stored).
+ * Messages between daemons about data that only one of them has: lines of a job's log, manifests
+ * that a request has read, and registry credentials that came with a request (kept in memory while
+ * in use, never stored).
  */
 import { z } from "zod";
 import {
@@ -9,6 +10,8 @@ import {
   logLineSchema,
   type JobLogLine,
   type JobRecord,
+  type ImageSource,
+  type ManifestDocument,
   type RegistryCredentials,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -18,6 +21,7 @@ import type { JobLog } from "./job-log.ts";
 
 /** Keeps responses below the transport's frame limit. */
 const MAX_LINES = 2_000;
+const MAX_MANIFEST_BYTES = 256 * 1024;
 
 export const jobProtocol = defineProtocol({
   id: "ask",
@@ -27,6 +31,12 @@ export const jobProtocol = defineProtocol({
       request: z.object({ job_id: z.string() }),
       response: z.looseObject({
         credentials: z.object({ username: z.string(), password: z.string() }).optional(),
+      }),
+    },
+    manifest: {
+      request: z.object({ key: z.string() }),
+      response: z.looseObject({
+        manifest: z.object({ base64: z.string(), media_type: z.string() }).optional(),
       }),
     },
     "job-log": {
@@ -47,6 +57,7 @@ export interface JobRpc {
     options: { after?: number; limit?: number },
   ): Promise<readonly JobLogLine[]>;
   credentials(job: JobRecord): Promise<RegistryCredentials | undefined>;
+  manifest(nodeId: string, key: string): Promise<ManifestDocument | undefined>;
 }
 
 export function createJobRpc(deps: RpcDeps): JobRpc {
@@ -55,6 +66,15 @@ export function createJobRpc(deps: RpcDeps): JobRpc {
     async jobLog(nodeId, job_id, { after, limit = MAX_LINES }) {
       const request = { job_id, after, limit: Math.min(limit, MAX_LINES) };
       return (await client.call(nodeId, "job-log", request)).lines;
+    },
+    async manifest(nodeId, key) {
+      const { manifest } = await client.call(nodeId, "manifest", { key });
+      return (
+        manifest && {
+          bytes: Buffer.from(manifest.base64, "base64"),
+          mediaType: manifest.media_type,
+        }
+      );
     },
     async credentials({ submitted_to, job_id }) {
       if (submitted_to === undefined) return undefined;
@@ -65,6 +85,7 @@ export function createJobRpc(deps: RpcDeps): JobRpc {
 
 interface JobServerDeps extends NodeDeps<"records" | "transport" | "members"> {
   readonly jobLog: JobLog;
+  readonly findManifest?: ImageSource["findManifest"];
   readonly getCredentials: (jobId: string) => RegistryCredentials | undefined;
 }
 
@@ -75,6 +96,12 @@ export function serveJobRpc(deps: JobServerDeps): void {
     "job-log": async ({ job_id, after, limit = MAX_LINES }) => ({
       lines: await jobLog.read(job_id, { limit, ...(after === undefined ? {} : { after }) }),
     }),
+    manifest({ key }) {
+      const found = deps.findManifest?.(key);
+      if (found === undefined || found.bytes.length > MAX_MANIFEST_BYTES) return {};
+      const base64 = Buffer.from(found.bytes).toString("base64");
+      return { manifest: { base64, media_type: found.mediaType } };
+    },
     credentials({ job_id }, peer) {
       const job = records.get("job", job_id);
       const leader = records.get("leader", job?.template_id ?? "")?.node_id;

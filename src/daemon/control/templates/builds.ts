@@ -22,6 +22,7 @@ import { activeJobIds } from "../records/records.ts";
 import { endWith, isLeftToOthers } from "./job-capacity.ts";
 import { JobRun, cancelled, type BuildDeps } from "./job-run.ts";
 import { JobTurn } from "./job-turn.ts";
+import { type ResolvedSourceDeps, toResolvedSource } from "./resolved-source.ts";
 
 /** Reasons to stop a run and leave the job to the next leader, which may be this node. */
 const PARKED = new Set(["daemon_draining", "leadership_lost", "fenced", "no_quorum"]);
@@ -32,7 +33,7 @@ const awaitsSteps = (job: JobRecord): boolean =>
 
 /** When the queue stops, each job stays RUNNING in its phase, and the next leader continues. */
 export class BuildsWorker {
-  readonly #deps: BuildDeps;
+  readonly #deps: BuildDeps & ResolvedSourceDeps;
   readonly queue: WorkQueue;
   /** Active jobs. Events come by the thousand when a node joins, and skip the rest. */
   readonly #open = new Set<string>();
@@ -44,7 +45,7 @@ export class BuildsWorker {
   readonly #variantSlots: FairSlots;
   readonly #stop = new AbortController();
 
-  constructor(deps: BuildDeps & { readonly queues: WorkQueues }) {
+  constructor(deps: BuildDeps & ResolvedSourceDeps & { readonly queues: WorkQueues }) {
     this.#deps = deps;
     this.#times = new JobTimes(deps.clock);
     this.#slots = new FairSlots(deps.concurrency);
@@ -119,7 +120,9 @@ export class BuildsWorker {
       workedMs: job.worked_ms ?? 0,
       onDeadline: () => this.queue.abort(jobId, new AppError("job_deadline_exceeded", tooLate)),
     });
-    const run = new JobRun(this.#deps, {
+    const source = toResolvedSource(this.#deps, () => records.get("job", jobId) ?? job);
+    const deps = { ...this.#deps, source };
+    const run = new JobRun(deps, {
       jobId,
       lease,
       signal,

@@ -34,6 +34,7 @@ export interface RegistryInput {
   readonly http: HttpOptions;
   readonly ports: RetryPorts;
   readonly manifests: ManifestCache;
+  readonly fetchManifest?: ((key: string) => Promise<Document | undefined>) | undefined;
   /** Absent for a mirror, which is left for the next server instead. */
   readonly limits: PullLimits | undefined;
   /** Ends all requests when the job ends. */
@@ -97,6 +98,12 @@ export class RegistrySession {
     return bytes;
   }
 
+  /** @throws AppError image_not_found, registry_unauthorized, registry_unavailable */
+  async checkPresence(kind: "manifests" | "blobs", digest: string): Promise<void> {
+    const headers = { accept: kind === "manifests" ? ACCEPTED_MANIFESTS : "*/*" };
+    await (await this.#request(`${kind}/${digest}`, headers, this.#input.signal, "HEAD")).discard();
+  }
+
   async close(): Promise<void> {
     await this.#client.close();
   }
@@ -104,12 +111,19 @@ export class RegistrySession {
   async #manifest(version: string): Promise<Document> {
     const { manifests, reference } = this.#input;
     const toKey = (name: string) => `${reference.host}/${reference.repository} ${name}`;
-    const known = manifests.get(toKey(version));
+    const known =
+      manifests.get(toKey(version)) ?? (await this.#fetchKnown(toKey(version), version));
     const isCurrent = known !== undefined && (await this.#isCurrent(version, known));
     const document = isCurrent ? known : await this.#downloadManifest(version);
     for (const name of [version, computeDigest(document.bytes)])
       manifests.set(toKey(name), document);
     return document;
+  }
+
+  /** Only a digest shows whether another node's copy is the right manifest. */
+  async #fetchKnown(key: string, version: string): Promise<Document | undefined> {
+    const document = isDigest(version) ? await this.#input.fetchManifest?.(key) : undefined;
+    return document && computeDigest(document.bytes) === version ? document : undefined;
   }
 
   /** A digest is checked too, because this pull's login may have no access to the repository. */

@@ -19,9 +19,7 @@ import type {
   Platform,
   ProjectReach,
   Random,
-  RegistryCredentials,
   RegistryMirror,
-  RegistryWait,
   ResolvedImage,
 } from "../../../domain/index.ts";
 import { openArchive, type ArchiveFiles } from "../../../formats/oci/archive.ts";
@@ -81,16 +79,8 @@ interface SourceInput {
   readonly locateUpload?: (hash: string, project: string | undefined) => Promise<string>;
 }
 
-interface ResolveOptions {
-  readonly platform: Platform;
-  readonly credentials?: RegistryCredentials;
-  readonly scratchDir: string;
-  readonly signal?: AbortSignal;
-  readonly listedBy?: string;
-  readonly reach?: ProjectReach | undefined;
-  readonly maxWaitMs?: number | undefined;
-  readonly onWait?: (wait: RegistryWait | undefined) => void;
-}
+type ResolveOptions = Parameters<ImageSource["resolve"]>[1];
+type AccessOptions = Omit<ResolveOptions, "platform" | "scratchDir">;
 
 /**
  * Creates the source. The `signal` that is passed to `resolve` also ends later downloads of the
@@ -102,6 +92,8 @@ export function createImageSource(input: SourceInput): ImageSource {
   const rateLimits = new RateLimits(input);
   const deps = { ...input, trust: store, manifests: new ManifestCache(), rateLimits };
   return {
+    findManifest: (key) => deps.manifests.get(key),
+    checkManifest: (text, options) => checkManifest(deps, text, options),
     async resolve(text: string, options: ResolveOptions): Promise<ResolvedImage> {
       const reference = parseReference(text);
       options.signal?.throwIfAborted();
@@ -194,7 +186,7 @@ interface RemoteDeps extends SourceInput {
 async function openSession(
   { clock, random, log, options = {}, trust, manifests }: RemoteDeps,
   reference: RegistryReference,
-  { reach, signal, limits, ...given }: ResolveOptions & { signal: AbortSignal; limits: PullLimits },
+  { reach, signal, limits, ...given }: AccessOptions & { signal: AbortSignal; limits: PullLimits },
   isMirror: boolean,
 ): Promise<RegistrySession> {
   // Saved logins and client certificates are the operator's, and may open private repositories.
@@ -222,19 +214,15 @@ async function openSession(
       reach: reach && { ...reach, private_addresses: listed },
     },
     manifests,
+    fetchManifest: given.fetchManifest,
     limits: isMirror ? undefined : limits,
     signal,
   });
 }
 
-async function resolveRemote(
-  deps: RemoteDeps,
-  reference: RegistryReference,
-  request: ResolveOptions,
-): Promise<ResolvedImage> {
-  const { log, options = {} } = deps;
-  const { platform, scratchDir, listedBy } = request;
-  const { policy, mirrors = [] } = options;
+/** @throws AppError image_not_allowed, image_digest_required */
+function openRegistry(deps: RemoteDeps, reference: RegistryReference, request: AccessOptions) {
+  const { log, options: { policy, mirrors = [] } = {} } = deps;
   if (policy !== undefined) assertImageAllowed(policy, reference, normalizedReference(reference));
   const stop = linkedAbort(request.signal);
   const { signal } = stop;
@@ -251,16 +239,46 @@ async function resolveRemote(
     signal,
     log,
   });
+  /** Ends the requests. The caller then closes the registry. */
+  const abort = () => {
+    stop.end();
+    limits.close();
+  };
+  return { registry, signal, abort };
+}
+
+async function checkManifest(deps: RemoteDeps, text: string, request: AccessOptions) {
+  const reference = parseReference(text);
+  if (reference.kind !== "registry" || reference.digest === undefined)
+    throw new AppError("image_not_found", `${text} names no digest in a registry`);
+  const { digest } = reference;
+  const { registry, abort } = openRegistry(deps, reference, { ...request, maxWaitMs: 0 });
+  try {
+    await registry.read((session) => session.checkPresence("manifests", digest));
+  } finally {
+    abort();
+    await registry.close();
+  }
+}
+
+async function resolveRemote(
+  deps: RemoteDeps,
+  reference: RegistryReference,
+  request: ResolveOptions,
+): Promise<ResolvedImage> {
+  const { options = {} } = deps;
+  const { platform, scratchDir, listedBy } = request;
+  const { policy } = options;
+  const { registry, signal, abort } = openRegistry(deps, reference, request);
   let content: ImageContent;
   try {
     content = await registry.read(async (session) => {
-      const image = await session.readImage(platform);
+      const image = await session.readImage(platform, reference.digest ?? request.digest);
       await checkSignature(session, reference, image, { policy, platform, listedBy });
       return image;
     });
   } catch (error) {
-    stop.end();
-    limits.close();
+    abort();
     await registry.close();
     throw error;
   }
@@ -292,9 +310,12 @@ async function resolveRemote(
       prefetch = createPrefetch();
       return mirror;
     },
+    checkLayers: async () => {
+      for (const digest of new Set(layers.map((layer) => layer.digest)))
+        await registry.read((session) => session.checkPresence("blobs", digest));
+    },
     close: async () => {
-      stop.end();
-      limits.close();
+      abort();
       await prefetch.close();
       await registry.close();
     },

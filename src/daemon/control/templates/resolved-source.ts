@@ -1,0 +1,35 @@
+/** Keeps a job to the image that was resolved for the job, wherever the image's tag points later. */
+import {
+  type ImageSource,
+  type JobRecord,
+  type ManifestDocument,
+  isRegistryImage,
+} from "../../../domain/index.ts";
+
+export interface ResolvedSourceDeps {
+  readonly source: ImageSource;
+  /** Requests a manifest from the node that received the job's request. Never fails. */
+  readonly fetchManifest: (job: JobRecord, key: string) => Promise<ManifestDocument | undefined>;
+}
+
+/**
+ * An earlier run precedes the request, because a job of 0.4.0 may have converted another image than
+ * its request had found. A build has the digests of its stages in its own request.
+ */
+function findDigest(job: JobRecord, reference: string): string | undefined {
+  if (reference !== job.request?.source_image_ref || !isRegistryImage(reference)) return undefined;
+  return job.source_index_digest ?? job.source_image_digest ?? job.image?.digest;
+}
+
+/** @param readJob returns the job's current record */
+export const toResolvedSource = (
+  { source, fetchManifest }: ResolvedSourceDeps,
+  readJob: () => JobRecord,
+): ImageSource => ({
+  resolve: (reference, options) =>
+    source.resolve(reference, {
+      ...options,
+      digest: findDigest(readJob(), reference),
+      fetchManifest: (key) => fetchManifest(readJob(), key),
+    }),
+});
