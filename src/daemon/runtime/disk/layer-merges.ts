@@ -3,6 +3,7 @@ import { hash } from "node:crypto";
 import { link } from "node:fs/promises";
 import { join } from "node:path";
 import type { FreeingEffort } from "../../../domain/index.ts";
+import { keepsWholeExtents } from "../../../system/file-systems.ts";
 import {
   createDiskFolder,
   findAdjacent,
@@ -32,6 +33,8 @@ export interface PreparedMerge {
   /** The names of the layers right above those, without which the result lacks clusters. */
   readonly above: readonly string[];
   readonly result: DiskEntry;
+  /** The hidden data that becomes free. None does while another disk has the replaced layer. */
+  readonly freedBytes: number;
 }
 
 export interface MergeOptions extends PlanOptions {
@@ -107,12 +110,14 @@ export async function prepareMerge(
 ): Promise<PreparedMerge | undefined> {
   const plan = await disks.read(location, async (disk) => {
     const [files, { sizeBytes }] = [findMergeable(disks, disk), disk];
-    const found =
-      files.length < 2
-        ? undefined
-        : planMerge(await measureUse(disks.deps, { sizeBytes, files }), options);
-    if (found !== undefined) await createDiskFolder(scratchDir, { sizeBytes, files });
-    return found;
+    if (files.length < 2) return undefined;
+    const countsHoles = await keepsWholeExtents(location.dir);
+    const uses = await measureUse(disks.deps, { sizeBytes, files }, { countsHoles });
+    const found = planMerge(uses, options);
+    if (found === undefined) return undefined;
+    await createDiskFolder(scratchDir, { sizeBytes, files });
+    const use = found.freesSpace ? uses[found.start] : undefined;
+    return { ...found, freedBytes: use?.isShared === false ? use.dataBytes - use.visibleBytes : 0 };
   });
   if (plan === undefined) return undefined;
   return disks.read({ dir: scratchDir, flatFiles: [] }, async ({ sizeBytes, files: all }) => {
@@ -130,6 +135,7 @@ export async function prepareMerge(
       replaced: toNames(files),
       above: toNames(mask.files),
       result: { ...toLayerEntry(stored ?? path, layer), isInherited },
+      freedBytes: plan.freedBytes,
     };
   });
 }

@@ -26,6 +26,8 @@ interface Places {
 interface UseOptions {
   /** Otherwise only an overlay's discards hide: what its guest has replaced, it may replace again. */
   readonly countsOverwrites?: boolean;
+  /** Counts trimmed clusters as hidden data, because their holes may still take space. */
+  readonly countsHoles?: boolean;
 }
 
 /** @param readers those of the files */
@@ -77,8 +79,11 @@ export function measureUse(
       const reader = readers[at] as FileReader;
       const file = await stat(reader.path);
       const visibleBytes = places.visible.length * CLUSTER;
+      const hiddenBytes = options?.countsHoles
+        ? places.hidden.length * CLUSTER
+        : await measureHidden(reader, places, file.blocks * 512);
       uses.push({
-        dataBytes: visibleBytes + (await measureHidden(reader, places, file.blocks * 512)),
+        dataBytes: visibleBytes + hiddenBytes,
         visibleBytes,
         isShared: io.content.countLeases(file) > 1,
       });

@@ -11,6 +11,7 @@ import {
   type DriverLayers,
   type FreeingEffort,
 } from "../../../../domain/index.ts";
+import { keepsWholeExtents } from "../../../../system/file-systems.ts";
 import { isAlive } from "../../../host/process-id.ts";
 import {
   OVERLAYS,
@@ -222,7 +223,9 @@ class Compaction {
         const measure = () => measureFiles(readDisk(disk).files.filter(isLayer));
         const before = measure();
         this.#trimmed.add((await trimLayer(this.#disks, disk, layers, signal)) ?? name);
-        await this.#options.onTrimmed?.(Math.max(0, before - measure()));
+        // On btrfs, a trim frees an unknown part, and the copy that follows reports all of it.
+        if (!(await keepsWholeExtents(disk.dir)))
+          await this.#options.onTrimmed?.(Math.max(0, before - measure()));
         await live?.vm.drives.settle(disk);
       });
     }
@@ -240,9 +243,10 @@ class Compaction {
           maxBytes: this.#space.maxBytes,
           withSpace: (plan, work) => this.#space.run(describeMerge(plan), plan.bytes, work),
         });
-        if (merge !== undefined)
-          await this.#target.change((disk) => commitMerge(disks, disk, merge));
-        return merge !== undefined;
+        if (merge === undefined) return false;
+        await this.#target.change((disk) => commitMerge(disks, disk, merge));
+        if (merge.freedBytes > 0) await this.#options.onTrimmed?.(merge.freedBytes);
+        return true;
       } catch (error) {
         ignoreRefusal(error);
         return true;
