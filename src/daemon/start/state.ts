@@ -62,6 +62,7 @@ import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import type { ConsumerReport } from "../control/disk/consumers.ts";
+import { ArtifactHolds } from "../control/artifacts/holds.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
@@ -106,6 +107,7 @@ export interface DiskState {
   readonly volumes: Volumes;
   /** Data that stays although no record refers to it. */
   readonly pins: Pins;
+  readonly artifactHolds: ArtifactHolds;
   /** Files that are older than this catalog. */
   readonly preexisting: PreexistingFiles | undefined;
   /** Whether the folders are still those that were opened. */
@@ -450,6 +452,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     space,
     volumes,
     pins,
+    artifactHolds: new ArtifactHolds(),
     preexisting,
     mounts,
     reclaimable,

@@ -26,6 +26,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Pins } from "../disk/pins.ts";
 import { listSharedBootUses } from "./awaited-boots.ts";
 import type { GraceTimes } from "./grace-times.ts";
+import type { ArtifactHolds } from "./holds.ts";
 import type { OnDemandIndex } from "./on-demand-index.ts";
 import type { Nodes } from "../records/nodes.ts";
 
@@ -47,11 +48,14 @@ export interface CleanupDeps extends NodeDeps<
   readonly files: KeyedLock;
   /** Reasons to keep bytes that no record mentions. */
   readonly pins?: Pick<Pins, "refresh" | "whyArtifact">;
+  readonly artifactHolds?: Pick<ArtifactHolds, "findWork">;
 }
 
 export interface ReleaseOptions extends ExceptReference {
   /** Skips the grace period. A failed build leaves nothing behind. */
   readonly isUrgent?: boolean;
+  /** Ends a grace period that has begun. Unlike `isUrgent`, this yields to a renewal by a new user. */
+  readonly endsGrace?: boolean;
 }
 
 export interface Cleanup {
@@ -121,11 +125,17 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
         status: records.get("template", id)?.status ?? "DELETED",
         why: `${nodeId} reads it on demand`,
       }));
+  const listHolds = (artifactId: string): ArtifactReference[] => {
+    const id = deps.artifactHolds?.findWork(artifactId);
+    return id === undefined ? [] : [{ kind: "job", id, status: "RUNNING", why: `runs on ${self}` }];
+  };
   const sight: Cleanup["sight"] = (artifact, found = []) => ({
     references: [
       ...found,
       ...listReaders(artifact.artifact_id),
       ...listSharedBootUses(deps, artifact),
+      // Other nodes do not know a hold, and would mark the artifact again after each objection.
+      ...(artifact.status === "CLEANUP_PENDING" ? listHolds(artifact.artifact_id) : []),
     ],
     // Replicas have links to the files of a full memory, and any of them can publish these again.
     isUrgent: artifact.base_of !== undefined,
@@ -146,9 +156,10 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
       step = "none";
       if (current === undefined) return undefined;
       const found = referencesTo(artifactId, referring(), options);
-      const seen = sight(current, found);
+      const seen = { ...sight(current, found), ...(options.endsGrace && { graceLeftMs: 0 }) };
       step = gcStep(current, options.isUrgent === true ? { ...seen, isUrgent: true } : seen);
       if (takesAway(step) && !deps.isInTouch()) step = "none";
+      if (step === "release" && listHolds(artifactId).length > 0) step = "none";
       return applyGcStep(current, step, times());
     });
     if (step !== "none") log.info("artifact collection step", { artifact_id: artifactId, step });
@@ -162,6 +173,8 @@ export function createCleanup(deps: CleanupDeps): Cleanup {
     return names.length <= 1;
   };
   const whyKept = (artifactId: string): string | undefined => {
+    const work = deps.artifactHolds?.findWork(artifactId);
+    if (work !== undefined) return `a running ${work} needs it`;
     const reason = deps.pins?.whyArtifact(artifactId);
     return reason !== undefined && isOnlyName(artifactId) ? reason : undefined;
   };

@@ -109,6 +109,9 @@ export async function commitSandbox(
   const parentId = info.snapshot_id ?? info.template_id;
   const parent = records.get("template", parentId);
   const parentArtifact = records.get("artifact", parent?.artifact_id ?? "");
+  // After the snapshot, the sandbox and its image may be deleted while the commit reads that image.
+  const parentIds = parentArtifact === undefined ? [] : [parentArtifact.artifact_id];
+  await steps.enter("SNAPSHOTTING", 10, { artifact_ids: parentIds });
   const template = {
     project: info.project,
     templateId: id,
