@@ -1,4 +1,5 @@
 /** Lists tar archives, and changes names and owners of their entries while streaming them. */
+import { createHash } from "node:crypto";
 import { AppError, type ArchiveChange, type ArchiveEntry } from "../domain/index.ts";
 import { decompress } from "./compression/decompress.ts";
 import { Dropped } from "./tar/dropped.ts";
@@ -32,11 +33,32 @@ async function* passThrough<T>(
   }
 }
 
+/** Holes are hashed by their positions, because a small archive can have terabytes of them. */
+function hashData(onEnd: (digest: string) => void): FileSink {
+  const [data, holes] = [createHash("sha256"), createHash("sha256")];
+  let dataBytes = 0;
+  return {
+    write(bytes) {
+      data.update(bytes);
+      dataBytes += bytes.length;
+    },
+    skip: (bytes) => void holes.update(`${dataBytes}+${bytes},`),
+    end: () => onEnd(holes.update(data.digest()).digest("base64")),
+  };
+}
+
 /** @throws AppError invalid_request when the source is not an archive, or is damaged */
-export async function listArchive(source: Source): Promise<readonly ArchiveEntry[]> {
+export async function listArchive(
+  source: Source,
+  { withDigests = false } = {},
+): Promise<readonly ArchiveEntry[]> {
   const found: ArchiveEntry[] = [];
-  const note = ({ name, kind, linkName, mode, uid, gid, mtimeSeconds }: TarEntry) => {
-    found.push({ name, kind, linkName, mode, uid, gid, mtimeSeconds });
+  const note = (entry: TarEntry): FileSink | undefined => {
+    const { name, kind, linkName, mode, uid, gid, mtimeSeconds } = entry;
+    const add = (digest?: string) =>
+      void found.push({ name, kind, linkName, mode, uid, gid, mtimeSeconds, digest });
+    if (withDigests && kind === "file") return hashData(add);
+    add(withDigests ? `${entry.deviceMajor}:${entry.deviceMinor}` : undefined);
     return undefined;
   };
   await passThrough(source, note, () => []).next();

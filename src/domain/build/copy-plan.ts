@@ -14,6 +14,8 @@ export interface ArchiveEntry {
   readonly uid: number;
   readonly gid: number;
   readonly mtimeSeconds: number;
+  /** Identifies a file's data or a device's numbers. Only in a list `withDigests`. */
+  readonly digest?: string | undefined;
 }
 
 /** Returns an entry as it goes into a guest, or undefined if it is left out. */
@@ -22,7 +24,10 @@ export type ArchiveChange = (entry: ArchiveEntry, index: number) => ArchiveEntry
 /** Reads and changes tar archives, plain or compressed. */
 export interface Archives {
   /** @throws AppError invalid_request when it is no archive, or a damaged one */
-  list(source: AsyncIterable<Uint8Array>): Promise<readonly ArchiveEntry[]>;
+  list(
+    source: AsyncIterable<Uint8Array>,
+    options?: { readonly withDigests?: boolean },
+  ): Promise<readonly ArchiveEntry[]>;
   /** @throws AppError invalid_request */
   change(source: AsyncIterable<Uint8Array>, change: ArchiveChange): AsyncGenerator<Uint8Array>;
   /** Writes an archive of entries without data: folders and links. */

@@ -41,18 +41,21 @@ export interface CopyInput {
   readonly mode: ModeChange | undefined;
 }
 
-/** An archive, and where its entries go. */
-interface PlannedArchive {
-  readonly open: Open;
+/** The entries of an archive, and where they go. */
+export interface PlannedEntries {
   readonly entries: readonly ArchiveEntry[];
   readonly plan: CopyPlan;
   /** Folders that are not in the archive, under their new names. */
   readonly folders?: readonly ArchiveEntry[];
+}
+
+interface PlannedArchive extends PlannedEntries {
+  readonly open: Open;
   /** Replaces the times in the archive. */
   readonly times?: Uint8Array | undefined;
 }
 
-const ENTRIES_PER_TURN = 2_000;
+export const ENTRIES_PER_TURN = 2_000;
 /** Requests that the guest's agent works on at once, each in a process. */
 const PARALLEL_REQUESTS = 8;
 
@@ -71,9 +74,9 @@ export async function findTarget({ access, to, sources, exclude }: CopyInput): P
   return { to: `/${real}`, isFolder, exclude };
 }
 
-async function layOut(
-  { clock }: CopyInput,
-  { entries, plan, folders = [] }: PlannedArchive,
+export async function layOut(
+  { clock }: Pick<CopyInput, "clock">,
+  { entries, plan, folders = [] }: PlannedEntries,
 ): Promise<CopyLayout> {
   const layout = new CopyLayout();
   const isCopied = (name: string) => !isMounted(name);

@@ -1,8 +1,11 @@
 /** Copies files from the guest of an earlier stage into the guest of a build. */
+import { createHash } from "node:crypto";
 import {
   AppError,
+  IgnorePatterns,
   STAGING_DIR,
   baseName,
+  cleanName,
   findSources,
   isPattern,
   joinPath,
@@ -13,10 +16,33 @@ import {
   toByteString,
   type ArchiveEntry,
   type CopySelection,
+  type CopyTarget,
   type GuestAccess,
 } from "../../../domain/index.ts";
+import { digestCopy } from "./copy-digest.ts";
 import { findTarget, unpackPlanned, type CopyInput } from "./copy-files.ts";
-import { GuestTree, toGuestPath } from "./guest-tree.ts";
+import { GuestTree, isMounted, toGuestPath } from "./guest-tree.ts";
+import { sha256 } from "./step-cache.ts";
+
+export type ScanDeps = Pick<CopyInput, "archives" | "clock">;
+
+/** The parts of a step that choose the files of a stage. */
+export interface StageSelection {
+  /** Absolute paths in the stage. A pattern may match nothing. */
+  readonly sources: readonly string[];
+  readonly exclude: readonly string[];
+  readonly parents: boolean;
+}
+
+export interface StageFiles {
+  /** Computed on the host, because a guest could claim the digest of another stage's files. */
+  readonly digest: string;
+  /** @returns false if the guest has now sent other bytes than those of the digest */
+  copy(input: CopyInput): Promise<boolean>;
+}
+
+/** Stands for the real target, which is known only in the guest that receives the files. */
+const ANY_TARGET = { to: "/target", isFolder: true };
 
 /** Paths that one call of `packAll` takes. */
 const MAX_PATHS_BYTES = 16_000;
@@ -81,24 +107,85 @@ async function describeFolder(tree: GuestTree, path: string, name: string): Prom
   return { name, kind: "directory", linkName: "", mode, uid, gid, mtimeSeconds };
 }
 
-/** Sources are absolute paths in the stage. A pattern may match nothing. */
-export async function copyFromStage(
-  input: CopyInput,
+/** An archive that a guest packs again for each reading. */
+class GuestArchive {
+  readonly #pack: () => Promise<AsyncIterable<Uint8Array>>;
+  readonly #hashes = new Set<string>();
+  #unfinished = 0;
+
+  constructor(access: GuestAccess, paths: readonly string[]) {
+    this.#pack = () => access.packAll(paths);
+  }
+
+  /** Reports whether all readings have had the same bytes. */
+  get isStable(): boolean {
+    return this.#unfinished === 0 && this.#hashes.size === 1;
+  }
+
+  open = async (): Promise<AsyncIterable<Uint8Array>> => this.#hash(await this.#pack());
+
+  async *#hash(source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    const hash = createHash("sha256");
+    this.#unfinished++;
+    for await (const bytes of source) {
+      hash.update(bytes);
+      yield bytes;
+    }
+    this.#hashes.add(hash.digest("hex"));
+    this.#unfinished--;
+  }
+}
+
+function planTarget(
+  selections: readonly CopySelection[],
+  folders: readonly ArchiveEntry[],
+  target: CopyTarget,
+) {
+  const { targets, folder } = planSelections(selections, target);
+  // The archive of /etc has the guest's own host name, which would change every digest.
+  const namesMount = selections.some(({ from }) => isMounted(from));
+  const isCopied = (name: string) => namesMount || !isMounted(cleanName(name) ?? "");
+  return {
+    plan: { folder, targets: (name: string) => (isCopied(name) ? targets(name) : []) },
+    folders: folders.map((one) => ({ ...one, name: joinPath(target.to.slice(1), one.name) })),
+  };
+}
+
+/** Lists and hashes the selected files. @throws AppError build_step_failed */
+export async function scanStage(
+  { archives, clock }: ScanDeps,
   from: GuestAccess,
-  { parents }: { readonly parents: boolean },
-): Promise<void> {
+  { sources, parents, exclude: patterns }: StageSelection,
+): Promise<StageFiles> {
   const tree = new GuestTree(from);
-  const { selections, folders: above } = await select(tree, input.sources, parents);
-  const target = await findTarget(input);
-  const plan = planSelections(selections, { ...target, isFolder: target.isFolder || parents });
+  const exclude = new IgnorePatterns(patterns.map(toByteString));
+  const { selections, folders: above } = await select(tree, sources, parents);
   const folders: ArchiveEntry[] = [];
   for (const [kept, path] of above) {
-    if (input.exclude?.ignores(kept) === true) continue;
-    folders.push(await describeFolder(tree, path, joinPath(target.to.slice(1), kept)));
+    if (!exclude.ignores(kept)) folders.push(await describeFolder(tree, path, kept));
   }
+  const anywhere = planTarget(selections, folders, { ...ANY_TARGET, exclude });
+  const groups: { archive: GuestArchive; entries: readonly ArchiveEntry[]; digest: string }[] = [];
   for (const paths of await groupPaths(tree, selections)) {
-    const open = () => from.packAll(paths);
-    const entries = await input.archives.list(await open());
-    await unpackPlanned(input, { open, entries, plan, folders });
+    const archive = new GuestArchive(from, paths);
+    const entries = await archives.list(await archive.open(), { withDigests: true });
+    groups.push({ archive, entries, digest: await digestCopy(clock, { ...anywhere, entries }) });
   }
+  // A single file may take the target's name, unlike the only file of a folder.
+  const isOneFile = selections.length === 1 && selections[0]?.isFolder === false;
+  return {
+    digest: sha256([isOneFile, groups.map(({ digest }) => digest)]),
+    async copy(input) {
+      const { to, isFolder } = await findTarget(input);
+      const planned = planTarget(selections, folders, {
+        to,
+        isFolder: isFolder || parents,
+        exclude,
+      });
+      for (const { archive, entries } of groups) {
+        await unpackPlanned(input, { ...planned, open: archive.open, entries });
+      }
+      return groups.every(({ archive }) => archive.isStable);
+    },
+  };
 }

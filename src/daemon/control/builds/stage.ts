@@ -23,9 +23,11 @@ import {
 import { BuildGuest, type GuestDeps } from "./build-guest.ts";
 import { ensureUser, type CopyOwner } from "./build-user.ts";
 import { copyUpload, type CopyInput } from "./copy-files.ts";
-import { copyFromStage } from "./copy-from-stage.ts";
+import type { StageSelection } from "./copy-from-stage.ts";
 import { endOthers, runCommand, type StepLog } from "./run-command.ts";
-import { keyAfter, type StepResult } from "./step-cache.ts";
+import { StageKeys, isStageCopy, lastKey, type StageState } from "./stage-keys.ts";
+import { StageReader } from "./stage-reader.ts";
+import { hasKey, type StepResult } from "./step-cache.ts";
 
 export interface StageDeps extends GuestDeps, StepLog {
   readonly archives: Archives;
@@ -44,7 +46,9 @@ export interface StageDeps extends GuestDeps, StepLog {
 }
 
 export interface StageParent {
-  readonly key: string;
+  readonly requestPath: readonly string[];
+  /** Returns the path of content keys, for which a stage has to be built. */
+  readonly resolvePath: () => Promise<readonly string[]>;
   readonly image: ImageConfig;
   /** Returns a guest's snapshot that the caller has to release. */
   readonly boot: () => Promise<StepResult>;
@@ -57,6 +61,12 @@ export interface StageInput {
   readonly getStage: (name: string) => Stage;
   /** Names the steps that have no source location. */
   readonly location: (index: number) => string;
+}
+
+/** A state, and the pinned result that has its files. */
+interface SavedState {
+  readonly state: StageState;
+  readonly result: StepResult;
 }
 
 const MAX_STEP_CHARACTERS = 200;
@@ -80,39 +90,34 @@ function describeStep(step: BuildStep): string {
 export class Stage {
   readonly #deps: StageDeps;
   readonly #input: StageInput;
-  /** Keys of the parent and of each step. */
-  readonly #keys: readonly string[];
+  readonly keys: StageKeys;
   /** Contexts before each step, and after the last one. */
   readonly #contexts: readonly StepContext[];
-  #made: Promise<StepResult> | undefined;
+  /** Index of the first step that ignores the cache, or the number of steps. */
+  readonly #firstForced: number;
+  readonly #reader: StageReader;
+  #made: Promise<SavedState> | undefined;
+  /** The latest result that the stage has reached. */
+  #pinned: StepResult | undefined;
 
   constructor(deps: StageDeps, input: StageInput) {
+    const { steps, parent, getStage } = input;
     this.#deps = deps;
     this.#input = input;
-    const keys = [input.parent.key];
-    const contexts = [initialStepContext(input.parent.image)];
-    for (const step of input.steps) {
-      const source = step.type === "copy" && step.stage !== undefined ? step.stage : undefined;
-      const key = source === undefined ? undefined : input.getStage(source).key;
-      keys.push(
-        keyAfter(keys.at(-1) ?? "", step, step.type === "run" ? deps.restrictionsKey : key),
-      );
-      contexts.push(afterStep(contexts.at(-1) ?? initialStepContext(input.parent.image), step));
-    }
-    this.#keys = keys;
+    const context = initialStepContext(parent.image);
+    const contexts = [context];
+    for (const step of steps) contexts.push(afterStep(contexts.at(-1) ?? context, step));
     this.#contexts = contexts;
-  }
-
-  /** Cache key of the stage's files. */
-  get key(): string {
-    return this.#keys.at(-1) ?? "";
-  }
-
-  /** Keys of all states on the way, also of the stages that this one is made from. */
-  get keys(): readonly string[] {
-    const { steps, getStage } = this.#input;
-    const copied = steps.flatMap((step) => (step.type === "copy" ? (step.stage ?? []) : []));
-    return [...copied.flatMap((name) => getStage(name).keys), ...this.#keys];
+    this.keys = new StageKeys({
+      steps,
+      context,
+      restrictionsKey: deps.restrictionsKey,
+      parentPath: parent.requestPath,
+      getSource: (name) => getStage(name).keys,
+    });
+    const forced = steps.findIndex((step) => deps.force || step.force === true);
+    this.#firstForced = forced < 0 ? steps.length : forced;
+    this.#reader = new StageReader(deps);
   }
 
   /** Reports whether a step is run again although its result is cached. */
@@ -133,88 +138,137 @@ export class Stage {
   }
 
   /** Runs the steps that no earlier build has done. Later calls get the same result. */
-  make(): Promise<StepResult> {
-    return (this.#made ??= this.#make());
+  async make(): Promise<StepResult> {
+    return (await this.#makeOnce()).result;
   }
 
-  /** Unpins the cached result when the build no longer needs it. */
+  /** Builds the stage, and returns the content keys that lead to its end. */
+  async resolvePath(): Promise<readonly string[]> {
+    return (await this.#makeOnce()).state.path;
+  }
+
+  /** Unpins the cached result when the build no longer needs it, also after a failure. */
   async release(): Promise<void> {
-    const made = await this.#made?.catch(() => undefined);
-    if (made !== undefined) this.#deps.cache.release(made);
+    await this.#made?.catch(() => undefined);
+    this.#replacePinned(undefined);
   }
 
-  async #make(): Promise<StepResult> {
-    const { cache, announce, force } = this.#deps;
-    const { steps, parent, location } = this.#input;
-    const forced = force ? 0 : steps.findIndex((step) => step.force === true);
-    const known = forced < 0 ? steps.length : forced;
-    const again = this.#keys[known + 1];
-    // Invalidate first: if that fails, no cache entry is pinned yet.
+  /** Takes over the pin of that result, and unpins the result before it. */
+  #replacePinned<Result extends StepResult | undefined>(result: Result): Result {
+    if (this.#pinned !== undefined) this.#deps.cache.release(this.#pinned);
+    this.#pinned = result;
+    return result;
+  }
+
+  #makeOnce(): Promise<SavedState> {
+    return (this.#made ??= this.#make().finally(() => this.#reader.close()));
+  }
+
+  async #make(): Promise<SavedState> {
+    const { cache, announce } = this.#deps;
+    const { steps, location } = this.#input;
+    const again = this.keys.requestKeys[this.#firstForced + 1];
     if (again !== undefined) await cache.forget(again);
-    const found = await cache.find(this.#keys.slice(0, known + 1));
-    const result = found ?? (await parent.boot());
-    const first = found === undefined ? 0 : this.#keys.indexOf(found.key);
-    if (first > 0) {
-      const text = `${location(first - 1)} and all before it are known from an earlier build`;
-      announce(text, { index: first - 1, state: "cached" });
+    const start = await this.#findStart();
+    let { state } = start;
+    if (state.index > 0) {
+      const text = `${location(state.index - 1)} and all before it are known from an earlier build`;
+      announce(text, { index: state.index - 1, state: "cached" });
     }
-    return steps.slice(first).some(changesFiles) ? this.#run(result, first) : result;
+    if (steps.slice(state.index).some(changesFiles)) return this.#run(start);
+    while (state.index < steps.length) state = await this.#advance(state);
+    return { state, result: start.result };
   }
 
-  /** Runs the steps from `first` on. Releases `from`. */
-  async #run(from: StepResult, first: number): Promise<StepResult> {
+  /** Finds the result of the most steps: first by the request, and from there by content. */
+  async #findStart(): Promise<SavedState> {
     const { cache } = this.#deps;
-    const { steps } = this.#input;
-    let result = from;
-    let guest: BuildGuest | undefined;
+    const { parent } = this.#input;
+    const usable = this.keys.listUsableRequestKeys(this.#firstForced);
+    const known = this.#replacePinned(await cache.find(usable));
+    const first =
+      known === undefined
+        ? { index: 0, path: await parent.resolvePath() }
+        : { index: this.keys.requestKeys.findIndex((key) => hasKey(known, key)), path: known.path };
+    const later = await this.#listStatesAfter(first);
+    const found = await cache.find(later.map(({ path }) => lastKey(path)));
+    const result = found ?? known ?? (await parent.boot());
+    if (result !== known) this.#replacePinned(result);
+    const state = later.find(({ path }) => lastKey(path) === found?.key);
+    if (state !== undefined) await cache.addAlias(result, this.keys.requestPathTo(state.index));
+    return { state: state ?? first, result };
+  }
+
+  /** Lists the following states that may be cached. Builds the stages from which they copy. */
+  async #listStatesAfter(first: StageState): Promise<StageState[]> {
+    const { steps, getStage } = this.#input;
+    const states: StageState[] = [];
+    let state = first;
+    for (const step of steps.slice(first.index, this.#firstForced)) {
+      let digest: string | undefined;
+      if (isStageCopy(step)) {
+        if (!this.#deps.cache.hasResultAfter(this.keys.anyContentKey(state))) break;
+        const context = this.#contexts[state.index] ?? this.context;
+        digest = await this.#located(state.index, () =>
+          this.#reader.digest(getStage(step.stage), toSelection(step, context)),
+        );
+      }
+      state = this.keys.stateAfter(state, digest);
+      states.push(state);
+    }
+    return states;
+  }
+
+  /** Returns the state after a step that has run. A forced step replaces its earlier results. */
+  async #advance(state: StageState, digest?: string): Promise<StageState> {
+    const next = this.keys.stateAfter(state, digest);
+    const key = lastKey(next.path);
+    const isForgotten = key === this.keys.requestKeys[next.index];
+    if (state.index === this.#firstForced && !isForgotten) await this.#deps.cache.forget(key);
+    return next;
+  }
+
+  /** Runs the remaining steps. */
+  async #run({ state, result }: SavedState): Promise<SavedState> {
+    const { cache, announce } = this.#deps;
+    const { steps, location } = this.#input;
+    const guest = await BuildGuest.start(this.#deps, result);
     try {
-      guest = await BuildGuest.start(this.#deps, from);
       let isSaved = true;
-      for (let index = first; index < steps.length; index++) {
-        const step = steps[index];
-        if (step === undefined) break;
-        await this.#announced(guest, index, step);
+      for (const step of steps.slice(state.index)) {
+        const { index } = state;
+        const digest = await this.#located(index, async () => {
+          const text = `${location(index)}: ${describeStep(step).slice(0, MAX_STEP_CHARACTERS)}`;
+          announce(text, { index, state: "started" });
+          if (step.type === "run") await this.#reader.close();
+          if (step.type === "copy") return this.#copy(guest, index, step);
+          await this.#step(guest, index, step);
+          return undefined;
+        });
+        state = await this.#advance(state, digest);
         isSaved &&= !changesFiles(step);
         const isLast = !steps.slice(index + 1).some(changesFiles);
         const isWhole = step.partial !== true;
         const isDue = isLast || (isWhole && (step.type === "run" || step.type === "copy"));
         if (isSaved || !isDue) continue;
-        const next = await guest.save(this.#pathTo(index, result), isLast);
-        cache.release(result);
-        result = next;
+        result = this.#replacePinned(await guest.save(state.path, isLast));
+        await cache.addAlias(result, this.keys.requestPathTo(state.index));
         isSaved = true;
       }
-    } catch (error) {
-      cache.release(result);
-      await guest?.end();
-      throw error;
+      return { state, result };
+    } finally {
+      await guest.end();
     }
-    await guest.end().catch((error: unknown) => {
-      cache.release(result);
-      throw error;
-    });
-    return result;
   }
 
-  /** Keys of everything that the state after a step depends on. */
-  #pathTo(index: number, { path }: StepResult): string[] {
-    const copied = this.#input.steps
-      .slice(0, index + 1)
-      .flatMap((step) => (step.type === "copy" && step.stage !== undefined ? [step.stage] : []));
-    const others = copied.flatMap((name) => this.#input.getStage(name).keys);
-    return [...new Set([...path, ...others, ...this.#keys.slice(0, index + 2)])];
-  }
-
-  async #announced(guest: BuildGuest, index: number, step: BuildStep): Promise<void> {
-    const { announce, signal } = this.#deps;
-    const location = this.#input.location(index);
+  /** Reports a failure of the work as a failure of that step. */
+  async #located<T>(index: number, work: () => Promise<T>): Promise<T> {
+    const { signal } = this.#deps;
     signal.throwIfAborted();
-    const text = `${location}: ${describeStep(step).slice(0, MAX_STEP_CHARACTERS)}`;
-    announce(text, { index, state: "started" });
     try {
-      await this.#step(guest, index, step);
+      return await work();
     } catch (error) {
-      throw signal.aborted ? signal.reason : withLocation(error, location);
+      throw signal.aborted ? signal.reason : withLocation(error, this.#input.location(index));
     }
   }
 
@@ -244,14 +298,15 @@ export class Stage {
       case "user":
         if (step.create === true) await ensureUser(access, archives, next.user);
         return;
-      case "copy":
-        return this.#copy(access, context, step);
       default:
     }
   }
 
-  async #copy(access: BuildGuest["access"], context: StepContext, step: CopyStep): Promise<void> {
-    const { archives, upload, clock } = this.#deps;
+  /** @returns the digest of the files, if they come from a stage */
+  async #copy({ access }: BuildGuest, index: number, step: CopyStep): Promise<string | undefined> {
+    const { archives, upload, clock, cache } = this.#deps;
+    const context = this.#contexts[index] ?? this.context;
+    const selection = toSelection(step, context);
     const given = expandText(step.to, context);
     const slash = /(^|\/)\.{0,2}$/.test(given) ? "/" : "";
     const mode = step.mode ?? step.chmod;
@@ -259,25 +314,29 @@ export class Stage {
       access,
       archives,
       clock,
-      sources: step.sources.map((source) => expandText(source, context)),
+      sources: selection.sources,
       to: `${absolutePath(context.workingDir, given)}${slash}`,
       owner: copyOwner(step, context),
       exclude: step.exclude && new IgnorePatterns(step.exclude.map(toByteString)),
       mode: mode === undefined ? undefined : parseModeChange(mode),
     };
-    const { upload: hash = "", stage, times, parents = false } = step;
+    const { upload: hash = "", stage, times } = step;
     if (stage === undefined) {
       const openTimes = times === undefined ? undefined : () => upload(times);
-      return copyUpload(input, () => upload(hash), openTimes);
+      await copyUpload(input, () => upload(hash), openTimes);
+      return undefined;
     }
-    const from = await BuildGuest.start(this.#deps, await this.#input.getStage(stage).make());
-    try {
-      await copyFromStage(input, from.access, { parents });
-    } finally {
-      await from.end();
-    }
+    const files = await this.#reader.scan(this.#input.getStage(stage), selection);
+    // Files that have changed since the scan get a random digest, which no other copy matches.
+    return (await files.copy(input)) ? files.digest : cache.allocate().id;
   }
 }
+
+const toSelection = (step: CopyStep, context: StepContext): StageSelection => ({
+  sources: step.sources.map((source) => expandText(source, context)),
+  exclude: step.exclude ?? [],
+  parents: step.parents ?? false,
+});
 
 function copyOwner({ owner, keep_owner }: CopyStep, context: StepContext): CopyOwner | undefined {
   if (owner !== undefined) return { name: expandText(owner, context), isExplicit: true };

@@ -247,7 +247,12 @@ class StepBuild {
       return made;
     };
     const image = builtConfig(stage.parent.image, stage.context, {});
-    return { key: stage.key, image, boot };
+    return {
+      requestPath: stage.keys.requestPath,
+      resolvePath: () => stage.resolvePath(),
+      image,
+      boot,
+    };
   }
 
   /** Finds the root filesystem that a stage begins with, and whether steps change its files. */
@@ -302,7 +307,7 @@ class StepBuild {
         reservation.release();
       }
     };
-    return { key, image, boot };
+    return { requestPath: [key], resolvePath: async () => [key], image, boot };
   }
 
   /** @throws AppError template_not_found, artifact_not_ready, and errors of images */

@@ -7,6 +7,7 @@ import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { z } from "zod";
 import {
+  KeyedLock,
   sortKeys,
   withoutTimes,
   type BuildStep,
@@ -20,7 +21,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 export interface StepResult {
   /** Names the folder, and identifies exactly these files. */
   readonly id: string;
-  /** Identifies the parent and all steps that led here. */
+  /** Identifies the parent, all steps that led here, and the files that they have copied. */
   readonly key: string;
   /** Keys of the results on the way, including this result's key. */
   readonly path: readonly string[];
@@ -29,6 +30,10 @@ export interface StepResult {
   readonly project?: string | undefined;
   /** Digest of the root filesystem below the snapshot. Absent in results of 0.3.0. */
   readonly parent?: string | undefined;
+  /** Request paths (stage-keys.ts) whose last key also finds this result, the newest last. */
+  readonly aliases?: readonly (readonly string[])[] | undefined;
+  /** Digests of the files that builds have copied from this result, by their selection's key. */
+  readonly digests?: readonly (readonly [string, string])[] | undefined;
   readonly used_ms: number;
 }
 
@@ -46,10 +51,16 @@ const schema = z.looseObject({
   snapshot: z.custom<DriverSnapshot>((value) => typeof value === "object" && value !== null),
   project: z.string().optional(),
   parent: z.string().optional(),
+  aliases: z.array(z.array(z.string())).optional(),
+  digests: z.array(z.tuple([z.string(), z.string()])).optional(),
   used_ms: z.number(),
 });
 
 const RECORD = "step.json";
+
+/** For each result. A build that misses an older alias or digest reads the copied files again. */
+const MAX_ALIASES = 8;
+const MAX_DIGESTS = 64;
 
 export interface CacheDeps extends NodeDeps<"random" | "log"> {
   readonly driver: Pick<RuntimeDriver, "name" | "verifySnapshot" | "removeSnapshot">;
@@ -62,11 +73,14 @@ export interface CacheDeps extends NodeDeps<"random" | "log"> {
 export const sha256 = (value: unknown): string =>
   createHash("sha256").update(JSON.stringify(value)).digest("hex");
 
-/** @param source key of the stage whose files the step copies, or of the rules under which it runs */
+/** @param source identifies the files that the step copies from a stage, or the rules under which it runs */
 export function keyAfter(key: string, step: BuildStep, source?: string): string {
   const { at: _at, force: _force, partial: _partial, ...done } = withoutTimes(step);
   return sha256([key, sortKeys(done), source ?? ""]);
 }
+
+export const hasKey = (result: StepResult, key: string): boolean =>
+  result.key === key || result.aliases?.some((alias) => alias.at(-1) === key) === true;
 
 const isOn = ({ path }: StepResult, boot: StepResult): boolean =>
   path.length > 1 && path[0] === boot.key;
@@ -78,6 +92,7 @@ export class StepCache {
   readonly #pins = new Map<string, number>();
   /** Results that are removed as soon as no build pins them. */
   readonly #leaving = new Map<string, StepResult>();
+  readonly #writes = new KeyedLock();
   #loaded: Promise<void> | undefined;
 
   constructor(deps: CacheDeps) {
@@ -137,13 +152,14 @@ export class StepCache {
     await this.load();
     for (const key of keys.toReversed()) {
       const known = [...this.#results.values()]
-        .filter((one) => one.key === key)
+        .filter((one) => hasKey(one, key))
         .sort((a, b) => b.used_ms - a.used_ms);
       for (const one of known) {
+        if (!this.#results.has(one.id)) continue;
         const used = { ...one, used_ms: this.#deps.clock.now() };
         const lack = await this.#pinning(one, async () => {
           const found = await this.#deps.driver.verifySnapshot(one.snapshot);
-          if (found === undefined) await this.#store(used);
+          if (found === undefined) await this.#update(one, () => ({ used_ms: used.used_ms }));
           return found;
         });
         if (lack === undefined) return used;
@@ -153,6 +169,30 @@ export class StepCache {
       }
     }
     return undefined;
+  }
+
+  /** Reports whether some result has that key in its path. */
+  hasResultAfter(key: string): boolean {
+    return [...this.#results.values()].some(({ path }) => path.includes(key));
+  }
+
+  /** Lets the path's last key find the result, until any key of the path is forgotten. */
+  async addAlias(result: StepResult, path: readonly string[]): Promise<void> {
+    if (hasKey(result, path.at(-1) ?? "")) return;
+    await this.#update(result, ({ aliases = [] }) => ({
+      aliases: [...aliases, path].slice(-MAX_ALIASES),
+    }));
+  }
+
+  findDigest({ id }: StepResult, selection: string): string | undefined {
+    return this.#results.get(id)?.digests?.findLast(([key]) => key === selection)?.[1];
+  }
+
+  async addDigest(result: StepResult, selection: string, digest: string): Promise<void> {
+    if (this.findDigest(result, selection) === digest) return;
+    await this.#update(result, ({ digests = [] }) => ({
+      digests: [...digests, [selection, digest] as const].slice(-MAX_DIGESTS),
+    }));
   }
 
   /** Stores and pins a snapshot that lies in a folder allocated by this cache. */
@@ -177,6 +217,9 @@ export class StepCache {
     }
   }
 
+  /** Reports whether a running build needs the result. */
+  isPinned = ({ id }: Pick<StepResult, "id">): boolean => this.#pins.has(id);
+
   pin({ id }: Pick<StepResult, "id">): void {
     this.#pins.set(id, (this.#pins.get(id) ?? 0) + 1);
   }
@@ -193,11 +236,14 @@ export class StepCache {
     );
   }
 
-  /** Forgets the result with that key, and all that were made from it. */
+  /** Forgets the result with that key, all that were made from it, and the aliases that rely on it. */
   async forget(key: string): Promise<void> {
     await this.load();
+    const isValid = (path: readonly string[]) => !path.includes(key);
     for (const one of [...this.#results.values()]) {
-      if (one.path.includes(key)) await this.#remove(one);
+      if (!isValid(one.path)) await this.#remove(one);
+      else if (one.aliases?.every(isValid) === false)
+        await this.#update(one, ({ aliases }) => ({ aliases: aliases?.filter(isValid) }));
     }
   }
 
@@ -222,13 +268,13 @@ export class StepCache {
   /**
    * Removes the oldest results until that many bytes are free. A boot's result goes only after the
    * results of its steps: they link its memory file, but do not count it.
-   * @param project only results of this project are removed
+   * @param only the project whose results may be removed, or a test for these results
    * @returns the bytes
    */
-  async reclaim(bytes: number, project?: string): Promise<number> {
+  async reclaim(bytes: number, only?: string | ((one: StepResult) => boolean)): Promise<number> {
     let freed = 0;
     const oldest = [...this.#results.values()]
-      .filter((one) => project === undefined || one.project === project)
+      .filter((one) => (typeof only === "string" ? one.project === only : (only?.(one) ?? true)))
       .sort((a, b) => a.used_ms - b.used_ms);
     /** Results of boots that are old enough to go as soon as their steps have gone. */
     const waiting: StepResult[] = [];
@@ -249,10 +295,22 @@ export class StepCache {
     return boot.path.length === 1 && [...this.#results.values()].some((one) => isOn(one, boot));
   }
 
+  /** Changes the present record, which other builds may have changed or removed meanwhile. */
+  async #update(
+    { id }: StepResult,
+    change: (current: StepResult) => Partial<StepResult>,
+  ): Promise<void> {
+    const current = this.#results.get(id);
+    if (current === undefined) return;
+    await this.#pinning(current, () => this.#store({ ...current, ...change(current) }));
+    this.release(current);
+  }
+
   async #store(result: StepResult): Promise<StepResult> {
     this.#results.set(result.id, result);
     const text = JSON.stringify({ ...result, version: VERSION });
-    await this.#deps.folders.write(join(result.snapshot.dir, RECORD), text);
+    const path = join(result.snapshot.dir, RECORD);
+    await this.#writes.run(result.id, () => this.#deps.folders.write(path, text));
     return result;
   }
 
