@@ -8,6 +8,7 @@ import { median, printRow } from "../table.mjs";
 import { measureCosts, mib, seconds, untilQuiet } from "./costs.mjs";
 import { startDockerApi, startDockerd } from "./engines.mjs";
 import { busyboxLayer, debianLayer, fillerLayers, libraryLayers, taskLayer } from "./layers.mjs";
+import { compareStages } from "./stages.mjs";
 
 const BUILDS = 3;
 const MAX_BUILD_BYTES = 10 * 2 ** 20;
@@ -102,6 +103,7 @@ export const STORING_GROUPS = {
     console.log(`  time: ${pick(costs, "ms").map(seconds).join(" against ")}`);
   },
   builds: (bench) => compareBuilds(bench, bench.base, "A build of WORKDIR, COPY and a short RUN"),
+  stages: compareStages,
   async *"large-builds"(bench) {
     const base = bench.registry.add("large", [bench.debian, ...(await fillerLayers())]);
     await Promise.all(bench.engines.map(({ docker }) => docker("pull", "-q", base)));
