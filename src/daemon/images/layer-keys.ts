@@ -4,8 +4,8 @@ import { PART_KEY_CHARACTERS } from "../../domain/core.ts";
 import type { LayerDescriptor } from "../../domain/index.ts";
 import type { LayerLimits } from "../../formats/tar/limits.ts";
 
-/** Part of every filesystem's UUID. Increase it when the same image results in different bytes. */
-export const FORMAT_VERSION = 1;
+/** The version of the placement of file data, which both formats of images have in common. */
+const DATA_VERSION = 1;
 /** Increase it when a state's encoding changes, or what a layer leaves in a state. */
 const STATE_VERSION = 1;
 
@@ -20,7 +20,7 @@ export function listLayerKeys(
   limits: LayerLimits,
 ): string[] {
   const keys: string[] = [];
-  let chain = JSON.stringify([FORMAT_VERSION, STATE_VERSION, limits, project ?? null]);
+  let chain = JSON.stringify([DATA_VERSION, STATE_VERSION, limits, project ?? null]);
   for (const { digest, diffId, sizeBytes, compression } of layers) {
     if (diffId === "") break;
     // The blob decides about its compression, whatever a manifest declares.

@@ -4,17 +4,21 @@
  *
  * A state is a list of chunks, which the chunk store verifies, collects and transfers like any
  * others. The first chunks have blocks, each after its length as u32 (little-endian): a `Header`,
- * the blocks of the tree's log, and an empty one. The other chunks are those of the layer's files.
+ * the blocks of the tree's log, and an empty one. The last chunks are those of the layer's files.
+ *
+ * A conversion to format 2 adds its `SavedMetadata` in between: more blocks, another empty block,
+ * and the chunks of metadata. Conversions to format 1, also those of 0.4.0, skip that part.
  */
 import { hash } from "node:crypto";
-import type { LayerState, PackedOutput } from "../../domain/index.ts";
+import type { LayerState, PackedBuildHooks, PackedOutput } from "../../domain/index.ts";
 import { AppError, CHUNK_HASH_BYTES, CHUNK_SIZE_BYTES, chunkHash } from "../../domain/core.ts";
 import type { Dropped } from "../../formats/tar/dropped.ts";
 import type { AllocatorPosition } from "./ext4/allocator.ts";
-import { toWriteFailure } from "./ext4/chunk-output.ts";
 import type { PackOutput } from "./ext4/pack-output.ts";
-import { LoggedTree, decodeBlock, encodeBlock, replayBlock } from "./ext4/tree-log.ts";
-import type { Ext4Writer } from "./ext4/writer.ts";
+import { LoggedTree, replayBlock } from "./ext4/tree-log.ts";
+import { decodeBlock, encodeBlock } from "./ext4/value-blocks.ts";
+import type { Ext4Writer, LayerData } from "./ext4/writer.ts";
+import { METADATA_VERSION, type LayerMetadata, type SavedMetadata } from "./layer-metadata.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { OverlayCounts } from "./layers/overlay.ts";
 import type { RecentTree } from "./recent-tree.ts";
@@ -33,6 +37,24 @@ interface Header {
   readonly dropped: Dropped["counts"];
   readonly expandedBytes: number;
   readonly blobBytes: number;
+  readonly metadata?: {
+    readonly version: number;
+    readonly hashBytes: number;
+    readonly checksum: string;
+  };
+}
+
+interface Layer {
+  readonly header: Header;
+  readonly log: readonly Buffer[];
+  readonly data: LayerData;
+  readonly saved: SavedMetadata | undefined;
+}
+
+interface StatesInput
+  extends Pick<PackedOutput, "keys" | "states">, Pick<PackedBuildHooks, "onState"> {
+  /** Absent for format 1. */
+  readonly metadata: LayerMetadata | undefined;
 }
 
 const computeChecksum = (log: readonly Uint8Array[], hashes: Uint8Array): string =>
@@ -66,10 +88,10 @@ export class LayerStates {
   readonly layerBytes: number[] = [];
   readonly #writer: Ext4Writer;
   readonly #packs: PackOutput;
-  readonly #input: Pick<PackedOutput, "keys" | "states">;
+  readonly #input: StatesInput;
   #totalBytes = 0;
 
-  constructor(writer: Ext4Writer, packs: PackOutput, input: Pick<PackedOutput, "keys" | "states">) {
+  constructor(writer: Ext4Writer, packs: PackOutput, input: StatesInput) {
     this.tree = new LoggedTree(writer);
     this.#writer = writer;
     this.#packs = packs;
@@ -85,35 +107,72 @@ export class LayerStates {
     const layers = this.#input.states.map((state, layer) =>
       explainDamage(layer, () => this.#readLayer(state, layer)),
     );
-    const checksums = layers.map(({ header }) => header.checksum);
-    const inTree = recent.restore(this.#writer, checksums);
-    for (const [layer, { header, log, hashes }] of layers.entries()) {
-      explainDamage(layer, () => {
-        if (layer >= inTree) for (const block of log) replayBlock(this.#writer, block);
-      });
-      this.#adoptLayer(run, header, hashes);
+    const { metadata } = this.#input;
+    if (metadata === undefined) this.#restoreTree(run, layers, recent);
+    else {
+      recent.clear();
+      await this.#restoreMetadata(run, layers, metadata);
     }
-    if (layers.length > inTree) recent.keep(this.#writer, checksums);
     // Every run begins by giving the root its default metadata, which belongs to no layer.
     this.tree.takeLog();
     await this.#writer.resume();
     return this.layerBytes.length;
   }
 
-  #readLayer(state: LayerState, layer: number) {
-    const [first = Buffer.alloc(0), ...log] = this.#readBlocks(state);
+  #restoreTree(run: LayerRun, layers: readonly Layer[], recent: RecentTree): void {
+    const checksums = layers.map(({ header }) => header.checksum);
+    const inTree = recent.restore(this.#writer, checksums);
+    for (const [at, layer] of layers.entries()) {
+      if (at >= inTree) this.#replay(at, layer);
+      this.#adoptLayer(run, layer);
+    }
+    if (layers.length > inTree) recent.keep(this.#writer, checksums);
+  }
+
+  /** From the first state without metadata on, replays the logs and saves the states again. */
+  async #restoreMetadata(run: LayerRun, layers: readonly Layer[], metadata: LayerMetadata) {
+    let isReplaying = false;
+    for (const [at, layer] of layers.entries()) {
+      const { data, saved } = layer;
+      this.#adoptLayer(run, layer);
+      if (saved !== undefined && !isReplaying) {
+        explainDamage(at, () => metadata.adopt(data, saved));
+        continue;
+      }
+      isReplaying = true;
+      run.signal?.throwIfAborted();
+      this.#replay(at, layer);
+      await this.#store(at, { ...layer, saved: await metadata.write(run, data) });
+    }
+  }
+
+  #replay(at: number, { log }: Layer): void {
+    explainDamage(at, () => log.forEach((block) => replayBlock(this.#writer, block)));
+  }
+
+  #readLayer(state: LayerState, layer: number): Layer {
+    const readBlocks = this.#openBlocks(state);
+    const [first = Buffer.alloc(0), ...log] = readBlocks();
     const header = decodeBlock(first) as Header;
-    const { key, indexes, checksum } = header;
-    const hashes = state.hashes.subarray(state.hashes.length - indexes.length * CHUNK_HASH_BYTES);
+    const { key, position, indexes, checksum, metadata } = header;
+    const dataStart = state.hashes.length - indexes.length * CHUNK_HASH_BYTES;
+    const hashes = state.hashes.subarray(dataStart);
     if (key !== this.#input.keys[layer] || checksum !== computeChecksum(log, hashes)) {
       throw new Error("the state does not match its key or its checksum");
     }
-    return { header, log, hashes };
+    let saved: SavedMetadata | undefined;
+    if (this.#input.metadata !== undefined && metadata?.version === METADATA_VERSION) {
+      const start = dataStart - metadata.hashBytes;
+      saved = { blocks: readBlocks(), hashes: state.hashes.subarray(start, dataStart) };
+      if (metadata.checksum !== computeChecksum(saved.blocks, saved.hashes)) {
+        throw new Error("the state's metadata does not match its checksum");
+      }
+    }
+    return { header, log, data: { position, chunks: { indexes, hashes } }, saved };
   }
 
-  #adoptLayer(run: LayerRun, header: Header, hashes: Uint8Array): void {
-    const { position, indexes } = header;
-    this.#writer.adoptLayer({ position, chunks: { indexes, hashes } });
+  #adoptLayer(run: LayerRun, { header, data }: Layer): void {
+    this.#writer.adoptLayer(data);
     Object.assign(run.overlay.counts, header.counts);
     run.overlay.dropped.counts = header.dropped;
     run.expandedBytes = header.expandedBytes;
@@ -121,7 +180,8 @@ export class LayerStates {
     this.#count(header.counts);
   }
 
-  #readBlocks(state: LayerState): Buffer[] {
+  /** Returns a function that reads the blocks up to the next empty block. */
+  #openBlocks(state: LayerState): () => Buffer[] {
     let rest: Buffer = Buffer.alloc(0);
     let next = 0;
     const take = (length: number): Buffer => {
@@ -133,19 +193,25 @@ export class LayerStates {
       rest = bytes.subarray(length);
       return bytes.subarray(0, length);
     };
-    const blocks: Buffer[] = [];
-    for (let length: number; (length = take(LENGTH_BYTES).readUInt32LE()) > 0;) {
-      blocks.push(take(length));
-    }
-    return blocks;
+    return () => {
+      const blocks: Buffer[] = [];
+      for (let length: number; (length = take(LENGTH_BYTES).readUInt32LE()) > 0;) {
+        blocks.push(take(length));
+      }
+      return blocks;
+    };
   }
 
-  /** Call it after each layer. @returns undefined for a layer without a key */
-  async save(run: LayerRun): Promise<LayerState | undefined> {
-    const key = this.#input.keys[this.layerBytes.length];
+  /** Call it after each layer. A layer without a key gets no state. */
+  async save(run: LayerRun): Promise<void> {
+    const at = this.layerBytes.length;
+    const key = this.#input.keys[at];
     const log = this.tree.takeLog();
-    if (key === undefined) return undefined;
-    const { position, chunks } = await this.#writer.endLayer();
+    const data = await this.#writer.endLayer();
+    const saved = await this.#input.metadata?.write(run, data);
+    await this.#writer.resume();
+    if (key === undefined) return;
+    const { position, chunks } = data;
     const { overlay, expandedBytes, blobBytes } = run;
     const header: Header = {
       key,
@@ -157,19 +223,27 @@ export class LayerStates {
       expandedBytes,
       blobBytes,
     };
-    const bytes = joinBlocks([encodeBlock(header), ...log]);
-    const own = Array.from({ length: bytes.length / CHUNK_SIZE_BYTES }, (_, at) =>
-      hash("sha256", bytes.subarray(at * CHUNK_SIZE_BYTES, (at + 1) * CHUNK_SIZE_BYTES), "buffer"),
-    );
-    await this.#packs.write(0, bytes, own).catch((error: unknown) => {
-      throw toWriteFailure(error);
-    });
-    this.#packs.flush();
-    await this.#writer.resume();
+    await this.#store(at, { header, log, data, saved });
     this.#count(overlay.counts);
-    const hashes = new Uint8Array(Buffer.concat([...own, chunks.hashes]));
+  }
+
+  async #store(at: number, { header, log, data, saved }: Layer): Promise<void> {
+    const metadata: Header["metadata"] = saved && {
+      version: METADATA_VERSION,
+      hashBytes: saved.hashes.length,
+      checksum: computeChecksum(saved.blocks, saved.hashes),
+    };
+    const more = saved === undefined ? [] : [Buffer.alloc(0), ...saved.blocks];
+    const bytes = joinBlocks([encodeBlock({ ...header, metadata }), ...log, ...more]);
+    const own: Uint8Array[] = [];
+    for (let start = 0; start < bytes.length; start += CHUNK_SIZE_BYTES) {
+      own.push(await this.#packs.store(bytes.subarray(start, start + CHUNK_SIZE_BYTES)));
+    }
+    this.#packs.flush();
+    if (saved !== undefined) own.push(saved.hashes);
+    const hashes = new Uint8Array(Buffer.concat([...own, data.chunks.hashes]));
     const sizeBytes = (hashes.length / CHUNK_HASH_BYTES) * CHUNK_SIZE_BYTES;
-    return { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES, hashes };
+    this.#input.onState(at, { sizeBytes, chunkSizeBytes: CHUNK_SIZE_BYTES, hashes });
   }
 
   #count({ bytes }: OverlayCounts): void {

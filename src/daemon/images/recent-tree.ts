@@ -1,6 +1,7 @@
 /**
  * Keeps the tree of the layers from which a thread's last conversion continued. The next image
- * usually has that base too, and copying a tree is much faster than replaying its logs.
+ * usually has that base too, and copying a tree is much faster than replaying its logs. Only
+ * format 1 needs the whole tree.
  */
 import type { Ext4Writer, TreeCopy } from "./ext4/writer.ts";
 
@@ -18,16 +19,21 @@ export class RecentTree {
   restore(writer: Ext4Writer, checksums: readonly string[]): number {
     const kept = this.#kept;
     if (kept?.checksums.every((one, layer) => one === checksums[layer]) !== true) {
-      // A large image may need the whole heap.
-      this.#kept = undefined;
+      this.clear();
       return 0;
     }
     writer.adoptTree(kept.tree);
     return kept.checksums.length;
   }
 
+  /** A large image may need the whole heap. */
+  clear(): void {
+    this.#kept = undefined;
+  }
+
   /** @param checksums those of the states that the writer has */
   keep(writer: Ext4Writer, checksums: readonly string[]): void {
-    this.#kept = writer.nodeCount > MAX_NODES ? undefined : { checksums, tree: writer.copyTree() };
+    this.#kept =
+      writer.nodes.count > MAX_NODES ? undefined : { checksums, tree: writer.copyTree() };
   }
 }

@@ -52,6 +52,7 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
     const meter = new BuildMeter(deps.clock, image.layers, options.onProgress, skipped);
     const request: RunRequest = {
       output,
+      format: options.format ?? 1,
       imageDigest: image.digest,
       layers: image.layers.map(({ digest, diffId, sizeBytes }) => {
         return { digest, diffId, sizeBytes };
@@ -90,7 +91,14 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
   };
 
   return {
-    build: (image, path, options) => build(image, { path, sync: options.sync }, options, NO_PACKS),
+    async build(image, path, options) {
+      const file = { path, sync: options.sync };
+      if (options.format !== 2) return build(image, file, options, NO_PACKS);
+      const { buildThroughPacks } = await import("./scratch-packs.ts");
+      return buildThroughPacks(file, options.signal, (output, onEntries) =>
+        build(image, output, options, { ...NO_PACKS, onEntries }),
+      );
+    },
     packed: {
       listKeys: (image, project) => listLayerKeys(image.layers, project, limits),
       build: (image, output, options) => build(image, output, options, options),

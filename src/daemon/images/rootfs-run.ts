@@ -10,9 +10,10 @@ import type {
   PackedBuildResult,
   PackedOutput,
   RootfsBuildProgress,
+  RootfsFormat,
 } from "../../domain/index.ts";
 import { INODE_BYTES } from "../../formats/ext4/layout.ts";
-import { FORMAT_VERSION } from "./layer-keys.ts";
+import { LayerMetadata } from "./layer-metadata.ts";
 import { LayerStates } from "./layer-states.ts";
 import type { LayerFacts, Piece } from "./layers/layer-content.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
@@ -31,6 +32,8 @@ import type { RecentTree } from "./recent-tree.ts";
  */
 export interface RunRequest {
   readonly output: { readonly path: string; readonly sync: boolean } | PackedOutput;
+  /** Format 2 needs packs as its output. */
+  readonly format: RootfsFormat;
   /** Digest of the image, `sha256:<hex>`. */
   readonly imageDigest: string;
   readonly layers: readonly LayerFacts[];
@@ -63,7 +66,12 @@ async function openTree(request: RunRequest, hooks: RunHooks) {
   }
   const packs = new PackOutput(output.ticket, hooks.onEntries);
   const writer = new Ext4Writer(packs, options);
-  return { writer, states: new LayerStates(writer, packs, output) };
+  const metadata =
+    request.format === 1
+      ? undefined
+      : new LayerMetadata(writer, packs, { ...options, hashSeed: deriveSeed(request) });
+  const states = new LayerStates(writer, packs, { ...output, metadata, onState: hooks.onState });
+  return { writer, states, metadata };
 }
 
 /**
@@ -75,7 +83,7 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
   const { inject, limits } = request;
   // Checked first, so that an invalid certificate does not waste a build.
   if (inject.caPem !== undefined) parseCas(inject.caPem);
-  const { writer, states } = await openTree(request, hooks);
+  const { writer, states, metadata } = await openTree(request, hooks);
   try {
     const tree = states?.tree ?? writer;
     const overlay = new Overlay(tree, limits);
@@ -96,16 +104,17 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
     const restoredBytes = overlay.counts.bytes;
     for (const layer of request.layers.slice(completedLayers)) {
       await applyLayer(run, completedLayers, hooks.openContent(completedLayers, layer));
-      const state = await states?.save(run);
-      if (state !== undefined) hooks.onState(completedLayers, state);
+      await states?.save(run);
       completedLayers++;
       report("UNPACKING");
     }
     hooks.signal?.throwIfAborted();
     report("BUILDING_EXT4");
     const injected = await injectFiles(writer, inject, limits);
-    const packages = await readPackages(writer, limits, overlay.notes);
-    const made = await writer.finish();
+    const made = (await metadata?.finish(run)) ?? {
+      packages: await readPackages(writer, limits, overlay.notes),
+      ...(await writer.finish()),
+    };
     hooks.signal?.throwIfAborted();
     const { entries, bytes } = overlay.counts;
     const layerBytes = states?.layerBytes ?? [];
@@ -116,7 +125,6 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
       entries,
       inject: injected,
       notes: overlay.dropped.lines(),
-      packages,
       partBytes: [...layerBytes, ownBytes],
     };
   } catch (error) {
@@ -125,13 +133,19 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
   }
 }
 
+/** The key of every state includes the lowest layer's diff id. */
+function deriveSeed({ layers }: RunRequest): Buffer {
+  const text = `templatecenter seed\0${layers[0]?.diffId ?? ""}`;
+  return createHash("sha256").update(text).digest().subarray(0, 16);
+}
+
 /**
  * Derives the filesystem's UUID from the build's inputs, so that equal inputs give equal bytes (RFC
  * 9562 version 8).
  */
-export function filesystemUuid(request: Pick<RunRequest, "imageDigest" | "inject">): Buffer {
+function filesystemUuid(request: RunRequest): Buffer {
   const hash = createHash("sha256");
-  hash.update(`templatecenter rootfs ${FORMAT_VERSION}\0${request.imageDigest}\0`);
+  hash.update(`templatecenter rootfs ${request.format}\0${request.imageDigest}\0`);
   for (const [name, bytes] of [
     ["ca", request.inject.caPem],
     ["envd", request.inject.envd],

@@ -145,7 +145,15 @@ export interface InjectResult {
   readonly envd_installed: boolean;
 }
 
+/**
+ * The layout of a filesystem. In format 2, images on one base also share its inodes and directories.
+ * The bytes of a released format never change, because stored images are converted again.
+ */
+export type RootfsFormat = 1 | 2;
+
 export interface RootfsBuildOptions {
+  /** 1 by default. */
+  readonly format?: RootfsFormat;
   /** Gets a line when the build begins again. */
   readonly onLog?: (line: string) => void;
   /** Bytes that a guest can write. 256 MiB by default. */
@@ -202,7 +210,10 @@ export interface PackedOutput {
 export interface PackedBuildHooks {
   /** Receives entries for `PackSession.add`. */
   readonly onEntries: (entries: Uint8Array) => void;
-  /** Called for each layer that has a key and was read, after the entries of its chunks. */
+  /**
+   * Called for each layer that has a key and was read, after the entries of its chunks. Also called
+   * for a known state to which format 2 has added its metadata.
+   */
   readonly onState: (layer: number, state: LayerState) => void;
 }
 

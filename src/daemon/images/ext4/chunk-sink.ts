@@ -131,8 +131,7 @@ export class ChunkSink {
   async #rewrite(chunk: number, bytes: Buffer): Promise<void> {
     if (!this.#hashes.has(chunk)) return;
     const sum = bytes.equals(ZERO_CHUNK) ? undefined : hash("sha256", bytes, "buffer");
-    if (sum === undefined) this.#hashes.delete(chunk);
-    else this.#hashes.set(chunk, sum);
+    this.setHash(chunk, sum);
     await this.#output.write(chunk, bytes, [sum]).catch((error: unknown) => {
       throw toWriteFailure(error);
     });
@@ -157,6 +156,17 @@ export class ChunkSink {
     indexes.forEach((index, at) => {
       this.#hashes.set(index, hashes.subarray(at * CHUNK_HASH_BYTES, (at + 1) * CHUNK_HASH_BYTES));
     });
+  }
+
+  /** Undefined for a hole. Call `settle` first. */
+  findHash(index: number): Uint8Array | undefined {
+    return this.#hashes.get(index);
+  }
+
+  /** Puts a chunk that the output has at `index`, or a hole. */
+  setHash(index: number, sum: Uint8Array | undefined): void {
+    if (sum === undefined) this.#hashes.delete(index);
+    else this.#hashes.set(index, sum);
   }
 
   /** Lets `put` continue at `position`, whose chunk may be stored already. */

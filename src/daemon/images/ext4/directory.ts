@@ -90,6 +90,21 @@ function pack<T extends DirectoryEntry>(entries: readonly T[], fill: number): T[
   return blocks;
 }
 
+/** Distributes entries, which are sorted by their hashes, to the leaves of a hash tree. */
+export type SplitLeaves = (entries: Hashed[]) => Hashed[][];
+
+export const splitInOrder: SplitLeaves = (entries) => pack(entries, LEAF_FILL);
+
+/** Halves the range of hashes until each part fits, so that a new name changes only its own leaf. */
+export function splitByHash(entries: Hashed[], bit = 31): Hashed[][] {
+  if (entries.length === 0) return [];
+  const bytes = entries.reduce((sum, { name }) => sum + entryBytes(name), 0);
+  if (bytes <= SPACE || bit < 0) return pack(entries, SPACE);
+  const middle = entries.findLastIndex(({ hash }) => ((hash >>> bit) & 1) === 0) + 1;
+  const halves = [entries.slice(0, middle), entries.slice(middle)];
+  return halves.flatMap((half) => splitByHash(half, bit - 1));
+}
+
 /**
  * Writes the index entries of a tree block from `start` on. Limit and count take the place of the
  * first entry's hash.
@@ -147,28 +162,27 @@ function treeNode(children: readonly { hash: number; block: number }[], seed: nu
 }
 
 /**
- * Returns the directory's blocks in logical order, and whether they form a hash tree (inode flag
- * INDEX).
+ * Returns the directory's blocks in logical order. Several blocks form a hash tree.
  * @param seed checksum seed of the directory's inode
  */
 export function buildDirectory(
   dir: { inode: number; parent: number },
   entries: readonly DirectoryEntry[],
   seed: number,
-  hashSeed: readonly number[],
-): { blocks: Buffer[]; indexed: boolean } {
+  { hashSeed, splitLeaves }: { hashSeed: readonly number[]; splitLeaves: SplitLeaves },
+): Buffer[] {
   const all = [...dots(dir.inode, dir.parent), ...entries];
   const need = all.reduce((sum, entry) => sum + entryBytes(entry.name), 0);
-  if (need <= SPACE) return { blocks: [leafBlock(all, seed)], indexed: false };
+  if (need <= SPACE) return [leafBlock(all, seed)];
 
   const hashed = entries
     .map(({ name, inode, type }): Hashed => ({ name, inode, type, hash: halfMd4(name, hashSeed) }))
     .sort((a, b) => a.hash - b.hash || (a.name < b.name ? -1 : 1));
-  const leaves = pack(hashed, LEAF_FILL);
+  const leaves = splitLeaves(hashed);
   const bodies = leaves.map((leaf) => leafBlock(leaf, seed));
   if (leaves.length <= ROOT_LIMIT) {
     const root = treeRoot(dir, 0, leafKeys(leaves, 1), seed);
-    return { blocks: [root, ...bodies], indexed: true };
+    return [root, ...bodies];
   }
   const count = Math.ceil(leaves.length / NODE_LIMIT);
   const keys = leafKeys(leaves, 1 + count);
@@ -177,5 +191,5 @@ export function buildDirectory(
   );
   const top = nodes.map((node, index) => ({ hash: node[0]?.hash ?? 0, block: 1 + index }));
   const root = treeRoot(dir, 1, top, seed);
-  return { blocks: [root, ...nodes.map((node) => treeNode(node, seed)), ...bodies], indexed: true };
+  return [root, ...nodes.map((node) => treeNode(node, seed)), ...bodies];
 }

@@ -46,28 +46,34 @@ export interface InodeFields {
 export const inodeSeed = (checksumSeed: number, number: number): number =>
   crc32cWords(checksumSeed, number, 0);
 
-/** All inodes in the order of their numbers. A buffer for each would cost more than its content. */
+/** Inodes with consecutive numbers. A buffer for each would cost more than its content. */
 export class InodeTable {
   readonly bytes: Buffer;
   readonly view: DataView;
-  readonly count: number;
+  /** The number of the first inode. */
+  readonly first: number;
 
-  constructor(count: number) {
-    this.count = count;
+  constructor(count: number, first = 1) {
+    this.first = first;
     this.bytes = Buffer.alloc(count * INODE_BYTES);
     this.view = new DataView(this.bytes.buffer, this.bytes.byteOffset, this.bytes.length);
   }
 
   /** Returns the offset of an inode's i_block. */
   dataAt(number: number): number {
-    return (number - 1) * INODE_BYTES + 40;
+    return (number - this.first) * INODE_BYTES + 40;
+  }
+
+  clear(number: number): void {
+    const at = (number - this.first) * INODE_BYTES;
+    this.bytes.fill(0, at, at + INODE_BYTES);
   }
 
   /** Completes an inode whose i_block is written. @param seed its `inodeSeed` */
   encode(fields: InodeFields, seed: number): void {
     const { view, bytes } = this;
     const { metadata } = fields;
-    const at = (fields.number - 1) * INODE_BYTES;
+    const at = (fields.number - this.first) * INODE_BYTES;
     const sectors = fields.blocks * 8;
     const links = fields.kind === "directory" && fields.links >= MAX_LINKS ? 1 : fields.links;
     view.setUint16(at, FORMAT[fields.kind] | (metadata.mode & 0o7777), true);

@@ -2,6 +2,13 @@
 import type { NodeKind, NodeMetadata, TreeNode } from "../rootfs-tree.ts";
 import type { Extent } from "./allocator.ts";
 
+interface PlacedBlocks {
+  /** A directory's entries, or a long symlink's target. */
+  readonly content: Extent[];
+  /** The blocks of the extent tree and of attributes. */
+  readonly others: readonly number[];
+}
+
 export class Ext4Node implements TreeNode {
   readonly kind: NodeKind;
   metadata: NodeMetadata;
@@ -10,15 +17,17 @@ export class Ext4Node implements TreeNode {
   target: string | undefined;
   device: { readonly major: number; readonly minor: number } | undefined;
   extents: Extent[] = [];
-  /** Only for directories. */
-  children: Map<string, Ext4Node> | undefined;
-  parent: Ext4Node | undefined;
+  /** For directories: the `index` of each entry's node, which may not be loaded. */
+  children: Map<string, number> | undefined;
+  /** For directories: the parent's `index`, and the name there. Neither ever changes. */
+  parent = 0;
+  name = "";
   /** For directories: hash of the path, which places small files. */
   pathHash = 0;
   /** Its place in the order of creation. The root has 0. */
   index = 0;
-  /** Assigned when the image is finished. */
-  number = 0;
+  /** In format 2: the blocks of metadata that the node has, if any. */
+  placed: PlacedBlocks | undefined;
 
   constructor(kind: NodeKind, metadata: NodeMetadata) {
     this.kind = kind;
@@ -27,7 +36,7 @@ export class Ext4Node implements TreeNode {
   }
 }
 
-export const directoryEntries = (node: Ext4Node): Map<string, Ext4Node> => {
+export const directoryEntries = (node: Ext4Node): Map<string, number> => {
   if (node.children === undefined) throw new TypeError("not a directory");
   return node.children;
 };
@@ -38,7 +47,7 @@ export const directoryEntries = (node: Ext4Node): Map<string, Ext4Node> => {
  * @param root becomes the copy of the first node
  */
 export function copyNodes(nodes: readonly Ext4Node[], root?: Ext4Node): Ext4Node[] {
-  const copies = nodes.map((node, index) => {
+  return nodes.map((node, index) => {
     const copy = index === 0 && root !== undefined ? root : new Ext4Node(node.kind, node.metadata);
     copy.metadata = node.metadata;
     copy.linkCount = node.linkCount;
@@ -48,12 +57,9 @@ export function copyNodes(nodes: readonly Ext4Node[], root?: Ext4Node): Ext4Node
     copy.extents = node.extents;
     copy.pathHash = node.pathHash;
     copy.index = index;
+    copy.parent = node.parent;
+    copy.name = node.name;
+    if (node.children !== undefined) copy.children = new Map(node.children);
     return copy;
   });
-  nodes.forEach(({ parent, children }, index) => {
-    const copy = copies[index] as Ext4Node;
-    if (parent !== undefined) copy.parent = copies[parent.index];
-    children?.forEach((child, name) => copy.children?.set(name, copies[child.index] as Ext4Node));
-  });
-  return copies;
 }

@@ -1,4 +1,5 @@
 /** Writes an image's chunks into packs, except those that the chunk store has already. */
+import { hash as computeHash } from "node:crypto";
 import { AppError, CHUNK_SIZE_BYTES, RecentValues, type PackTicket } from "../../../domain/core.ts";
 import { toKey } from "../../../formats/packs/entries.ts";
 import { PackWriter } from "../../../formats/packs/pack-writer.ts";
@@ -14,7 +15,7 @@ export class PackOutput implements ChunkOutput {
   readonly #onEntries: (entries: Uint8Array) => void;
   readonly #recent = new RecentValues<Buffer>(RECENT_CHUNKS);
   #unreported = 0;
-  /** The list of packages tolerates files that cannot be read, but the image must not. */
+  /** The list of packages tolerates files that cannot be read, but images and states must not. */
   #unreadable: AppError | undefined;
 
   constructor(ticket: PackTicket, onEntries: (entries: Uint8Array) => void) {
@@ -30,6 +31,15 @@ export class PackOutput implements ChunkOutput {
     }
     this.#unreported += hashes.length;
     if (this.#unreported >= CHUNKS_PER_REPORT) this.#report();
+  }
+
+  /** Stores a chunk that has no place in the image yet. @returns its hash */
+  async store(chunk: Buffer): Promise<Buffer> {
+    const hash = computeHash("sha256", chunk, "buffer");
+    await this.write(0, chunk, [hash]).catch((error: unknown) => {
+      throw toWriteFailure(error);
+    });
+    return hash;
   }
 
   async read(target: Buffer, position: number, hashes: ReadonlyMap<number, Uint8Array>) {
@@ -59,8 +69,9 @@ export class PackOutput implements ChunkOutput {
     return chunk;
   }
 
-  /** Hands over the entries of all chunks so far. @throws AppError disk_space_low */
+  /** Hands over the entries of all chunks so far. @throws AppError disk_space_low, artifact_corrupt */
   flush(): void {
+    if (this.#unreadable !== undefined) throw this.#unreadable;
     try {
       this.#report();
     } catch (error) {
@@ -75,7 +86,6 @@ export class PackOutput implements ChunkOutput {
   }
 
   async finish(): Promise<void> {
-    if (this.#unreadable !== undefined) throw this.#unreadable;
     this.flush();
   }
 

@@ -20,6 +20,8 @@ const COMPATIBLE = 0x4 | 0x8 | 0x20;
 const INCOMPATIBLE = 0x2 | 0x40 | 0x80 | 0x200;
 /** sparse_super, large_file, huge_file, dir_nlink, extra_isize, metadata_csum. */
 const READ_ONLY_COMPATIBLE = 0x1 | 0x2 | 0x8 | 0x20 | 0x40 | 0x400;
+/** The incompatible feature metadata_csum_seed. */
+const CHECKSUM_SEED = 0x2000;
 const UNSIGNED_HASH = 0x2;
 const DEFAULT_MOUNT_OPTIONS = 0x4 | 0x8; // user_xattr, acl
 const GROUP_ITABLE_ZEROED = 0x4;
@@ -28,6 +30,8 @@ export interface FilesystemIdentity {
   readonly uuid: Uint8Array;
   readonly hashSeed: Uint8Array;
   readonly label: string;
+  /** Makes the checksums independent of the UUID. */
+  readonly checksumSeed?: number;
 }
 
 export interface GroupState {
@@ -38,6 +42,8 @@ export interface GroupState {
   readonly inodeBitmap: Buffer;
   readonly freeBlocks: number;
   readonly usedInodes: number;
+  /** The free inodes at the end of the table. */
+  readonly unusedInodes: number;
   readonly directories: number;
 }
 
@@ -69,14 +75,14 @@ export function encodeDescriptors(
     descriptor.writeUInt16LE(GROUP_ITABLE_ZEROED, 18);
     descriptor.writeUInt16LE(low16(blockChecksum), 24);
     descriptor.writeUInt16LE(low16(inodeChecksum), 26);
-    descriptor.writeUInt16LE(low16(free), 28); // inodes at the table's end that were never used
+    descriptor.writeUInt16LE(low16(group.unusedInodes), 28);
     descriptor.writeUInt32LE(high32(group.blockBitmapBlock), 32);
     descriptor.writeUInt32LE(high32(group.inodeBitmapBlock), 36);
     descriptor.writeUInt32LE(high32(group.inodeTableBlock), 40);
     descriptor.writeUInt16LE(high16(group.freeBlocks), 44);
     descriptor.writeUInt16LE(high16(free), 46);
     descriptor.writeUInt16LE(high16(group.directories), 48);
-    descriptor.writeUInt16LE(high16(free), 50);
+    descriptor.writeUInt16LE(high16(group.unusedInodes), 50);
     descriptor.writeUInt16LE(high16(blockChecksum), 56);
     descriptor.writeUInt16LE(high16(inodeChecksum), 58);
     const checksum = crc32c(crc32cWords(seed, index), descriptor);
@@ -122,7 +128,7 @@ export function encodeSuperblock(fields: SuperblockFields, group: number): Buffe
   block.writeUInt16LE(INODE_BYTES, 88);
   block.writeUInt16LE(group, 90);
   block.writeUInt32LE(COMPATIBLE, 92);
-  block.writeUInt32LE(INCOMPATIBLE, 96);
+  block.writeUInt32LE(INCOMPATIBLE | (identity.checksumSeed === undefined ? 0 : CHECKSUM_SEED), 96);
   block.writeUInt32LE(READ_ONLY_COMPATIBLE, 100);
   block.set(identity.uuid, 104);
   block.write(identity.label.slice(0, 16), 120, "latin1");
@@ -143,6 +149,7 @@ export function encodeSuperblock(fields: SuperblockFields, group: number): Buffe
   block.writeUInt8(4, 372); // 16 groups a flexible group
   block.writeUInt8(1, 373); // crc32c
   block.writeUInt32LE(fields.writtenKib >>> 0, 376);
+  block.writeUInt32LE(identity.checksumSeed ?? 0, 624);
   block.writeUInt32LE(crc32c(0xffffffff, block, 0, 1_020), 1_020);
   return block;
 }

@@ -1,13 +1,11 @@
 /**
  * Records the changes of a tree, so that another build can repeat them without the layer. A log is
- * a list of blocks. Each is a deflated, flat JSON array, which V8 parses faster than a new thread
- * could decode a binary form. A change is its code, followed by its arguments; nodes are named by
- * their `index`.
+ * a list of blocks (value-blocks.ts). A change is its code, followed by its arguments; nodes are
+ * named by their `index`.
  */
-import { constants, deflateRawSync, inflateRawSync } from "node:zlib";
 import type { FileWriter, NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
-import type { Extent } from "./allocator.ts";
 import type { Ext4Node } from "./node.ts";
+import { BlockReader, BlockWriter, encodeBlock } from "./value-blocks.ts";
 import type { Ext4Writer } from "./writer.ts";
 
 const CODE = {
@@ -22,16 +20,8 @@ const CODE = {
 } as const;
 /** Keeps a block's text far below V8's limit, whatever attributes the entries have. */
 const BLOCK_CHARACTERS = 512 * 1024;
-const NO_XATTRS: NodeMetadata["xattrs"] = new Map();
 
-type Value = number | string;
 type Device = Parameters<RootfsTree["addDevice"]>[3];
-
-export const encodeBlock = (value: unknown): Buffer =>
-  deflateRawSync(JSON.stringify(value), { level: constants.Z_BEST_SPEED });
-
-export const decodeBlock = (block: Uint8Array): unknown =>
-  JSON.parse(inflateRawSync(block, { chunkSize: BLOCK_CHARACTERS }).toString());
 
 const indexOf = (node: TreeNode): number => (node as Ext4Node).index;
 
@@ -39,9 +29,7 @@ export class LoggedTree implements RootfsTree {
   readonly root: TreeNode;
   readonly #tree: Ext4Writer;
   #blocks: Buffer[] = [];
-  #values: Value[] = [];
-  /** Estimates the length of the open block's text. */
-  #characters = 0;
+  #open = new BlockWriter();
 
   constructor(tree: Ext4Writer) {
     this.#tree = tree;
@@ -65,21 +53,20 @@ export class LoggedTree implements RootfsTree {
   addFile(parent: TreeNode, name: string, metadata: NodeMetadata, sizeBytes: number): FileWriter {
     return this.#tree.addFile(parent, name, metadata, sizeBytes, ({ extents }) => {
       this.#log(CODE.file, parent, name, metadata);
-      this.#values.push(sizeBytes, extents.length);
-      for (const one of extents) this.#values.push(one.logical, one.physical, one.length);
-      this.#characters += 16 * extents.length;
+      this.#open.values.push(sizeBytes);
+      this.#open.extents(extents);
     });
   }
 
   addSymlink(parent: TreeNode, name: string, metadata: NodeMetadata, target: string): TreeNode {
     this.#log(CODE.symlink, parent, name, metadata);
-    this.#addText(target);
+    this.#open.text(target);
     return this.#tree.addSymlink(parent, name, metadata, target);
   }
 
   addDevice(parent: TreeNode, name: string, metadata: NodeMetadata, device: Device): TreeNode {
     this.#log(CODE.device, parent, name, metadata);
-    this.#values.push(device.kind, device.major, device.minor);
+    this.#open.values.push(device.kind, device.major, device.minor);
     return this.#tree.addDevice(parent, name, metadata, device);
   }
 
@@ -90,7 +77,7 @@ export class LoggedTree implements RootfsTree {
 
   addLink(parent: TreeNode, name: string, node: TreeNode): void {
     this.#log(CODE.link, parent, name);
-    this.#values.push(indexOf(node));
+    this.#open.values.push(indexOf(node));
     this.#tree.addLink(parent, name, node);
   }
 
@@ -114,86 +101,26 @@ export class LoggedTree implements RootfsTree {
   }
 
   #log(code: number, node: TreeNode, name: string, metadata?: NodeMetadata): void {
-    if (this.#characters > BLOCK_CHARACTERS) this.#closeBlock();
-    this.#values.push(code, indexOf(node));
-    this.#addText(name);
-    if (metadata === undefined) return;
-    const { mode, uid, gid, mtimeSeconds, mtimeNanoseconds, xattrs } = metadata;
-    this.#values.push(mode, uid, gid, mtimeSeconds, mtimeNanoseconds, xattrs.size);
-    for (const [key, value] of xattrs) {
-      this.#addText(key);
-      this.#addText(Buffer.from(value).toString("base64"));
-    }
-  }
-
-  #addText(text: string): void {
-    this.#values.push(text);
-    this.#characters += text.length + 48;
+    if (this.#open.characters > BLOCK_CHARACTERS) this.#closeBlock();
+    this.#open.values.push(code, indexOf(node));
+    this.#open.text(name);
+    if (metadata !== undefined) this.#open.metadata(metadata);
   }
 
   #closeBlock(): void {
-    if (this.#values.length > 0) this.#blocks.push(encodeBlock(this.#values));
-    this.#values = [];
-    this.#characters = 0;
+    if (this.#open.values.length > 0) this.#blocks.push(encodeBlock(this.#open.values));
+    this.#open = new BlockWriter();
   }
 }
 
-/** Reads the values of one block in order. Its chunks were verified, so the types are trusted. */
-class BlockReader {
-  readonly #values: Value[];
-  #at = 0;
+function readNode(log: BlockReader, tree: Ext4Writer): Ext4Node {
+  return tree.nodes.at(log.number());
+}
 
-  constructor(block: Uint8Array) {
-    this.#values = decodeBlock(block) as Value[];
-  }
+const readFileData = (log: BlockReader) => ({ sizeBytes: log.number(), extents: log.extents() });
 
-  get isAtEnd(): boolean {
-    return this.#at >= this.#values.length;
-  }
-
-  number(): number {
-    return this.#values[this.#at++] as number;
-  }
-
-  text(): string {
-    return this.#values[this.#at++] as string;
-  }
-
-  node(tree: Ext4Writer): Ext4Node {
-    const node = tree.nodeAt(this.number());
-    if (node === undefined) throw new RangeError("the log names an unknown node");
-    return node;
-  }
-
-  metadata(): NodeMetadata {
-    return {
-      mode: this.number(),
-      uid: this.number(),
-      gid: this.number(),
-      mtimeSeconds: this.number(),
-      mtimeNanoseconds: this.number(),
-      xattrs: this.#xattrs(),
-    };
-  }
-
-  #xattrs(): NodeMetadata["xattrs"] {
-    const length = this.number();
-    if (length === 0) return NO_XATTRS;
-    return new Map(Array.from({ length }, () => [this.text(), Buffer.from(this.text(), "base64")]));
-  }
-
-  fileData(): { sizeBytes: number; extents: Extent[] } {
-    const sizeBytes = this.number();
-    const extents: Extent[] = [];
-    for (let left = this.number(); left > 0; left--) {
-      extents.push({ logical: this.number(), physical: this.number(), length: this.number() });
-    }
-    return { sizeBytes, extents };
-  }
-
-  device(): Device {
-    return { kind: this.text() as Device["kind"], major: this.number(), minor: this.number() };
-  }
+function readDevice(log: BlockReader): Device {
+  return { kind: log.text() as Device["kind"], major: log.number(), minor: log.number() };
 }
 
 /** Repeats the changes of one block. */
@@ -201,14 +128,14 @@ export function replayBlock(tree: Ext4Writer, block: Uint8Array): void {
   const log = new BlockReader(block);
   while (!log.isAtEnd) {
     const code = log.number();
-    const node = log.node(tree);
+    const node = readNode(log, tree);
     const name = log.text();
-    if (code === CODE.file) tree.addPlacedFile(node, name, log.metadata(), log.fileData());
+    if (code === CODE.file) tree.addPlacedFile(node, name, log.metadata(), readFileData(log));
     else if (code === CODE.directory) tree.addDirectory(node, name, log.metadata());
     else if (code === CODE.symlink) tree.addSymlink(node, name, log.metadata(), log.text());
-    else if (code === CODE.device) tree.addDevice(node, name, log.metadata(), log.device());
+    else if (code === CODE.device) tree.addDevice(node, name, log.metadata(), readDevice(log));
     else if (code === CODE.fifo) tree.addFifo(node, name, log.metadata());
-    else if (code === CODE.link) tree.addLink(node, name, log.node(tree));
+    else if (code === CODE.link) tree.addLink(node, name, readNode(log, tree));
     else if (code === CODE.remove) tree.remove(node, name);
     else if (code === CODE.metadata) tree.setMetadata(node, log.metadata());
     else throw new RangeError(`the log has the unknown code ${code}`);

@@ -1,13 +1,12 @@
 /**
  * Writes an ext4 image from a tree that is added entry by entry. File data is placed at once.
  * `finish` writes everything that needs the complete tree (directories, inodes, bitmaps,
- * descriptors) after the data, which flex_bg allows.
+ * descriptors) after the data, which flex_bg allows. That gives format 1; layered-image.ts makes
+ * format 2 from the same tree and data.
  */
 import assert from "node:assert";
-import { createHash } from "node:crypto";
 import { FREE_BYTES } from "../free-space.ts";
-import type { ChunkManifest } from "../../../domain/index.ts";
-import { AppError, viewEncodedManifest } from "../../../domain/core.ts";
+import { AppError } from "../../../domain/core.ts";
 import type { FileWriter, NodeMetadata, RootfsTree, TreeNode } from "../rootfs-tree.ts";
 import { Allocator, hashName, type AllocatorPosition, type Extent } from "./allocator.ts";
 import type { ChunkOutput } from "./chunk-output.ts";
@@ -16,6 +15,8 @@ import { FileData } from "./file-data.ts";
 import { FileOutput } from "./file-output.ts";
 import { finishImage } from "./finish.ts";
 import { BLOCK_BYTES, blocksFor } from "../../../formats/ext4/layout.ts";
+import type { Ext4Result } from "./groups.ts";
+import { NodeTable } from "./node-table.ts";
 import { Ext4Node, copyNodes, directoryEntries } from "./node.ts";
 
 export interface Ext4Options {
@@ -41,17 +42,6 @@ export interface TreeCopy {
   readonly freed: Allocator["freed"];
 }
 
-export interface Ext4Result {
-  /** `sha256:<hex>` of the encoded chunk manifest. */
-  readonly digest: string;
-  readonly manifest: ChunkManifest;
-  readonly sizeBytes: number;
-  /** Total size of regular files. */
-  readonly dataBytes: number;
-  /** Number of directory entries. */
-  readonly entries: number;
-}
-
 const ROOT_METADATA: NodeMetadata = {
   mode: 0o755,
   uid: 0,
@@ -63,11 +53,11 @@ const ROOT_METADATA: NodeMetadata = {
 
 export class Ext4Writer implements RootfsTree {
   readonly root: Ext4Node;
+  /** In the order of their creation, which determines the inode numbers. */
+  readonly nodes: NodeTable;
   readonly #options: Ext4Options;
   readonly #sink: ChunkSink;
   readonly #allocator = new Allocator();
-  /** In the order of their creation, which determines the inode numbers. */
-  #nodes: Ext4Node[] = [];
   #writing = false;
   /** The first block of the current layer. */
   #layerStart = 0;
@@ -76,8 +66,8 @@ export class Ext4Writer implements RootfsTree {
     this.#options = options;
     this.#sink = new ChunkSink(output);
     this.root = new Ext4Node("directory", ROOT_METADATA);
-    this.root.parent = this.root;
     this.root.linkCount = 2;
+    this.nodes = new NodeTable(this.root);
   }
 
   /**
@@ -94,31 +84,38 @@ export class Ext4Writer implements RootfsTree {
     return new Ext4Writer(await FileOutput.create(outputPath, options.sync), options);
   }
 
-  /** Finds a node by its `index`, also after it was removed. */
-  nodeAt(index: number): Ext4Node | undefined {
-    return index === 0 ? this.root : this.#nodes[index - 1];
-  }
-
   child(directory: TreeNode, name: string): Ext4Node | undefined {
-    return (directory as Ext4Node).children?.get(name);
+    const index = (directory as Ext4Node).children?.get(name);
+    return index === undefined ? undefined : this.nodes.at(index);
   }
 
-  children(directory: TreeNode): IterableIterator<readonly [string, TreeNode]> {
-    return directoryEntries(directory as Ext4Node).entries();
+  *children(directory: TreeNode): IterableIterator<readonly [string, TreeNode]> {
+    for (const [name, index] of directoryEntries(directory as Ext4Node)) {
+      yield [name, this.nodes.at(index)];
+    }
   }
 
   addDirectory(parent: TreeNode, name: string, metadata: NodeMetadata): Ext4Node {
     const known = this.child(parent, name);
     if (known?.kind === "directory") {
-      known.metadata = metadata;
+      this.setMetadata(known, metadata);
       return known;
     }
-    const node = this.#add(parent as Ext4Node, name, new Ext4Node("directory", metadata));
-    node.parent = parent as Ext4Node;
-    node.pathHash = hashName(node.parent.pathHash, name);
+    const above = parent as Ext4Node;
+    const node = this.#add(above, name, new Ext4Node("directory", metadata));
+    node.parent = above.index;
+    node.name = name;
+    node.pathHash = hashName(above.pathHash, name);
     node.linkCount = 2;
-    node.parent.linkCount++;
+    above.linkCount++;
     return node;
+  }
+
+  /** Creates the folder where e2fsck puts recovered files, unless the image has that name. */
+  addLostAndFound(): void {
+    const { root } = this;
+    if (directoryEntries(root).has("lost+found")) return;
+    this.addDirectory(root, "lost+found", { ...root.metadata, mode: 0o700, xattrs: new Map() });
   }
 
   /** @param onEnd called when all data is placed */
@@ -190,14 +187,13 @@ export class Ext4Writer implements RootfsTree {
     // Counted first, because the replaced entry may be the folder with the inode's only other name.
     linked.linkCount++;
     this.remove(parent, name);
-    directoryEntries(parent as Ext4Node).set(name, linked);
+    this.nodes.addEntry(parent as Ext4Node, name, linked);
   }
 
   remove(parent: TreeNode, name: string): void {
-    const entries = directoryEntries(parent as Ext4Node);
-    const node = entries.get(name);
+    const node = this.child(parent, name);
     if (node === undefined) return;
-    entries.delete(name);
+    this.nodes.removeEntry(parent as Ext4Node, name, node);
     if (node.children !== undefined) {
       for (const inner of [...node.children.keys()]) this.remove(node, inner);
       node.linkCount = 0;
@@ -210,6 +206,7 @@ export class Ext4Writer implements RootfsTree {
 
   setMetadata(node: TreeNode, metadata: NodeMetadata): void {
     (node as Ext4Node).metadata = metadata;
+    this.nodes.markChanged(node as Ext4Node);
   }
 
   async readFile(
@@ -252,20 +249,15 @@ export class Ext4Writer implements RootfsTree {
     this.#sink.adopt(chunks);
   }
 
-  /** Also counts the nodes that were removed. */
-  get nodeCount(): number {
-    return this.#nodes.length;
-  }
-
   /** Call it between two layers. */
   copyTree(): TreeCopy {
-    return { nodes: copyNodes([this.root, ...this.#nodes]), freed: [...this.#allocator.freed] };
+    return { nodes: copyNodes(this.nodes.list()), freed: [...this.#allocator.freed] };
   }
 
   /** Fills an empty tree. `adoptLayer` brings the data of its layers. */
   adoptTree({ nodes, freed }: TreeCopy): void {
-    assert.equal(this.#nodes.length, 0, "only an empty tree adopts a copy");
-    this.#nodes = copyNodes(nodes, this.root).slice(1);
+    assert.equal(this.nodes.count, 1, "only an empty tree adopts a copy");
+    this.nodes.adoptCopies(nodes);
     this.#allocator.free(freed.map(({ start, length }) => ({ physical: start, length })));
   }
 
@@ -278,18 +270,16 @@ export class Ext4Writer implements RootfsTree {
   /** Writes the metadata and closes the output. @throws AppError image_too_large, disk_space_low */
   async finish(): Promise<Ext4Result> {
     const { uuid, hashSeed = Buffer.from(uuid).reverse(), label = "" } = this.#options;
-    const { manifest, dataBytes, entries } = await finishImage({
-      root: this.root,
-      nodes: this.#nodes,
+    this.addLostAndFound();
+    const result = await finishImage({
+      nodes: this.nodes,
       sink: this.#sink,
       allocator: this.#allocator,
       identity: { uuid, hashSeed, label },
       freeBytes: this.#options.freeBytes ?? FREE_BYTES,
     });
     await this.#sink.close(true);
-    const { sizeBytes } = manifest;
-    const digest = createHash("sha256").update(viewEncodedManifest(manifest)).digest("hex");
-    return { digest: `sha256:${digest}`, manifest, sizeBytes, dataBytes, entries };
+    return result;
   }
 
   /** Closes the output, and removes a file. */
@@ -304,9 +294,9 @@ export class Ext4Writer implements RootfsTree {
       });
     }
     this.remove(parent, name);
-    directoryEntries(parent).set(name, node);
     node.linkCount = 1;
-    node.index = this.#nodes.push(node);
+    this.nodes.add(node);
+    this.nodes.addEntry(parent, name, node);
     return node;
   }
 }

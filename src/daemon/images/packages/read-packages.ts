@@ -8,53 +8,35 @@ import { readableName } from "../../../formats/image-error.ts";
 import type { LayerLimits } from "../../../formats/tar/limits.ts";
 import { TreePaths } from "../layers/tree-path.ts";
 import type { ReadableTree, TreeNode } from "../rootfs-tree.ts";
-import { parseApk, parseDistribution, parseDpkg, parseNpm, parsePython } from "./databases.ts";
-import { readGoModules, type ReadPart } from "./go-binary.ts";
+import { parseApk, parseDistribution, parseDpkg } from "./databases.ts";
 import type { PackageNotes } from "../layers/package-notes.ts";
 import { parseRpm } from "./rpm.ts";
+import { MAX_FILES, NOTE_BYTES, PackageFiles, readSource, type Source } from "./scattered.ts";
 
 /** Databases grow with the number of packages; 4,000 take 5 MB with dpkg and 40 MB with rpm. */
 const DATABASE_BYTES = 256 * 1024 * 1024;
-const NOTE_BYTES = 1024 * 1024;
-/** `METADATA` begins with its fields. A description of any length follows. */
-const METADATA_BYTES = 16 * 1024;
-/** The smallest Go program is larger. */
-const PROGRAM_BYTES = 512 * 1024;
-const MAX_FILES = 50_000;
 const MAX_PACKAGES = 20_000;
 const MAX_UNREAD = 20;
 const PARALLEL = 32;
 
-type Read = (node: TreeNode, maxBytes: number) => Promise<Buffer>;
-interface Source {
-  readonly path: string;
-  readonly packages: () => Promise<InstalledPackage[]>;
-}
+type Read = PackageFiles["read"];
 
+/** @param scattered spares the walk through the tree */
 export async function readPackages(
   tree: ReadableTree,
   limits: LayerLimits,
   notes: Pick<PackageNotes, "find">,
+  scattered?: readonly Source[],
 ): Promise<PackageList> {
   const unread: string[] = [];
-  const read: Read = async (node, maxBytes) => {
-    if (node.sizeBytes > maxBytes) throw new Error(`it has ${node.sizeBytes} bytes`);
-    return notes.find(node) ?? Buffer.from(await tree.readFile(node));
-  };
+  const files = new PackageFiles(tree, notes);
+  const { read } = files;
   const system = systemSources(tree, new TreePaths(tree, limits), read, unread);
-  const sources = [...system, ...scattered(tree, read, notes)];
+  const sources = [...system, ...(scattered ?? files.listSources())];
   if (sources.length > MAX_FILES) unread.push(`${sources.length - MAX_FILES} further files`);
   const found = new Map<string, InstalledPackage>();
   for (let at = 0; at < Math.min(sources.length, MAX_FILES); at += PARALLEL) {
-    const some = sources.slice(at, Math.min(at + PARALLEL, MAX_FILES)).map(async (source) => {
-      try {
-        return await source.packages();
-      } catch (error) {
-        // Messages of other errors may quote the file.
-        const isOwn = error instanceof Error && error.constructor === Error;
-        return `${source.path} (${isOwn ? error.message : "damaged"})`;
-      }
-    });
+    const some = sources.slice(at, Math.min(at + PARALLEL, MAX_FILES)).map(readSource);
     for (const one of (await Promise.all(some)).flat()) {
       // In the order of the sources, however long each has taken to read.
       if (typeof one === "string") {
@@ -140,60 +122,3 @@ function systemSources(
   }
   return [...nodes.values()];
 }
-
-/** Where npm packages can be: in a modules folder, or in one of its packages. */
-type Inside = "nothing" | "modules" | "package";
-
-interface Folder {
-  readonly node: TreeNode;
-  readonly path: string;
-  readonly inside: Inside;
-}
-
-/** Finds what is spread over the tree: packages of npm and Python, and programs written in Go. */
-function scattered(tree: ReadableTree, read: Read, notes: Pick<PackageNotes, "find">): Source[] {
-  const found: Source[] = [];
-  const programs = new Set<TreeNode>();
-  const head = async (node: TreeNode) => {
-    const part = { start: 0, length: METADATA_BYTES };
-    const bytes = notes.find(node) ?? Buffer.from(await tree.readFile(node, part));
-    return bytes.toString("utf8", 0, METADATA_BYTES);
-  };
-  const add = (folder: Folder, name: string, packages: Source["packages"]) => {
-    found.push({ path: readableName(`${folder.path}/${name}`.slice(1)), packages });
-  };
-  const folders: Folder[] = [{ node: tree.root, path: "", inside: "nothing" }];
-  for (let folder = folders.pop(); folder !== undefined; folder = folders.pop()) {
-    const { inside, path } = folder;
-    const isPackage = inside === "package";
-    const isPython = path.endsWith(".dist-info") || path.endsWith(".egg-info");
-    // Walks through every entry of the image, so it must be cheap.
-    for (const [name, node] of tree.children(folder.node)) {
-      if (node.kind === "directory") {
-        folders.push({ node, path: `${path}/${name}`, inside: classifyChild(inside, name) });
-      } else if (node.kind !== "file") continue;
-      else if (isPackage && name === "package.json") {
-        add(folder, name, async () => parseNpm((await read(node, NOTE_BYTES)).toString("utf8")));
-      } else if ((isPython && PYTHON.has(name)) || name.endsWith(".egg-info")) {
-        add(folder, name, async () => parsePython(await head(node)));
-      } else if (isProgram(node) && !programs.has(node)) {
-        programs.add(node);
-        const part: ReadPart = async (start, length) =>
-          Buffer.from(await tree.readFile(node, { start, length }));
-        add(folder, name, () => readGoModules(part));
-      }
-    }
-  }
-  return found;
-}
-
-function classifyChild(inside: Inside, name: string): Inside {
-  if (name === "node_modules") return "modules";
-  if (inside !== "modules") return "nothing";
-  return name.startsWith("@") ? "modules" : "package";
-}
-
-const PYTHON = new Set(["METADATA", "PKG-INFO"]);
-
-const isProgram = ({ metadata, sizeBytes }: TreeNode): boolean =>
-  (metadata.mode & 0o111) !== 0 && sizeBytes >= PROGRAM_BYTES;
