@@ -2,7 +2,7 @@
  * Records in the data folder name files by absolute path, and the data folder may have moved since.
  * So paths are resolved again from the record's own location.
  */
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import type { z } from "zod";
 import {
   DamagedFile,
@@ -13,14 +13,19 @@ import {
 } from "../../../../domain/index.ts";
 import { readSmallFile, readStatus } from "../../../host/effects/small-reads.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
+import { BASES_FOLDER } from "./sandbox-folders.ts";
 
 const ROOTFS = /\/(artifacts\/sha256\/[0-9a-f]{64}\/rootfs\.ext4)$/;
 
+const isInBases = (path: string): boolean => basename(dirname(path)) === BASES_FOLDER;
+
 /**
  * Returns the current path of the root filesystem named in a record.
- * @param dir the snapshot's or sandbox's folder, two levels below the data folder
+ * @param dir the snapshot's or sandbox's folder, two levels below the data folder; or the folder
+ *   of a base snapshot, whose placeholder for the root filesystem lies beside that folder
  */
 export function rootfsFrom(dir: string, recorded: string): string {
+  if (isInBases(dir) && isInBases(recorded)) return join(dirname(dir), basename(recorded));
   const below = ROOTFS.exec(recorded)?.[1];
   return below === undefined ? recorded : join(dirname(dirname(dir)), below);
 }

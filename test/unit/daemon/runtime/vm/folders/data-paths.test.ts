@@ -16,6 +16,12 @@ it("finds a root filesystem in the present data folder when its record names an 
   }
 });
 
+it("finds the placeholder of a base snapshot in the present data folder", () => {
+  expect(rootfsFrom("/new/sandboxes/.bases/cpus4", "/old/sandboxes/.bases/placeholder")).toBe(
+    "/new/sandboxes/.bases/placeholder",
+  );
+});
+
 it("leaves a path unchanged that does not belong to an artifact", () => {
   for (const recorded of ["/srv/rootfs.ext4", `/x/${ROOTFS}.new`, ""]) {
     expect(rootfsFrom("/mnt/big/tc/templates/snap-1", recorded)).toBe(recorded);
