@@ -598,6 +598,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         enter("openArtifact", { id, token, range });
         return { info: services.artifacts.get(id), body: slice(range) };
       },
+      listSources: () => [],
       downloadToken: () => "the-token",
     },
     bundles: {

@@ -23,6 +23,8 @@ export interface ArtifactService {
   explain(id: string): Promise<ArtifactWhy>;
   /** Distributions in progress, or that of one artifact. @throws AppError artifact_not_found */
   swarms(artifactId?: string): readonly SwarmView[];
+  /** The running nodes that have the artifact's bytes. Empty if this node has an intact copy. */
+  listSources(id: string): string[];
   /** The download token, for callers that may hand it out. */
   downloadToken(id: string): string;
   /** @throws AppError artifact_not_found, artifact_token_invalid, artifact_source_missing */

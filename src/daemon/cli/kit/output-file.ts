@@ -1,10 +1,10 @@
 /** Checks files that commands write before the work begins, which may take minutes. */
-import { constants, createWriteStream } from "node:fs";
-import { access, stat, rename, rm } from "node:fs/promises";
+import { constants } from "node:fs";
+import { access, open, stat, rename, rm, type FileHandle } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import type { Readable } from "node:stream";
-import { pipeline } from "node:stream/promises";
 import { AppError, isAppError } from "../../../domain/core.ts";
+import { writeExactly } from "../../../storage/durable.ts";
 
 const refuse = (message: string, cause?: unknown): AppError =>
   new AppError("invalid_request", message, { cause });
@@ -61,8 +61,35 @@ export function writeFailure(path: string, error: unknown): unknown {
   });
 }
 
+const ZERO_BLOCK = Buffer.alloc(4_096);
+
+/** Skips the blocks of the file for which `bytes` has only zeros. */
+async function writeData(output: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
+  let start = 0;
+  for (let at = 0, end: number; at < bytes.length; at = end) {
+    end = Math.min(bytes.length, at + ZERO_BLOCK.length - ((position + at) % ZERO_BLOCK.length));
+    if (ZERO_BLOCK.compare(bytes, at, end, 0, end - at) !== 0) continue;
+    if (start < at) await writeExactly(output, bytes.subarray(start, at), position + start);
+    start = end;
+  }
+  await writeExactly(output, bytes.subarray(start), position + start);
+}
+
+/** Writes and flushes the file. @returns its size */
+async function writeSparse(output: FileHandle, body: AsyncIterable<Uint8Array>): Promise<number> {
+  let size = 0;
+  for await (const bytes of body) {
+    await writeData(output, bytes, size);
+    size += bytes.length;
+  }
+  await output.truncate(size);
+  await output.sync();
+  return size;
+}
+
 /**
  * Gives the file its name only when it is complete, so that a part never passes for the whole.
+ * Zeros become holes, because most of a root filesystem is free space.
  * @param checkSize throws to refuse the content
  */
 export async function writeFileWhole(
@@ -71,18 +98,17 @@ export async function writeFileWhole(
   checkSize?: (bytes: number) => void,
 ): Promise<void> {
   const partial = `${file}.part`;
-  const output = createWriteStream(partial, { flags: "wx", flush: true });
-  const closed = new Promise<void>((resolve) => output.once("close", resolve));
-  let isCreated = false as boolean;
-  output.once("open", () => (isCreated = true));
+  // A body may fail while the file is being created. Reading the body then throws that error.
+  body.on("error", () => undefined);
+  let output: FileHandle | undefined;
   try {
-    await pipeline(body, output);
-    checkSize?.(output.bytesWritten);
+    output = await open(partial, "wx");
+    const size = await writeSparse(output, body).finally(() => output?.close());
+    checkSize?.(size);
     await rename(partial, file);
   } catch (error) {
-    // A body may fail while the file is still being created.
-    await closed;
-    if (isCreated) await rm(partial, { force: true });
+    body.destroy();
+    if (output !== undefined) await rm(partial, { force: true });
     throw writeFailure(file, error);
   }
 }

@@ -18,8 +18,8 @@ import type { PackageLists } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
 import { keyOfToken, takePage, pageSize, wantsPage, type Row } from "../records/pages.ts";
 
-export interface ArtifactServiceDeps extends NodeDeps<"catalog"> {
-  readonly store: SizeStore & Pick<ArtifactStore, "read">;
+export interface ArtifactServiceDeps extends NodeDeps<"catalog" | "nodes"> {
+  readonly store: SizeStore & Pick<ArtifactStore, "read" | "find" | "isSuspect">;
   readonly provenances: Pick<Provenances, "getStatus">;
   readonly packageLists: Pick<PackageLists, "read">;
   readonly collection: Pick<Collection, "whyArtifact" | "collect">;
@@ -30,7 +30,7 @@ export interface ArtifactServiceDeps extends NodeDeps<"catalog"> {
 const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
 
 export function createArtifactService(deps: ArtifactServiceDeps): ArtifactService {
-  const { catalog, store, collection } = deps;
+  const { catalog, nodes, store, collection } = deps;
   const find = (id: string): ArtifactRecord => {
     const artifact = catalog.get(CLUSTER, "artifact", id)?.value;
     if (artifact !== undefined) return artifact;
@@ -42,6 +42,13 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
     const holders = holdings.map(({ owner }) => owner);
     return { ...artifact, holders, ...(disk_bytes === undefined ? {} : { disk_bytes }) };
   };
+  const isIntactHere = ({ artifact_id, digest }: ArtifactRecord): boolean =>
+    store.find(artifact_id)?.digest === digest && !store.isSuspect(digest);
+  const listOtherHolders = ({ artifact_id: id, digest }: ArtifactRecord): string[] =>
+    [...catalog.list("holding", { id })]
+      .filter(({ value }) => value?.complete === true && value.digest === digest)
+      .map(({ owner }) => owner)
+      .filter((owner) => owner !== nodes.self);
 
   return {
     get: (id) => artifactInfo(find(id)),
@@ -60,6 +67,11 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
       find(artifactId);
       return all.filter((swarm) => swarm.artifact_id === artifactId);
     },
+    listSources(id) {
+      const artifact = catalog.get(CLUSTER, "artifact", id)?.value;
+      if (artifact === undefined || isIntactHere(artifact)) return [];
+      return listOtherHolders(artifact).filter((node) => nodes.get(node)?.healthy === true);
+    },
     downloadToken: (id) => find(id).download_token ?? "",
     async open(id, token, range) {
       const artifact = find(id);
@@ -70,6 +82,14 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
       }
       if (info.status !== "READY") {
         throw new AppError("artifact_not_ready", `artifact ${id} is ${info.status}`);
+      }
+      const holders = isIntactHere(artifact) ? [] : listOtherHolders(artifact);
+      if (holders.length > 0) {
+        throw new AppError(
+          "artifact_source_missing",
+          `the file of ${id} is on ${holders.join(" and ")}, which ${nodes.self} cannot reach`,
+          { meta: { holders } },
+        );
       }
       return { info, body: await store.read(id, range) };
     },

@@ -13,30 +13,15 @@ import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
 import { findPageNode, toPageHeaders } from "./page-node.ts";
 import { forwardingContext } from "./context.ts";
 
-/** Finds a node that has the bytes, for a request that this node can't serve. */
-async function findArtifactHolder(
-  services: AppDeps["services"],
-  c: AppContext,
-): Promise<string | undefined> {
-  const id = c.req.query("artifact_id")?.trim();
-  if (id === undefined) return undefined;
-  try {
-    // `disk_bytes` is set only if this node has the artifact.
-    if (services.artifacts.get(id).disk_bytes !== undefined) return undefined;
-    const { nodes } = await services.artifacts.explain(id);
-    return nodes.find(({ holding, healthy }) => holding === "complete" && healthy)?.node_id;
-  } catch (error) {
-    if (isAppError(error, "artifact_not_found")) return undefined;
-    throw error;
-  }
-}
-
-/** Returns the node of the route's target, or undefined if this node serves the request. */
+/**
+ * Returns the node of the route's target, or several nodes to try in turn. Undefined if this node
+ * serves the request.
+ */
 async function findTargetNode(
   { services, auth }: Pick<AppDeps, "services" | "auth">,
   relay: SandboxRelay,
   c: AppContext,
-): Promise<string | undefined> {
+): Promise<string | string[] | undefined> {
   const { target, inside } = routePolicy(c);
   switch (target) {
     case "local":
@@ -54,7 +39,7 @@ async function findTargetNode(
     case "node":
       return targetParam(c) === services.nodeId ? undefined : targetParam(c);
     case "artifact":
-      return findArtifactHolder(services, c);
+      return services.artifacts.listSources(targetParam(c));
     case "page":
       return findPageNode({ relay, services }, c);
   }
@@ -84,11 +69,12 @@ export async function relayToNode(
   if (leave !== undefined) outgoing.on("close", leave);
   if (outgoing.closed) leave?.();
   c.set("leaveGate", leave);
-  const node =
+  const found =
     listenerKind(c) === "member"
       ? findNewNode(services, relay, c)
       : await findTargetNode(deps, relay, c);
-  if (node === undefined) return undefined;
+  const nodes = [found ?? []].flat();
+  if (nodes.length === 0) return undefined;
   leave?.();
   c.set("passedOn", true);
   const clientGone = new AbortController();
@@ -97,25 +83,26 @@ export async function relayToNode(
   // The other node must not see the secret.
   const { authorization: _token, "x-api-key": _key, ...rest } = endToEndHeaders(incoming.headers);
   const page = routePolicy(c).target === "page" ? toPageHeaders(c) : undefined;
-  // Without its body, a page's request can still be served here after a failure.
-  const mayFallBack = page !== undefined && !isChange(c.req.method);
+  // Without its body, a request can still be served by the next node or here after a failure.
+  const mayFallBack = (page !== undefined || Array.isArray(found)) && !isChange(c.req.method);
   const { pathname, search } = new URL(c.req.url);
-  const response = await requestMember(relay, node, {
-    method: incoming.method,
-    path: (page === undefined ? c.req.path : pathname) + search,
-    headers: { ...rest, ...headers, ...page, ...(mayFallBack && { "content-length": "0" }) },
-    host: page?.host,
-    body: mayFallBack ? undefined : incoming,
-    isInteractive: routePolicy(c).upload?.interactive,
-    onBehalfOf,
-    signal: clientGone.signal,
-  }).catch((error: unknown) => {
-    if (!mayFallBack || !isAppError(error, "peer_unreachable")) throw error;
-  });
-  if (response === undefined) {
-    c.set("passedOn", false);
-    return undefined;
+  for (const node of nodes) {
+    const response = await requestMember(relay, node, {
+      method: incoming.method,
+      path: (page === undefined ? c.req.path : pathname) + search,
+      headers: { ...rest, ...headers, ...page, ...(mayFallBack && { "content-length": "0" }) },
+      host: page?.host,
+      body: mayFallBack ? undefined : incoming,
+      isInteractive: routePolicy(c).upload?.interactive,
+      onBehalfOf,
+      signal: clientGone.signal,
+    }).catch((error: unknown) => {
+      if (!mayFallBack || !isAppError(error, "peer_unreachable")) throw error;
+    });
+    if (response === undefined) continue;
+    await pipeResponse(response, outgoing);
+    return RESPONSE_ALREADY_SENT;
   }
-  await pipeResponse(response, outgoing);
-  return RESPONSE_ALREADY_SENT;
+  c.set("passedOn", false);
+  return undefined;
 }

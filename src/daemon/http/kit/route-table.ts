@@ -18,7 +18,7 @@ type RequiredRole = Role | "open";
  * - `sandbox`: the node of the sandbox `{id}`
  * - `volume`: the node of the volume `{name}`
  * - `node`: the node `{node}`
- * - `artifact`: a node that has the bytes of the artifact `?artifact_id=`
+ * - `artifact`: a node that has the bytes of the artifact `{id}`, or else `?artifact_id=`
  * - `page`: the node that has shown the page to this browser before
  */
 type Target = "local" | "sandbox" | "volume" | "node" | "artifact" | "page";
@@ -85,6 +85,7 @@ const PATH_PARAMETERS: Partial<Record<Target, string>> = {
   sandbox: "id",
   volume: "name",
   node: "node",
+  artifact: "id",
 };
 
 const local = (role: RequiredRole): RoutePolicy => ({ role, target: "local", ownership: "none" });
@@ -111,7 +112,8 @@ export function addRoute(
   prefixes: readonly string[] = [""],
 ): void {
   const parameter = PATH_PARAMETERS[route.target];
-  if (parameter !== undefined && !route.path.split("/").includes(`{${parameter}}`)) {
+  const isRequired = parameter !== undefined && route.target !== "artifact";
+  if (isRequired && !route.path.split("/").includes(`{${parameter}}`)) {
     throw new Error(`${route.path} has the target ${route.target}, but no {${parameter}}`);
   }
   const paths = prefixes.map((prefix) => prefix + routerPath(route.path));
@@ -196,6 +198,7 @@ export const routePattern = (c: AppContext): string => findRoute(c).pattern;
  */
 export function targetParam(c: AppContext): string {
   const { policy, target } = findRoute(c);
+  if (policy.target === "artifact") return target || (c.req.query("artifact_id")?.trim() ?? "");
   return policy.target === "node" ? target : ownReference(c.get("caller")?.project, target);
 }
 

@@ -189,7 +189,7 @@ const content = route(
     path: "/v1/artifacts/{id}/content",
     // The handler requires the artifact's download token, or the role write.
     role: "open",
-    target: "local",
+    target: "artifact",
     ownership: "none",
     summary: "The artifact's bytes. Supports HEAD, one byte range and conditions on the ETag",
     tag,
