@@ -49,7 +49,7 @@ it("stores a shared root filesystem once, and its records for tar and zcat", asy
 
 it("says what to do with a bundle, and with a newer format", async () => {
   await expect(read(await createBundle(file))).rejects.toThrow("templatecenter import");
-  const newer = member("backup.json", Buffer.from(JSON.stringify({ ...header, version: 3 })));
+  const newer = member("backup.json", Buffer.from(JSON.stringify({ ...header, version: 4 })));
   await expect(read(Buffer.concat([...newer]))).rejects.toThrow("install a newer one");
 });
 

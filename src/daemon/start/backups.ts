@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from "node:util";
 import {
   AppError,
   BACKUP_FORMAT,
-  BACKUP_VERSIONS,
   errorText,
   timestampNow,
   type BackupFiles,
@@ -15,6 +14,7 @@ import {
 import { Rebuilder } from "../control/backups/rebuild.ts";
 import type { BucketRestore, RestoreDeps } from "../control/backups/restore.ts";
 import { createVolumeExports } from "../control/backups/volume-exports.ts";
+import type { BackupContent } from "../control/backups/write.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
@@ -59,7 +59,7 @@ async function createHeader(
   state: State,
   files: BackupFiles,
   volumes?: VolumeList,
-): Promise<BackupHeader> {
+): Promise<BackupContent["header"]> {
   const { key, warning } = await saveBucketKey(state.config);
   const unread = state.catalog.quarantinedRows().length;
   const doubts = [
@@ -69,7 +69,6 @@ async function createHeader(
   ];
   return {
     format: BACKUP_FORMAT,
-    version: volumes === undefined ? BACKUP_VERSIONS.plain : BACKUP_VERSIONS.withVolumes,
     created_at: timestampNow(state.clock),
     node_id: state.config.node_id,
     cluster_id: state.members.config()?.cluster_id ?? "",

@@ -1,5 +1,7 @@
 /** The part of the composition root that exports and imports templates as bundles. */
 import type { BundleService, TemplateService } from "../../domain/index.ts";
+import { isHeldElsewhere } from "../control/artifacts/builder.ts";
+import { openCachedImage } from "../control/bundles/cached-image.ts";
 import { createExports } from "../control/bundles/exports.ts";
 import { createImports } from "../control/bundles/imports.ts";
 import { createRelay } from "../control/bundles/relay.ts";
@@ -22,7 +24,15 @@ export function createBundleService(
   const { config, records, nodes, membership } = state;
   const signer = () => membership.signer();
   const shared = { ...state, driver, replicas, signer };
-  const exports = createExports(shared);
+  const exports = createExports({
+    ...shared,
+    async openCached(artifact, signal) {
+      const chunks = state.chunkServices?.chunks;
+      return chunks?.isPrepared(artifact.digest) && isHeldElsewhere(state, state.nodeId, artifact)
+        ? openCachedImage(chunks, artifact.digest, signal)
+        : undefined;
+    },
+  });
   const imports = createImports({
     ...forModule(shared, "import"),
     files,
@@ -35,8 +45,6 @@ export function createBundleService(
     async open(id, signal) {
       const record = records.get("template", id);
       if (record === undefined) throw withoutRecord(records, id);
-      // No holder of the image has the files of a snapshot that was taken on another node.
-      if (record.kind === "snapshot") await replicas.fetchWhole(id, signal);
       return exports.open(record, signal);
     },
   });

@@ -69,11 +69,18 @@ export interface PackTarget {
   readonly onEntries: (entries: Uint8Array) => void;
 }
 
+export interface HashedChunk {
+  readonly hash: Uint8Array;
+  readonly bytes: Uint8Array;
+}
+
 /** One piece of work that adds chunks. The collector leaves them until the session is closed. */
 export interface PackSession {
   readonly ticket: PackTicket;
   /** Flushes the packs of a `PackWriter`'s entries, and makes their chunks part of the store. */
   add(entries: Uint8Array): Promise<void>;
+  /** Adds verified chunks. Another thread writes those that the store lacks to a new pack. */
+  put(chunks: readonly HashedChunk[]): Promise<void>;
   /**
    * Protects the manifest's chunks too.
    * @param options.trustsRecent skips chunks that were found a moment ago; not for work that removes

@@ -12,8 +12,14 @@ import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import { isInService } from "../records/template.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
-/** 0.3.0 reads a backup without volumes, and asks for a newer release for one with them. */
-export const BACKUP_VERSIONS = { plain: 1, withVolumes: 2 } as const;
+/** 0.3.0 reads version 1, and 0.4.0 also version 2. Both ask for a newer release otherwise. */
+export const BACKUP_VERSIONS = { plain: 1, withVolumes: 2, sharedChunks: 3 } as const;
+
+/** Returns the oldest version that can hold the content. */
+export function chooseBackupVersion(files: BackupFiles, withVolumes: boolean) {
+  if (files !== "none") return BACKUP_VERSIONS.sharedChunks;
+  return withVolumes ? BACKUP_VERSIONS.withVolumes : BACKUP_VERSIONS.plain;
+}
 
 /** Kinds of records in a backup. docs/operate/recovery.md says why the others are left out. */
 export const BACKUP_KINDS = [
@@ -52,6 +58,8 @@ export const backupHeaderSchema = z.object({
   cluster_id: shortTextSchema,
   program: shortTextSchema,
   files: z.enum(BACKUP_FILES),
+  /** Absent from 0.4.0, whose version tells. */
+  has_volumes: z.boolean().optional(),
   /** The number of the cluster's volumes, whether or not the backup has them. Absent from 0.3.0. */
   cluster_volumes: count.optional(),
   /** Keys of the node's configuration that differ from their defaults. */
@@ -69,8 +77,8 @@ export const backupHeaderSchema = z.object({
 });
 export type BackupHeader = z.infer<typeof backupHeaderSchema>;
 
-export const hasVolumes = ({ version }: BackupHeader): boolean =>
-  version === BACKUP_VERSIONS.withVolumes;
+export const hasVolumes = ({ version, has_volumes }: BackupHeader): boolean =>
+  has_volumes ?? version === BACKUP_VERSIONS.withVolumes;
 
 const troubleSchema = z.object({ template_id: shortTextSchema, reason: z.string() });
 export type BackupTrouble = z.infer<typeof troubleSchema>;

@@ -15,6 +15,7 @@ import {
   type ChunkManifest,
   type PackTicket,
 } from "../../domain/core.ts";
+import type { HashedChunk } from "../../domain/index.ts";
 import { applyChanges } from "./apply-changes.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { decodeEntry, splitEntries } from "./entries.ts";
@@ -125,6 +126,12 @@ const TASKS = {
     }
     return new Uint8Array(Buffer.concat(found));
   },
+
+  /** Stores verified chunks. @returns entries */
+  putChunks: (input: { ticket: PackTicket; chunks: readonly HashedChunk[] }, signal: AbortSignal) =>
+    write(input.ticket, async (writer) => {
+      for await (const chunk of inTurns(input.chunks, signal)) writer.put(chunk.hash, chunk.bytes);
+    }),
 
   /** Stores the chunks of a whole file, and leaves out those that are damaged. @returns entries */
   packFile: (

@@ -122,6 +122,17 @@ export class PackStore {
         session.pinned.push(entries);
         return this.#add(entries, (pack) => toWriter(pack) === session.writer);
       },
+      put: async (chunks) => {
+        // A session of its own, so that long work does not delay the removal of retired packs.
+        const step = this.begin({ reuses: true, isQuiet: true });
+        try {
+          const entries = await this.runTask("putChunks", { ticket: step.ticket, chunks });
+          await step.add(entries);
+          session.pinned.push(entries);
+        } finally {
+          step.close();
+        }
+      },
       keep: (manifest, { trustsRecent = false } = {}) => {
         if (!session.pinned.includes(manifest.hashes)) session.pinned.push(manifest.hashes);
         return this.#findLacking(manifest, trustsRecent);

@@ -3,7 +3,7 @@ import { chunksName, segmentName, splitSegments } from "../bundles/format.ts";
 import { type Members, readChunks } from "../bundles/read.ts";
 import { member } from "../bundles/write.ts";
 
-/** Passes the members of an export's file on to a backup, without inflating them. */
+/** Passes the members of a volume's layer on to a backup, without inflating them. */
 export async function* copyFile(
   members: Members,
   index: number,

@@ -5,6 +5,7 @@ import { AppError, isTooDeep } from "../../../domain/index.ts";
 export const HEADER = "backup.json";
 /** Any number of members with this name: one record a line, so that `tar -xO | zcat` shows all. */
 export const RECORDS = "records.jsonl.gz";
+export const deflatedChunksName = (file: number): string => `files/${file}/chunks.deflated`;
 export const END = "end.json";
 /** SHA-256 of every byte before this member. */
 export const BACKUP_SUM = "backup.sha256";
@@ -27,6 +28,9 @@ export function checked<T>(schema: z.ZodType<T>, value: unknown, what: string): 
   const where = parsed.error.issues[0]?.path.join(".").slice(0, 200);
   throw invalid(`${what} is invalid at ${JSON.stringify(where)}`);
 }
+
+export const toJson = (value: unknown): Buffer =>
+  Buffer.from(`${JSON.stringify(value, null, 2)}\n`);
 
 export function parseJson(text: string, what: string): unknown {
   if (isTooDeep(text)) throw invalid(`${what} is nested too deeply`);

@@ -11,6 +11,7 @@ import {
   emptyBackup,
   hasVolumes,
   isAppError,
+  listDataChunks,
   parseBundleManifest,
   type BackupHeader,
   type BackupRecords,
@@ -22,8 +23,18 @@ import {
 } from "../../../domain/index.ts";
 import { MANIFEST } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
-import { Members, NOWHERE, readEnd, readFile, type FileSink } from "../bundles/read.ts";
+import {
+  Members,
+  NOWHERE,
+  chunksBytes,
+  inflateChunkManifest,
+  readChunks,
+  readEnd,
+  readRuns,
+  type FileSink,
+} from "../bundles/read.ts";
 import type { HourRow } from "../usage/ledger.ts";
+import { ChunkOrigins } from "./chunk-origins.ts";
 import {
   BACKUP_SUM,
   END,
@@ -32,6 +43,7 @@ import {
   RECORDS_BYTES,
   TEXT_BYTES,
   checked,
+  deflatedChunksName,
   invalid,
   parseJson,
   refusalReason,
@@ -48,6 +60,8 @@ export interface Backup {
   readonly usage: { readonly rows: number; readonly members: readonly Buffer[] };
   /** Templates and snapshots with files. Others may share their root filesystems. */
   readonly manifests: readonly BundleManifest[];
+  /** Where the chunks are that a file came without. Files count as `OnFile` was called. */
+  readonly origins: ChunkOrigins;
   readonly missing: readonly BackupTrouble[];
   readonly volumes: readonly SavedVolume[];
   readonly missingVolumes: readonly VolumeTrouble[];
@@ -55,11 +69,13 @@ export interface Backup {
 
 /**
  * Returns the sink for a file's bytes, which are valid only once the whole backup has been read.
+ * @param indexes the chunks that the sink gets; the others have occurred before
  */
 export type OnFile = (
   manifest: BundleManifest,
   file: BundleFile,
   chunks: ChunkManifest,
+  indexes: readonly number[],
 ) => Promise<FileSink>;
 
 const TEXT = { min: 2, max: TEXT_BYTES };
@@ -73,10 +89,10 @@ async function readHeader(members: Members): Promise<BackupHeader> {
   }
   const value = parseJson(bytes.toString(), HEADER);
   const { version } = checked(z.object({ version: z.number() }), value, HEADER);
-  if (version <= BACKUP_VERSIONS.withVolumes) return checked(backupHeaderSchema, value, HEADER);
+  if (version <= BACKUP_VERSIONS.sharedChunks) return checked(backupHeaderSchema, value, HEADER);
   throw new AppError(
     "backup_invalid",
-    `the backup has format ${version}, and this release reads ${BACKUP_VERSIONS.withVolumes}: install a newer one`,
+    `the backup has format ${version}, and this release reads ${BACKUP_VERSIONS.sharedChunks}: install a newer one`,
   );
 }
 
@@ -100,6 +116,13 @@ export async function* readUsage({ usage }: Backup): AsyncGenerator<HourRow[]> {
       .filter(isUsageLine)
       .map(parseUsageLine);
   }
+}
+
+async function readDeflatedChunks(members: Members, index: number, file: BundleFile) {
+  // Hashes without holes between them grow when they are deflated.
+  const limits = { min: 1, max: 2 * chunksBytes(file.size_bytes) };
+  const { bytes } = await members.next([deflatedChunksName(index)], limits);
+  return inflateChunkManifest(bytes, file);
 }
 
 async function readMembers(
@@ -130,11 +153,18 @@ async function readMembers(
   }
   const manifests: BundleManifest[] = [];
   const digests = new Set<string>();
+  const origins = new ChunkOrigins();
+  const isShared = header.version === BACKUP_VERSIONS.sharedChunks;
   for (; member.name === MANIFEST; member = await members.next([MANIFEST, ...last], TEXT)) {
     const manifest = parseBundleManifest(member.bytes);
     for (const [index, file] of manifest.files.entries()) {
       if (index === 0 && digests.has(file.digest)) continue;
-      await readFile(members, index, file, { onFile: (...found) => onFile(manifest, ...found) });
+      const chunks = await (isShared ? readDeflatedChunks : readChunks)(members, index, file);
+      const indexes = isShared ? origins.add(chunks) : listDataChunks(chunks);
+      const sink = await onFile(manifest, file, chunks, indexes);
+      for await (const { position, bytes } of readRuns(members, index, file, chunks, indexes)) {
+        await sink.write(position, bytes);
+      }
     }
     digests.add(manifest.artifact.digest);
     manifests.push(manifest);
@@ -152,7 +182,7 @@ async function readMembers(
     END,
   );
   await readEnd(input, BACKUP_SUM, sum);
-  return { header, records, usage, manifests, missing, volumes, missingVolumes };
+  return { header, records, usage, manifests, origins, missing, volumes, missingVolumes };
 }
 
 /**

@@ -1,88 +1,83 @@
-/** Keeps a backup's files in the scratch folder while it is read, and puts them in place after. */
+/** Turns a backup's staged files into artifacts and snapshots of this node. */
 import {
   ROOTFS_FILE,
   portableArtifact,
   type ArtifactRecord,
   type BundleManifest,
-  type Folders,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { adoptArtifact } from "../bundles/adopt.ts";
+import { adoptArtifact, type PublishImage } from "../bundles/adopt.ts";
 import { assertRunnable, installSnapshot, type ImportDeps } from "../bundles/imports.ts";
-import { ScratchFiles, type StagedFile } from "../bundles/scratch.ts";
-import type { Reservation } from "../disk/space.ts";
+import type { ChunkOrigins } from "./chunk-origins.ts";
 import type { OnFile } from "./read.ts";
+import { StagedFiles, getManifest, type Staged, type StagingDeps } from "./staged-files.ts";
 
-export interface FileDeps extends Omit<
-  ImportDeps,
-  "members" | "signer" | "jobLog" | "jobDeadlineMs"
-> {
-  readonly folders: Pick<Folders, "link" | "remove">;
-}
+export type FileDeps = StagingDeps &
+  Omit<ImportDeps, "members" | "signer" | "artifactHolds" | "jobLog" | "jobDeadlineMs">;
 
 export class RestoredFiles {
   readonly #deps: FileDeps;
-  readonly #scratches: ScratchFiles[] = [];
+  readonly #files: StagedFiles;
   /** Root filesystems by digest, and the other files by the id of their snapshot. */
-  readonly #staged = new Map<string, readonly StagedFile[]>();
-  /** Only one file is open at a time, because a backup may have thousands. */
-  #open:
-    | { readonly key: string; readonly scratch: ScratchFiles; readonly reservation: Reservation }
-    | undefined;
+  readonly #staged = new Map<string, readonly Staged[]>();
 
   constructor(deps: FileDeps) {
     this.#deps = deps;
+    this.#files = new StagedFiles(deps);
   }
 
-  readonly begin: OnFile = async (manifest, file, chunks) => {
-    const { store, random, space } = this.#deps;
-    await this.finish();
-    const reservation = await space.reserve(file.stored_bytes, "import");
-    const scratch = new ScratchFiles(store, random.uuid());
+  readonly begin: OnFile = async (manifest, file, chunks, indexes) => {
+    const { staged, sink } = await this.#files.begin(file, chunks, indexes);
     const key = file.name === ROOTFS_FILE ? file.digest : manifest.template.template_id;
-    this.#scratches.push(scratch);
-    this.#open = { key, scratch, reservation };
-    return scratch.begin(file, chunks, (bytes) => reservation.wrote(bytes));
+    this.#staged.set(key, [...(this.#staged.get(key) ?? []), staged]);
+    return sink;
   };
 
-  /** Flushes and closes the most recently opened file. */
-  async finish(): Promise<void> {
-    if (this.#open === undefined) return;
-    const { key, scratch, reservation } = this.#open;
-    this.#staged.set(key, [...(this.#staged.get(key) ?? []), ...(await scratch.finish())]);
-    this.#open = undefined;
-    reservation.release();
+  finish = (): Promise<void> => this.#files.finish();
+  drop = (): Promise<void> => this.#files.drop();
+
+  /** @param key a digest or a snapshot's id @throws as `StagedFiles.complete` */
+  async complete(key: string, origins: ChunkOrigins): Promise<readonly Staged[]> {
+    const all = this.#staged.get(key) ?? [];
+    for (const staged of all) await this.#files.complete(staged, origins);
+    return all;
   }
 
   /**
    * Makes the artifact READY on this node, if the backup has its bytes.
-   * @throws AppError provenance_invalid, and as `adoptArtifact`
+   * @throws AppError provenance_invalid, and as `complete` and `adoptArtifact`
    */
-  async installArtifact(artifact: ArtifactRecord): Promise<void> {
-    const { folders, provenances } = this.#deps;
-    const [staged] = this.#staged.get(artifact.digest) ?? [];
+  async installArtifact(artifact: ArtifactRecord, origins: ChunkOrigins): Promise<void> {
+    const { folders, provenances, store } = this.#deps;
+    const [staged] = await this.complete(artifact.digest, origins);
     if (staged === undefined) return;
     await provenances.assertValid(artifact);
-    // The store takes the file away, and other artifacts may have the same bytes.
-    const path = `${staged.path}.link`;
-    await folders.link(staged.path, path);
-    try {
-      await adoptArtifact(
-        this.#deps,
-        portableArtifact(artifact),
-        { ...staged, path },
-        artifact.parts,
-      );
-    } finally {
-      await folders.remove(path);
-    }
+    const { place } = staged;
+    const publish: PublishImage = async (sidecar) => {
+      const manifest = getManifest(staged);
+      if (typeof place !== "string") return place.packed.publish(manifest, sidecar);
+      // The store takes the file away, and other artifacts may have the same bytes.
+      const path = `${place}.link`;
+      await folders.link(place, path);
+      return store.publish(path, manifest, sidecar).finally(() => folders.remove(path));
+    };
+    await adoptArtifact(this.#deps, portableArtifact(artifact), publish, artifact.parts);
   }
 
   /** Makes the snapshot READY on this node. @throws AppError driver_unavailable, snapshot_failed */
-  async installSnapshot(record: TemplateRecord, manifest: BundleManifest): Promise<void> {
+  async installSnapshot(
+    record: TemplateRecord,
+    manifest: BundleManifest,
+    origins: ChunkOrigins,
+  ): Promise<void> {
     const { records, replicas, nodes, driver } = this.#deps;
     const { template_id: id } = record;
     assertRunnable(manifest, driver);
+    const files = (await this.complete(id, origins)).flatMap((staged) =>
+      typeof staged.place === "string"
+        ? { name: staged.file.name, path: staged.place, manifest: getManifest(staged) }
+        : [],
+    );
     // The files that were published for deliveries are lost as well.
     const here = ({ frozen: _lost, ...known }: TemplateRecord): TemplateRecord => ({
       ...known,
@@ -91,18 +86,11 @@ export class RestoredFiles {
       desired_nodes: [nodes.self],
       distribution_scope: [nodes.self],
     });
-    const make = () => installSnapshot(this.#deps, id, manifest, this.#staged.get(id) ?? []);
+    const make = () => installSnapshot(this.#deps, id, manifest, files);
     await replicas.take(here(record), make, async () => {
       await records.update("template", id, (current) =>
         current === undefined || current.status === "DELETING" ? undefined : here(current),
       );
     });
-  }
-
-  /** Removes the files that were not put in place. */
-  async drop(): Promise<void> {
-    this.#open?.reservation.release();
-    // The last file may still be open, and a failing disk ends the loop early.
-    for (const scratch of this.#scratches.toReversed()) await scratch.drop();
   }
 }

@@ -75,6 +75,20 @@ async function installFiles(
   const { records, artifacts, bucket, clock } = deps;
   const nodes = deps.nodes.all();
   const manifests = new Map(backup.manifests.map((one) => [one.template.template_id, one]));
+  const { origins } = backup;
+  // A snapshot needs its root filesystem on this very node.
+  const needsImage = ({ kind, artifact_id = "" }: TemplateRecord) =>
+    kind === "snapshot" || !artifacts.isAvailable(records.get("artifact", artifact_id));
+  const hasSnapshots = backup.manifests.some(({ kind }) => kind === "snapshot");
+  // The driver takes a snapshot's files away, so all other files first get their chunks from them.
+  for (const record of hasSnapshots ? lost.filter(needsImage) : []) {
+    const digest = backup.records.artifact.get(record.artifact_id ?? "")?.digest ?? "";
+    for (const key of [digest, record.template_id]) {
+      // The installation reports the error.
+      await files.complete(key, origins).catch(() => undefined);
+    }
+    await clock.sleep(0);
+  }
   for (const [index, record] of lost.entries()) {
     if (index % 500 === 0) await clock.sleep(0);
     const { template_id: id, artifact_id = "", kind, job_id } = record;
@@ -87,13 +101,12 @@ async function installFiles(
     const artifact = backup.records.artifact.get(artifact_id);
     const manifest = manifests.get(id);
     try {
-      // A snapshot needs its root filesystem on this very node.
-      const isNeeded =
-        kind === "snapshot" || !artifacts.isAvailable(records.get("artifact", artifact_id));
-      if (artifact !== undefined && isNeeded) await files.installArtifact(artifact);
+      if (artifact && needsImage(record)) await files.installArtifact(artifact, origins);
       if (artifact !== undefined) await bucket?.image(artifact);
       if (kind === "snapshot") {
-        await (manifest ? files.installSnapshot(record, manifest) : bucket?.snapshot(record));
+        await (manifest
+          ? files.installSnapshot(record, manifest, origins)
+          : bucket?.snapshot(record));
       }
       if (isOutOfScope(record, nodes)) await fail(withoutNodes(record));
       else if (kind === "template" && !awaitsRestore(record)) await fail(AWAITS_RESTORE);

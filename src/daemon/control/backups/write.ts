@@ -5,11 +5,11 @@
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import {
-  BUNDLE_MANIFEST_BYTES,
   CLUSTER,
   CONFIG_ID,
   AppError,
   RECORD_KINDS,
+  chooseBackupVersion,
   errorText,
   isAppError,
   isInService,
@@ -25,12 +25,8 @@ import {
   type VolumeTrouble,
 } from "../../../domain/index.ts";
 import type { Export } from "../bundles/exports.ts";
-import { MANIFEST, SIGNATURE } from "../bundles/format.ts";
-import { BundleInput } from "../bundles/input.ts";
-import { Members } from "../bundles/read.ts";
 import { member, withEnd } from "../bundles/write.ts";
 import type { HourRow } from "../usage/ledger.ts";
-import { copyFile } from "./copy-file.ts";
 import {
   BACKUP_SUM,
   BATCH_CHARACTERS,
@@ -41,9 +37,11 @@ import {
   TEXT_BYTES,
   checked,
   refusalReason,
+  toJson,
 } from "./format.ts";
 import { formatLine, isBackupKind } from "./record-lines.ts";
 import { USAGE_LINE_ROWS, formatUsageLine } from "./usage-lines.ts";
+import { FileWriter } from "./write-files.ts";
 import { type VolumeSource, writeVolumes } from "./write-volumes.ts";
 
 /** Records by stored kind and id. */
@@ -52,7 +50,7 @@ type CapturedRecords = { readonly [K in RecordKind]: Map<string, RecordValues[K]
 const MAX_WARNINGS = 100;
 
 export interface BackupContent {
-  readonly header: BackupHeader;
+  readonly header: Omit<BackupHeader, "version" | "has_volumes">;
   readonly records: CapturedRecords;
   /** Reads the usage of all members. @param warnings gets what may be missing */
   readonly readUsage?: (warnings: string[]) => AsyncIterable<readonly HourRow[]>;
@@ -78,8 +76,6 @@ export function captureRecords(catalog: Pick<Catalog, "list">): CapturedRecords 
   records.cluster.delete(CONFIG_ID);
   return records;
 }
-
-const toJson = (value: unknown): Buffer => Buffer.from(`${JSON.stringify(value, null, 2)}\n`);
 
 /** @param warnings gets a line for each record that is left out */
 function* batchRecords(records: CapturedRecords, warnings: string[]): Generator<string> {
@@ -134,7 +130,10 @@ async function* writeRecords(content: BackupContent): AsyncGenerator<Uint8Array>
     }
     batches.push(await promisify(gzip)(text));
   }
-  yield* member(HEADER, toJson(checked(backupHeaderSchema, { ...header, warnings }, HEADER)));
+  const has_volumes = content.volumes !== undefined;
+  const version = chooseBackupVersion(header.files, has_volumes);
+  const whole = { ...header, version, has_volumes, warnings };
+  yield* member(HEADER, toJson(checked(backupHeaderSchema, whole, HEADER)));
   for (const batch of batches) yield* member(RECORDS, batch);
 }
 
@@ -156,37 +155,16 @@ function encodeEnd(missing: readonly BackupTrouble[], volumes: readonly VolumeTr
   return bytes.length <= TEXT_BYTES ? bytes : encodeEnd(halve(missing), halve(volumes));
 }
 
-/** Copies a bundle's manifest and files as they are, but no root filesystem a second time. */
-async function* copyFiles(
-  { manifest, body }: Export,
-  written: Set<string>,
-): AsyncGenerator<Uint8Array> {
-  const input = new BundleInput(body, () => undefined);
-  const members = new Members(input);
-  try {
-    const limits = { min: 1, max: BUNDLE_MANIFEST_BYTES };
-    yield* member(MANIFEST, (await members.next([MANIFEST], limits)).bytes);
-    await members.next([SIGNATURE], limits);
-    for (const [index, file] of manifest.files.entries()) {
-      const isNew = index > 0 || !written.has(file.digest);
-      for await (const bytes of copyFile(members, index, file)) if (isNew) yield bytes;
-    }
-    written.add(manifest.artifact.digest);
-  } finally {
-    await input.close();
-  }
-}
-
 async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array> {
   const { header, records, open } = content;
   yield* writeRecords(content);
   const missing: BackupTrouble[] = [];
-  const written = new Set<string>();
+  const files = new FileWriter();
   for (const [template_id, template] of header.files === "none" ? [] : records.template) {
     const isWanted =
       header.files === "all" ? isInService(template) : isIrreplaceable(template, records);
     const digest = records.artifact.get(template.artifact_id ?? "")?.digest ?? "";
-    if (!isWanted || (template.kind === "template" && written.has(digest))) continue;
+    if (!isWanted || (template.kind === "template" && files.hasImage(digest))) continue;
     const bundle = await open(template_id)
       .then(requireRestorable)
       .catch((error: unknown) => {
@@ -195,7 +173,7 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
         if (error.code === "template_not_found") return;
         missing.push({ template_id, reason: errorText(error).slice(0, 500) });
       });
-    if (bundle !== undefined) yield* copyFiles(bundle, written);
+    if (bundle !== undefined) yield* files.write(bundle);
   }
   const missingVolumes: VolumeTrouble[] = [];
   if (content.volumes !== undefined) yield* writeVolumes(content.volumes, missingVolumes);

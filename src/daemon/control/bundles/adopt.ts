@@ -5,16 +5,19 @@ import {
   takeProvenance,
   timestampNow,
   type ArtifactRecord,
+  type ArtifactSidecar,
   type KeyedLock,
   type PortableArtifact,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { StagedFile } from "./scratch.ts";
 
-export interface AdoptDeps extends NodeDeps<"clock" | "random" | "records" | "facts" | "store"> {
+export interface AdoptDeps extends NodeDeps<"clock" | "random" | "records" | "facts"> {
   /** Serializes creating and removing an artifact's bytes, by artifact id. */
   readonly files: KeyedLock;
 }
+
+/** Puts verified bytes into the store, from a scratch file or from packs. */
+export type PublishImage = (sidecar: ArtifactSidecar) => Promise<unknown>;
 
 /** @throws AppError bundle_conflict, artifact_not_ready */
 export function assertAdoptable(
@@ -48,9 +51,9 @@ export function assertAdoptable(
  * @throws AppError bundle_conflict, artifact_not_ready, artifact_corrupt, no_quorum
  */
 export function adoptArtifact(
-  { records, facts, store, files, clock, random }: AdoptDeps,
+  { records, facts, files, clock, random }: AdoptDeps,
   wanted: PortableArtifact,
-  staged: StagedFile,
+  publish: PublishImage,
   parts?: ArtifactRecord["parts"],
 ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> {
   const { artifact_id: id, digest, ext4_size_bytes } = wanted;
@@ -72,7 +75,7 @@ export function adoptArtifact(
       built_on: facts.nodeId,
       updated_at: at,
     };
-    await store.publish(staged.path, staged.manifest, { artifact: made });
+    await publish({ artifact: made });
     let fresh = true;
     const artifact = await records.update("artifact", id, (current) => {
       assertAdoptable(current, wanted);

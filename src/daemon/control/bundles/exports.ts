@@ -18,6 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import type { Signer } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { createLocalParts, type ExportParts } from "./export-parts.ts";
 import { storedBytes } from "./format.ts";
 import { writeBundle, type BundleContent } from "./write.ts";
 
@@ -28,6 +29,11 @@ export interface ExportDeps extends NodeDeps<
   readonly replicas: { snapshot(templateId: string): DriverSnapshot | undefined };
   /** Signs with this node's key. @throws AppError identity_copied */
   readonly signer: () => Promise<Signer>;
+  /** Opens an image that this node's guests read from other nodes. Undefined for other images. */
+  readonly openCached: (
+    artifact: ArtifactRecord,
+    signal: AbortSignal | undefined,
+  ) => Promise<BundleContent | undefined>;
   /** Version of this program. */
   readonly version: string;
 }
@@ -36,6 +42,8 @@ export interface Export {
   readonly manifest: BundleManifest;
   /** Read it to the end or return it, because it keeps files open. */
   readonly body: AsyncIterableIterator<Uint8Array>;
+  /** An alternative to reading the body, until that is returned. A node of 0.4.0 offers none. */
+  readonly parts?: ExportParts | undefined;
 }
 
 export const signedBytes = (manifest: Uint8Array): Uint8Array =>
@@ -55,6 +63,10 @@ async function openContent(
   const file = await openFile().catch((cause: unknown) => {
     throw new AppError("artifact_source_missing", `the file of ${name} is gone`, { cause });
   });
+  return describeContent(name, digest, { file, manifest });
+}
+
+function describeContent(name: string, digest: string, { file, manifest }: BundleContent): Opened {
   const part = {
     name,
     digest,
@@ -105,18 +117,33 @@ export function createExports(deps: ExportDeps) {
     if (artifact?.status !== "READY") {
       throw new AppError("artifact_not_ready", `the root filesystem ${id} is not READY`);
     }
-    if (store.find(id)?.digest !== artifact.digest) {
-      const holders = [...catalog.list("holding", { id })]
-        .filter(({ value }) => value?.complete === true)
-        .map(({ owner }) => owner)
-        .filter((node) => node !== facts.nodeId);
-      throw new AppError(
-        "artifact_source_missing",
-        `the root filesystem ${id} is not on this node: ${elsewhere(holders)}`,
-        { meta: { holders } },
-      );
-    }
     return artifact;
+  };
+  const openImage = async (
+    { kind }: TemplateRecord,
+    artifact: ArtifactRecord,
+    signal: AbortSignal | undefined,
+  ): Promise<Opened> => {
+    const { artifact_id: id, digest } = artifact;
+    const held = store.find(id);
+    if (held?.digest === digest && !store.isSuspect(digest)) {
+      const manifest = await store.manifest(digest);
+      const packed = held.isPacked === true ? store.packed : undefined;
+      return openContent(ROOTFS_FILE, { ...held, manifest }, packed && (() => packed.open(digest)));
+    }
+    // No holder of the image has the files of a snapshot that was taken on another node.
+    const cached = kind === "snapshot" ? await deps.openCached(artifact, signal) : undefined;
+    if (cached !== undefined) return describeContent(ROOTFS_FILE, digest, cached);
+    const holders = [...catalog.list("holding", { id })]
+      .filter(({ value }) => value?.complete === true)
+      .map(({ owner }) => owner)
+      .filter((node) => node !== facts.nodeId);
+    const state = held?.digest === digest ? "damaged" : "not";
+    throw new AppError(
+      "artifact_source_missing",
+      `the root filesystem ${id} is ${state} on this node: ${elsewhere(holders)}`,
+      { meta: { holders } },
+    );
   };
   /** Opens the files of a snapshot on this node, as the driver describes them. */
   const exportSnapshotFiles = async (id: string, signal: AbortSignal | undefined) => {
@@ -157,17 +184,11 @@ export function createExports(deps: ExportDeps) {
         throw new AppError("wrong_status", `${kind} ${id} is ${status}, not READY`);
       }
       const artifact = requireArtifact(record);
-      const bytes = store.findDigest(artifact.digest);
-      if (bytes === undefined) throw new AppError("artifact_source_missing");
       const signer = await deps.signer();
       const snapshot = kind === "snapshot" ? await exportSnapshotFiles(id, signal) : undefined;
       const opened: Opened[] = [];
       try {
-        const { digest } = artifact;
-        const manifest = await store.manifest(digest);
-        const packed = bytes.isPacked === true ? store.packed : undefined;
-        const openPacked = packed && (() => packed.open(digest));
-        opened.push(await openContent(ROOTFS_FILE, { ...bytes, digest, manifest }, openPacked));
+        opened.push(await openImage(record, artifact, signal));
         for (const file of snapshot?.files ?? []) opened.push(await openContent(file.name, file));
       } catch (error) {
         await Promise.all(opened.map(({ file }) => file.close()));
@@ -202,6 +223,7 @@ export function createExports(deps: ExportDeps) {
       });
       return {
         manifest,
+        parts: createLocalParts(opened),
         body: closing(
           body,
           opened.map(({ file }) => file),

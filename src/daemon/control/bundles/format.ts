@@ -2,10 +2,10 @@
 import { createHash } from "node:crypto";
 import {
   CHUNK_SIZE_BYTES,
-  chunkCount,
   chunkHash,
   chunkLength,
-  isHole,
+  listDataChunks,
+  slices,
   type ChunkManifest,
 } from "../../../domain/index.ts";
 
@@ -18,45 +18,49 @@ export const SUM = "bundle.sha256";
 export const SUM_BYTES = 32;
 
 /** Chunks per segment: 2 MiB, deflated, inflated and held in memory as a whole. */
-const SEGMENT_CHUNKS = 32;
+export const SEGMENT_CHUNKS = 32;
 
 export const chunksName = (file: number): string => `files/${file}/chunks`;
 export const segmentName = (file: number, segment: number, how: "deflated" | "plain"): string =>
   `files/${file}/${segment}.${how}`;
 
-/** Consecutive data chunks of a file; holes between them are skipped. */
+/** Data chunks of a file, in ascending order. */
 export interface Segment {
   readonly chunks: readonly number[];
   readonly sizeBytes: number;
 }
 
-/** Yields the chunks that the bundle contains, in order, without holes. */
-export function* splitSegments(manifest: ChunkManifest): Generator<Segment> {
-  let chunks: number[] = [];
-  let sizeBytes = 0;
-  for (let index = 0; index < chunkCount(manifest); index++) {
-    if (isHole(manifest, index)) continue;
-    chunks.push(index);
-    sizeBytes += chunkLength(manifest, index);
-    if (chunks.length < SEGMENT_CHUNKS) continue;
-    yield { chunks, sizeBytes };
-    chunks = [];
-    sizeBytes = 0;
-  }
-  if (chunks.length > 0) yield { chunks, sizeBytes };
+export const toSegment = (manifest: ChunkManifest, chunks: readonly number[]): Segment => ({
+  chunks,
+  sizeBytes: chunks.reduce((sum, index) => sum + chunkLength(manifest, index), 0),
+});
+
+/** @param indexes by default all chunks but the holes, as in a bundle */
+export function* splitSegments(
+  manifest: ChunkManifest,
+  indexes: readonly number[] = listDataChunks(manifest),
+): Generator<Segment> {
+  for (const chunks of slices(indexes, SEGMENT_CHUNKS)) yield toSegment(manifest, chunks);
 }
 
-export function storedBytes(manifest: ChunkManifest): number {
-  let bytes = 0;
-  for (const segment of splitSegments(manifest)) bytes += segment.sizeBytes;
-  return bytes;
+export const storedBytes = (manifest: ChunkManifest): number =>
+  toSegment(manifest, listDataChunks(manifest)).sizeBytes;
+
+/** Whole chunks that follow each other in their file. */
+export interface Run {
+  readonly position: number;
+  readonly bytes: Uint8Array;
+}
+
+export function* splitRun({ position, bytes }: Run) {
+  for (let at = 0; at < bytes.length; at += CHUNK_SIZE_BYTES) {
+    const index = (position + at) / CHUNK_SIZE_BYTES;
+    yield { index, bytes: bytes.subarray(at, at + CHUNK_SIZE_BYTES) };
+  }
 }
 
 /** Yields where each chunk of a segment begins, with the run of file bytes that it belongs to. */
-export function* contiguousRuns(
-  { chunks, sizeBytes }: Segment,
-  bytes: Uint8Array,
-): Generator<{ position: number; bytes: Uint8Array }> {
+export function* contiguousRuns({ chunks, sizeBytes }: Segment, bytes: Uint8Array): Generator<Run> {
   let first = 0;
   for (let i = 1; i <= chunks.length; i++) {
     if (i < chunks.length && chunks[i] === (chunks[i - 1] ?? 0) + 1) continue;

@@ -1,7 +1,7 @@
 /**
- * Imports bundles. A bundle is read completely into scratch files, and every byte is checked,
- * before any record, fact or file of it becomes visible. A single write then makes it visible: the
- * job of a template, which its leader works on like any other, or the record of a snapshot.
+ * Imports bundles. A bundle is read completely into packs and scratch files, and every byte is
+ * checked, before any record, fact or file of it becomes visible. A single write then makes it
+ * visible: the job of a template, which its leader works on like any other, or a snapshot's record.
  */
 import {
   AppError,
@@ -38,22 +38,25 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { verifySigned, type Signer } from "../../../gossip/index.ts";
+import type { ArtifactHolds } from "../artifacts/holds.ts";
 import type { Provenances } from "../artifacts/provenance.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { targetNodes } from "../records/nodes.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
-import { adoptArtifact, assertAdoptable, type AdoptDeps } from "./adopt.ts";
+import { adoptArtifact, assertAdoptable, type AdoptDeps, type PublishImage } from "./adopt.ts";
 import { signedBytes } from "./exports.ts";
+import { IncomingPacks } from "./incoming-packs.ts";
 import { NOWHERE, readBundle } from "./read.ts";
 import { ScratchFiles, type StagedFile } from "./scratch.ts";
 
-export interface ImportDeps extends AdoptDeps, NodeDeps<"log" | "members" | "nodes"> {
+export interface ImportDeps extends AdoptDeps, NodeDeps<"log" | "members" | "nodes" | "store"> {
   readonly driver: RuntimeDriver;
   readonly replicas: Pick<ReplicasWorker, "folder" | "take">;
   readonly signer: () => Promise<Signer>;
   readonly provenances: Pick<Provenances, "assertValid">;
   readonly space: Pick<Space, "reserve">;
+  readonly artifactHolds: Pick<ArtifactHolds, "hold">;
   readonly jobLog: JobLog;
   readonly jobDeadlineMs: number;
 }
@@ -64,6 +67,12 @@ interface Wanted {
   readonly template: PortableTemplate;
   /** True if the template exists already. The rest of the bundle is then only checked. */
   readonly isPresent: boolean;
+}
+
+interface Received {
+  readonly staged: readonly StagedFile[];
+  /** Undefined if the root filesystem is among the scratch files. */
+  readonly publishPacked: PublishImage | undefined;
 }
 
 /** @throws AppError driver_unavailable, driver_unsupported */
@@ -238,13 +247,17 @@ export function createImports(deps: ImportDeps) {
 
   const accept = async (
     wanted: Wanted,
-    staged: readonly StagedFile[],
+    { staged, publishPacked }: Received,
     request: ImportRequest,
     context: CallContext,
   ): Promise<Pick<Imported, "outcome" | "job_id">> => {
     const rootfs = staged.find(({ name }) => name === ROOTFS_FILE);
-    if (wanted.isPresent || rootfs === undefined) return { outcome: "present", job_id: "" };
-    const made = await adoptArtifact(deps, wanted.manifest.artifact, rootfs);
+    const publish: PublishImage | undefined =
+      rootfs === undefined
+        ? publishPacked
+        : (sidecar) => store.publish(rootfs.path, rootfs.manifest, sidecar);
+    if (wanted.isPresent || publish === undefined) return { outcome: "present", job_id: "" };
+    const made = await adoptArtifact(deps, wanted.manifest.artifact, publish);
     if (wanted.manifest.kind === "snapshot") {
       await takeSnapshot(wanted, made.artifact, staged);
       return { outcome: "imported", job_id: "" };
@@ -263,7 +276,9 @@ export function createImports(deps: ImportDeps) {
     context: CallContext,
   ): Promise<Imported> => {
     const scratch = new ScratchFiles(store, random.uuid());
+    const packs = IncomingPacks.open(deps);
     const { signal } = context;
+    let publishPacked: PublishImage | undefined;
     let wanted: Wanted | undefined;
     let reservation: Awaited<ReturnType<Space["reserve"]>> | undefined;
     try {
@@ -289,17 +304,26 @@ export function createImports(deps: ImportDeps) {
               "snapshot_incompatible",
               `node ${nodes.self} ${describeUnrun(architecture)}: import the snapshot on another node`,
             );
-          const bytes = incoming.files.reduce((sum, file) => sum + file.stored_bytes, 0);
+          const whole = incoming.files.filter(({ name }) => !packs || name !== ROOTFS_FILE);
+          const bytes = whole.reduce((sum, file) => sum + file.stored_bytes, 0);
           reservation = await deps.space.reserve(bytes, "import");
         },
-        onFile: async (file, chunks) =>
-          wanted?.isPresent === true
-            ? NOWHERE
-            : scratch.begin(file, chunks, (bytes) => reservation?.wrote(bytes)),
+        async onFile(file, chunks) {
+          if (wanted?.isPresent === true) return NOWHERE;
+          if (packs === undefined || file.name !== ROOTFS_FILE) {
+            return scratch.begin(file, chunks, (bytes) => reservation?.wrote(bytes));
+          }
+          publishPacked = (sidecar) => packs.packed.publish(chunks, sidecar);
+          return packs.begin(chunks);
+        },
       });
       if (wanted === undefined) throw new AppError("internal", "a bundle without manifest");
+      await packs?.finish();
       const staged = await scratch.finish();
-      const done = await accept(wanted, staged, request, context);
+      const release = deps.artifactHolds.hold([manifest.artifact.artifact_id], "import");
+      const done = await accept(wanted, { staged, publishPacked }, request, context).finally(
+        release,
+      );
       const { template_id } = wanted.template;
       const { node_id, cluster_id, key } = manifest.creator;
       log.info("a bundle was imported", { template_id, key, outcome: done.outcome });
@@ -311,6 +335,7 @@ export function createImports(deps: ImportDeps) {
         signed_by: { node_id, cluster_id, key },
       };
     } finally {
+      packs?.close();
       await scratch.drop().finally(() => reservation?.release());
     }
   };

@@ -1,7 +1,7 @@
 /**
  * Reads a bundle from a stream. Checks everything before use: the manifest by its signature, a
  * chunk manifest by its digest, a chunk by its hash, and the whole bundle by the sum at its end.
- * Callers write to scratch files until the end has been checked.
+ * Callers publish nothing until the end has been checked.
  */
 import { createHash, type Hash } from "node:crypto";
 import {
@@ -30,6 +30,7 @@ import {
   splitSegments,
   sha256,
   storedBytes,
+  type Run,
   type Segment,
 } from "./format.ts";
 import { BLOCK_BYTES, END_BYTES, paddingBytes, readTarHeader } from "./tar.ts";
@@ -56,7 +57,7 @@ export interface BundleReader {
 
 const CHUNKS_HEADER_BYTES = 24;
 
-const chunksBytes = (sizeBytes: number): number =>
+export const chunksBytes = (sizeBytes: number): number =>
   CHUNKS_HEADER_BYTES + Math.ceil(sizeBytes / CHUNK_SIZE_BYTES) * CHUNK_HASH_BYTES;
 
 export class Members {
@@ -92,6 +93,20 @@ export async function readChunks(
 ): Promise<ChunkManifest> {
   const size = chunksBytes(file.size_bytes);
   const { bytes } = await members.next([chunksName(index)], { min: size, max: size });
+  return decodeChunks(bytes, file);
+}
+
+/** @throws AppError bundle_invalid */
+export async function inflateChunkManifest(bytes: Uint8Array, file: BundleFile) {
+  const plain = await zlibCompressor
+    .inflate(bytes, chunksBytes(file.size_bytes))
+    .catch((cause: unknown) => {
+      throw invalidBundle(`the chunk manifest of ${file.name} cannot be decompressed`, cause);
+    });
+  return decodeChunks(plain, file);
+}
+
+function decodeChunks(bytes: Uint8Array, file: BundleFile): ChunkManifest {
   if (`sha256:${sha256(bytes).toString("hex")}` !== file.digest) {
     throw invalidBundle(`the chunk manifest of ${file.name} does not match ${file.digest}`);
   }
@@ -132,6 +147,23 @@ async function readSegment(
   return inflated;
 }
 
+/** Reads and verifies a file's segments. @param indexes as for `splitSegments` */
+export async function* readRuns(
+  members: Members,
+  index: number,
+  file: BundleFile,
+  manifest: ChunkManifest,
+  indexes?: readonly number[],
+): AsyncGenerator<Run> {
+  let number = 0;
+  for (const segment of splitSegments(manifest, indexes)) {
+    const bytes = await readSegment(members, { file: index, segment: number++ }, segment);
+    const wrong = findWrongChunk(manifest, segment, bytes);
+    if (wrong !== undefined) throw invalidBundle(`chunk ${wrong} of ${file.name} is damaged`);
+    yield* contiguousRuns(segment, bytes);
+  }
+}
+
 export async function readFile(
   members: Members,
   index: number,
@@ -140,13 +172,9 @@ export async function readFile(
 ): Promise<void> {
   const manifest = await readChunks(members, index, file);
   const sink = await reader.onFile(file, manifest);
-  let number = 0;
-  for (const segment of splitSegments(manifest)) {
+  for await (const { position, bytes } of readRuns(members, index, file, manifest)) {
     reader.signal?.throwIfAborted();
-    const bytes = await readSegment(members, { file: index, segment: number++ }, segment);
-    const wrong = findWrongChunk(manifest, segment, bytes);
-    if (wrong !== undefined) throw invalidBundle(`chunk ${wrong} of ${file.name} is damaged`);
-    for (const run of contiguousRuns(segment, bytes)) await sink.write(run.position, run.bytes);
+    await sink.write(position, bytes);
   }
 }
 

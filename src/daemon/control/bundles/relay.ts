@@ -4,7 +4,10 @@ import { AppError, bundleManifestSchema, errorText, isAppError } from "../../../
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
+import { noSuchPart, type ExportParts } from "./export-parts.ts";
 import type { Export } from "./exports.ts";
+import { SEGMENT_CHUNKS } from "./format.ts";
+import { inflateChunkManifest } from "./read.ts";
 import {
   PIECE_METHODS,
   PIECE_TIMEOUT_MS,
@@ -12,6 +15,10 @@ import {
   exportIdSchema,
   readPieces,
 } from "./served-exports.ts";
+import { deflateChunkManifest } from "./write.ts";
+
+const index = z.number().int().nonnegative();
+const fileRequest = z.object({ export_id: exportIdSchema, file: index });
 
 export const bundleProtocol = defineProtocol({
   id: "bundle",
@@ -19,10 +26,21 @@ export const bundleProtocol = defineProtocol({
   methods: {
     open: {
       request: z.object({ template_id: z.string().min(1).max(256) }),
-      response: z.looseObject({ export_id: exportIdSchema, manifest: bundleManifestSchema }),
+      response: z.looseObject({
+        export_id: exportIdSchema,
+        manifest: bundleManifestSchema,
+        /** The node responds to `chunk_manifest` and `segment`, which 0.4.0 lacks. */
+        has_parts: z.boolean().optional(),
+      }),
       timeoutMs: PIECE_TIMEOUT_MS,
     },
     ...PIECE_METHODS,
+    chunk_manifest: { request: fileRequest, response: "bytes", timeoutMs: PIECE_TIMEOUT_MS },
+    segment: {
+      request: fileRequest.extend({ chunks: z.array(index).min(1).max(SEGMENT_CHUNKS) }),
+      response: "bytes",
+      timeoutMs: PIECE_TIMEOUT_MS,
+    },
   },
 });
 
@@ -67,10 +85,16 @@ function holdersFromError(error: unknown): string[] {
 }
 
 function serve(deps: RelayDeps): void {
-  const { begin, handlers } = createServedExports(deps);
+  const { begin, readPart, handlers } = createServedExports(deps);
   serveRpc(deps.transport, bundleProtocol, {
     open: ({ template_id: id }, peer) => begin(peer, deps.findProject(id), () => deps.open(id)),
     ...handlers,
+    chunk_manifest: ({ export_id, file }, peer) =>
+      readPart(export_id, peer, (parts) =>
+        parts.readChunkManifest(file).then(deflateChunkManifest),
+      ),
+    segment: ({ export_id, file, chunks }, peer) =>
+      readPart(export_id, peer, (parts) => parts.readSegment(file, chunks)),
   });
 }
 
@@ -82,5 +106,17 @@ async function openRemote(
 ): Promise<Export> {
   const client = createRpcClient(deps, bundleProtocol);
   const opened = await client.call(nodeId, "open", { template_id: templateId }, { signal });
-  return { manifest: opened.manifest, body: readPieces(client, nodeId, opened.export_id, signal) };
+  const { export_id, manifest, has_parts } = opened;
+  const parts: ExportParts = {
+    async readChunkManifest(file) {
+      const described = manifest.files[file];
+      if (described === undefined) throw noSuchPart();
+      const bytes = await client.call(nodeId, "chunk_manifest", { export_id, file }, { signal });
+      return inflateChunkManifest(bytes, described);
+    },
+    readSegment: (file, chunks) =>
+      client.call(nodeId, "segment", { export_id, file, chunks }, { signal }),
+  };
+  const body = readPieces(client, nodeId, export_id, signal);
+  return { manifest, body, parts: has_parts === true ? parts : undefined };
 }

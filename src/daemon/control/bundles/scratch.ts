@@ -1,8 +1,9 @@
 /**
  * Sparse scratch files of a bundle that is being read. They are removed unless somebody takes them.
  */
-import { open, rm, type FileHandle } from "node:fs/promises";
+import { constants, open, rm, type FileHandle } from "node:fs/promises";
 import type { ArtifactStore, BundleFile, ChunkManifest } from "../../../domain/index.ts";
+import { writeExactly } from "../../../storage/durable.ts";
 import type { FileSink } from "./read.ts";
 
 export interface StagedFile {
@@ -12,6 +13,25 @@ export interface StagedFile {
 }
 
 const MODE = 0o640;
+
+/** Keeps the content of an existing file. */
+export const openScratchFile = (path: string): Promise<FileHandle> =>
+  open(path, constants.O_WRONLY | constants.O_CREAT, MODE);
+
+/** Gives the file its final size. @param onBytes receives the number of written bytes */
+export async function createFileSink(
+  handle: FileHandle,
+  { sizeBytes }: ChunkManifest,
+  onBytes: (bytes: number) => void,
+): Promise<FileSink> {
+  await handle.truncate(sizeBytes);
+  return {
+    async write(position, bytes) {
+      await writeExactly(handle, bytes, position);
+      onBytes(bytes.length);
+    },
+  };
+}
 
 export class ScratchFiles {
   readonly #store: Pick<ArtifactStore, "scratchPath">;
@@ -31,18 +51,9 @@ export class ScratchFiles {
     onBytes: (bytes: number) => void,
   ): Promise<FileSink> {
     const path = this.#store.scratchPath(`import-${this.#id}.${name}`);
-    const handle = await open(path, "wx", MODE);
+    const handle = await openScratchFile(path);
     this.#files.push({ name, path, manifest, handle });
-    await handle.truncate(manifest.sizeBytes);
-    return {
-      async write(position, bytes) {
-        for (let at = 0; at < bytes.length;) {
-          const left = bytes.length - at;
-          at += (await handle.write(bytes, at, left, position + at)).bytesWritten;
-        }
-        onBytes(bytes.length);
-      },
-    };
+    return createFileSink(handle, manifest, onBytes);
   }
 
   /** Flushes and closes the written files, and returns them. */

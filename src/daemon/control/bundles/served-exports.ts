@@ -3,6 +3,7 @@ import { z } from "zod";
 import { AppError, hasShareLeft } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { RpcClient } from "../rpc/rpc.ts";
+import { noSuchPart, type ExportParts } from "./export-parts.ts";
 
 /** Size of a piece: well below the transport's frame limit, and enough to use the link fully. */
 export const PIECE_BYTES = 1024 * 1024;
@@ -25,11 +26,26 @@ export const PIECE_METHODS = {
 
 type Body = AsyncIterableIterator<Uint8Array>;
 
-interface Served {
+interface Source {
+  readonly body: Body;
+  readonly parts?: ExportParts | undefined;
+}
+
+interface Served extends Source {
   readonly peer: string;
   readonly project: string | undefined;
-  readonly body: Body;
   idle: { cancel(): void };
+}
+
+async function readPiece(body: Body): Promise<Uint8Array> {
+  const piece: Uint8Array[] = [];
+  for (let bytes = 0; bytes < PIECE_BYTES;) {
+    const step = await body.next();
+    if (step.done === true) break;
+    piece.push(step.value);
+    bytes += step.value.length;
+  }
+  return Buffer.concat(piece);
 }
 
 export function createServedExports({ clock, random }: NodeDeps<"clock" | "random">) {
@@ -46,47 +62,52 @@ export function createServedExports({ clock, random }: NodeDeps<"clock" | "rando
   async function begin<Manifest>(
     peer: string,
     project: string | undefined,
-    open: () => Promise<{ readonly manifest: Manifest; readonly body: Body }>,
+    open: () => Promise<Source & { readonly manifest: Manifest }>,
   ) {
     const own = [...served.values()].filter((one) => one.project === project).length;
     if (!hasShareLeft(MAX_OPEN, own, served.size)) {
       throw new AppError("too_many_requests", "too many bundles are being sent to other nodes");
     }
-    const { manifest, body } = await open();
+    const { manifest, body, parts } = await open();
     const export_id = random.uuid();
-    served.set(export_id, { peer, project, body, idle: giveUpLater(export_id) });
-    return { export_id, manifest };
+    served.set(export_id, { peer, project, body, parts, idle: giveUpLater(export_id) });
+    return { export_id, manifest, ...(parts && { has_parts: true }) };
   }
 
-  async function next({ export_id }: z.infer<typeof request>, peer: string): Promise<Uint8Array> {
+  /** An error or an empty response ends the export. */
+  async function respond(
+    export_id: string,
+    peer: string,
+    read: (source: Source) => Promise<Uint8Array>,
+  ) {
     const one = served.get(export_id);
     if (one?.peer !== peer) {
       throw new AppError("artifact_source_missing", "this export has ended");
     }
     one.idle.cancel();
     try {
-      const piece: Uint8Array[] = [];
-      for (let bytes = 0; bytes < PIECE_BYTES;) {
-        const step = await one.body.next();
-        if (step.done === true) break;
-        piece.push(step.value);
-        bytes += step.value.length;
-      }
+      const piece = await read(one);
       if (piece.length === 0) await drop(export_id);
       else one.idle = giveUpLater(export_id);
-      return Buffer.concat(piece);
+      return piece;
     } catch (error) {
       await drop(export_id);
       throw error;
     }
   }
 
+  const next = ({ export_id }: z.infer<typeof request>, peer: string) =>
+    respond(export_id, peer, ({ body }) => readPiece(body));
+
+  const readPart = (id: string, peer: string, read: (parts: ExportParts) => Promise<Uint8Array>) =>
+    respond(id, peer, ({ parts }) => (parts ? read(parts) : Promise.reject(noSuchPart())));
+
   async function close({ export_id }: z.infer<typeof request>, peer: string) {
     if (served.get(export_id)?.peer === peer) await drop(export_id);
     return {};
   }
 
-  return { begin, handlers: { next, close } };
+  return { begin, readPart, handlers: { next, close } };
 }
 
 /** Reads an export that another node has opened. */

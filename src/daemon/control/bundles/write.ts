@@ -3,8 +3,8 @@ import { createHash } from "node:crypto";
 import {
   AppError,
   CHUNK_SIZE_BYTES,
-  chunkLength,
   encodeChunkManifest,
+  viewEncodedManifest,
   type BundleManifest,
   type ChunkManifest,
   type ReadableArtifact,
@@ -15,6 +15,7 @@ import {
   SIGNATURE,
   SUM,
   chunksName,
+  contiguousRuns,
   findWrongChunk,
   segmentName,
   splitSegments,
@@ -46,20 +47,16 @@ export function* member(name: string, bytes: Uint8Array): Generator<Uint8Array> 
   if (padding > 0) yield Buffer.alloc(padding);
 }
 
-async function readSegment(
+/** @throws AppError artifact_corrupt */
+export async function readContent(
   { file, manifest }: BundleContent,
   segment: Segment,
 ): Promise<Uint8Array> {
   const bytes = Buffer.allocUnsafe(segment.sizeBytes);
-  for (const [i, index] of segment.chunks.entries()) {
-    const length = chunkLength(manifest, index);
-    const { bytesRead } = await file.read(
-      bytes,
-      i * CHUNK_SIZE_BYTES,
-      length,
-      index * CHUNK_SIZE_BYTES,
-    );
-    if (bytesRead !== length) {
+  for (const { position, bytes: run } of contiguousRuns(segment, bytes)) {
+    const { bytesRead } = await file.read(run, 0, run.length, position);
+    if (bytesRead !== run.length) {
+      const index = Math.floor((position + bytesRead) / CHUNK_SIZE_BYTES);
       throw new AppError("artifact_corrupt", `chunk ${index} of the exported file is truncated`);
     }
   }
@@ -70,6 +67,21 @@ async function readSegment(
   return bytes;
 }
 
+/** The result is deflated if it is shorter than `plain`. */
+export async function encodeSegment(plain: Uint8Array): Promise<Uint8Array> {
+  const deflated = await zlibCompressor.deflate(plain);
+  return deflated.length <= plain.length * WORTH ? deflated : plain;
+}
+
+export function segmentMember(file: number, number: number, segment: Segment, encoded: Uint8Array) {
+  const how = encoded.length < segment.sizeBytes ? "deflated" : "plain";
+  return member(segmentName(file, number, how), encoded);
+}
+
+/** The free space of an ordinary image makes up 5 MiB of zeros in its chunk manifest. */
+export const deflateChunkManifest = (manifest: ChunkManifest): Promise<Uint8Array> =>
+  zlibCompressor.deflate(viewEncodedManifest(manifest));
+
 export async function* contentMembers(
   index: number,
   content: BundleContent,
@@ -79,11 +91,8 @@ export async function* contentMembers(
   let number = 0;
   for (const segment of splitSegments(content.manifest)) {
     signal?.throwIfAborted();
-    const plain = await readSegment(content, segment);
-    const deflated = await zlibCompressor.deflate(plain);
-    const isWorth = deflated.length <= plain.length * WORTH;
-    const name = segmentName(index, number++, isWorth ? "deflated" : "plain");
-    yield* member(name, isWorth ? deflated : plain);
+    const encoded = await encodeSegment(await readContent(content, segment));
+    yield* segmentMember(index, number++, segment, encoded);
   }
 }
 

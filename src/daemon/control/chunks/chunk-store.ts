@@ -209,6 +209,16 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     if (found.includes(false)) swarm.reportDamage(digest);
   }
 
+  /** For a prepared image. @throws AppError fetch_failed */
+  readManifest(digest: string, signal: AbortSignal) {
+    return this.#step(digest, signal, async ({ manifest }) => manifest);
+  }
+
+  /** Reads verified chunks that are no holes. @throws AppError fetch_failed */
+  readChunks(digest: string, indexes: readonly number[], signal: AbortSignal) {
+    return this.#step(digest, signal, (image) => this.#readVerified(image, indexes));
+  }
+
   async *readAll(digest: string, signal: AbortSignal) {
     const all = await this.#use(digest, signal, async ({ manifest }) => listDataChunks(manifest));
     for (const some of slices(all, STEP_CHUNKS)) {

@@ -75,15 +75,6 @@ export class ReplicasWorker {
   forSandbox: OnDemandReplicas["forSandbox"] = (id, signal) =>
     this.#onDemand.forSandbox(id, signal);
 
-  /** Fetches the whole root filesystem below a replica that reads it on demand. */
-  async fetchWhole(templateId: string, signal = new AbortController().signal): Promise<void> {
-    const { records, facts, store } = this.#deps;
-    const template = records.get("template", templateId);
-    if (template === undefined || facts.get("replica", templateId)?.on_demand !== true) return;
-    if (store.find(template.artifact_id ?? "") === undefined)
-      await this.#maker.deliver(template, signal);
-  }
-
   /** Removes the unused replicas of on-demand templates for which this node is no holder. */
   async dropIdle(): Promise<void> {
     await Promise.all(this.#onDemand.expire(0).flatMap((id) => this.#work.running(id) ?? []));
