@@ -1,11 +1,14 @@
 // Measures images with common layers: what they cost beside dockerd, and how fast guests read them.
 import { startCountingRegistry } from "../lib/counting-registry.mjs";
+import { benchChildren } from "./family/children.mjs";
 import { measureIsolated } from "./family/isolate.mjs";
 import { debianLayer, fillerLayers, libraryLayers } from "./family/layers.mjs";
 import { READING_GROUPS, measureReading, prepareWholeFiles } from "./family/reading.mjs";
 import { STORING_GROUPS, measureStoring } from "./family/storing.mjs";
 
-const GROUPS = Object.keys({ ...STORING_GROUPS, ...READING_GROUPS });
+/** These groups prepare their own inputs and daemons, and return their rows. */
+const SEPARATE_GROUPS = { children: benchChildren };
+const GROUPS = Object.keys({ ...STORING_GROUPS, ...READING_GROUPS, ...SEPARATE_GROUPS });
 
 /** @param wanted groups of rows, separated by commas */
 export async function benchImageFamily(wanted = GROUPS.join()) {
@@ -16,13 +19,15 @@ export async function benchImageFamily(wanted = GROUPS.join()) {
   const storing = groups.filter((name) => name in STORING_GROUPS);
   const reading = groups.filter((name) => name in READING_GROUPS);
   // These need the network the first time.
-  await debianLayer();
+  if (storing.length + reading.length > 0) await debianLayer();
   if (groups.includes("equal-files")) await libraryLayers();
   if (groups.includes("large-builds")) await fillerLayers();
   const release = reading.length > 0 ? await prepareWholeFiles() : undefined;
   const measureGroups = (names, more) =>
     names.length > 0 ? measureIsolated(import.meta.url, { groups: names, ...more }) : [];
-  return [...(await measureGroups(storing)), ...(await measureGroups(reading, { release }))];
+  const rows = [...(await measureGroups(storing)), ...(await measureGroups(reading, { release }))];
+  for (const name of groups) rows.push(...((await SEPARATE_GROUPS[name]?.()) ?? []));
+  return rows;
 }
 
 export async function measure({ groups, release }) {

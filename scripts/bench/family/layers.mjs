@@ -115,6 +115,17 @@ export const fillerLayers = () =>
     }),
   );
 
+/** 300,000 small files, which all differ, in 33,000 folders. */
+export const manyFilesLayer = () =>
+  cacheLayer("many-files", async () => {
+    const files = Array.from({ length: 300_000 }, (_, n) => ({
+      path: `files/${Math.floor(n / 100)}/${Math.floor(n / 10) % 10}/file-${n}.js`,
+      content: `export const value = "${hash("sha256", String(n))}";\n`,
+    }));
+    const tar = await makeTar(toEntries(files));
+    return { tar, blob: gzipSync(tar, { level: 1 }) };
+  });
+
 /** The files /task/0, /task/1 and so on, which neither compress nor share anything. */
 export async function randomLayer(count, mebibytes) {
   const files = Array.from({ length: count }, (_, n) => ({
