@@ -25,6 +25,7 @@ export const FEATURES = [
   "network_operations",
   "handovers",
   "shared_address",
+  "shared_metadata",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */
