@@ -166,6 +166,7 @@ export * from "./node/storage-status.ts";
 export * from "./records/artifact-schema.ts";
 export * from "./records/artifact.ts";
 export * from "./records/job-schema.ts";
+export * from "./records/job-wait.ts";
 export * from "./records/job.ts";
 export * from "./records/provenance-text.ts";
 export * from "./records/provenance.ts";

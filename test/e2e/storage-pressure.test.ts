@@ -34,7 +34,7 @@ it("modes follow the disk; unreferenced artifacts are evicted; builds without sp
 
   const refused = await node.make("second");
   expect(refused).toMatchObject({ status: "FAILED", error_code: "disk_space_low" });
-  expect(refused.error_message).toMatch(/bytes are needed on node .*, \d+ are free/);
+  expect(refused.error_message).toMatch(/MiB are needed on node .*, [\d.]+ MiB are free; delete/);
 
   await node.fillTo(98);
   expect(await node.storage()).toMatchObject({ mode: "delete_only", writable: false });

@@ -6,6 +6,7 @@ import { OnDemandIndex } from "../../src/daemon/control/artifacts/on-demand-inde
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { submitCommit } from "../../src/daemon/control/snapshots/commit-request.ts";
+import { SpaceWaits } from "../../src/daemon/control/disk/space-waits.ts";
 import { createSpace } from "../../src/daemon/control/disk/space.ts";
 import { realFolders } from "../../src/daemon/host/effects/folders.ts";
 import { createEventHub } from "../../src/daemon/control/records/events.ts";
@@ -402,6 +403,7 @@ export async function startNode(
     swarm,
     isHeldElsewhere: () => false,
     space,
+    spaceWaits: new SpaceWaits({ nodeId: NODE, clock, space }),
     driver,
     folders: realFolders,
     jobLog,

@@ -102,7 +102,9 @@ export class JobFeed {
     for (const [follower, jobId] of this.#followers) {
       if (jobId !== subject) continue;
       if (data["deleted"] !== true)
-        follower.change(type === "job" ? data : { registry_wait: undefined, ...data });
+        follower.change(
+          type === "job" ? data : { waiting_for: undefined, registry_wait: undefined, ...data },
+        );
       else if (type === "job")
         follower.fail(new AppError("job_not_found", `job ${jobId} was deleted`));
     }

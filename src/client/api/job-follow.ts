@@ -5,7 +5,7 @@ import type { Client } from "./client.ts";
 import type { CliIo } from "./io.ts";
 import { wantsColor } from "./io.ts";
 import { CLEAR_LINE, phaseText, progressBar, progressLine, watchJob } from "./job-watch.ts";
-import { createWaitPrinter } from "./registry-wait.ts";
+import { createWaitPrinter, findWait } from "./registry-wait.ts";
 
 /**
  * Follows a job: with a progress bar on a terminal, with plain lines elsewhere.
@@ -69,7 +69,8 @@ function progressPrinter(io: CliIo, isAside = false): (job: JobInfo) => void {
   const plainLine = isAside ? phaseText : progressLine;
   const printWait = createWaitPrinter(io);
   return (job) => {
-    if (job.registry_wait !== undefined) printWait(job.registry_wait);
+    const wait = findWait(job);
+    if (wait !== undefined) printWait(wait);
     const line = io.isTty ? progressBar(job, io.columns || 80, wantsColor(io)) : plainLine(job);
     if (line === last) return;
     last = line;

@@ -1,12 +1,12 @@
-/** Waits while a registry limits the requests of the daemon, and tells the user. */
+/** Waits while a registry limits the requests of the daemon, and tells the user of any wait. */
 import { describeRegistryWait, readRateLimit } from "../../domain/core.ts";
-import type { Clock, RegistryWait } from "../../domain/index.ts";
+import type { Clock, JobInfo, RegistryWait } from "../../domain/index.ts";
 import type { CliIo } from "./io.ts";
 import { CLEAR_LINE } from "./job-watch.ts";
 import { plain } from "./plain-text.ts";
 import type { CallOptions } from "./route-types.ts";
 
-/** Least time between two notices about one registry. */
+/** Least time between two notices about one registry, or with one reason. */
 const NOTICE_MS = 60_000;
 
 interface Waiting {
@@ -36,21 +36,31 @@ export async function awaitRegistry<T>(
   }
 }
 
+/** A registry's limit, or any other wait of a job. */
+export type Wait = RegistryWait | { readonly reason: string; readonly message: string };
+
+export const findWait = ({ registry_wait, waiting_for, note }: JobInfo): Wait | undefined =>
+  registry_wait ?? (waiting_for === undefined ? undefined : { reason: waiting_for, message: note });
+
 /** Returns a function that describes a wait when it begins, and rarely after that. */
 export function createWaitNotice(
   clock: Pick<Clock, "monotonic">,
   say: (text: string) => void,
-): (wait: RegistryWait) => void {
-  const said = new Map<string, { atMs: number; retryAt: string }>();
+): (wait: Wait) => void {
+  const said = new Map<string, { atMs: number; text: string }>();
   return (wait) => {
-    const last = said.get(wait.registry);
+    const [subject, text] =
+      "registry" in wait
+        ? [wait.registry, describeRegistryWait(wait)]
+        : [wait.reason, wait.message];
+    const last = said.get(subject);
     const atMs = clock.monotonic();
-    if (last && (last.retryAt === wait.retry_at || atMs - last.atMs < NOTICE_MS)) return;
-    said.set(wait.registry, { atMs, retryAt: wait.retry_at });
-    say(plain(describeRegistryWait(wait)));
+    if (last && (last.text === text || atMs - last.atMs < NOTICE_MS)) return;
+    said.set(subject, { atMs, text });
+    say(plain(text));
   };
 }
 
 /** Prints such notices to standard error. */
-export const createWaitPrinter = (io: CliIo): ((wait: RegistryWait) => void) =>
+export const createWaitPrinter = (io: CliIo): ((wait: Wait) => void) =>
   createWaitNotice(io.clock, (text) => io.err(`${io.isTty ? CLEAR_LINE : ""}${text}\n`));

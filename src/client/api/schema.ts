@@ -4830,7 +4830,7 @@ export type Job = {
     ended_at?: string;
   }>;
   worked_ms?: number;
-  /** later by the time that it waits for a slot or a registry */
+  /** later by the time that it waits */
   deadline_at: string;
   created_at: string;
   updated_at: string;
@@ -4844,6 +4844,8 @@ export type Job = {
   entries: number;
   phase_ratio: number;
   note: string;
+  /** while the job waits: slot, conversion, disk_space, registry; `note` has the details */
+  waiting_for?: string;
   /** while the job waits for a registry that limits requests */
   registry_wait?: {
     registry: string;

@@ -5,7 +5,6 @@ import {
   type ImageInfo,
   type ImageTemplateRequest,
   type JobInfo,
-  type RegistryWait,
   type RemoveImageOptions,
   isAppError,
   measureSharing,
@@ -16,7 +15,7 @@ import {
 import type { Client } from "../api/client.ts";
 import { requireReady } from "../api/job-follow.ts";
 import { watchJob } from "../api/job-watch.ts";
-import { awaitRegistry } from "../api/registry-wait.ts";
+import { awaitRegistry, findWait, type Wait } from "../api/registry-wait.ts";
 import { parsePlatform } from "../sandboxes/platform.ts";
 import type { Engine } from "./engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "./errors.ts";
@@ -94,7 +93,7 @@ export async function publishImage(
 export interface PullProgress {
   /** Is called only if the image needs a conversion. */
   readonly onJob?: (job: JobInfo) => void;
-  readonly onWait?: (wait: RegistryWait) => void;
+  readonly onWait?: (wait: Wait) => void;
 }
 
 export async function convertImage(
@@ -112,7 +111,11 @@ export async function convertImage(
     (options) => client.call("POST /v1/images/template", { body, ...options }),
   );
   const handlers = {
-    onJob: (job: JobInfo) => (job.registry_wait ? onWait(job.registry_wait) : onJob(job)),
+    onJob(job: JobInfo) {
+      const wait = findWait(job);
+      if (wait === undefined) onJob(job);
+      else onWait(wait);
+    },
   };
   if (job_id !== undefined)
     requireReady(await watchJob(client, io, job_id, handlers, { signal, intervalMs: 1_000 }));

@@ -42,6 +42,7 @@ import { createPins, noPins, type Pins } from "../control/disk/pins.ts";
 import { noMounts, watchMounts, type Mounts } from "../control/disk/mounts.ts";
 import { createImagePackMeter } from "../control/disk/image-packs.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
+import { SpaceWaits } from "../control/disk/space-waits.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
 import { Volumes } from "../control/volumes/volume-store.ts";
 import { createStorageView } from "../control/disk/view.ts";
@@ -104,6 +105,7 @@ export interface DiskState {
   readonly dirs: Directories;
   readonly meter: DiskMeter;
   readonly space: Space;
+  readonly spaceWaits: SpaceWaits;
   readonly volumes: Volumes;
   /** Data that stays although no record refers to it. */
   readonly pins: Pins;
@@ -450,6 +452,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     dirs,
     meter,
     space,
+    spaceWaits: new SpaceWaits({ nodeId: config.node_id, clock, space }),
     volumes,
     pins,
     artifactHolds: new ArtifactHolds(),

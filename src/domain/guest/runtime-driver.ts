@@ -254,7 +254,13 @@ export interface RuntimeDriver {
       dir: string;
       usesBase?: boolean;
     },
-    options?: { signal?: AbortSignal; onLog?: GuestLog; onStep?: (step: string) => void },
+    options?: {
+      signal?: AbortSignal;
+      onLog?: GuestLog;
+      onStep?: (step: string) => void;
+      /** Reserves the space for a boot, if `usesBase` cannot avoid the boot. */
+      withSpace?: WithSpace;
+    },
   ): Promise<DriverSnapshot>;
   /**
    * Gives another template the same snapshot, in the new folder `dir`. Shares the files if

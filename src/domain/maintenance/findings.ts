@@ -234,13 +234,20 @@ function drainFindings({ members }: ClusterView): Finding[] {
 
 export function jobFinding(items: readonly JobInfo[], now: number): Finding {
   const limited = items.flatMap(({ registry_wait }) => registry_wait ?? []);
+  const withoutSpace = items.filter(({ waiting_for }) => waiting_for === "disk_space");
   const isOld = (job: JobInfo) => now - Date.parse(job.updated_at) > STUCK_MS;
   // A queued job is stuck only if the jobs before it are.
   const hasQueueMoved = items.some((job) => job.status !== "PENDING" && !isOld(job));
   const stuck = items
     .filter((job) => isActiveJob(job) && isOld(job) && job.registry_wait === undefined)
-    .filter((job) => job.status !== "PENDING" || !hasQueueMoved);
+    .filter((job) => job.waiting_for !== "disk_space" && job.waiting_for !== "conversion")
+    .filter((job) => (job.status !== "PENDING" && job.waiting_for !== "slot") || !hasQueueMoved);
   const [first] = stuck;
+  if (first === undefined && withoutSpace[0] !== undefined) {
+    const detail = `${withoutSpace.length} ${withoutSpace[0].note}`;
+    const fix = "they continue by themselves; `templatecenter storage` names the largest users";
+    return { check: "jobs", result: "warn", detail, fix };
+  }
   if (first === undefined && limited[0] !== undefined) {
     const detail = `${limited.length} ${describeRegistryWait(limited[0])}`;
     const fix = "they continue by themselves; a login or a mirror may raise the limit";

@@ -6,6 +6,7 @@ import { spanContextSchema, traceIdSchema } from "../base/tracing.ts";
 import { textSchema, shortTextSchema, timestampSchema } from "../base/schema-fields.ts";
 import { createFromImageSchema, storageRequestSchema } from "./request-schema.ts";
 import { templatePurposeSchema } from "./template-purpose.ts";
+import { WAIT_REASONS } from "./job-wait.ts";
 
 export const jobRecordSchema = z.looseObject({
   job_id: shortTextSchema,
@@ -119,7 +120,7 @@ export const jobRecordSchema = z.looseObject({
   ),
   /** Time that counted for its deadline, when it last entered a phase. */
   worked_ms: z.number().nonnegative().optional(),
-  deadline_at: timestampSchema.describe("later by the time that it waits for a slot or a registry"),
+  deadline_at: timestampSchema.describe("later by the time that it waits"),
   created_at: timestampSchema,
   updated_at: timestampSchema,
   ended_at: timestampSchema.optional(),
@@ -130,6 +131,11 @@ const registryWaitSchema = z
   .object({ registry: textSchema, retry_at: timestampSchema })
   .optional()
   .describe("while the job waits for a registry that limits requests");
+
+// Not an enum, so that this version can read the progress of a later version with more reasons.
+const waitingForSchema = shortTextSchema
+  .optional()
+  .describe(`while the job waits: ${WAIT_REASONS.join(", ")}; \`note\` has the details`);
 
 export const jobProgressSchema = z.looseObject({
   job_id: shortTextSchema,
@@ -143,6 +149,7 @@ export const jobProgressSchema = z.looseObject({
   written_bytes: z.number().nonnegative(),
   entries: z.number().int().nonnegative(),
   note: z.string(),
+  waiting_for: waitingForSchema,
   registry_wait: registryWaitSchema,
 });
 export type JobProgress = z.infer<typeof jobProgressSchema>;
@@ -159,6 +166,7 @@ export const jobInfoSchema = jobRecordSchema
     entries: z.number(),
     phase_ratio: z.number(),
     note: z.string(),
+    waiting_for: waitingForSchema,
     registry_wait: registryWaitSchema,
     artifact_digest: z.string(),
   });

@@ -68,7 +68,9 @@ export const jobFacts = (job: JobInfo, now: number): Html =>
       ["Ended", job.ended_at === undefined ? undefined : timeAgo(job.ended_at, now)],
       [
         "Deadline",
-        job.status === "RUNNING" && job.registry_wait === undefined && hasDeadline(job)
+        job.status === "RUNNING" &&
+        (job.waiting_for ?? job.registry_wait) === undefined &&
+        hasDeadline(job)
           ? new Date(expectedDeadlineMs(job)).toISOString().slice(0, 19).replace("T", " ")
           : undefined,
       ],

@@ -153,6 +153,8 @@ export function jobSentence(job: JobInfo, now: number): string {
   const took = formatDuration(
     Math.max(0, (parseTime(job.ended_at) ?? now) - (parseTime(job.created_at) ?? now)),
   );
+  if (job.waiting_for !== undefined && job.cancel_requested !== true)
+    return `The job is ${job.note}.`;
   switch (job.status) {
     case "PENDING":
       return "Waiting for a free build slot on this node.";

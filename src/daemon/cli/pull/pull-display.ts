@@ -19,14 +19,22 @@ function stateText({ job, wait }: Pull): string {
   if (wait !== undefined)
     return `waiting for its registry until ${wait.retry_at.slice(11, 19)} UTC`;
   if (job === undefined) return "looking up";
-  if (job.status === "PENDING") return "queued";
+  if (job.status === "PENDING" || job.waiting_for === "slot") return "queued";
+  if (job.waiting_for !== undefined) return job.note;
   const { phase, pull_downloaded_bytes: done, pull_total_bytes: total } = job;
   const bytes = done < total ? ` ${formatBytes(done)} of ${formatBytes(total)}` : "";
   return `${phase.toLowerCase().replace("_", " ")}${bytes}`;
 }
 
 /** Jobs that work come first, because only the first pulls get a row. */
-const rank = ({ job, wait }: Pull): number => (wait ? 1 : job?.status === "RUNNING" ? 0 : 2);
+const rank = ({ job, wait }: Pull): number =>
+  job?.waiting_for === "slot"
+    ? 2
+    : (wait ?? job?.waiting_for)
+      ? 1
+      : job?.status === "RUNNING"
+        ? 0
+        : 2;
 
 /** Keeps the end of a name, in which the images of a list differ. */
 const fit = (name: string, width: number): string =>

@@ -4,7 +4,7 @@
  */
 import type { Client } from "../../../client/api/client.ts";
 import { JobFeed } from "../../../client/api/job-feed.ts";
-import { awaitRegistry } from "../../../client/api/registry-wait.ts";
+import { awaitRegistry, findWait, type Wait } from "../../../client/api/registry-wait.ts";
 import { errorText, isAppError, type AppError } from "../../../domain/core.ts";
 import type { Clock, ImageTemplateRequest, JobInfo, RegistryWait } from "../../../domain/index.ts";
 import type { ListedImage } from "./image-list.ts";
@@ -28,7 +28,7 @@ export interface Pull {
 
 export interface PullEvents {
   onResult(image: ListedImage, result: PullResult): void;
-  onWait(wait: RegistryWait): void;
+  onWait(wait: Wait): void;
   /** Called once for each outage of the daemon. */
   onOutage(error: AppError): void;
 }
@@ -130,6 +130,18 @@ export class PullQueue {
     Object.assign(pull, { job, wait });
     if (wait !== undefined) this.#input.events.onWait(wait);
     this.#startMore();
+    this.#reportWaits();
+  }
+
+  /** The images of a list always wait for each other, which is news only when none of them works. */
+  #reportWaits(): void {
+    const waits = [...this.active].map(({ job, wait }) => wait ?? (job && findWait(job)));
+    const isStalled = !waits.includes(undefined);
+    for (const wait of waits) {
+      if (wait === undefined || !("reason" in wait)) continue;
+      if (isStalled || !["slot", "conversion"].includes(wait.reason))
+        this.#input.events.onWait(wait);
+    }
   }
 
   async #pull(pull: Pull): Promise<PullResult> {

@@ -24,6 +24,8 @@ import {
   type RootfsBuildProgress,
   type RootfsBuilder,
   type Owned,
+  type JobWait,
+  type Waiter,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Builder } from "./builder.ts";
@@ -54,6 +56,7 @@ export interface ArtifactSpec {
 export interface EnsureHooks {
   readonly builder: Builder;
   readonly signal: AbortSignal;
+  readonly waiter?: Waiter;
   readonly onProgress: (progress: RootfsBuildProgress) => void;
   readonly onLog: (message: string) => void;
 }
@@ -124,6 +127,11 @@ const sha256 = (text: string): string => createHash("sha256").update(text).diges
 /** The guest can write this much. */
 const freeBytes = (request: CreateFromImageRequest): number =>
   parseSizeBytes(request.writable_layer_size) ?? 0;
+
+const toBuildWait = (nodeId: string): JobWait => ({
+  reason: "conversion",
+  message: `waiting for another job, which converts the same image on ${nodeId}`,
+});
 
 interface Claimant {
   readonly builder: Builder;
@@ -295,7 +303,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
-    { signal, onProgress, onLog }: EnsureHooks,
+    { signal, waiter, onProgress, onLog }: EnsureHooks,
   ): Promise<ArtifactRecord> => {
     const describe: Conversion["describe"] = async (result, parts) => {
       const packages = result.packages && (await encodePackages(result.packages));
@@ -315,7 +323,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       return { artifact, packages: packages?.bytes };
     };
     const options = { freeBytes: freeBytes(request), inject: injection.inputs, signal, onProgress };
-    const conversion = { ...options, claimed, project, image, onLog, describe };
+    const conversion = { ...options, claimed, project, image, waiter, onLog, describe };
     const isPacked = request.on_demand === true || claimed.parts !== undefined;
     return isPacked && conversions?.isEnabled === true
       ? conversions.convert(conversion)
@@ -347,6 +355,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> => {
     const id = subject.claimed.artifact_id;
     try {
+      await hooks.waiter?.resume();
       const shared = await shareBytes(subject.claimed);
       const artifact = shared ?? (await buildBytes(subject, image, request, injection, hooks));
       // The bytes are here. The record may already be READY without this node knowing.
@@ -373,15 +382,16 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     }
   };
 
-  const ensure: Artifacts["ensure"] = (spec, image, request, injection, hooks) =>
+  const ensure: Artifacts["ensure"] = (spec, image, request, injection, hooks) => {
+    if (oneBuild.isBusy(spec.buildKey)) hooks.waiter?.pause(toBuildWait(facts.nodeId));
     // Builds one artifact at a time per build key. A second request waits for the first and uses
     // its result.
-    oneBuild.run(
+    return oneBuild.run(
       spec.buildKey,
       async () => {
         // A leadership that has ended never returns, but one that is unknown here may still last.
         let ended: Builder | undefined;
-        for (let said = ""; ;) {
+        for (;;) {
           hooks.signal.throwIfAborted();
           // Other nodes refuse an artifact whose provenance is not genuine, so it is built again.
           const isForged = await hasForgedOrigin(records.get("artifact", spec.artifactId));
@@ -409,14 +419,13 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
             ended = (await deps.confirmBuilding(builder)) ? undefined : builder;
             if (ended !== undefined) continue;
           }
-          const other = builder?.node_id ?? "";
-          if (other !== said) hooks.onLog(`artifact ${spec.artifactId} is being built on ${other}`);
-          said = other;
+          if (builder !== undefined) hooks.waiter?.pause(toBuildWait(builder.node_id));
           await recordChange(spec.artifactId, hooks.signal);
         }
       },
       { signal: hooks.signal },
     );
+  };
 
   return {
     resolveSpec(image, request, injection, owner) {

@@ -5,6 +5,7 @@ import type {
   RootfsBuildOptions,
   RootfsBuildProgress,
   RootfsBuildResult,
+  Waiter,
 } from "../../../domain/index.ts";
 import type { Reservation } from "../disk/space.ts";
 
@@ -22,6 +23,7 @@ export interface Conversion extends RootfsBuildOptions {
   readonly claimed: ArtifactRecord;
   readonly project: string | undefined;
   readonly image: ResolvedImage;
+  readonly waiter?: Waiter | undefined;
   readonly onLog: (message: string) => void;
   readonly describe: (result: RootfsBuildResult, parts?: Parts) => Promise<Described>;
 }

@@ -48,14 +48,20 @@ export class PackedConversions {
   /** Builds and publishes the artifact. @throws AppError as `RootfsBuilder.build` */
   async convert(conversion: Conversion): Promise<ArtifactRecord> {
     const deps = this.#deps;
-    const { image, claimed, project, signal, onLog } = conversion;
+    const { image, claimed, project, signal, waiter, onLog } = conversion;
     const keys = deps.builder.listKeys(image, project);
     const use = deps.states.use(keys);
     const running = deps.running.begin(claimed.artifact_id, keys);
     const session = deps.packed.begin();
     let artifact: ArtifactRecord | undefined;
     try {
-      let states = await gatherStates(deps, { conversion: running, session, signal, onLog });
+      let states = await gatherStates(deps, {
+        conversion: running,
+        session,
+        signal,
+        waiter,
+        onLog,
+      });
       while (artifact === undefined) {
         const layers = `${states.length} of ${image.layers.length} layers`;
         if (states.length > 0) onLog(`${layers} are converted already, and are not read`);

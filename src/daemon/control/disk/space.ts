@@ -6,6 +6,8 @@
 import {
   AppError,
   assertGrowable,
+  formatBytes,
+  isAppError,
   assertWritable,
   isDiskFull,
   type GuestSpec,
@@ -35,6 +37,17 @@ export type BigWrite =
 
 const isEssential = (what?: BigWrite): boolean => ESSENTIAL_WRITES.some((one) => one === what);
 
+/** Ends the message of a refusal, because the error of a job has no hint. */
+export const SPACE_REMEDY =
+  "delete what is not needed (`templatecenter storage` names the largest users), or enlarge the disk";
+
+/** The space for a build. */
+export interface Room {
+  readonly availableBytes: number;
+  /** The most that may become available without an operator. Negative if no write will succeed. */
+  readonly expectedBytes: number;
+}
+
 export interface Space {
   /**
    * Reserves the most that a write needs.
@@ -49,8 +62,14 @@ export interface Space {
   /**
    * Sets the function that frees space when there is too little. It resolves when it has freed what
    * it can.
+   * @param expected returns the most bytes that `reclaim` may free later, but cannot free yet
    */
-  onShort(reclaim: (bytes: number) => Promise<void>): void;
+  onShort(
+    reclaim: (bytes: number) => Promise<void>,
+    expected?: () => number | Promise<number>,
+  ): void;
+  /** Tries to free the space for a build of that size, and reserves nothing. */
+  makeRoom(bytes: number): Promise<Room>;
 }
 
 export interface SpaceDeps extends NodeDeps<"nodeId" | "log"> {
@@ -113,7 +132,8 @@ const isAboveThreshold = (storage: NodeStorage, what?: BigWrite): boolean =>
   storage.mode === "delete_only" && (!isEssential(what) || storage.write_error !== undefined);
 
 export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
-  const held = new Set<{ left: number }>();
+  const held = new Set<{ readonly bytes: number; left: number }>();
+  let expected: (() => number | Promise<number>) | undefined;
   let reclaim: ((bytes: number) => Promise<void>) | undefined;
 
   const available = (storage: NodeStorage, what?: BigWrite): number =>
@@ -130,11 +150,16 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
    */
   const missingBytes = (bytes: number, storage: NodeStorage, what?: BigWrite): number => {
     if (storage.mode === "unknown" || bytes === 0) return 0;
+    // Evicting everything would not help.
+    if (bytes > storage.total_bytes) return 0;
     if (storage.mode === "delete_only" && !isDiskFull(storage)) return 0;
     const { thresholds } = meter;
     const total = storage.total_bytes;
-    const above = isAboveThreshold(storage, what)
-      ? Math.max(1, total - storage.free_bytes - (total * thresholds.reject) / 100)
+    // `assertWritable` names no purpose, and refuses earlier. The mode follows a rounded percentage.
+    const isRefused = what === undefined ? isDiskFull(storage) : isAboveThreshold(storage, what);
+    const maxPercent = thresholds.reject - (what === undefined ? 1 : 0);
+    const above = isRefused
+      ? Math.max(1, total - storage.free_bytes - (total * maxPercent) / 100)
       : 0;
     return Math.ceil(Math.max(bytes - available(storage, what), above));
   };
@@ -143,13 +168,27 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
     const storage = await meter.measure();
     const short = missingBytes(bytes, storage, what);
     if (short <= 0 || reclaim === undefined) return storage;
-    log.info("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
+    log.debug("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
     await reclaim(short);
     return meter.measure();
   };
 
   return {
-    onShort: (work) => (reclaim = work),
+    onShort: (...handlers) => void ([reclaim, expected] = handlers),
+    async makeRoom(bytes) {
+      const storage = await measureAfterReclaim(bytes, "build");
+      if (storage.mode === "unknown") return { availableBytes: Infinity, expectedBytes: Infinity };
+      const isRefusing = isAboveThreshold(storage);
+      const availableBytes = isRefusing ? 0 : available(storage);
+      // What the neighbours have written may be evicted after them.
+      const written = [...held].reduce((sum, one) => sum + one.bytes - one.left, 0);
+      const freed = written + ((await expected?.()) ?? 0);
+      const { total_bytes: total, free_bytes } = storage;
+      const free = Math.min(total, free_bytes + freed);
+      const staysFull = freed === 0 || 100 * (1 - free / total) >= meter.thresholds.deleteOnly;
+      const keepsRefusing = isRefusing && (staysFull || !isDiskFull(storage));
+      return { availableBytes, expectedBytes: keepsRefusing ? -1 : free - reservedBytes(storage) };
+    },
     async assertWritable() {
       assertWritable(nodeId, await measureAfterReclaim(1));
     },
@@ -162,15 +201,18 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
         if (storage.mode !== "unknown" && free < bytes) {
           throw new AppError(
             "disk_space_low",
-            `${what}: about ${bytes} bytes are needed on node ${nodeId}, ${free} are free`,
-            { meta: { needed: bytes, available: free } },
+            `${what}: about ${formatBytes(bytes)} are needed on node ${nodeId}, ${formatBytes(free)} are free`,
           );
         }
       } catch (error) {
         onRefused?.(what);
-        throw error;
+        const isBroken = storage.mode === "delete_only" && !isDiskFull(storage);
+        if (isBroken || !isAppError(error)) throw error;
+        throw new AppError(error.code, `${error.message}; ${SPACE_REMEDY}`, {
+          meta: { ...error.meta, needed: bytes, available: free },
+        });
       }
-      const one = { left: bytes };
+      const one = { bytes, left: bytes };
       held.add(one);
       return {
         wrote: (written) => (one.left = Math.max(0, one.left - written)),

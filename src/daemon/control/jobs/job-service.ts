@@ -104,6 +104,7 @@ function jobView(
     entries: progress?.entries ?? 0,
     phase_ratio: isActiveJob(job) ? (progress?.phase_ratio ?? 0) : 1,
     note: isActiveJob(job) ? (progress?.note ?? "") : "",
+    ...(isActiveJob(job) && progress?.waiting_for && { waiting_for: progress.waiting_for }),
     ...(isActiveJob(job) && progress?.registry_wait && { registry_wait: progress.registry_wait }),
     artifact_digest: artifact?.digest ?? "",
   };

@@ -8,28 +8,47 @@ import {
   type DriverSnapshot,
   type RuntimeDriver,
   type TemplateRecord,
+  type Waiter,
+  type WithSpace,
 } from "../../../domain/index.ts";
 import { toNodeGuest } from "../deps/node-guest.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { snapshotBytes, type Space } from "../disk/space.ts";
+import type { SpaceWaits } from "../disk/space-waits.ts";
+import { snapshotBytes, withSpace, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 
-export interface BootDeps extends NodeDeps<"isolateGuests" | "readNodeCertificates"> {
+export interface BootDeps extends NodeDeps<"facts" | "isolateGuests" | "readNodeCertificates"> {
   readonly driver: RuntimeDriver;
   readonly space: Pick<Space, "reserve">;
+  readonly spaceWaits: Pick<SpaceWaits, "run">;
   readonly jobLog: Pick<JobLog, "append">;
 }
 
-/** Memory that a node's base snapshot may have written, if this replica is the first to need it. */
-const BASE_MIB = 256;
+/** The job waits for all its nodes, and the replica is tried again after its failure. */
+const MAX_SPACE_WAIT_MS = 10 * 60_000;
+
+/** Tells the job's leader of a wait: the replica has an error, although it is still being made. */
+function createWaiter({ facts }: BootDeps, templateId: string): Waiter {
+  const publish = async (error_code: string, error_message: string) => {
+    if ((facts.get("replica", templateId)?.error_message ?? "") === error_message) return;
+    await facts
+      .update("replica", templateId, (replica) => ({ ...replica, error_code, error_message }))
+      // A full disk may refuse the fact, which is only a notice.
+      .catch(() => undefined);
+  };
+  return {
+    pause: ({ message }) => void publish("disk_space_low", message),
+    resume: () => publish("", ""),
+  };
+}
 
 /**
  * Boots the template's guest once and snapshots it, or links the node's base snapshot. Reserves
- * disk space for the snapshot.
+ * disk space only for a boot.
  */
 export async function bootReplica(
   deps: BootDeps,
-  { template_id: templateId, job_id: job = templateId, request, on_demand }: TemplateRecord,
+  { template_id: templateId, job_id: job = templateId, request, on_demand, status }: TemplateRecord,
   at: { readonly rootfsPath: string; readonly dir: string; readonly signal: AbortSignal },
 ): Promise<DriverSnapshot> {
   const { driver, space, jobLog, isolateGuests } = deps;
@@ -38,23 +57,23 @@ export async function bootReplica(
   const warning = networkWarning(request.cube_network_config, driver, isolateGuests);
   if (warning !== "") jobLog.append(job, "warn", warning);
   const usesBase = driver.capabilities.baseSnapshot && startsFromBase({ on_demand, request });
-  const saved = usesBase ? { ...guest, memoryMib: Math.min(guest.memoryMib, BASE_MIB) } : guest;
-  const reservation = await space.reserve(
-    driver.capabilities.runsGuests ? snapshotBytes(saved) : 0,
-    "snapshot",
-  );
-  try {
-    return await driver.makeSnapshot(
-      { templateId, guest, ...where, ...(usesBase ? { usesBase } : {}) },
-      {
-        signal,
-        onLog: (line) => jobLog.append(job, "debug", line),
-        onStep: (name) => jobLog.append(job, "info", name),
-      },
-    );
-  } finally {
-    reservation.release();
-  }
+  const reserve: WithSpace = (bytes, work) => withSpace(space, bytes, work);
+  const input = { templateId, guest, ...where };
+  const options = {
+    signal,
+    onLog: (line: string) => jobLog.append(job, "debug", line),
+    onStep: (name: string) => jobLog.append(job, "info", name),
+  };
+  const make = () =>
+    usesBase
+      ? driver.makeSnapshot({ ...input, usesBase }, { ...options, withSpace: reserve })
+      : reserve(driver.capabilities.runsGuests ? snapshotBytes(guest) : 0, () =>
+          driver.makeSnapshot(input, options),
+        );
+  // A later replica is for a sandbox that another node may start sooner, or for a repair.
+  if (status !== "PENDING") return make();
+  const waiter = createWaiter(deps, templateId);
+  return deps.spaceWaits.run(make, { signal, waiter, limitMs: MAX_SPACE_WAIT_MS });
 }
 
 /** Describes why a replica has failed. After a probe, it names the ports that the image exposes. */

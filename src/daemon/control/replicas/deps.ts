@@ -3,6 +3,7 @@ import type { ArtifactRecord, RuntimeDriver, ChunkStore } from "../../../domain/
 import type { Swarm } from "../../../gossip/index.ts";
 import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { SpaceWaits } from "../disk/space-waits.ts";
 import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { SharedBoots } from "./shared-boot.ts";
@@ -34,6 +35,7 @@ export interface ReplicaDeps extends NodeDeps<
   readonly templatesDir: string;
   readonly concurrency: number;
   readonly space: Pick<Space, "reserve">;
+  readonly spaceWaits: Pick<SpaceWaits, "run">;
   /**
    * Reports whether a sandbox uses the template, or that generation of its replica. The files are
    * then in use.

@@ -112,6 +112,7 @@ export class BuildsWorker {
     const limitMs = timeLimitMs(job);
     const tooLate = `the job did not end within ${Math.round(limitMs / 60_000)} minutes`;
     const turn = new JobTurn({
+      nodeId: nodes.self,
       clock,
       slots: job.variant_of === undefined ? this.#slots : this.#variantSlots,
       project: job.project,
@@ -119,10 +120,11 @@ export class BuildsWorker {
       limitMs,
       workedMs: job.worked_ms ?? 0,
       onDeadline: () => this.queue.abort(jobId, new AppError("job_deadline_exceeded", tooLate)),
+      onWait: (wait) => run.showWait(wait),
     });
     const source = toResolvedSource(this.#deps, () => records.get("job", jobId) ?? job);
     const deps = { ...this.#deps, source };
-    const run = new JobRun(deps, {
+    const run: JobRun = new JobRun(deps, {
       jobId,
       lease,
       signal,
@@ -130,8 +132,7 @@ export class BuildsWorker {
       credentials: await this.#findCredentials(job),
     });
     try {
-      await turn.begin();
-      await run.drive().finally(() => turn.end());
+      await run.drive();
     } catch (thrown) {
       // When a step was aborted, the reason for the abort matters, not the error that it caused.
       const error: unknown = signal.aborted ? signal.reason : thrown;

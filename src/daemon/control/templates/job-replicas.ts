@@ -12,6 +12,7 @@ import {
   type RedoMode,
   type ReplicaStatus,
   type TemplateRecord,
+  type Waiter,
   applyRedo,
   attemptAt,
   dropUnused,
@@ -276,6 +277,8 @@ interface Sight {
   readonly delivered: number;
   /** True when every node has ended without the artifact, so no replica was begun. */
   readonly isLost: boolean;
+  /** The message of a node that waits for disk space before it boots the guest. */
+  readonly spaceWait: string | undefined;
 }
 
 function seeReplicas(steps: JobSteps, template: TemplateRecord, job: JobRecord): Sight {
@@ -297,7 +300,11 @@ function seeReplicas(steps: JobSteps, template: TemplateRecord, job: JobRecord):
   const lacks = (attempt: (typeof attempts)[number]) =>
     attempt === undefined || attempt.last_error_phase === "DISTRIBUTING";
   const isLost = ended >= targets.length && targets.length > 0 && attempts.every(lacks);
-  return { targets, phases, ended, delivered, isLost };
+  const spaceWait = attempts.find(
+    (attempt, index) =>
+      attempt?.error_code === "disk_space_low" && !hasEnded(targets[index] ?? "", index),
+  )?.error_message;
+  return { targets, phases, ended, delivered, isLost, spaceWait };
 }
 
 /**
@@ -310,6 +317,7 @@ export async function awaitReplicas(
   job: JobRecord,
   signal: AbortSignal,
   progress: ProgressReporter,
+  waiter?: Waiter,
 ): Promise<boolean> {
   const { artifacts, catalog, nodes, records } = steps;
   let wake: () => void = () => undefined;
@@ -328,7 +336,7 @@ export async function awaitReplicas(
       const template = records.get("template", job.template_id);
       if (template === undefined)
         throw new AppError("template_not_found", "the template was deleted");
-      const { targets, ended, delivered, isLost } = seeReplicas(steps, template, job);
+      const { targets, ended, delivered, isLost, spaceWait } = seeReplicas(steps, template, job);
       progress.replicas(ended, targets.length);
       if (isLost) return true;
       if (delivered >= targets.length) {
@@ -344,6 +352,8 @@ export async function awaitReplicas(
       if (!artifacts.isAvailable(records.get("artifact", template.artifact_id ?? ""))) {
         return false;
       }
+      if (spaceWait === undefined) await waiter?.resume();
+      else waiter?.pause({ reason: "disk_space", message: spaceWait });
       await changed;
     }
   } finally {

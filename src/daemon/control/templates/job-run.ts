@@ -11,8 +11,8 @@ import {
   type JobRecord,
   type RegistryCredentials,
   type ResolvedImage,
+  type Waiter,
   backoffMs,
-  describeRegistryWait,
   errorText,
   imageInfo,
   isActiveJob,
@@ -20,6 +20,7 @@ import {
   needsOwnBoot,
   parseReservedBuild,
   isRegistryImage,
+  timeLimitMs,
   timestampNow,
   toErrorCode,
   toGuestSpec,
@@ -27,8 +28,9 @@ import {
 import type { Lease } from "../../../gossip/index.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { SpaceWaits } from "../disk/space-waits.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import { enterPhase, failJob } from "../jobs/job-record.ts";
+import { enterPhase, failJob, logKeepers } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { findReach } from "../records/project-reach.ts";
 import { ledRecords, listReplicas, type Records } from "../records/records.ts";
@@ -50,7 +52,7 @@ import { afterFailure } from "./job-failure.ts";
 import { defineImported, sourceIsGone } from "./job-import.ts";
 import { leftToOthers } from "./job-capacity.ts";
 import { recordedSource } from "./job-source.ts";
-import type { JobTurn } from "./job-turn.ts";
+import type { JobTurn, ReportedWait } from "./job-turn.ts";
 import { createProgress, type ProgressReporter } from "./progress.ts";
 import { Variants } from "./variants.ts";
 
@@ -65,6 +67,7 @@ export interface BuildDeps extends NodeDeps<
   readonly fetchCredentials: (job: JobRecord) => Promise<RegistryCredentials | undefined>;
   readonly source: ImageSource;
   readonly artifacts: Artifacts;
+  readonly spaceWaits: Pick<SpaceWaits, "run">;
   readonly jobLog: JobLog;
   readonly variants: Pick<Variants, "completeForJob">;
   readonly concurrency: number;
@@ -84,6 +87,10 @@ export const cancelled = (job: Pick<JobRecord, "cancelled_by">): AppError =>
 /** Limit of runs. A job that never ends probably crashes the daemon each time. */
 const MAX_RUNS = 8;
 
+const addWorker = ({ workers = [] }: JobRecord, nodeId: string): string[] => [
+  ...new Set([...workers, nodeId]),
+];
+
 export interface RunInput {
   readonly jobId: string;
   readonly lease: Lease;
@@ -98,12 +105,14 @@ export class JobRun {
   readonly #input: RunInput;
   /** Phase that was last logged. A phase is entered again to add details to the record. */
   #loggedPhase: JobPhase | undefined;
-  #hasLoggedWait = false;
+  readonly #loggedWaits = new Set<string>();
+  readonly #progress: ProgressReporter;
 
   constructor(deps: BuildDeps, input: RunInput) {
     this.#deps = deps;
     this.#input = input;
     this.#records = ledRecords(deps.records, input.lease);
+    this.#progress = createProgress({ ...deps, jobId: input.jobId });
   }
 
   get #steps(): JobSteps {
@@ -144,8 +153,47 @@ export class JobRun {
     return job;
   }
 
+  /** Shows a wait in the job's progress, and once in its log. */
+  showWait(wait: ReportedWait | undefined): void {
+    this.#progress.wait(wait);
+    // The progress has the wait even if the log cannot.
+    if (wait !== undefined) this.#logWait(wait).catch(() => undefined);
+  }
+
+  async #logWait({ reason, message, limit }: ReportedWait): Promise<void> {
+    const { jobLog, facts } = this.#deps;
+    const { jobId } = this.#input;
+    const job = this.#records.get("job", jobId);
+    const key = limit?.registry ?? message;
+    if (job === undefined || this.#loggedWaits.has(key)) return;
+    this.#loggedWaits.add(key);
+    // A log is read only from the nodes that the job names. Only the clients of builds show the log
+    // instead of the progress, so a queue of pulls costs no writes of records.
+    if (!logKeepers(job, facts.nodeId).includes(facts.nodeId)) {
+      if (job.build === undefined) return;
+      await this.#records.update(
+        "job",
+        jobId,
+        (current) => current && { ...current, workers: addWorker(current, facts.nodeId) },
+      );
+    }
+    const isUsual = reason === "slot" || reason === "conversion";
+    jobLog.append(jobId, isUsual ? "info" : "warn", message);
+  }
+
   /** @throws the error that ended the run early, or the signal's reason */
   async drive(): Promise<void> {
+    const { turn } = this.#input;
+    try {
+      await turn.begin();
+      await this.#driveInSlot();
+    } finally {
+      turn.end();
+      this.#progress.end();
+    }
+  }
+
+  async #driveInSlot(): Promise<void> {
     const { facts, jobLog } = this.#deps;
     const { jobId, signal } = this.#input;
     const records = this.#records;
@@ -177,26 +225,54 @@ export class JobRun {
     const started = {
       runs: job.runs + 1,
       worked_by: facts.nodeId,
-      workers: [...new Set([...(job.workers ?? []), facts.nodeId])],
+      workers: addWorker(job, facts.nodeId),
     };
-    const progress = createProgress({ ...this.#deps, jobId });
-    try {
-      if (job.operation === "COMMIT") job = await this.#enter(jobId, job.phase, started);
-      else if (job.operation === "REDO") job = await this.#beginRedo(job, started, progress);
-      else job = await this.#begin(job, started, progress);
-      while (!(await awaitReplicas(this.#steps, job, signal, progress))) {
-        jobLog.append(
-          jobId,
-          "warn",
-          "the only copy of the artifact was lost with its node: building it again",
-        );
-        job = await this.#build(job, {}, progress);
-      }
-      await this.#deps.variants.completeForJob(job, this.#input);
-      await registerReplicas(this.#steps, jobId);
-    } finally {
-      progress.end();
+    const progress = this.#progress;
+    if (job.operation === "COMMIT") job = await this.#enter(jobId, job.phase, started);
+    else if (job.operation === "REDO") job = await this.#beginRedo(job, started, progress);
+    else job = await this.#begin(job, started, progress);
+    while (!(await this.#awaitReplicas(job))) {
+      jobLog.append(
+        jobId,
+        "warn",
+        "the only copy of the artifact was lost with its node: building it again",
+      );
+      job = await this.#build(job, {}, progress);
     }
+    await this.#deps.variants.completeForJob(job, this.#input);
+    await registerReplicas(this.#steps, jobId);
+  }
+
+  #awaitReplicas(job: JobRecord): Promise<boolean> {
+    const { turn, signal } = this.#input;
+    return turn.withWaiter((waiter) =>
+      awaitReplicas(this.#steps, job, signal, this.#progress, waiter),
+    );
+  }
+
+  /** Repeats a conversion when the node has room for it, unless another node has room now. */
+  #convert<T>(work: (waiter: Waiter) => Promise<T>): Promise<T> {
+    const { spaceWaits, nodes } = this.#deps;
+    const { jobId, turn, signal } = this.#input;
+    const job = this.#records.get("job", jobId);
+    return turn.withWaiter((waiter) =>
+      spaceWaits.run(
+        async () => {
+          const result = await work(waiter);
+          // The work may have ended with the result of the job for which it waited.
+          await waiter.resume();
+          return result;
+        },
+        {
+          signal,
+          waiter,
+          limitMs: job === undefined ? 0 : timeLimitMs(job),
+          writtenBytes: this.#progress.writtenBytes,
+          hasAlternative: (error) =>
+            leftToOthers(this.#records.get("job", jobId), error, nodes) !== undefined,
+        },
+      ),
+    );
   }
 
   /** Builds the artifact from its image, and then writes the record that requests its replicas. */
@@ -212,7 +288,7 @@ export class JobRun {
     if (isRedo) assertBuildable(job, this.#records);
     await this.#enter(jobId, "PULLING", started);
     const made = await (job.build === undefined
-      ? this.#makeArtifact(jobId, this.#input.signal, progress)
+      ? this.#convert((waiter) => this.#makeArtifact(jobId, waiter, progress))
       : this.#runSteps(jobId, progress));
     const isThere = this.#records.get("template", templateId) !== undefined;
     return this.#withinQuota(job, made.artifact, () =>
@@ -292,20 +368,9 @@ export class JobRun {
       : undefined;
   }
 
-  /** Returns the source of the job's images, which shows its waits for a registry. */
-  #openSource(progress: ProgressReporter): ImageSource {
-    const { jobId, turn } = this.#input;
-    return turn.wrap(this.#deps.source, (wait) => {
-      progress.registryWait(wait);
-      if (wait === undefined || this.#hasLoggedWait) return;
-      this.#hasLoggedWait = true;
-      this.#deps.jobLog.append(jobId, "warn", describeRegistryWait(wait));
-    });
-  }
-
   async #runSteps(jobId: string, progress: ProgressReporter) {
     const { credentials, signal, lease } = this.#input;
-    const deps = { ...this.#deps, source: this.#openSource(progress) };
+    const deps = { ...this.#deps, source: this.#input.turn.wrap(this.#deps.source) };
     const made = await makeFromSteps(deps, this.#records.get("job", jobId), {
       credentials,
       signal,
@@ -315,6 +380,7 @@ export class JobRun {
         template_id: lease.templateId,
         epoch: lease.epoch,
       },
+      convert: (work) => this.#convert(work),
       enter: (phase, change) => this.#enter(jobId, phase, change),
     });
     await this.#enter(jobId, "GENERATING_JSON", {
@@ -327,14 +393,15 @@ export class JobRun {
 
   async #makeArtifact(
     jobId: string,
-    signal: AbortSignal,
+    waiter: Waiter,
     progress: ProgressReporter,
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }> {
     const { artifacts, jobLog } = this.#deps;
+    const { signal, turn } = this.#input;
     const records = this.#records;
     const recorded = recordedSource(records, records.get("job", jobId));
     const request = recorded?.request ?? requireRequest(records.get("job", jobId));
-    const image = await this.#resolve(jobId, request, this.#openSource(progress));
+    const image = await this.#resolve(jobId, request, turn.wrap(this.#deps.source));
     try {
       const injection = await this.#deps.planInjection(request);
       const found = artifacts.resolveSpec(image, request, injection, records.get("job", jobId));
@@ -353,6 +420,7 @@ export class JobRun {
       const entered: Promise<unknown>[] = [];
       const made = await artifacts.ensure(spec, image, request, injection, {
         signal,
+        waiter,
         builder: {
           node_id: this.#deps.facts.nodeId,
           template_id: this.#input.lease.templateId,

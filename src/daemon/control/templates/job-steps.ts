@@ -13,6 +13,7 @@ import {
   type RootfsBuildProgress,
   SCRATCH,
   type StoredBuild,
+  type Waiter,
   architectureField,
   imageInfo,
   isLoginFor,
@@ -52,6 +53,8 @@ interface StepsInput {
   readonly credentials: RegistryCredentials | undefined;
   readonly builder: Builder;
   readonly progress: ProgressReporter;
+  /** Runs the conversion of an image, and repeats it after a wait for disk space. */
+  readonly convert: <T>(work: (waiter: Waiter) => Promise<T>) => Promise<T>;
   readonly enter: (phase: JobPhase, change?: Partial<JobRecord>) => Promise<JobRecord>;
 }
 
@@ -159,7 +162,7 @@ export async function makeFromSteps(
   const architecture = await chooseArchitecture(deps, job, input);
   const say = (message: string, level: "info" | "warn" = "info") =>
     jobLog.append(jobId, level, message);
-  const image = async (reference: string): Promise<ArtifactRecord> => {
+  const convertImage = async (reference: string, waiter: Waiter): Promise<ArtifactRecord> => {
     const known = deps.records.get("job", jobId) ?? job;
     const build = parseStoredBuild(known) ?? { stages: [] };
     const found = await resolveStageImage(deps, { job, build, reference, architecture }, input);
@@ -178,12 +181,15 @@ export async function makeFromSteps(
       };
       const injection = await deps.planInjection(request);
       const spec = artifacts.resolveSpec(found, request, injection, job);
-      const named = { artifact_ids: [...(known.artifact_ids ?? []), spec.artifactId] };
+      const named = {
+        artifact_ids: [...new Set([...(known.artifact_ids ?? []), spec.artifactId])],
+      };
       await enter("PULLING", { ...named, build: packUdpPorts({ ...build, image_digests }) });
       progress.layers(found);
       const hooks = {
         signal,
         builder,
+        waiter,
         onLog: say,
         onProgress: (state: RootfsBuildProgress) => progress.build(state),
       };
@@ -192,6 +198,7 @@ export async function makeFromSteps(
       await found.close();
     }
   };
+  const image = (reference: string) => input.convert((waiter) => convertImage(reference, waiter));
   const isAvailable = (artifact: ArtifactRecord | undefined) => artifacts.isAvailable(artifact);
   const flush = () => jobLog.flush(jobId);
   const announce: StepBuildHooks["announce"] = (message, step) =>

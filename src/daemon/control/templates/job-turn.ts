@@ -1,17 +1,31 @@
 /**
  * Holds a job's slot among the node's builds, and counts the job's time only meanwhile. A job that
- * waits for a registry's limit leaves its slot to the jobs of other registries.
+ * only waits leaves its slot to other jobs. All waits of a job are reported from here.
  */
 import {
+  describeRegistryWait,
+  isRegistryImage,
   untilAborted,
   type Clock,
   type FairSlots,
   type ImageSource,
+  type JobWait,
   type RegistryWait,
   type ResolvedImage,
+  type Waiter,
 } from "../../../domain/index.ts";
 
+/** Shorter waits are not reported. */
+const REPORT_AFTER_MS = 1_000;
+/** A registry that has not begun to send a layer within this time counts as slow. */
+const SLOW_LAYER_MS = 10_000;
+
+export interface ReportedWait extends JobWait {
+  readonly limit?: RegistryWait;
+}
+
 export interface TurnInput {
+  readonly nodeId: string;
   readonly clock: Pick<Clock, "after" | "monotonic">;
   readonly slots: FairSlots;
   readonly project: string | undefined;
@@ -20,6 +34,8 @@ export interface TurnInput {
   /** Time that earlier runs of the job have used. */
   readonly workedMs: number;
   readonly onDeadline: () => void;
+  /** Gets undefined when the job works again. */
+  readonly onWait: (wait: ReportedWait | undefined) => void;
 }
 
 export class JobTurn {
@@ -27,9 +43,14 @@ export class JobTurn {
   /** Without the time since the slot was taken. */
   #workedMs: number;
   #held: { sinceMs: number; release: () => void; deadline: { cancel(): void } } | undefined;
-  /** By the image that waits. */
-  readonly #waits = new Map<object, RegistryWait>();
-  #onWaitsEnd: () => void = () => undefined;
+  /** By the image or the waiter that waits. */
+  readonly #waits = new Map<object, ReportedWait>();
+  readonly #onWaitsEnd: (() => void)[] = [];
+  /** A conversion with a slow download keeps its slot, because it has its threads and memory. */
+  #slowDownload: JobWait | undefined;
+  #queued = 0;
+  #reported: ReportedWait | undefined;
+  #reportTimer: { cancel(): void } | undefined;
   readonly #openImages = new Set<ResolvedImage>();
   #hasEnded = false;
 
@@ -44,36 +65,55 @@ export class JobTurn {
     return Math.round(this.#workedMs + now - (this.#held?.sinceMs ?? now));
   }
 
-  /** Waits for a slot, and for the end of the job's registry limits. @throws the signal's reason */
+  /** Waits for the end of the job's other waits, and for a slot. @throws the signal's reason */
   async begin(): Promise<void> {
     const { slots, project, signal } = this.#input;
-    while (this.#held === undefined) {
+    while (this.#held === undefined && !this.#hasEnded) {
       if (this.#waits.size > 0) {
-        await untilAborted(new Promise<void>((resolve) => (this.#onWaitsEnd = resolve)), signal);
+        await untilAborted(new Promise<void>((resolve) => this.#onWaitsEnd.push(resolve)), signal);
         continue;
       }
-      const release = await slots.acquire(project, signal);
-      if (this.#waits.size > 0 || this.#held !== undefined) release();
+      this.#queued++;
+      this.#report();
+      const release = await slots.acquire(project, signal).finally(() => this.#queued--);
+      if (this.#waits.size > 0 || this.#held !== undefined || this.#hasEnded) release();
       else this.#hold(release);
+      this.#report();
     }
   }
 
   end(): void {
     this.#hasEnded = true;
     this.#pause();
+    this.#report();
+  }
+
+  /** Runs work that may wait. Work that ends during a wait takes a slot at once, to finish the job. */
+  async withWaiter<T>(work: (waiter: Waiter) => Promise<T>): Promise<T> {
+    const waiter: Waiter = {
+      pause: (wait) => this.#beginWait(waiter, wait),
+      resume: () => {
+        this.#endWait(waiter);
+        return this.begin();
+      },
+    };
+    try {
+      return await work(waiter);
+    } finally {
+      this.#endWait(waiter);
+      this.#takeSlot();
+    }
   }
 
   /** Returns a source whose images wait as long as their registry's limit lasts. */
-  wrap(source: ImageSource, onWait: (wait: RegistryWait | undefined) => void): ImageSource {
+  wrap(source: ImageSource): ImageSource {
     return {
+      ...source,
       resolve: async (reference, options) => {
         const image = await source.resolve(reference, {
           ...options,
           maxWaitMs: Infinity,
-          onWait: (wait) => {
-            this.#noteWait(options, wait);
-            onWait([...this.#waits.values()][0]);
-          },
+          onWait: (limit) => this.#noteLimit(options, limit),
         });
         await this.begin().catch(async (error: unknown) => {
           await image.close();
@@ -82,7 +122,9 @@ export class JobTurn {
         this.#openImages.add(image);
         return {
           ...image,
-          openLayer: (index, layerOptions) => image.openLayer(index, layerOptions),
+          openLayer: isRegistryImage(reference)
+            ? this.#watchDownloads(image)
+            : (index, layerOptions) => image.openLayer(index, layerOptions),
           // Closing ends the image's wait, and the job then needs its slot and its deadline again.
           close: () => image.close().finally(() => this.#openImages.delete(image)),
         };
@@ -90,16 +132,82 @@ export class JobTurn {
     };
   }
 
-  #noteWait(image: object, wait: RegistryWait | undefined): void {
-    if (wait !== undefined) {
-      this.#waits.set(image, wait);
-      return this.#pause();
+  /** Reports a wait while a layer has not begun to arrive, and no other layer is read either. */
+  #watchDownloads(image: ResolvedImage): ResolvedImage["openLayer"] {
+    const { clock } = this.#input;
+    const message = `waiting for the registry to send a layer of ${image.reference}`;
+    let readAtMs = -Infinity;
+    const setSlow = (isSlow: boolean) => {
+      if (isSlow === (this.#slowDownload !== undefined)) return;
+      this.#slowDownload = isSlow ? { reason: "registry", message } : undefined;
+      this.#report();
+    };
+    return async function* (index, options) {
+      const check = () => {
+        setSlow(clock.monotonic() - readAtMs >= SLOW_LAYER_MS);
+        timer = clock.after(REPORT_AFTER_MS, check);
+      };
+      let timer = clock.after(SLOW_LAYER_MS, check);
+      try {
+        for await (const bytes of image.openLayer(index, options)) {
+          timer.cancel();
+          readAtMs = clock.monotonic();
+          setSlow(false);
+          yield bytes;
+        }
+      } finally {
+        timer.cancel();
+        setSlow(false);
+      }
+    };
+  }
+
+  #noteLimit(image: object, limit: RegistryWait | undefined): void {
+    if (limit !== undefined) {
+      const message = describeRegistryWait(limit);
+      return this.#beginWait(image, { reason: "registry", message, limit });
     }
-    this.#waits.delete(image);
-    if (this.#waits.size > 0) return;
-    this.#onWaitsEnd();
-    // A conversion that has begun must not queue again: the jobs in the slots may wait for it.
-    if (this.#openImages.size > 0 && !this.#hasEnded && this.#held === undefined)
+    this.#endWait(image);
+    // A conversion that has begun must not queue again: it has its threads and its reservation.
+    if (this.#openImages.size > 0) this.#takeSlot();
+  }
+
+  #beginWait(key: object, wait: ReportedWait): void {
+    this.#waits.set(key, wait);
+    this.#pause();
+    this.#report();
+  }
+
+  #endWait(key: object): void {
+    this.#waits.delete(key);
+    if (this.#waits.size === 0) for (const resolve of this.#onWaitsEnd.splice(0)) resolve();
+    this.#report();
+  }
+
+  #findWait(): ReportedWait | undefined {
+    if (this.#hasEnded) return undefined;
+    const [wait = this.#slowDownload] = this.#waits.values();
+    if (wait !== undefined || this.#queued === 0 || this.#held !== undefined) return wait;
+    const message = `waiting for a free slot on node ${this.#input.nodeId}, which runs as many jobs as concurrent_builds allows`;
+    return { reason: "slot", message };
+  }
+
+  #report(isDue = false): void {
+    const { clock, onWait } = this.#input;
+    const wait = this.#findWait();
+    // `pull` starts no further images of a registry as soon as it knows of the limit.
+    if (wait !== undefined && wait.limit === undefined && this.#reported === undefined && !isDue) {
+      this.#reportTimer ??= clock.after(REPORT_AFTER_MS, () => this.#report(true));
+      return;
+    }
+    this.#reportTimer?.cancel();
+    this.#reportTimer = undefined;
+    if (wait?.message !== this.#reported?.message) onWait((this.#reported = wait));
+  }
+
+  /** Takes a slot beyond the limit, unless the job has one or still waits. */
+  #takeSlot(): void {
+    if (this.#waits.size === 0 && !this.#hasEnded && this.#held === undefined)
       this.#hold(this.#input.slots.take(this.#input.project));
   }
 

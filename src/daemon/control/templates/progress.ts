@@ -4,23 +4,24 @@
  */
 import {
   LIMITS,
-  describeRegistryWait,
   withoutUndefined,
   type Clock,
   type JobProgress,
-  type RegistryWait,
   type ResolvedImage,
   type RootfsBuildProgress,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Facts } from "../records/records.ts";
+import type { ReportedWait } from "./job-turn.ts";
 
 export interface ProgressReporter {
   layers(image: ResolvedImage): void;
   build(state: RootfsBuildProgress): void;
-  registryWait(wait: RegistryWait | undefined): void;
+  wait(wait: ReportedWait | undefined): void;
+  /** Returns what the latest conversion has written. */
+  readonly writtenBytes: () => number;
   replicas(ended: number, expected: number): void;
-  /** Writes the last state. Later calls do nothing. */
+  /** Writes the last state, if there was any. Later calls do nothing. */
   end(): void;
 }
 
@@ -45,6 +46,7 @@ export function createProgress(deps: {
   let writtenAt = -Infinity;
   let timer: { cancel(): void } | undefined;
   let ended = false;
+  let replicasNote = "";
   let last: { bytes: number; at: number } | undefined;
 
   const write = () => {
@@ -93,23 +95,27 @@ export function createProgress(deps: {
         entries: progress.entries,
       });
     },
-    registryWait: (wait) =>
+    wait: (wait) =>
       change({
-        registry_wait: wait,
-        note: wait === undefined ? "" : describeRegistryWait(wait),
+        waiting_for: wait?.reason,
+        registry_wait: wait?.limit,
+        note: wait?.message ?? replicasNote,
         pull_speed_bps: 0,
       }),
-    replicas: (done, expected) =>
+    writtenBytes: () => state.written_bytes,
+    replicas(done, expected) {
+      replicasNote = `${done} of ${expected} nodes done`;
       change({
         phase_ratio: expected === 0 ? 1 : done / expected,
         pull_speed_bps: 0,
-        note: `${done} of ${expected} nodes done`,
-      }),
+        ...(state.waiting_for === undefined && { note: replicasNote }),
+      });
+    },
     end() {
       if (ended) return;
       timer?.cancel();
       state = { ...state, pull_speed_bps: 0 };
-      write();
+      if (writtenAt > -Infinity) write();
       ended = true;
     },
   };

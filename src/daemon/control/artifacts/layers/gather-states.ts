@@ -1,11 +1,18 @@
 /** Gathers the longest chain of states for a conversion that the cluster has or is about to have. */
-import { backoffMs, type LayerState, type PackSession } from "../../../../domain/index.ts";
+import {
+  backoffMs,
+  type LayerState,
+  type PackSession,
+  type Waiter,
+} from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { LayerExchange } from "./layer-exchange.ts";
 import type { RunningConversion, RunningConversions } from "./running-conversions.ts";
 
 /** Pauses between two questions while another conversion reads a common layer. */
 const WAITING = { firstMs: 25, maxMs: 400 } as const;
+/** Pauses without a question to the other members, while the layer is coming on this node. */
+const MAX_LOCAL_PAUSES = 10;
 
 export interface GatherDeps extends NodeDeps<"nodeId" | "clock"> {
   readonly exchange: LayerExchange;
@@ -16,25 +23,29 @@ interface Gathering {
   readonly conversion: RunningConversion;
   readonly session: PackSession;
   readonly signal: AbortSignal;
+  readonly waiter?: Waiter | undefined;
   readonly onLog: (message: string) => void;
 }
 
 /** Afterwards the conversion counts as reading. @throws the signal's reason; errors of the disk */
 export async function gatherStates(
   { exchange, running, clock, nodeId: self }: GatherDeps,
-  { conversion, session, signal, onLog }: Gathering,
+  { conversion, session, signal, waiter, onLog }: Gathering,
 ): Promise<LayerState[]> {
   const { keys, artifactId } = conversion;
   const states: LayerState[] = [];
   /** Each node gets one attempt for each layer. */
   const tried = new Set<string>();
-  for (let waits = 0, said = ""; ;) {
+  for (let waits = 0, isPaused = false; ;) {
     states.push(...(await exchange.readOwn(keys.slice(states.length), session)));
     conversion.done = states.length;
     conversion.noteProgress();
     const rest = keys.slice(states.length);
     const [next] = rest;
-    if (next === undefined) break;
+    if (next === undefined) {
+      await waiter?.resume();
+      break;
+    }
     const found = await exchange.find(rest, artifactId, signal);
     const source = found.find(({ nodeId, count }) => count > 0 && !tried.has(`${nodeId} ${next}`));
     if (source !== undefined) {
@@ -48,10 +59,19 @@ export async function gatherStates(
     const builder = running.isComing(next, artifactId)
       ? self
       : found.find(({ isComing }) => isComing)?.nodeId;
-    if (builder === undefined) break;
+    if (builder === undefined && !isPaused) break;
+    isPaused = builder !== undefined;
+    if (builder === undefined) {
+      // Another conversion may begin to read the layer while this one queues for its slot.
+      await waiter?.resume();
+      continue;
+    }
     const message = `waiting for layer ${states.length + 1}, which is being converted on ${builder}`;
-    if (message !== said) onLog((said = message));
-    await clock.sleep(backoffMs(WAITING, ++waits), { signal });
+    waiter?.pause({ reason: "conversion", message });
+    for (let pauses = 0; pauses < MAX_LOCAL_PAUSES; pauses++) {
+      await clock.sleep(backoffMs(WAITING, ++waits), { signal });
+      if (!running.isComing(next, artifactId)) break;
+    }
   }
   conversion.isReading = true;
   return states;

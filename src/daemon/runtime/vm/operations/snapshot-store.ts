@@ -5,10 +5,12 @@ import {
   type RuntimeDriver,
   getArchitecture,
   isAppError,
+  needsOwnBoot,
   untilAborted,
 } from "../../../../domain/index.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findTemplateClass } from "../starts/base-snapshots.ts";
+import { withBootSpace } from "../starts/boot-space.ts";
 import type { SandboxStarts } from "./sandbox-starts.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
@@ -29,7 +31,7 @@ export function createSnapshotStore(vms: Supervisor, { bases }: SandboxStarts) {
 
   return {
     async makeSnapshot(input, options = {}) {
-      const { onLog = ignore, onStep = ignore } = options;
+      const { onLog = ignore, onStep = ignore, withSpace } = options;
       const signal = vms.until(options.signal);
       signal.throwIfAborted();
       const deps = await untilAborted(vms.restoreDeps(), signal);
@@ -37,15 +39,18 @@ export function createSnapshotStore(vms: Supervisor, { bases }: SandboxStarts) {
       const assets = await hypervisor.assets(architecture);
       signal.throwIfAborted();
       const watchDisk = vms.disks.watchBoot({ templateId: input.templateId });
+      const boots = { memoryMib: input.guest.memoryMib, isIdle: !needsOwnBoot(input.guest) };
       const boot = () =>
-        bootTemplate({ ...input, ...deps, assets, signal, onLog, onStep, watchDisk });
+        withBootSpace(withSpace, { boots }, () =>
+          bootTemplate({ ...input, ...deps, assets, signal, onLog, onStep, watchDisk }),
+        );
       const sizeClass = input.usesBase === true ? findTemplateClass(input.guest) : undefined;
       if (sizeClass === undefined) return write(input.dir, boot);
       return write(input.dir, () =>
         bases
           .link(
             { ...input, sizeClass, architecture, memoryMib: input.guest.memoryMib },
-            { signal, onStep },
+            { signal, onStep, withSpace },
           )
           .catch((error: unknown) => {
             if (!isAppError(error, "size_unavailable")) throw error;

@@ -17,7 +17,13 @@ function createJob(slots: FairSlots, workedMs = 0) {
   const onDeadline = vi.fn();
   const { signal } = new AbortController();
   const input = { clock: realClock, slots, project: undefined, signal, limitMs: 100, workedMs };
-  const turn = new JobTurn({ ...input, onDeadline });
+  const reasons: (string | undefined)[] = [];
+  const turn = new JobTurn({
+    ...input,
+    nodeId: "a",
+    onDeadline,
+    onWait: (wait) => reasons.push(wait?.reason),
+  });
   let onWait: Parameters<ImageSource["resolve"]>[1]["onWait"];
   let found: (image: ResolvedImage) => void;
   const source: ImageSource = {
@@ -26,8 +32,9 @@ function createJob(slots: FairSlots, workedMs = 0) {
   };
   return {
     turn,
+    reasons,
     onDeadline,
-    resolve: () => turn.wrap(source, () => undefined).resolve("a", OPTIONS),
+    resolve: () => turn.wrap(source).resolve("a", OPTIONS),
     find: () => found({ close: async () => onWait?.(undefined) } as ResolvedImage),
     setWait: (wait: typeof WAIT | undefined) => onWait?.(wait),
   };
@@ -97,4 +104,38 @@ it("a job that closes its image during a limit gets its deadline back", async ()
   await (await image).close();
   await vi.advanceTimersByTimeAsync(100);
   expect(job.onDeadline).toHaveBeenCalledOnce();
+});
+
+it("a job that waits frees its slot and stops its clock, and reports only waits that last", async () => {
+  const slots = new FairSlots(1);
+  const { turn, reasons } = createJob(slots);
+  await turn.begin();
+  await turn.withWaiter(async (waiter) => {
+    waiter.pause({ reason: "disk_space", message: "briefly" });
+    await vi.advanceTimersByTimeAsync(900);
+    await waiter.resume();
+    waiter.pause({ reason: "conversion", message: "for long" });
+    const release = await slots.acquire(undefined);
+    await vi.advanceTimersByTimeAsync(5_000);
+    const resumed = waiter.resume();
+    await vi.advanceTimersByTimeAsync(5_000);
+    release();
+    await resumed;
+  });
+  expect([reasons, turn.workedMs]).toEqual([["conversion", undefined, "slot", undefined], 0]);
+});
+
+it("a registry that is slow to begin a layer is reported, and the job's clock runs", async () => {
+  const { turn, reasons } = createJob(new FairSlots(1));
+  async function* openLayer() {
+    await new Promise((resolve) => setTimeout(resolve, 40_000));
+    yield new Uint8Array(1);
+  }
+  const source = { resolve: async () => ({ openLayer }) as unknown as ResolvedImage };
+  const image = await turn.wrap(source).resolve("r.test/a", OPTIONS);
+  void image.openLayer(0)[Symbol.asyncIterator]().next();
+  await vi.advanceTimersByTimeAsync(39_000);
+  expect(reasons).toEqual(["registry"]);
+  await vi.advanceTimersByTimeAsync(1_000);
+  expect([reasons, turn.workedMs]).toEqual([["registry", undefined], 40_000]);
 });

@@ -24,7 +24,7 @@ test("the progress of a job that is gone is dropped, and that of other jobs stay
     },
   );
   await records.update("job", "kept", () => job);
-  for (const jobId of ["gone", "kept"]) createProgress({ facts, clock, jobId }).end();
+  for (const jobId of ["gone", "kept"]) createProgress({ facts, clock, jobId }).replicas(0, 1);
   const listIds = () => [...catalog.list("job-progress")].map(({ id }) => id);
   await expect.poll(listIds).toEqual(["gone", "kept"]);
   await dropForgottenProgress({ catalog, records, facts });
