@@ -57,13 +57,17 @@ const logs = (node: TestDaemon, { job_id }: Job, text: string) =>
 const requested = (layer: Buffer) =>
   waitFor("the layer's request", () => family.countRequests(layer) > 0);
 
-/** Converts the layers into a file, as 0.3.0 did. */
+/** Converts the layers into a file, without any state. */
 async function expectFreshDigest(artifact: Row, tars: readonly Buffer[]): Promise<void> {
   const layers = tars.map((tar) => ({ blob: toBlob(tar), diffId: sha256(tar) }));
   const { image } = createImage(layers, String(artifact["source_image_digest"]));
   const path = join(a.dataDir, "fresh.ext4");
   const builder = createRootfsBuilder({ clock: realClock });
-  const { digest } = await builder.build(image, path, { sync: false, freeBytes: 64 * 1024 ** 2 });
+  const { digest } = await builder.build(image, path, {
+    format: 2,
+    sync: false,
+    freeBytes: 64 * 1024 ** 2,
+  });
   rmSync(path);
   expect(artifact["digest"]).toBe(digest);
 }
@@ -151,7 +155,8 @@ const DAMAGES: Record<string, (artifact: Row, packs: number[]) => void> = {
   "its state is cut off": (artifact) => writeFileSync(statePath(artifact), "TCCHUNK1"),
   "its log is damaged": (artifact) => damageState(artifact, () => 0),
   "its last chunk is damaged": (artifact) => damageState(artifact, (count) => count - 1),
-  "a chunk that the upper layer clears is damaged": (artifact) => damageState(artifact, () => 1),
+  "its chunk of inodes is damaged": (artifact) => damageState(artifact, () => 2),
+  "a chunk that the upper layer clears is damaged": (artifact) => damageState(artifact, () => 3),
   "its pack is lost": (_artifact, packs) => {
     for (const pack of packs) rmSync(packPath(chunksOf(a), pack));
   },

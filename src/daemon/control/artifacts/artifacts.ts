@@ -3,18 +3,13 @@
  * digest and injected files), so artifacts whose specs differ only in ports or commands share one
  * file. The artifact's id depends on the whole spec.
  */
-import { createHash } from "node:crypto";
 import {
   AppError,
   KeyedLock,
   LIMITS,
-  toArtifactId,
   artifactMachine,
   errorText,
-  fingerprintInput,
-  parseSizeBytes,
   timestampNow,
-  qualifiedName,
   type ArtifactRecord,
   type InjectInputs,
   type CreateFromImageRequest,
@@ -23,11 +18,11 @@ import {
   type ResolvedImage,
   type RootfsBuildProgress,
   type RootfsBuilder,
-  type Owned,
   type JobWait,
   type Waiter,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { chooseSpec, freeBytes, type ArtifactSpec, type SpecOwner } from "./artifact-spec.ts";
 import type { Builder } from "./builder.ts";
 import type { Reservation } from "../disk/space.ts";
 import type { Cleanup, ReleaseOptions } from "./cleanup.ts";
@@ -37,20 +32,14 @@ import type { PackedConversions } from "./packed-conversions.ts";
 import { describeOrigin, type Provenances } from "./provenance.ts";
 import { createRecovery } from "./recovery.ts";
 
+export type { ArtifactSpec };
+
 export interface InjectionPlan {
   readonly inputs: InjectInputs;
   /** Hex SHA-256 of the CA's DER; blank if none is injected. */
   readonly caFingerprint: string;
   /** Hex SHA-256 of the agent; blank if none is injected. */
   readonly envdSha256: string;
-}
-
-export interface ArtifactSpec {
-  readonly artifactId: string;
-  readonly fingerprint: string;
-  readonly buildKey: string;
-  /** Its conversion continues only from layers of this project. */
-  readonly project: string | undefined;
 }
 
 export interface EnsureHooks {
@@ -66,11 +55,11 @@ export interface EnsureHooks {
  */
 export interface Artifacts {
   resolveSpec(
-    image: ResolvedImage,
+    image: Pick<ResolvedImage, "digest">,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
     /** A project reuses only its own artifacts: knowing a manifest must not give its layers. */
-    owner?: Owned,
+    owner?: SpecOwner,
   ): ArtifactSpec;
   /**
    * Returns the READY artifact of a spec, with a file on this node or on another one that is up.
@@ -97,7 +86,7 @@ export interface Artifacts {
 }
 
 export interface ArtifactDeps extends NodeDeps<
-  "clock" | "random" | "log" | "catalog" | "records" | "facts" | "store"
+  "clock" | "random" | "log" | "catalog" | "records" | "facts" | "store" | "nodes"
 > {
   readonly folders: Pick<Folders, "remove">;
   readonly builder: RootfsBuilder;
@@ -121,17 +110,13 @@ export interface ArtifactDeps extends NodeDeps<
 
 /** Interval for checking the leadership of a builder, which may have died silently. */
 const WAIT_FOR_BUILDER_MS = 1_000;
-const BYTES_VERSION = 2;
-const sha256 = (text: string): string => createHash("sha256").update(text).digest("hex");
-
-/** The guest can write this much. */
-const freeBytes = (request: CreateFromImageRequest): number =>
-  parseSizeBytes(request.writable_layer_size) ?? 0;
 
 const toBuildWait = (nodeId: string): JobWait => ({
   reason: "conversion",
   message: `waiting for another job, which converts the same image on ${nodeId}`,
 });
+
+type Subject = Pick<Conversion, "claimed"> & Pick<ArtifactSpec, "project" | "format">;
 
 interface Claimant {
   readonly builder: Builder;
@@ -299,7 +284,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   };
 
   const buildBytes = (
-    { claimed, project }: Pick<Conversion, "claimed" | "project">,
+    { claimed, project, format }: Subject,
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
@@ -323,7 +308,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       return { artifact, packages: packages?.bytes };
     };
     const options = { freeBytes: freeBytes(request), inject: injection.inputs, signal, onProgress };
-    const conversion = { ...options, claimed, project, image, waiter, onLog, describe };
+    const conversion = { ...options, claimed, project, format, image, waiter, onLog, describe };
     const isPacked = request.on_demand === true || claimed.parts !== undefined;
     return isPacked && conversions?.isEnabled === true
       ? conversions.convert(conversion)
@@ -347,7 +332,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   };
 
   const make = async (
-    subject: Pick<Conversion, "claimed" | "project">,
+    subject: Subject,
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
@@ -404,8 +389,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
             return { artifact, fresh: false };
           }
           if (claimed !== undefined && isSame(claimed.builder, hooks.builder)) {
-            const work = () =>
-              make({ claimed, project: spec.project }, image, request, injection, hooks);
+            const work = () => make({ ...spec, claimed }, image, request, injection, hooks);
             return deps.files.run(spec.artifactId, work);
           }
           const builder = claimed?.builder;
@@ -428,35 +412,8 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
   };
 
   return {
-    resolveSpec(image, request, injection, owner) {
-      const hash = (text: string) => sha256(qualifiedName(owner?.project, text));
-      const fingerprint = hash(
-        fingerprintInput({
-          source_image_digest: image.digest,
-          writable_layer_size: request.writable_layer_size,
-          exposed_ports: request.exposed_ports ?? [],
-          instance_type: request.instance_type ?? "cubebox",
-          network_type: request.network_type ?? "tap",
-          container_overrides: request.container_overrides,
-          cube_egress_ca_fingerprint: injection.caFingerprint,
-          envd_binary_sha256: injection.envdSha256,
-        }),
-      );
-      const free = freeBytes(request);
-      const bytes = [
-        BYTES_VERSION,
-        image.digest,
-        injection.caFingerprint,
-        injection.envdSha256,
-        free,
-      ];
-      return {
-        artifactId: toArtifactId(fingerprint),
-        fingerprint,
-        buildKey: hash(JSON.stringify(bytes)),
-        project: owner?.project,
-      };
-    },
+    resolveSpec: (image, request, injection, owner) =>
+      chooseSpec(deps, { imageDigest: image.digest, request, injection, owner }),
     ensure,
     isAvailable,
     release: (artifactId, options) => deps.cleanup.release(artifactId, options),

@@ -100,6 +100,7 @@ beforeEach(async () => {
     provenances: { sign: async () => undefined, getStatus: async () => "unknown" },
     files: new KeyedLock(),
     reserveSpace: async () => ({ wrote: () => undefined, release: () => undefined }),
+    nodes: { all: () => [] } as never,
     isBuilding: () => false,
     confirmBuilding: () => {
       requested++;
