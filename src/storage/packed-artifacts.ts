@@ -10,6 +10,7 @@ import {
   AppError,
   CHUNK_FOLDERS,
   CHUNK_SIZE_BYTES,
+  KeyedLock,
   PACKING_STEP_CHUNKS,
   errorText,
   heldManifestPath,
@@ -71,6 +72,7 @@ export class PackedArtifactStore implements PackedArtifacts {
   readonly #folders: ArtifactFolderStore;
   readonly #check: PackedImageCheck;
   readonly #otherRoots: Parameters<PackedArtifacts["addRoots"]>[0][] = [];
+  readonly #unpacking = new KeyedLock();
   #isWanted: ((artifact: ArtifactRecord) => boolean) | undefined;
   #collected: Collected | undefined;
   #problem: string | undefined;
@@ -209,7 +211,11 @@ export class PackedArtifactStore implements PackedArtifacts {
     await (isWhole ? this.#folders.convert(digest, true, () => this.release(digest)) : drop());
   }
 
-  async unpack(digest: string, { signal, reserve }: ConversionOptions): Promise<void> {
+  /** A second call for an image waits for the first, instead of writing another file. */
+  unpack = (digest: string, options: ConversionOptions): Promise<void> =>
+    this.#unpacking.run(digest, () => this.#unpack(digest, options), options);
+
+  async #unpack(digest: string, { signal, reserve }: ConversionOptions): Promise<void> {
     if (this.#folders.isPacked(digest) !== true) return;
     const manifest = await this.#folders.manifest(digest);
     const reservation = await reserve?.(listDataChunks(manifest).length * CHUNK_SIZE_BYTES);

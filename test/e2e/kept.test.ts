@@ -114,6 +114,11 @@ describe("a sandbox keeps running when the daemon starts", () => {
     const note = expect.stringContaining("the qemu driver started it");
     expect(await found(other)).toMatchObject({ ...isAsBefore(), note });
     expect(await fetchSandbox(sandbox, "/health")).toContain("ok");
+    await waitFor("the other driver's replica, which needs the image as a file", async () => {
+      const [replica] = await other.items(`/v1/templates/${templateId}/replicas`);
+      const timings = replica?.["timings"] as Row | undefined;
+      return replica?.["status"] === "READY" && timings?.["first_answer_ms"] === undefined;
+    });
     await other.stop();
 
     await daemon.start();
@@ -130,7 +135,11 @@ describe("a sandbox keeps running when the daemon starts", () => {
     await other.start();
     expect((await other.request("DELETE", "/v1/sandboxes/sb-one")).status).toBe(204);
     expect(await other.names("sandboxes")).toEqual([]);
-    expect(await processesBelow(dataDir)).toEqual([]);
+    expect(await processesBelow(join(dataDir, "sandboxes"))).toEqual([]);
+    await waitFor(
+      "the disk server to end",
+      async () => (await processesBelow(dataDir)).length === 0,
+    );
     await other.stop();
   });
 });

@@ -133,6 +133,7 @@ describe("scrubbing", () => {
           clock: realClock,
           records: { get: () => artifact as never },
           facts: { get: () => undefined, put: () => Promise.resolve() } as never,
+          space: { reserve: () => Promise.reject(new Error("a repair unpacks nothing")) },
           jobLog: { append: () => undefined },
         },
         { artifact_id: "rfs-1" } as TemplateRecord,

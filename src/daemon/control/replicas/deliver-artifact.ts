@@ -12,11 +12,13 @@ import {
 } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { Records } from "../records/records.ts";
 
 export interface DeliverDeps extends NodeDeps<"clock" | "log" | "facts"> {
-  readonly store: Pick<ArtifactStore, "find" | "verify" | "isSuspect">;
+  readonly store: Pick<ArtifactStore, "find" | "verify" | "isSuspect" | "packed">;
+  readonly space: Pick<Space, "reserve">;
   readonly swarm: Pick<Swarm, "fetch">;
   readonly records: Pick<Records, "get">;
   readonly jobLog: Pick<JobLog, "append">;
@@ -35,6 +37,7 @@ export async function deliverArtifact(
   const { store, swarm, records, jobLog, clock, facts } = deps;
   const id = template.artifact_id ?? "";
   const artifact = records.get("artifact", id);
+  await unpackForDriver(deps, id, signal);
   const held = store.find(id);
   if (held !== undefined && held.digest === artifact?.digest) {
     const isTrusted = !isMade && !store.isSuspect(held.digest);
@@ -56,6 +59,15 @@ export async function deliverArtifact(
   const job = template.job_id ?? template.template_id;
   jobLog.append(job, "info", `${facts.nodeId} has fetched ${id} in ${seconds} s`);
   return fetched;
+}
+
+/** After a change of the driver, a replica may be due before the node has unpacked its image. */
+async function unpackForDriver({ store, space }: DeliverDeps, id: string, signal: AbortSignal) {
+  if (store.packed?.isEnabled !== false) return;
+  const held = store.find(id);
+  if (held?.isPacked !== true || store.isSuspect(held.digest)) return;
+  const reserve = (bytes: number) => space.reserve(bytes, "build");
+  await store.packed.unpack(held.digest, { signal, reserve });
 }
 
 export interface PrepareDeps extends Pick<DeliverDeps, "store" | "records" | "facts"> {
