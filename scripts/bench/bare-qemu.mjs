@@ -64,9 +64,13 @@ async function load(channel) {
 /**
  * Takes the command line of a running sandbox. The returned function prepares a VM's folder and
  * disk, so that only QEMU's own work is left for `start`.
+ * @param rootfs the template's root filesystem as a file, in place of the disk server
  */
-export function bareQemu(pid, work) {
+export function bareQemu(pid, work, rootfs) {
+  const file = { driver: "file", filename: rootfs, locking: "off" };
+  const rootfsNode = { driver: "raw", "node-name": "rootfs", "read-only": true, file };
   const [program, ...args] = readFileSync(`/proc/${pid}/cmdline`, "utf8")
+    .replace(/\{"driver":"nbd"[^\0]*/, () => JSON.stringify(rootfsNode))
     // Without the filter, the user-mode network is on the card's hub.
     .replace(/-netdev\0[^\0]*id=filter-[^\0]*\0/g, "")
     .replace("hubid=1,netdev=net", "hubid=0,netdev=net")

@@ -74,7 +74,9 @@ async function compare(work, reference, daemons) {
   const [usual, unpooled] = daemons.map((daemon, index) =>
     sandboxStarter(daemon, templates[index]),
   );
-  const qemu = await withVms(unpooled, 1, ([{ pid }]) => bareQemu(pid, work));
+  const rootfs = join(work, "rootfs.ext4");
+  await daemons[1].cli("artifact", "download", templates[1].artifact_id, "--output", rootfs);
+  const qemu = await withVms(unpooled, 1, ([{ pid }]) => bareQemu(pid, work, rootfs));
   const whenIdle = (time) => (prepare) => untilPoolIsIdle(daemons[0]).then(() => time(prepare));
   const [ours, fresh, bare] = await interleave([usual, unpooled, qemu], RUNS, whenIdle(timeOne));
   const bursts = () => interleave([usual, qemu], 3, whenIdle(timeMany(AT_ONCE)));

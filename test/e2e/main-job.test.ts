@@ -1,9 +1,12 @@
 import { execFile } from "node:child_process";
 import { createReadStream } from "node:fs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { promisify } from "node:util";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, onTestFinished } from "vitest";
+import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { frames, processesBelow, waitFor, type Job, type Row } from "../support/daemon.ts";
 import { leftovers } from "../support/leftovers.ts";
@@ -76,8 +79,15 @@ describe("an image from a registry", () => {
     const { download_token } = await daemon.get(`${path}?include_token=true`);
     const url = `${daemon.url}${path}/content`;
     const artifact = await daemon.get(path);
-    const hex = String(artifact["digest"]).slice("sha256:".length);
-    const file = join(daemon.dataDir, "artifacts/sha256", hex, "rootfs.ext4");
+    const dir = await mkdtemp(join(tmpdir(), "tc-download-"));
+    onTestFinished(() => rm(dir, { recursive: true, force: true }));
+    const file = join(dir, "rootfs.ext4");
+    const whole =
+      'curl -sS -w "%{stderr}%{http_code}" -H "$0" "$1" | cp --sparse=always /dev/stdin "$2"';
+    const header = `x-cube-artifact-token: ${String(download_token)}`;
+    const downloaded = await promisify(execFile)("sh", ["-c", whole, header, url, file]);
+    expect(downloaded).toEqual({ stdout: "", stderr: "200" });
+    expect((await readManifest(file)).digest).toBe(artifact["digest"]);
     expect((await fetch(url)).status).toBe(401);
     expect((await fetch(`${url}?token=wrong`)).status).toBe(401);
     const part = await fetch(`${url}?token=${String(download_token)}`, {
@@ -87,11 +97,6 @@ describe("an image from a registry", () => {
     const bytes = Buffer.from(await part.arrayBuffer());
     const there = await buffer(createReadStream(file, { start: 1_024, end: 70_000 }));
     expect(bytes.equals(there)).toBe(true);
-    // Hashing the whole GiB would take this process half a minute on a busy machine.
-    const whole = 'curl -sS -w "%{stderr}%{http_code}" -H "$0" "$1" | cmp - "$2"';
-    const header = `x-cube-artifact-token: ${String(download_token)}`;
-    const compared = await promisify(execFile)("sh", ["-c", whole, header, url, file]);
-    expect(compared).toEqual({ stdout: "", stderr: "200" });
   });
 
   it("starts sandboxes that respond, each with its own randomness and the right time", async () => {

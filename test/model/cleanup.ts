@@ -119,7 +119,10 @@ export async function readRemains({ daemons, dir, buildBases }: Cluster): Promis
     for (const pid of await processesBelow(dataDir)) {
       found.push(`process ${(await readFile(`/proc/${pid}/cmdline`, "utf8")).replace(/\0/g, " ")}`);
     }
+    // Packs have no digest in their names. The manifest of any other image is still reported.
+    const hasBase = buildBases.some((base) => found.includes(`file artifacts/chunks/held/${base}`));
     const isKept = (text: string) =>
+      (hasBase && /^file artifacts\/chunks\/(packs|layers)\//.test(text)) ||
       Object.values(KEPT).some((pattern) => pattern.test(text)) ||
       buildBases.some((base) => text.includes(base));
     remains.push(...found.filter((text) => !isKept(text)).map((text) => `${node}: ${text}`));
