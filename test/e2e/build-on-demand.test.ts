@@ -174,7 +174,7 @@ it("a build that is not on demand begins with a packed parent, with and without 
   await build("whole", { template: "base", steps: [sh("echo own > /own")] }, { on_demand: false });
   await build("plain", { template: "base", steps: [env] }, { on_demand: false });
   expect(await a.get("/v1/templates/whole")).not.toHaveProperty("on_demand", true);
-  expect([await hasFile(a, "whole"), await hasFile(a, "plain")]).toEqual([true, false]);
+  expect([await hasFile(a, "whole"), await hasFile(a, "plain")]).toEqual([false, false]);
   expect(await runIn(a, "whole", `cat /own; ${SUM}`)).toBe(`own\n${sum}`);
   expect(await runIn(a, "plain", `echo $ADDED; ${SUM}`)).toBe(`yes\n${sum}`);
 });

@@ -213,6 +213,7 @@ describe("a build", () => {
     await daemon.stop();
     const [, hex = ""] = String(digest).split(":");
     await rm(join(daemon.dataDir, "artifacts/sha256", hex), { recursive: true });
+    await rm(join(daemon.dataDir, "artifacts/chunks/held", hex));
     await daemon.start();
     const { status, body } = await daemon.request("POST", "/v1/templates/lost/redo", {});
     expect(status, JSON.stringify(body)).toBe(202);

@@ -205,7 +205,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
         ext4_size_bytes: 0,
         data_bytes: 0,
         entries: 0,
-        // An image that is built again keeps its form, and what it counts for in a quota.
+        // An image that is built again keeps what it counts for in a quota.
         ...(current?.parts && { parts: current.parts }),
         writable_layer_size: request.writable_layer_size,
         image_config: { ...image.config } as NonNullable<ArtifactRecord["image_config"]>,
@@ -309,7 +309,9 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     };
     const options = { freeBytes: freeBytes(request), inject: injection.inputs, signal, onProgress };
     const conversion = { ...options, claimed, project, format, image, waiter, onLog, describe };
-    const isPacked = request.on_demand === true || claimed.parts !== undefined;
+    // A damaged whole file is repaired in place, because running VMs have it open.
+    const held = store.find(claimed.artifact_id);
+    const isPacked = held === undefined || held.isPacked === true;
     return isPacked && conversions?.isEnabled === true
       ? conversions.convert(conversion)
       : buildFile(conversion);

@@ -151,7 +151,7 @@ class StepBuild {
   /** Part of all keys, so that a project finds and replaces only its own results. */
   readonly #owner: readonly string[];
   readonly #job: BuildOwner;
-  /** The result goes into packs, and the results of steps have no memory. */
+  /** The results of steps have no memory. */
   readonly #isOnDemand: boolean;
   readonly #stages = new Map<number, Stage>();
   /** Root filesystems of the stages that begin with an image or a template. */
@@ -409,7 +409,9 @@ class StepBuild {
       say("writing the root filesystem");
       // The driver works in the snapshot's folder.
       const artifact = await flattening.run(made.id, () =>
-        this.#isOnDemand ? this.#pack(made, parent, about) : this.#flatten(made, about),
+        canPublishChanges(this.#deps)
+          ? this.#pack(made, parent, about)
+          : this.#flatten(made, about),
       );
       say(`artifact ${id} published: ${artifact.data_bytes} bytes, ${artifact.digest}`);
       return { artifact, fresh: true };
@@ -426,7 +428,9 @@ class StepBuild {
       digest,
       rootfs: locateRootfs(store, digest, compactManifest(manifest)),
     });
-    const parts = this.#isOnDemand ? { parts: [...toPartedImage(artifact).parts] } : {};
+    const parts = canPublishChanges(this.#deps)
+      ? { parts: [...toPartedImage(artifact).parts] }
+      : {};
     return publishStored(
       this.#deps,
       { digest, manifest, packages },

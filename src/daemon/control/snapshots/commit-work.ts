@@ -2,8 +2,8 @@
  * Commits a sandbox, on its node: snapshots memory and disk in one pause, writes the disk to a root
  * filesystem of its own, and publishes both. The template's record then lets every wanted node make
  * a replica. Where the snapshot fits, the guest continues from its memory; elsewhere, and after a
- * redo, it boots from the root filesystem. The mode `filesystem` publishes only the disk. On an
- * on-demand image, the root filesystem consists of that image's chunks and the changed chunks.
+ * redo, it boots from the root filesystem. The mode `filesystem` publishes only the disk. On a node
+ * with packs, the root filesystem consists of the parent's chunks and the changed chunks.
  */
 import { createHash } from "node:crypto";
 import { join } from "node:path";
@@ -118,8 +118,7 @@ export async function commitSandbox(
     memoryMib: toGuestSpec(spec).memoryMib,
   };
   const storage = chooseStorage(job, parent);
-  const isOnDemand = [storage, parent].some((one) => one?.on_demand === true);
-  const isPacked = canPublishChanges(deps) && (isOnDemand || parentArtifact?.parts !== undefined);
+  const isPacked = canPublishChanges(deps);
   const copiedBytes = isPacked ? 0 : (parentArtifact?.data_bytes ?? 0);
   const usesBase = startsFromBase({ ...storage, request: spec });
   await deps.templateQuota.assertFits({ ...template, usesBase, dataBytes: copiedBytes });

@@ -13,8 +13,9 @@ import { KeyIndex, followKind } from "../records/key-index.ts";
 
 type SizeStore = Pick<ArtifactStore, "diskBytes">;
 
+/** A booted template also keeps the chunks that it shares with an on-demand template. */
 const keepsImage = (template: TemplateRecord | undefined): template is TemplateRecord =>
-  template?.on_demand === true && template.artifact_released !== true;
+  template?.kind === "template" && template.artifact_released !== true;
 
 export class OwnSizes {
   readonly #catalog: Catalog;
@@ -53,7 +54,8 @@ export class OwnSizes {
    * measured, on their holders.
    */
   find(template: TemplateRecord): number | undefined {
-    const artifact = keepsImage(template) ? this.#findArtifact(template) : undefined;
+    const isListed = template.on_demand === true && keepsImage(template);
+    const artifact = isListed ? this.#findArtifact(template) : undefined;
     if (artifact === undefined) return undefined;
     const isOwn = (key: string) => this.#byPart.get(qualifiedName(template.project, key)).size <= 1;
     const { digest } = artifact;
