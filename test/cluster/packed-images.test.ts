@@ -33,9 +33,10 @@ async function cli(on: TestDaemon, ...args: string[]): Promise<string> {
 }
 
 const hex = () => String(artifact["digest"]).slice("sha256:".length);
-const wholeFile = (on: TestDaemon) => join(on.dataDir, "artifacts/sha256", hex(), "rootfs.ext4");
-const isPacked = (on: TestDaemon) =>
-  existsSync(join(on.dataDir, "artifacts/chunks/held", hex())) && !existsSync(wholeFile(on));
+const wholeFile = (on: TestDaemon, name = hex()) =>
+  join(on.dataDir, "artifacts/sha256", name, "rootfs.ext4");
+const isPacked = (on: TestDaemon, name = hex()) =>
+  existsSync(join(on.dataDir, "artifacts/chunks/held", name)) && !existsSync(wholeFile(on, name));
 const READ = [
   "/bin/sh",
   "-c",
@@ -118,11 +119,18 @@ it("unpacks an image into a whole file, and packs it again across a kill", async
 it("packs the file under a running and a paused sandbox of a booted template", async () => {
   const other = await startNode();
   await cli(other, ...create, "--name", "booted");
+  const own = String((await other.get("/v1/templates/booted"))["artifact_digest"]).slice(7);
+  // This sandbox keeps the next daemon from packing the file at once.
+  await cli(other, "run", "-d", "booted");
+  await other.stop();
+  await cli(other, "guest", "unpack-images");
+  await other.start();
   for (const name of ["running", "paused"]) await cli(other, "run", "-d", "--name", name, "booted");
   await cli(other, "sandbox", "pause", "paused");
-  expect(existsSync(wholeFile(other))).toBe(true);
+  expect(existsSync(wholeFile(other, own))).toBe(true);
+  expect(await other.names("artifacts/chunks/held")).toEqual([]);
   await cli(other, ...create, "--name", "tools", "--on-demand");
-  await waitFor("the image to be packed", () => isPacked(other));
+  await waitFor("the image to be packed", () => isPacked(other, own), 120_000);
   await cli(other, "sandbox", "resume", "paused");
   for (const name of ["running", "paused"]) {
     expect(await cli(other, "sandbox", "exec", name, "--", ...READ)).toContain(SUM);

@@ -61,7 +61,7 @@ export async function startWorkers(
   awaitAtStop(contentWork);
   if (driver.keepRestartBase) leaveAtStop(keepRestartBases({ ...shared, driver, sandboxes }));
   awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
-  opened.push(startPackWork(state), announceCluster(state));
+  opened.push(startPackWork(state, runtime), announceCluster(state));
   if (control.followStates) awaitAtStop(control.followStates());
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());

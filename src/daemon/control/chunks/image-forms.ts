@@ -1,6 +1,6 @@
 /**
- * Brings the images on this node into the form that its driver needs. On-demand images that are
- * whole files, as those of 0.3.0, move into packs. A driver that reads only files gets them back.
+ * Brings the images on this node into the form that its driver needs. Whole files, as earlier
+ * releases stored them, move into packs. A driver that reads only files gets them back.
  */
 import { isAppError, type ArtifactRecord, type PackedArtifacts } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -16,14 +16,22 @@ export interface ImageFormDeps extends NodeDeps<"log" | "queues" | "store" | "cl
   readonly space: Pick<Space, "reserve">;
   readonly meter: Pick<DiskMeter, "measure">;
   readonly isWanted: (artifact: ArtifactRecord) => boolean;
+  /**
+   * Lists the digests whose files must wait. A VM keeps the space of a removed file, so packing the
+   * file under a long-running sandbox would store the image twice.
+   */
+  readonly listBusy: () => ReadonlySet<string>;
 }
 
 export function startImageForms(deps: ImageFormDeps): WorkQueue {
   const { store, packed, space, meter, log, clock } = deps;
-  /** The digests that some on-demand template uses, as of the last listing. */
+  /** The digests that belong in packs, as of the last listing. */
   const wanted = new Set<string>();
   /** Packed images that are known to have no file any more, so that a listing reads less. */
   const finished = new Set<string>();
+  /** Read at most once for each listing, and only if a whole file is left. */
+  let busy: ReadonlySet<string> | undefined;
+  const isBusy = (digest: string) => (busy ??= deps.listBusy()).has(digest);
   const packedAt = new Map<string, number>();
 
   /** A node that takes no more images may still pack them, because that frees space. */
@@ -38,7 +46,7 @@ export function startImageForms(deps: ImageFormDeps): WorkQueue {
   const findChange = (digest: string): "pack" | "dropFile" | "unpack" | undefined => {
     const found = store.findDigest(digest);
     if (found === undefined || store.isSuspect(digest)) return undefined;
-    if (found.isPacked !== true) return wanted.has(digest) ? "pack" : undefined;
+    if (found.isPacked !== true) return wanted.has(digest) && !isBusy(digest) ? "pack" : undefined;
     if (!packed.isEnabled) return "unpack";
     if (!finished.has(digest) && packed.hasFile(digest)) return "dropFile";
     finished.add(digest);
@@ -53,6 +61,7 @@ export function startImageForms(deps: ImageFormDeps): WorkQueue {
       const held = store.inventory().map(({ artifact }) => artifact);
       const digests = new Set(held.map(({ digest }) => digest));
       for (const digest of finished) if (!digests.has(digest)) finished.delete(digest);
+      busy = undefined;
       wanted.clear();
       for (const one of held) if (packed.isEnabled && deps.isWanted(one)) wanted.add(one.digest);
       return packed.isEnabled ? new Set([...wanted, ...packedAt.keys()]) : digests;
