@@ -52,6 +52,14 @@ test.each(["times out", "loses its daemon"])(
   },
 );
 
+test("it fails once, and names the sandbox, if only the disk could be kept", async () => {
+  await run();
+  await rm(join(daemon.dataDir, "sandboxes/box/origin-state"));
+  await expectFailure(/not save the memory.*\(box\).*only their disks[^]*sandbox resume box/);
+  expect(await listVms()).toEqual([]);
+  expect(await stop()).toMatchObject({ code: 0, stderr: "" });
+});
+
 test("it ends warm VMs, and spares a sandbox whose daemon it cannot start", async () => {
   await daemon.stop();
   await daemon.start({ flags: ["--sandbox-pool-size", "1"] });

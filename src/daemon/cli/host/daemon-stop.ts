@@ -1,4 +1,4 @@
-/** `daemon stop`. With `--pause`, it succeeds only when no guest of the data folder runs. */
+/** `daemon stop`. With `--pause`, it fails if a guest still runs or has lost its memory. */
 import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { type CliIo, ExitCode } from "../../../client/api/io.ts";
 import { startCommand } from "../../../client/api/start-hint.ts";
 import { AppError, isNoFile, nodeCapabilities } from "../../../domain/index.ts";
 import { endProcess } from "../../host/process-id.ts";
-import { findRunningGuests, type RunningGuest } from "./running-guests.ts";
+import { findDiskOnlyPauses, findRunningGuests, type RunningGuest } from "./running-guests.ts";
 import {
   endDaemon,
   findDaemonPid,
@@ -101,9 +101,28 @@ async function explainSurvivors(
   );
 }
 
+/**
+ * Reads the sandboxes' folders, because on a full disk the daemon could not write a report.
+ * @param earlier the sandboxes that had no memory before this command
+ */
+async function explainLostMemory(
+  io: CliIo,
+  dataDir: string,
+  earlier: ReadonlySet<string>,
+): Promise<AppError | undefined> {
+  const names = (await findDiskOnlyPauses(dataDir)).filter((name) => !earlier.has(name)).join(" ");
+  if (names === "") return undefined;
+  const resume = formatCommand(io, dataDir, `sandbox resume ${names}`);
+  const text = `the daemon has stopped, but could not save the memory of some sandboxes (${names}), and kept only their disks`;
+  return new AppError("snapshot_failed", text, {
+    meta: { hint: `the daemon's log says why; after its next start, \`${resume}\` boots them` },
+  });
+}
+
 async function stopAndPause(io: CliIo, dataDir: string): Promise<void> {
   const daemon = await findSettledDaemon(io, dataDir);
   await assertSeesGuests(dataDir);
+  const diskOnly = new Set(await findDiskOnlyPauses(dataDir));
   const hasOrphans = daemon === undefined && (await findSandboxes(dataDir)).length > 0;
   const obstacle = hasOrphans ? await pauseWithoutDaemon(io, dataDir) : undefined;
   if (daemon !== undefined) {
@@ -121,7 +140,12 @@ async function stopAndPause(io: CliIo, dataDir: string): Promise<void> {
     for (const { isDisposable, process: id } of found)
       if (isDisposable && id !== undefined) await endProcess(id, io.clock);
   const guests = await findRunningGuests(dataDir);
-  if (guests.length > 0) throw await explainSurvivors(io, dataDir, guests, obstacle);
+  const loss = await explainLostMemory(io, dataDir, diskOnly);
+  if (guests.length > 0) {
+    if (loss !== undefined) io.err(`warning: ${loss.message}\n`);
+    throw await explainSurvivors(io, dataDir, guests, obstacle);
+  }
+  if (loss !== undefined) throw loss;
   io.out(daemon || hasOrphans ? "the daemon has stopped\n" : `no daemon runs in ${dataDir}\n`);
 }
 

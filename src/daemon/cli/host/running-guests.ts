@@ -1,9 +1,11 @@
 /** Finds the guests of a data folder without a daemon, by their processes and records. */
+import { existsSync } from "node:fs";
 import { join, relative } from "node:path";
 import { startTicks, type ProcessId } from "../../host/process-id.ts";
 import { findVms } from "../../runtime/drivers.ts";
 import { readSandbox } from "../../runtime/exec/sandbox-folder.ts";
 import { findDriver, foldersIn } from "../../runtime/vm/folders/sandbox-folders.ts";
+import { PAUSED_DISK } from "../../runtime/vm/folders/vm-folder.ts";
 
 /** Each may be a link to another disk. */
 const GUEST_FOLDERS = ["sandboxes", "templates", "snapshots", "volumes", "builds", "work"];
@@ -43,4 +45,10 @@ export async function findRunningGuests(dataDir: string): Promise<RunningGuest[]
   for (const name of await foldersIn(sandboxesDir))
     guests.push(...(await findExecGuest(sandboxesDir, name)));
   return guests;
+}
+
+/** Lists the sandboxes that are paused without their memory. */
+export async function findDiskOnlyPauses(dataDir: string): Promise<string[]> {
+  const dir = join(dataDir, "sandboxes");
+  return (await foldersIn(dir)).filter((name) => existsSync(join(dir, name, PAUSED_DISK)));
 }
