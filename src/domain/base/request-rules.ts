@@ -66,6 +66,9 @@ const variableProblems = (envs: readonly Variable[], pointer: string): FieldProb
     return [{ pointer: `${pointer}/${index}/value`, detail: "must not contain a NUL character" }];
   });
 
+/** Minimum for a kernel to unpack itself and its initial root. */
+export const MIN_GUEST_MEMORY_MIB = 128;
+
 export const CPU_DETAIL = "must be a number of cores such as 2000m or 2";
 /** A client whose users give memory in another unit replaces this part of an error. */
 export const BARE_MEMORY_DETAIL = "a bare number is in bytes";

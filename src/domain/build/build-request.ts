@@ -19,7 +19,7 @@ import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
 import type { DriverCapability } from "../guest/capabilities.ts";
 import { copiesProblems, parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
-import { CPU_DETAIL, MEMORY_DETAIL } from "../base/request-rules.ts";
+import { BARE_MEMORY_DETAIL, CPU_DETAIL, MIN_GUEST_MEMORY_MIB } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import { STORAGE_FIELDS, type CreateFromImageRequest } from "../records/request-schema.ts";
 import { tagNameSchema } from "../records/tag.ts";
@@ -185,8 +185,9 @@ export function assertBuild(request: BuildTemplateRequest): void {
   if (cpu !== undefined && parseCpuMillis(cpu) === undefined) {
     problems.push({ pointer: "/cpu", detail: CPU_DETAIL });
   }
-  if (memory !== undefined && parseMemoryMib(memory) === undefined) {
-    problems.push({ pointer: "/memory", detail: MEMORY_DETAIL });
+  if (memory !== undefined && (parseMemoryMib(memory) ?? 0) < MIN_GUEST_MEMORY_MIB) {
+    const detail = `must be a size of at least ${MIN_GUEST_MEMORY_MIB}Mi, such as 512Mi or 2g; ${BARE_MEMORY_DETAIL}`;
+    problems.push({ pointer: "/memory", detail });
   }
   for (const [index, tag] of tags.entries()) {
     const { error } = tagNameSchema.safeParse(tag);

@@ -7,12 +7,10 @@ import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
-import { BARE_MEMORY_DETAIL } from "../base/request-rules.ts";
+import { BARE_MEMORY_DETAIL, MIN_GUEST_MEMORY_MIB } from "../base/request-rules.ts";
 
 /** The largest size that a request may choose. */
 export const MAX_GUEST_SIZE: GuestSize = { cpus: 64, memoryMib: 65_536 };
-/** Minimum for a kernel to unpack itself and its initial root. */
-export const MIN_GUEST_MEMORY_MIB = 128;
 
 /** The least memory in which the guest kernels of all these nodes boot. */
 export const findMinMemoryMib = (nodes: readonly Pick<NodeFact, "guest_support">[]): number =>
