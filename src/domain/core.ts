@@ -31,6 +31,7 @@ export * from "./base/missing-file.ts";
 export * from "./base/nearest.ts";
 export * from "./base/recent-values.ts";
 export * from "./image/builtin-image.ts";
+export * from "./image/image-title.ts";
 export * from "./image/local-image.ts";
 export * from "./cluster/reach.ts";
 export * from "./image/packages.ts";

@@ -2,6 +2,7 @@
 import type { Dice } from "../support/dice.ts";
 import { listComposeSteps } from "./compose-steps.ts";
 import type { ContainerState, EngineState } from "./engine-state.ts";
+import { listNameSteps } from "./name-steps.ts";
 import { type Choice, drawApiRestart, drawStep } from "./sequence.ts";
 
 const NAMES = ["ann", "bob", "cid"] as const;
@@ -348,6 +349,7 @@ export function drawContainerStep(dice: Dice, state: EngineState, word: string):
     ...steps.listProcesses(),
     ...steps.listFiles(),
     ...steps.listNetworks(),
+    ...listNameSteps(dice),
     ...listComposeSteps(dice, state, word),
   ]);
   return step.replaceAll(/ +/g, " ").trim();

@@ -11,7 +11,8 @@ import { Finding } from "./finding.ts";
 const CLIENTS = join(CURRENT_DOCKER.dir, "bin");
 const COMMAND_LIMIT_S = Math.round(scaled(120_000) / 1_000);
 const REMOVE_ALL = `docker ps -aq | xargs -r docker rm -fv && docker volume prune -af &&
-  docker network prune -f && docker images -q saved | xargs -r docker rmi -f`;
+  docker network prune -f && curl -s $REGISTRY/reset &&
+  for name in saved mine $REGISTRY/app; do docker images -q $name | sort -u | xargs -r docker rmi -f || exit; done`;
 
 export class Engine {
   readonly dir: string;
@@ -37,6 +38,10 @@ export class Engine {
     mkdirSync(this.workDir, { recursive: true });
     mkdirSync(join(this.dir, "cli-plugins"));
     symlinkSync(join(CLIENTS, "docker-compose"), join(this.dir, "cli-plugins/docker-compose"));
+  }
+
+  setRegistry(host: string): void {
+    this.#env["REGISTRY"] = host;
   }
 
   /** Runs a line of the shell. `timeout` also ends the shell's children. */

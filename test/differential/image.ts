@@ -26,8 +26,8 @@ const toProgram = (name: string, sourceFile: string): LayerEntry => ({
   sourceFile,
 });
 
-/** Writes the image `box` to `box.tar`, and the program `probe` beside it. */
-export async function writeImage(dir: string): Promise<void> {
+/** Writes the image `box` to `box.tar`, and the program `probe` beside it. Returns its layer. */
+export async function writeImage(dir: string): Promise<Buffer> {
   const probe = join(dir, "probe");
   await execa("musl-gcc", ["-static", "-O2", "-Wall", "-o", probe, join(SOURCES, "probe.c")]);
   const layer = await makeTar([
@@ -59,4 +59,5 @@ export async function writeImage(dir: string): Promise<void> {
     toFile("layer.tar", layer),
   ]);
   await writeFile(join(dir, "box.tar"), archive);
+  return layer;
 }

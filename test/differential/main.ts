@@ -13,6 +13,7 @@ import { writeImage } from "./image.ts";
 import { startNameServer } from "./name-server.ts";
 import { readOptions } from "./options.ts";
 import { Product } from "./product.ts";
+import { startRegistry } from "./registry.ts";
 import type { Sequence } from "./sequence.ts";
 
 const SEQUENCE_STEPS = { containers: 30, files: 150 };
@@ -76,7 +77,9 @@ async function drawSequences(): Promise<void> {
 
 async function run(): Promise<void> {
   console.log(`steps and logs go to ${logDir}`);
-  await Promise.all([startNameServer(), writeImage(root)]);
+  const [layer] = await Promise.all([writeImage(root), startNameServer()]);
+  const registry = await startRegistry(layer);
+  for (const engine of [product, dockerd]) engine?.setRegistry(registry);
   await Promise.all([product.start(logDir), dockerd?.start(logDir)]);
   if (options.stored === undefined) return drawSequences();
   for (const [number, steps] of options.stored.entries())

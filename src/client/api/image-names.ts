@@ -1,25 +1,17 @@
-/** Looks up the names that docker's clients have given to images. */
+/** Looks up the names of images. */
 import { isAppError } from "../../domain/core.ts";
 import type { Client } from "./client.ts";
 
 /** The role `read` sees templates, but has no images. */
 const WITHOUT_IMAGE = ["image_not_found", "invalid_image_reference", "forbidden"];
 
-async function listImages(client: Client, name?: string) {
+/** Returns the id of the image's template. */
+export async function findImageId(client: Client, name: string): Promise<string | undefined> {
+  if (name === "") return undefined;
   try {
-    return (await client.call("GET /v1/images", { query: { name } })).items;
+    return (await client.call("GET /v1/images", { query: { name } })).items[0]?.template_id;
   } catch (error) {
-    if (isAppError(error) && WITHOUT_IMAGE.includes(error.code)) return [];
+    if (isAppError(error) && WITHOUT_IMAGE.includes(error.code)) return undefined;
     throw error;
   }
 }
-
-/** Returns the id of the image's template. */
-export const findImageId = async (client: Client, name: string): Promise<string | undefined> =>
-  name === "" ? undefined : (await listImages(client, name))[0]?.template_id;
-
-/** By the id of the image's template. */
-export type ImageNames = ReadonlyMap<string, readonly string[]>;
-
-export const fetchImageNames = async (client: Client): Promise<ImageNames> =>
-  new Map((await listImages(client)).map(({ template_id, names }) => [template_id, names]));

@@ -215,6 +215,10 @@ export interface Routes {
   /** Read the configuration of an image, without its layers */
   "POST /v1/images/inspect": {
     request: {
+      query?: {
+        /** as for FROM: a local image or template of that name comes first */
+        as_parent?: boolean | undefined;
+      };
       body: InspectImageRequest;
     };
     response: ImageInspection;
@@ -4591,6 +4595,8 @@ export type Image = {
     /** the id is not the digest of its configuration */
     unverified?: boolean;
   };
+  /** its command already runs: POST /v1/images/template gives a template for containers */
+  is_booted?: boolean;
   /** of its file system */
   rootfs_digest?: string;
   created_at: string;
@@ -4645,6 +4651,8 @@ export type ImageInspection = {
   reference: string;
   /** of what the reference names; for `image_digests` of a build */
   digest: string;
+  /** with as_parent: the local image or template */
+  template_id?: string;
   architecture?: string;
   env: Array<string>;
   user: string;
@@ -4761,6 +4769,8 @@ export type Job = {
     key?: string;
     /** of the image that was converted */
     digest?: string;
+    /** the conversion itself has recorded the digest */
+    verified?: boolean;
     /** what docker's clients know a loaded image by */
     identity?: {
       id: string;
@@ -4772,6 +4782,8 @@ export type Job = {
     build_key?: string;
     [field: string]: unknown;
   };
+  name_requested_at?: string;
+  names_images?: boolean;
   template_spec_fingerprint?: string;
   source_image_ref?: string;
   source_image_digest?: string;
@@ -8417,6 +8429,8 @@ export type Tag = {
     change_id: string;
     template_id: string;
     rollback?: boolean;
+    /** a pull has found this digest for the name */
+    pulled_digest?: string;
     actor: string;
     at: string;
     asked_at: string;
@@ -8447,6 +8461,8 @@ export type Template = {
     key?: string;
     /** of the image that was converted */
     digest?: string;
+    /** the conversion itself has recorded the digest */
+    verified?: boolean;
     /** what docker's clients know a loaded image by */
     identity?: {
       id: string;
@@ -8478,6 +8494,8 @@ export type Template = {
   created_at: string;
   updated_at: string;
   image_info: string;
+  /** its names as an image, normalised; empty for an image that has no name any more */
+  image_names?: Array<string>;
   job_id: string;
   artifact_id: string;
   /** of its artifact and replicas; absent: amd64 */

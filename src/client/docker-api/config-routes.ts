@@ -19,7 +19,7 @@ import { LINKS_NETWORK } from "./default-bridge.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, replaceError } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
-import { findPlatform, getImage } from "./images.ts";
+import { findPlatform, getContainerImage } from "./images.ts";
 import { listStartNetworks } from "./network-routes.ts";
 import { planPorts } from "./published-ports.ts";
 import {
@@ -151,7 +151,7 @@ async function sign({ containers, signatures }: Engine, made: Container): Promis
 async function create(engine: Engine, call: Exchange): Promise<void> {
   const given = await call.json(containerConfigSchema);
   const warnings = checkOptions(given);
-  const image = await getImage(engine.client, given.Image);
+  const image = await getContainerImage(engine, call, given.Image);
   const { id, sandbox } = await engine.watch.create(async () => {
     const made = await startSandbox(engine, call, given, image);
     return made.ports.length + made.binds.length > 0 ? sign(engine, made) : made;

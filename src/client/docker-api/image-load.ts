@@ -76,7 +76,7 @@ async function loadEntry(
   // Any archive can note any id, so such an image never stands in for the original.
   const mayReuse = identity.unverified === true || known?.identity?.unverified !== true;
   const request = { image, identity, same_as: mayReuse ? known?.template_id : undefined };
-  const loaded = await convertImage(engine, call, request, []);
+  const loaded = await convertImage(engine, call, request);
   const isReplaced =
     known !== undefined &&
     known.template_id !== loaded.template_id &&

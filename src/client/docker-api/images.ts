@@ -8,7 +8,6 @@ import {
   type RemoveImageOptions,
   isAppError,
   measureSharing,
-  splitLocalImage,
   toDockerHealthCheck,
   toPartedImage,
 } from "../../domain/index.ts";
@@ -100,12 +99,11 @@ export async function convertImage(
   engine: Engine,
   call: Query,
   request: ImageTemplateRequest,
-  names: readonly string[],
   { onJob = () => undefined, onWait = () => undefined }: PullProgress = {},
 ): Promise<ImageInfo> {
   const { io, client } = engine;
   const { signal } = call;
-  const body = { ...request, pull: "always", platform: findPlatform(call) } as const;
+  const body = { pull: "always", ...request, platform: findPlatform(call) } as const;
   const { template_id, job_id } = await awaitRegistry(
     { clock: io.clock, signal, onWait },
     (options) => client.call("POST /v1/images/template", { body, ...options }),
@@ -119,7 +117,19 @@ export async function convertImage(
   };
   if (job_id !== undefined)
     requireReady(await watchJob(client, io, job_id, handlers, { signal, intervalMs: 1_000 }));
-  return publishImage(engine, template_id, names);
+  return getImage(client, template_id);
+}
+
+/** A booted template has a second template for containers, which keeps the image's id. */
+export async function getContainerImage(
+  engine: Engine,
+  call: Query,
+  text: string,
+): Promise<ImageInfo> {
+  const image = await getImage(engine.client, text);
+  if (!image.is_booted) return image;
+  const idle = await convertImage(engine, call, { image: image.names[0] ?? text, pull: "never" });
+  return { ...idle, identity: getIdentity(image) };
 }
 
 export const pullImage = (
@@ -129,13 +139,7 @@ export const pullImage = (
   login: object,
   progress?: PullProgress,
 ) =>
-  convertImage(
-    engine,
-    call,
-    { image, ...login },
-    image.includes("@") || splitLocalImage(image) ? [] : [image],
-    progress,
-  ).catch(async (error: unknown) => {
+  convertImage(engine, call, { image, ...login }, progress).catch(async (error: unknown) => {
     // The role `use` may not contact a registry, and many clients pull before each run.
     const isUse = isAppError(error, "forbidden") && error.meta["role_needed"] === "write";
     const known = isUse ? await findImage(engine.client, image) : undefined;

@@ -8,6 +8,7 @@ import {
   splitLocalImage,
 } from "../../domain/core.ts";
 import type { ImageInspection, InspectImageRequest } from "../../domain/index.ts";
+import type { BuildPlan } from "./plan.ts";
 import { listImages, type TranslateOptions } from "./translate.ts";
 
 export interface ParentImageDeps {
@@ -45,7 +46,8 @@ export async function inspectParentImages(
     if (next === undefined) return parents;
     const { image, at } = next;
     tried.add(image);
-    const own = isLoginFor(images[0]?.image ?? "", image) ? login : {};
+    const first = images.find((one) => parents.get(one.image)?.template_id === undefined);
+    const own = isLoginFor(first?.image ?? "", image) ? login : {};
     try {
       parents.set(image, await inspect({ image: absoluteImage(dir, image), ...own }));
     } catch (cause) {
@@ -58,13 +60,30 @@ export async function inspectParentImages(
   }
 }
 
+/** Names local parents by their templates' ids, so that the job builds on what was inspected. */
+export function withLocalParents(
+  plan: BuildPlan,
+  parents: ReadonlyMap<string, ImageInspection>,
+): BuildPlan {
+  const stages = plan.stages.map((stage) => {
+    const template = parents.get(stage.image ?? "")?.template_id;
+    return template === undefined ? stage : { ...stage, image: undefined, template };
+  });
+  const notes = [...parents].flatMap(([image, { template_id }]) =>
+    template_id === undefined ? [] : `${image} is the cluster's own ${template_id}`,
+  );
+  return { ...plan, stages, notes: [...plan.notes, ...notes] };
+}
+
 /** Pins the images of registries, so that the job builds on what was inspected. */
 export function pinnedDigests(
   parents: ReadonlyMap<string, ImageInspection>,
   images: readonly (string | undefined)[],
 ): Record<string, string> | undefined {
-  const pinned = [...parents].flatMap(([image, { digest }]): [string, string][] =>
-    images.includes(image) && isRegistryImage(image) ? [[image, digest]] : [],
+  const pinned = [...parents].flatMap(([image, { digest, template_id }]): [string, string][] =>
+    images.includes(image) && isRegistryImage(image) && template_id === undefined
+      ? [[image, digest]]
+      : [],
   );
   return pinned.length === 0 ? undefined : Object.fromEntries(pinned);
 }

@@ -95,7 +95,10 @@ export async function findRunTarget(
     const found = mayBeTemplate
       ? await client.call("GET /v1/templates/{id}", { params: { id: typed } })
       : undefined;
-    if (found !== undefined) return { templateId: found.template_id };
+    // A pull or `docker tag` may have moved the tag of a build to an image.
+    const isImage =
+      found?.purpose === "image" && (await findImageId(client, typed)) === found.template_id;
+    if (found !== undefined && !isImage) return { templateId: found.template_id };
   } catch (error) {
     if (!isAppError(error, "template_not_found")) throw error;
   }

@@ -20,6 +20,7 @@ import { Interrupted } from "../../client/api/job-follow.ts";
 import { formatError } from "./kit/error-text.ts";
 import { addExamples } from "./kit/examples.ts";
 import { expandIdArguments } from "./kit/id-prefixes.ts";
+import { expandImageArguments } from "./kit/image-arguments.ts";
 import { separateArguments } from "./kit/separate-arguments.ts";
 import { ExitCode, type CliIo } from "../../client/api/io.ts";
 import { plain } from "../../client/api/plain-text.ts";
@@ -141,6 +142,7 @@ function createProgram(io: CliIo, options: CliOptions, argv?: readonly string[])
   requireLinuxForHostCommands(program);
   requireOptionsLast(program);
   expandIdArguments(program, context);
+  expandImageArguments(program, context);
   return program;
 }
 

@@ -34,6 +34,7 @@ export type ImageExtras = z.infer<typeof imageExtrasSchema>;
 export const imageInspectionSchema = z.object({
   reference: z.string().describe("normalised"),
   digest: z.string().describe("of what the reference names; for `image_digests` of a build"),
+  template_id: z.string().optional().describe("with as_parent: the local image or template"),
   architecture: z.string().optional(),
   env: texts,
   user: z.string(),

@@ -44,6 +44,10 @@ export const jobRecordSchema = z.looseObject({
   architecture: shortTextSchema.optional(),
   variant_of: shortTextSchema.optional().describe("it makes a variant of this template"),
   ...templatePurposeSchema.shape,
+  /** Pulls only: a name that has moved since this time does not go to the job's template. */
+  name_requested_at: timestampSchema.optional(),
+  /** BUILD only: its tags are also names of images. */
+  names_images: z.boolean().optional(),
   template_spec_fingerprint: shortTextSchema.optional(),
   source_image_ref: textSchema.optional(),
   source_image_digest: shortTextSchema.optional(),

@@ -41,6 +41,9 @@ export const tagRecordSchema = z.looseObject({
       template_id: shortTextSchema,
       /** True when a rollback set it. */
       rollback: z.boolean().optional(),
+      pulled_digest: shortTextSchema
+        .optional()
+        .describe("a pull has found this digest for the name"),
       actor: shortTextSchema,
       at: z.string(),
       /** When it was requested: a build that began earlier no longer takes the name. */

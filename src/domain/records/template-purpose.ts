@@ -27,6 +27,7 @@ export const templatePurposeSchema = z.object({
         .optional()
         .describe("hash of its reference and settings, while it has the name of its source"),
       digest: shortTextSchema.optional().describe("of the image that was converted"),
+      verified: z.boolean().optional().describe("the conversion itself has recorded the digest"),
       identity: imageIdentitySchema.optional(),
       build_key: shortTextSchema.optional().describe("hash of the build that has made it"),
     })

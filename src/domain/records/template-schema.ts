@@ -192,6 +192,10 @@ export const templateInfoSchema = z.object({
   created_at: z.string(),
   updated_at: z.string(),
   image_info: z.string(),
+  image_names: z
+    .array(z.string())
+    .optional()
+    .describe("its names as an image, normalised; empty for an image that has no name any more"),
   job_id: z.string(),
   artifact_id: z.string(),
   architecture: z.string().optional().describe("of its artifact and replicas; absent: amd64"),

@@ -100,10 +100,11 @@ export interface TemplateService {
   build(request: BuildTemplateRequest, context: CallContext, job?: string): Promise<JobInfo>;
   /**
    * Reads an image's configuration as a build on this node would find it.
+   * @param request with `as_parent`, a local image or template of that name comes first
    * @throws AppError as `ImageSource.resolve`
    */
   inspectImage(
-    request: InspectImageRequest,
+    request: InspectImageRequest & { readonly as_parent?: boolean },
     context: CallContext,
     signal?: AbortSignal,
   ): Promise<ImageInspection>;

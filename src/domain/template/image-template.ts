@@ -55,6 +55,10 @@ export const imageInfoSchema = z.object({
   names: z.array(z.string()).describe("normalised references that mean it"),
   source: z.string().optional().describe("REPOSITORY@DIGEST, if it has come from a registry"),
   identity: imageIdentitySchema.optional(),
+  is_booted: z
+    .boolean()
+    .optional()
+    .describe("its command already runs: POST /v1/images/template gives a template for containers"),
   rootfs_digest: z.string().optional().describe("of its file system"),
   created_at: z.string(),
   size_bytes: z.number().describe("of its files"),

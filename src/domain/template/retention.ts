@@ -232,16 +232,17 @@ export function planRetention(
 
 /**
  * Maps template ids to the tags that need them: first those that would point there after a
- * rollback, then those that do.
+ * rollback, then those that do. The name that a pull has given keeps no image.
  */
 function taggedBy(tags: Iterable<TagRecord>): Map<string, { name: string; reason: string }[]> {
   const needs = new Map<string, { name: string; reason: string }[]>();
   for (const { name, template_id, history } of tags) {
     const before = history.at(-2)?.template_id;
-    if (before !== undefined) {
+    if (before !== undefined && history.at(-2)?.pulled_digest === undefined) {
       const reason = `a rollback of tag ${name} needs it`;
       needs.set(before, [{ name, reason }, ...(needs.get(before) ?? [])]);
     }
+    if (history.at(-1)?.pulled_digest !== undefined) continue;
     needs.set(template_id, [...(needs.get(template_id) ?? []), { name, reason: `tag ${name}` }]);
   }
   return needs;

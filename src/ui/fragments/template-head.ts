@@ -163,6 +163,7 @@ export const templateFacts = (
           : `after ${durationText(template.expire_after_s)} without a sandbox`,
       ],
       ["Architectures", formatArchitectures(template) || DEFAULT_ARCHITECTURE],
+      ["Image names", template.image_names?.join(", ") || undefined],
       ["Image", template.image_info === "" ? undefined : copyable(template.image_info)],
       [
         "Root filesystem",

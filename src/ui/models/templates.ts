@@ -2,6 +2,7 @@
  * Texts of the status page. Pure functions from the views of `domain/schema.ts` to values that
  * pages print. `now` is always a parameter, in milliseconds since the epoch.
  */
+import { toImageTitle } from "../../domain/core.ts";
 import {
   IMAGE_JOB_PHASES,
   LOCAL_IMAGE_FORMS,
@@ -51,11 +52,11 @@ export const phaseWord = (phase: string): string => PHASE_LABELS[phase] ?? sente
 /** Returns the name, or else the image without its digest, or else the id. */
 export const templateName = (
   template: Pick<TemplateInfo, "template_id" | "display_name"> &
-    Partial<Pick<TemplateInfo, "image_info" | "origin_sandbox_id">>,
+    Partial<Pick<TemplateInfo, "image_info" | "image_names" | "origin_sandbox_id">>,
 ): string =>
   template.display_name ||
-  (!template.origin_sandbox_id &&
-    template.image_info?.replace(/^docker\.io\/(library\/)?|@.*/g, "")) ||
+  ((!template.origin_sandbox_id || template.image_names?.length) &&
+    toImageTitle(template).replace(/@.*/, "")) ||
   template.template_id;
 
 /**

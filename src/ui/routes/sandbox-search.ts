@@ -30,7 +30,14 @@ export async function searchSandboxes(
   }: SandboxInfo) => {
     if (!templates.has(id)) {
       const template = findTemplate(services, id);
-      templates.set(id, has(template?.display_name, template?.image_info.replace(/@.*/, "")));
+      templates.set(
+        id,
+        has(
+          template?.display_name,
+          template?.image_info.replace(/@.*/, ""),
+          ...(template?.image_names ?? []),
+        ),
+      );
     }
     return (
       templates.get(id) === true ||

@@ -6,7 +6,9 @@ import {
   qualifiedName,
   reachedPercent,
   toExitCode,
+  shortenImage,
   splitLocalImage,
+  toImageTitle,
 } from "../../../domain/core.ts";
 import type {
   JobInfo,
@@ -22,7 +24,6 @@ import { splitPair } from "../kit/pair-files.ts";
 import { listAll } from "../../../client/api/pages.ts";
 import { portsText, usedText, usersText } from "./cells.ts";
 import type { ListView } from "./print.ts";
-import type { ImageNames } from "../../../client/api/image-names.ts";
 import { parseReferencePattern } from "../../../formats/oci/reference-pattern.ts";
 
 export { printList } from "./print.ts";
@@ -39,14 +40,10 @@ function hasLabel({ labels }: { labels: Readonly<Record<string, string>> }, type
   return labels[key] === value;
 }
 
-/** The reference as it is typed: without its digest, and without the default registry. */
-const shortImage = (info: string): string =>
-  info.replace(/@sha256:[0-9a-f]{64}$/, "").replace(/^docker\.io\/(library\/)?/, "");
-
 export function isImage(info: string, typed: string): boolean {
   const [, digest = ""] = /(@sha256:[0-9a-f]{64})$/.exec(typed) ?? [];
   if (typed === "" || !info.endsWith(digest)) return false;
-  return [typed, `${typed}:latest`].map(shortImage).includes(shortImage(info));
+  return [typed, `${typed}:latest`].map(shortenImage).includes(shortenImage(info));
 }
 
 /** As in docker, the filter is a regular expression, in which a name may begin with a slash. */
@@ -124,11 +121,10 @@ export async function fetchTemplates(
   return new Map(found.map((one) => [one.template_id, one]));
 }
 
-export function sandboxView(
-  templates: ReadonlyMap<string, TemplateInfo>,
-  names?: ImageNames,
-): ListView<SandboxInfo> {
+export function sandboxView(templates: ReadonlyMap<string, TemplateInfo>): ListView<SandboxInfo> {
   const image = (sandbox: SandboxInfo) => templates.get(getTemplateId(sandbox))?.image_info ?? "";
+  const imageTitle = (sandbox: SandboxInfo) =>
+    toImageTitle(templates.get(getTemplateId(sandbox)) ?? {});
   const templateName = (sandbox: SandboxInfo) =>
     templates.get(getTemplateId(sandbox))?.display_name ?? "";
   const volumeNames = ({ mounts, volumes = [] }: SandboxInfo) =>
@@ -136,15 +132,17 @@ export function sandboxView(
   const isOf = (one: SandboxInfo, typed: string): boolean =>
     templateName(one) === typed ||
     [one.template_id, getTemplateId(one), one.snapshot_id ?? ""].some((id) => isIdOf(id, typed)) ||
-    [image(one), ...(names?.get(getTemplateId(one)) ?? [])].some((name) => isImage(name, typed));
+    [image(one), ...(templates.get(getTemplateId(one))?.image_names ?? [])].some((name) =>
+      isImage(name, typed),
+    );
   return {
     id: (one) => one.sandbox_id,
     createdAt: (one) => one.created_at,
     fields: {
       Name: (one) => one.name,
       Names: (one) => one.name,
-      Template: (one) => templateName(one) || shortImage(image(one)) || one.template_id,
-      Image: (one) => shortImage(image(one)),
+      Template: (one) => templateName(one) || imageTitle(one) || one.template_id,
+      Image: (one) => imageTitle(one),
       State: (one) => sandboxState(one).toLowerCase(),
       Status: (one) =>
         sandboxState(one) + (exitCode(one) === undefined ? "" : ` (${exitCode(one)})`),
@@ -156,7 +154,7 @@ export function sandboxView(
       Mounts: (sandbox) => volumeNames(sandbox).join(),
       Note: ({ note, end }) => note ?? (end && end.reason !== "exited" ? endText(end) : ""),
       ...DOCKER_FIELDS,
-      "Config.Image": (one) => shortImage(image(one)),
+      "Config.Image": (one) => imageTitle(one),
     },
     columns: ["ID", "Name", "Template", "Status", "Node", "Owner", "Age", "Ports", "Note"],
     optional: ["Note"],
@@ -181,16 +179,22 @@ const hasOwner = ({ project }: { project?: string | undefined }, typed: string):
 /** Objects without a project belong to the cluster's operator. */
 const ownerText = ({ project }: { project?: string | undefined }): string => project ?? "operator";
 
-function hasReference(
-  { template_id, display_name, image_info }: TemplateInfo,
-  typed: string,
-  names: ImageNames | undefined,
-): boolean {
-  if (display_name === typed || isImage(image_info, typed)) return true;
+/** Reports whether the tag by which the image was pulled now means another image, or nothing. */
+const hasLostTag = ({ image, image_info, image_names }: TemplateInfo): boolean =>
+  image?.digest !== undefined &&
+  splitLocalImage(image_info) === undefined &&
+  image_names?.some((name) => image_info.startsWith(name)) === false;
+
+const withoutTag = (info: string): string => shortenImage(info).replace(/:[^:/]+$/, "");
+
+function hasReference(template: TemplateInfo, typed: string): boolean {
+  const { display_name, image_info, image_names = [] } = template;
+  const isLost = hasLostTag(template) && !typed.includes("@");
+  if (display_name === typed || (!isLost && isImage(image_info, typed))) return true;
   if (splitLocalImage(typed) !== undefined) return false;
   // The source of a build begins with the reference of its parent, which is another image.
-  const source = image_info.includes(" + steps ") ? "" : shortImage(image_info);
-  return [display_name, source, ...(names?.get(template_id) ?? [])].some(
+  const source = image_info.includes(" + steps ") ? "" : shortenImage(image_info);
+  return [display_name, isLost ? withoutTag(source) : source, ...image_names].some(
     parseReferencePattern(typed),
   );
 }
@@ -198,12 +202,15 @@ function hasReference(
 const sizeText = (bytes: number | undefined): string => (bytes ? formatBytes(bytes) : "");
 
 /** @param isTerminal scripts read the table by the positions of its released columns */
-export const templateView = (names?: ImageNames, isTerminal = false): ListView<TemplateInfo> => ({
+export const templateView = (isTerminal = false): ListView<TemplateInfo> => ({
   id: (one) => one.template_id,
   createdAt: (one) => one.created_at,
   fields: {
     Name: (one) => one.display_name,
-    Image: (one) => shortImage(one.image_info),
+    Image: (one) =>
+      hasLostTag(one) && !one.image_names?.length
+        ? `${withoutTag(one.image_info)}:<none>`
+        : toImageTitle(one),
     Status: (one) => one.status,
     Size: (one) => sizeText(one.artifact_disk_bytes ?? one.artifact_data_bytes),
     OwnSize: ({ artifact_own_bytes: bytes }) => (bytes === undefined ? "" : formatBytes(bytes)),
@@ -224,7 +231,7 @@ export const templateView = (names?: ImageNames, isTerminal = false): ListView<T
   filters: {
     id: (one, typed) => isIdOf(one.template_id, typed),
     name: (one, typed) => hasName(one.display_name, typed),
-    reference: (template, typed) => hasReference(template, typed, names),
+    reference: hasReference,
     status: hasStatus,
     label: hasLabel,
     owner: hasOwner,

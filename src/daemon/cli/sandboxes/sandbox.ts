@@ -74,7 +74,6 @@ import { durableLines } from "../kit/durable-flags.ts";
 import { sleepLines } from "../kit/sleep-time.ts";
 import { json, lines } from "../kit/table.ts";
 import { mountsText } from "./volume.ts";
-import { fetchImageNames } from "../../../client/api/image-names.ts";
 
 const EXAMPLES = `
 Examples:
@@ -155,9 +154,7 @@ export async function printSandboxes(
   const isReleased = released !== undefined && wantsReleasedTable(io, flags);
   const showsTemplates = !isReleased && flags.quiet !== true && flags.json !== true;
   const needed = showsTemplates || flags.filter !== undefined ? page.items : [];
-  const needsNames = flags.filter?.some((text) => /^(ancestor|template)=/.test(text));
-  const names = needsNames ? await fetchImageNames(client) : undefined;
-  printList(io, sandboxView(await fetchTemplates(client, needed), names), page, flags, released);
+  printList(io, sandboxView(await fetchTemplates(client, needed)), page, flags, released);
   for (const { node_id, reason } of page.unanswered ?? []) {
     io.err(`warning: no response from ${node_id}: ${reason}\n`);
   }

@@ -24,6 +24,7 @@ import {
 import {
   inspectParentImages,
   pinnedDigests,
+  withLocalParents,
   type ParentImageDeps,
 } from "../../../client/dockerfile/parent-images.ts";
 import type { BuildPlan } from "../../../client/dockerfile/plan.ts";
@@ -87,7 +88,7 @@ export async function runBuild(
   const inspect: ParentImageDeps["inspect"] = (body) =>
     context.withClient(command, (client) =>
       awaitRegistry(waiting, (options) =>
-        client.call("POST /v1/images/inspect", { body, ...options }),
+        client.call("POST /v1/images/inspect", { body, query: { as_parent: true }, ...options }),
       ),
     );
   const dockerfile = await readDockerfile(io, dir, flags);
@@ -231,7 +232,7 @@ async function readBuild(
   const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
   const onUnknown = flags.check === true ? warn : undefined;
   const parents = await inspectParentImages(text, options, { dir, login, inspect, onUnknown });
-  const plan = translateDockerfile(text, { ...options, parents });
+  const plan = withLocalParents(translateDockerfile(text, { ...options, parents }), parents);
 
   const files = await prepareBuild(plan, { dir, dockerfile, file });
   return { architecture, plan, files, parents, login };

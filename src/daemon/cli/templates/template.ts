@@ -39,7 +39,7 @@ import { registerCreatePrepared } from "./template-create.ts";
 import { registerRedo } from "./template-redo.ts";
 import { registerRender } from "./template-render.ts";
 import type { ResponseOf } from "../../../client/api/route-types.ts";
-import { fetchImageNames, findImageId } from "../../../client/api/image-names.ts";
+import { findImageId } from "../../../client/api/image-names.ts";
 
 const EXAMPLES = `
 Examples:
@@ -135,15 +135,11 @@ export function registerTemplateList(list: Command, context: CliContext): void {
           ...(flags.filter ?? []),
           ...(reference === undefined ? [] : [`reference=${reference}`]),
         ];
-        const needsNames = filters.some((text) => text.startsWith("reference="));
         const isWide = output === "wide";
         const io = isWide ? { ...context.io, isOutputTty: false } : context.io;
         const released = (some: readonly TemplateInfo[]) => templateTable(some, isWide);
         const wasReleased = isWide || list.name() === "list";
-        const view = templateView(
-          needsNames ? await fetchImageNames(client) : undefined,
-          io.isOutputTty,
-        );
+        const view = templateView(io.isOutputTty);
         printList(
           io,
           view,
@@ -250,6 +246,7 @@ function templateText(one: TemplateDetail): string {
     ["deleted_by_retention", one.retention?.due_at ?? ""],
     ["created_at", one.created_at],
     ["image_info", one.image_info],
+    ["image_names", one.image_names?.join(", ") ?? ""],
     ["architectures", formatArchitectures(one)],
     ["variant_of", one.variant_of ?? ""],
     ["origin_sandbox_id", one.origin_sandbox_id],

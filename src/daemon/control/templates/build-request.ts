@@ -38,12 +38,13 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { describeSource } from "../builds/step-builds.ts";
 import type { SecretKeys } from "../secrets/secret-keys.ts";
+import { type ImageParentDeps, findGivenImage } from "./image-parents.ts";
 import { toBuiltImage } from "./image-templates.ts";
 import { checkPlatform } from "./platforms.ts";
 import { type UnchangedBuildDeps, reuseImage, toBuildKey } from "./unchanged-builds.ts";
 
 export interface BuildRequestDeps
-  extends UnchangedBuildDeps, NodeDeps<"clock" | "random" | "nodes"> {
+  extends UnchangedBuildDeps, ImageParentDeps, NodeDeps<"clock" | "random" | "nodes"> {
   readonly templateQuota: Pick<TemplateQuota, "assertFits">;
   readonly templates: Pick<TemplateService, "get">;
   readonly builds: {
@@ -64,6 +65,20 @@ function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps)
       ? stage
       : { ...stage, template: templates.get(stage.template).template_id },
   );
+}
+
+/** An image with a pinned digest stays that of its registry, from which the client has read it. */
+function withGivenImages(
+  deps: BuildRequestDeps,
+  request: BuildTemplateRequest,
+  { caller }: CallContext,
+) {
+  return mapStages(request, (stage) => {
+    const { image, ...rest } = stage;
+    const isOpen = image !== undefined && request.image_digests?.[image] === undefined;
+    const given = isOpen ? findGivenImage(deps, caller?.project, image) : undefined;
+    return given === undefined ? stage : { ...rest, template: given.template_id };
+  });
 }
 
 async function withStoredRestrictions(
@@ -165,7 +180,8 @@ export async function submitBuild(
 ): Promise<string> {
   const isByDefault = deps.onDemandBuilds && requested.as_image !== true;
   assertBuild({ ...(isByDefault && { on_demand: true }), ...requested });
-  for (const { image = "scratch" } of listAllStages(requested)) {
+  const resolved = withGivenImages(deps, requested, context);
+  for (const { image = "scratch" } of listAllStages(resolved)) {
     if (image !== "scratch") deps.checkReference(image);
   }
   assertClusterCapability(deps.nodes.all(), requiredCapability(requested));
@@ -173,7 +189,7 @@ export async function submitBuild(
   if (reserved !== undefined && (job === undefined || !maySee(context.caller, job))) {
     throw new AppError("job_not_found", `job ${reserved} not found`);
   }
-  const request = withIds({ ...(job && parseReservedBuild(job)), ...requested }, deps);
+  const request = withIds({ ...(job && parseReservedBuild(job)), ...resolved }, deps);
   const build = storedBuild(request);
   const asImage = request.as_image === true;
   const { on_demand = !asImage && deps.onDemandBuilds } = request;
@@ -190,6 +206,8 @@ export async function submitBuild(
   const { project } = job ?? context.caller ?? {};
   const fields = {
     ...madeFor,
+    // E2B's clients reserve their builds. Their tags, such as `redis:latest`, are not meant for docker.
+    ...(reserved === undefined && build.tags !== undefined && { names_images: true }),
     build: packUdpPorts(await withStoredRestrictions(deps, build, project)),
     ...platform,
     request: image,

@@ -1,111 +1,35 @@
-/**
- * The images of a project, by the names that docker's clients use. A converted image has the name
- * of its source. Any other name is a tag, which comes first and keeps the template from expiring.
- */
-import { createHash } from "node:crypto";
+/** Lists, names and removes the images of a project. */
 import {
   AppError,
   type CallContext,
   type ImageInfo,
   type RemovedImage,
-  type TagRecord,
   type TemplateRecord,
   type TemplateService,
   isAppError,
   isImage,
-  isInService,
-  promoteTag,
-  qualifiedName,
-  isBuiltinImage,
-  splitLocalImage,
   timestampNow,
-  readPurpose,
   withoutSourceName,
   type RemoveImageOptions,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { KeyIndex, followKind } from "../records/key-index.ts";
-import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
+import {
+  chooseRequestTime,
+  deleteImageName,
+  isMovableName,
+  writeImageName,
+} from "./image-name-records.ts";
+import { findPinnedReference, findSourceName } from "./image-origin.ts";
+import { type ImageTable, isOwnTemplate, newestFirst } from "./image-table.ts";
 
-export interface ImageNameDeps extends NodeDeps<"records" | "clock" | "random" | "catchUp"> {
+export interface ImageNameDeps extends NodeDeps<
+  "catalog" | "records" | "clock" | "random" | "catchUp"
+> {
   readonly normalizeReference: (reference: string) => string;
-  readonly imageIndex: ImageIndex;
+  readonly imageTable: ImageTable;
 }
 
 type Templates = Pick<TemplateService, "delete" | "showsValues">;
-
-/** A reference has characters that a tag can't have. */
-function toTagName(project: string | undefined, reference: string): string {
-  const hash = createHash("sha256").update(reference).digest("hex").slice(0, 16);
-  const readable = reference
-    .replace(/.*\//, "")
-    .toLowerCase()
-    .replaceAll(/[^\w.]/g, "-")
-    .slice(0, 64);
-  return qualifiedName(project, `image.${readable}.${hash}`);
-}
-
-/** Returns the id of the template that was given this name. */
-export function findNamedImage(
-  records: Pick<Records, "get">,
-  project: string | undefined,
-  reference: string,
-): string | undefined {
-  const tag = records.get("tag", toTagName(project, reference));
-  const template = records.get("template", tag?.template_id ?? "");
-  return template !== undefined && isOwnImage(template, project) ? template.template_id : undefined;
-}
-
-export const isOwnImage = (template: TemplateRecord, project: string | undefined): boolean =>
-  template.project === project &&
-  template.variant_of === undefined &&
-  isImage(template) &&
-  isInService(template);
-
-/** Undefined unless the image has come from a registry, or is the built-in image. */
-function findSource(template: TemplateRecord) {
-  const { image_info = "" } = template;
-  const { key, digest } = readPurpose(template).image ?? {};
-  if (!digest || splitLocalImage(image_info) !== undefined) return undefined;
-  const [, repository = "", tag] = /^(.*?)(:[^:/@]+)?(@.*)?$/.exec(image_info) ?? [];
-  const pinned = isBuiltinImage(repository + (tag ?? "")) ? undefined : `${repository}@${digest}`;
-  return {
-    pinned,
-    name: key !== undefined ? (tag ? repository + tag : pinned) : undefined,
-  };
-}
-
-const newestFirst = (a: TemplateRecord, b: TemplateRecord) =>
-  a.created_at < b.created_at ? 1 : -1;
-
-interface ImageIndex {
-  /** Templates by their project and the name or pinned reference of their source. */
-  readonly bySource: KeyIndex;
-  /** The tags that are names of images, by their template. */
-  readonly tags: KeyIndex;
-}
-
-/** Each `docker run` looks its image up, so that must not take a pass over all images. */
-export const createImageIndex = ({
-  catalog,
-  records,
-}: NodeDeps<"catalog" | "records">): ImageIndex => ({
-  bySource: new KeyIndex(catalog, {
-    ...followKind(catalog, "template"),
-    listKeys(id) {
-      const template = records.get("template", id);
-      const { name, pinned } = (template && findSource(template)) ?? {};
-      return [name, pinned].flatMap((one) => (one ? qualifiedName(template?.project, one) : []));
-    },
-  }),
-  tags: new KeyIndex(catalog, {
-    ...followKind(catalog, "tag"),
-    listKeys(id) {
-      const tag = records.get("tag", id);
-      return tag?.image === undefined ? [] : [tag.template_id];
-    },
-  }),
-});
 
 export class ImageNames {
   readonly #deps: ImageNameDeps;
@@ -122,7 +46,7 @@ export class ImageNames {
 
   list(): ImageInfo[] {
     return [...this.#deps.records.list("template")]
-      .filter((one) => isOwnImage(one, this.#project))
+      .filter((one) => isOwnTemplate(one, this.#project))
       .sort(newestFirst)
       .flatMap((one) => this.#describe(one));
   }
@@ -137,49 +61,48 @@ export class ImageNames {
   }
 
   #find(text: string): ImageInfo | undefined {
-    const reference = this.#deps.normalizeReference(text);
-    const found =
-      this.#getOwn(this.#findTarget(reference) ?? text) ??
-      this.#listFrom(reference).find((one) => findSource(one)?.pinned === reference);
-    return found && this.#describe(found)[0];
+    const { records, imageTable, normalizeReference } = this.#deps;
+    const name = { project: this.#project, image: normalizeReference(text) };
+    const found = imageTable.find(name).template ?? records.get("template", text);
+    return found && isOwnTemplate(found, this.#project) ? this.#describe(found)[0] : undefined;
   }
 
   async name(text: string, target: string): Promise<ImageInfo> {
     const { records, clock, random, normalizeReference } = this.#deps;
-    const image = normalizeReference(text);
-    if (image.includes("@") || splitLocalImage(image) !== undefined)
+    const name = { project: this.#project, image: normalizeReference(text) };
+    if (!isMovableName(name.image))
       throw new AppError("invalid_image_reference", "a name must be REPOSITORY or REPOSITORY:TAG");
     // Another node may just have given the name to another image.
     await this.#deps.catchUp();
-    const { template_id, names } = await this.get(target);
-    const change = {
-      name: toTagName(this.#project, image),
-      id: random.uuid(),
-      actor: this.#context.actor,
-      at: timestampNow(clock),
-    };
-    const promote = (current: TagRecord | undefined) => {
-      const next = promoteTag(current, template_id, change);
-      return next && { ...next, image };
-    };
-    if (!names.includes(image))
-      await records.update("tag", change.name, promote, { everywhere: true });
-    return this.get(template_id);
+    const { template_id: templateId, names } = await this.get(target);
+    if (!names.includes(name.image)) {
+      const at = timestampNow(clock);
+      const change = { id: random.uuid(), actor: this.#context.actor, at, templateId };
+      const requestedAt = chooseRequestTime(records, name, [at]);
+      await writeImageName(records, name, { ...change, requestedAt });
+    }
+    return this.get(templateId);
   }
 
   async remove(
     text: string,
     { force = false, all_names = force }: RemoveImageOptions,
   ): Promise<RemovedImage> {
-    const { template_id, names } = await this.get(text);
+    await this.#deps.catchUp();
+    const { template_id, names, is_booted } = await this.get(text);
     const reference = this.#deps.normalizeReference(text);
+    // Clients remove by id whatever has no container, and a template usually has none.
+    if (is_booted && !names.includes(reference)) {
+      const why = `${template_id} is a booted template: remove it by its name, or with tpl delete`;
+      throw new AppError("template_protected", why);
+    }
     const untagged = names.includes(reference) ? [reference] : names;
     if (untagged.length > 1 && !all_names)
       throw new AppError("name_ambiguous", `${text} has several names: ${names.join(", ")}`);
     let deleted: string | undefined;
     try {
       // The deletion comes first, so that the image keeps its names after a refusal.
-      if (untagged.length === names.length) {
+      if (untagged.length === names.length && !(is_booted && this.#hasOtherTag(template_id))) {
         await this.#templates.delete(template_id, {}, this.#context);
         deleted = template_id;
       }
@@ -190,63 +113,46 @@ export class ImageNames {
     return { untagged, deleted };
   }
 
+  #hasOtherTag(templateId: string): boolean {
+    return [...this.#deps.records.list("tag")].some(
+      (tag) => tag.template_id === templateId && tag.image === undefined,
+    );
+  }
+
   /** Earlier versions of a converted image would otherwise get the name back. */
-  async #removeName(name: string): Promise<void> {
-    for (const template of this.#listFrom(name)) {
-      if (findSource(template)?.name !== name) continue;
-      const updated_at = timestampNow(this.#deps.clock);
-      await this.#deps.records.update(
+  async #removeName(image: string): Promise<void> {
+    const { records, imageTable, clock } = this.#deps;
+    const name = { project: this.#project, image };
+    for (const template of imageTable.listFromSource(name)) {
+      if (findSourceName(template) !== image) continue;
+      const updated_at = timestampNow(clock);
+      await records.update(
         "template",
         template.template_id,
         (current) => current && { ...current, ...withoutSourceName(current), updated_at },
       );
     }
-    await this.#deps.records.update(
-      "tag",
-      toTagName(this.#project, name),
-      (tag) => (tag ? DELETE : UNCHANGED),
-      { everywhere: true },
-    );
+    await deleteImageName(records, name);
   }
 
-  #getOwn(id: string): TemplateRecord | undefined {
-    const template = this.#deps.records.get("template", id);
-    return template && isOwnImage(template, this.#project) ? template : undefined;
-  }
-
-  /** Lists the images that have come from this name or pinned reference, newest first. */
-  #listFrom(reference: string): TemplateRecord[] {
-    const ids = this.#deps.imageIndex.bySource.get(qualifiedName(this.#project, reference));
-    return [...ids].flatMap((id) => this.#getOwn(id) ?? []).sort(newestFirst);
-  }
-
-  /** Returns the id of the image that a normalised name means. */
-  #findTarget(name: string): string | undefined {
-    return (
-      findNamedImage(this.#deps.records, this.#project, name) ??
-      this.#listFrom(name).find((one) => findSource(one)?.name === name)?.template_id
-    );
-  }
-
+  /** A booted template is an image only while it has an image's name. */
   #describe(template: TemplateRecord): ImageInfo[] {
-    const { records, imageIndex } = this.#deps;
+    const { catalog, records, imageTable } = this.#deps;
     const { template_id, created_at, artifact_id = "" } = template;
     const artifact = records.get("artifact", artifact_id);
     const config = artifact?.image_config;
     if (artifact === undefined || config === undefined) return [];
-    const source = findSource(template);
-    const tagged = [...imageIndex.tags.get(template_id)].map((id) => records.get("tag", id)?.image);
-    const names = [...new Set([...tagged, source?.name])]
-      .flatMap((name) => (name !== undefined && this.#findTarget(name) === template_id ? name : []))
-      .sort();
+    const names = imageTable.listNames(template);
+    if (!isImage(template) && names.length === 0) return [];
     const { caller } = this.#context;
     const showsEnv = caller?.role !== "use" || this.#templates.showsValues(template_id, caller);
     return [
       {
         template_id,
         names,
-        source: source?.pinned,
+        source: findPinnedReference(catalog, template),
         identity: template.image?.identity,
+        is_booted: isImage(template) ? undefined : true,
         rootfs_digest: artifact.digest || undefined,
         created_at,
         size_bytes: artifact.data_bytes,

@@ -14,6 +14,7 @@ import {
   getPreferredArchitecture,
   isActiveJob,
   isAppError,
+  isImage,
   listDecidingNodes,
   nodeCapabilities,
   readPlatform,
@@ -23,18 +24,20 @@ import {
   toGuestSpec,
   toPurposeLabels,
   type JobInfo,
+  type JobRecord,
+  type TemplateRecord,
   type TemplatePurpose,
 } from "../../../domain/index.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import { type Nodes } from "../records/nodes.ts";
-import type { Records } from "../records/records.ts";
-import { findNamedImage, isOwnImage } from "./image-names.ts";
+import { findSourceName } from "./image-origin.ts";
+import { isOwnTemplate } from "./image-table.ts";
+import { type PulledNameDeps, choosePullTime, movePulledName } from "./pulled-names.ts";
 
 const WRITABLE_SIZE = "10Gi";
 const EXPIRE_AFTER_S = 7 * 86_400;
 
-export interface ImageTemplateDeps {
-  readonly records: Pick<Records, "get">;
+export interface ImageTemplateDeps extends PulledNameDeps {
   readonly catchUp: () => Promise<void>;
   readonly nodes: Pick<Nodes, "all">;
   readonly templateQuota: Pick<TemplateQuota, "defaultSize">;
@@ -47,11 +50,12 @@ interface Templates extends Pick<TemplateService, "list" | "get" | "resolve" | "
   createFromImage(
     request: CreateFromImageRequest,
     context: CallContext,
-    madeFor: TemplatePurpose,
+    madeFor: TemplatePurpose & Pick<JobRecord, "name_requested_at">,
   ): Promise<JobInfo>;
+  ensureIdleImage(template: TemplateRecord, context: CallContext): Promise<ImageTemplate>;
 }
 
-const describeImage = (
+export const describeImage = (
   image: Pick<ImageConfig, "entrypoint" | "cmd"> & {
     exposed_ports?: readonly string[] | undefined;
   },
@@ -87,6 +91,12 @@ function toSettings(request: ImageTemplateRequest, hasSize: boolean) {
   return { writable_layer_size, container_overrides: { command: [], args: [], ...resources } };
 }
 
+const toImageKey = (reference: string | undefined, settings: object): string =>
+  createHash("sha256")
+    .update(JSON.stringify([reference, settings]))
+    .digest("hex")
+    .slice(0, 24);
+
 /** Returns the fields of a request that change a guest from the present to the wanted size. */
 const sizeChanges = (present: GuestSize, wanted: GuestSize) => ({
   ...(wanted.cpus === present.cpus ? {} : { cpus: String(wanted.cpus) }),
@@ -103,7 +113,7 @@ function withDefaultSize(settings: ReturnType<typeof toSettings>, size: GuestSiz
 }
 
 /** Refuses the role `use`, which may run a converted image but not contact its source. */
-function assertMayConvert({ actor, caller }: CallContext, why: string): void {
+export function assertMayConvert({ actor, caller }: CallContext, why: string): void {
   if (caller?.role !== "use") return;
   const text = `${why}, which needs the role write, and ${actor} has the role use`;
   const hint = "run the image once with a token that has the role write";
@@ -136,10 +146,14 @@ export async function ensureImageTemplate(
   request: ImageTemplateRequest,
   { context, signal }: { context: CallContext; signal: AbortSignal | undefined },
 ): Promise<ImageTemplate> {
-  const { records } = deps;
+  const { records, imageTable } = deps;
+  const project = context.caller?.project;
   const { image, registry_username, registry_password } = request;
-  deps.checkReference(image);
   const reference = deps.normalizeReference(image);
+  const name = { project, image: reference };
+  // The policy is about sources, and a given name has no source.
+  if (imageTable.findGiven(name) === undefined) deps.checkReference(image);
+  const isLocal = splitLocalImage(reference) !== undefined;
   const nodes = deps.nodes.all();
   const canResize = nodes.some((node) => nodeCapabilities(node).resize);
   const hasSize = (request.cpus ?? request.memory) !== undefined && !canResize;
@@ -157,11 +171,23 @@ export async function ensureImageTemplate(
     one.variants?.some(
       ({ architecture, error }) => architecture === platform && error === undefined,
     ) === true;
-  const hash = createHash("sha256").update(JSON.stringify([reference, settings]));
-  const key = hash.digest("hex").slice(0, 24);
+  const key = toImageKey(reference, settings);
   // The key leaves this size out, so that the template stays in use when the limits change.
-  const defaultSize = deps.templateQuota.defaultSize(context.caller?.project);
-  const find = () => listUsable(templates, key, context.caller?.project).filter(hasPlatform);
+  const defaultSize = deps.templateQuota.defaultSize(project);
+  const find = () => {
+    // A digest also means the images that were pulled by a tag.
+    const byTag = reference.includes("@") ? imageTable.listFromSource(name) : [];
+    const keys = new Set([key, ...byTag.map((one) => toImageKey(findSourceName(one), settings))]);
+    return [...keys]
+      .flatMap((one) => listUsable(templates, one, project))
+      .filter(
+        (one) =>
+          !reference.includes("@sha256:") ||
+          isLocal ||
+          reference.endsWith(`@${one.image?.digest ?? ""}`),
+      )
+      .filter(hasPlatform);
+  };
   const describe = ({ template_id, job_id, status }: TemplateInfo) => {
     const job = records.get("job", job_id);
     // During a redo, the replicas from before still serve.
@@ -171,19 +197,25 @@ export async function ensureImageTemplate(
     return { template_id, ...size, ...changes, ...(isPending ? { job_id } : {}) };
   };
   // A local image is usually one that its user is working on.
-  const isChecked = splitLocalImage(reference) !== undefined && context.caller?.role !== "use";
+  const isChecked = isLocal && context.caller?.role !== "use";
   const { pull = isChecked ? "always" : "missing" } = request;
-  const findKnown = (): ImageTemplate | undefined => {
-    const named = findNamedImage(records, context.caller?.project, reference);
-    const isNamed = named !== undefined && hasPlatform(templates.get(named));
-    for (const known of isNamed ? [templates.get(named)] : find()) {
+  const findKnown = async (): Promise<ImageTemplate | undefined> => {
+    const { template, isGiven, pulledDigest } = imageTable.find(name);
+    const given = (isGiven && template ? [templates.get(template.template_id)] : []).filter(
+      hasPlatform,
+    );
+    if (given.length > 0 && template && !isImage(template))
+      return templates.ensureIdleImage(template, context);
+    const isPulled = (one: TemplateInfo) =>
+      pulledDigest === undefined || one.image?.digest === pulledDigest;
+    for (const known of given.length > 0 ? given : find().filter(isPulled)) {
       const config = records.get("artifact", known.artifact_id)?.image_config;
       if (config !== undefined) return { ...describe(known), ...describeImage(config) };
     }
     return undefined;
   };
   const known =
-    pull === "always" ? undefined : (findKnown() ?? (await deps.catchUp().then(findKnown)));
+    pull === "always" ? undefined : ((await findKnown()) ?? (await deps.catchUp().then(findKnown)));
   if (known !== undefined) return known;
   if (pull === "never") {
     throw new AppError(
@@ -196,14 +228,20 @@ export async function ensureImageTemplate(
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
   const found = await templates.inspectImage({ image, platform, ...login }, context, signal);
+  // Another node may just have moved the name.
+  if (pull === "always" && !isLocal) await deps.catchUp();
   const { identity, same_as = "" } = request;
   const named = records.get("template", same_as);
   const offered =
-    named && isOwnImage(named, context.caller?.project) ? [templates.get(same_as)] : [];
+    named && isOwnTemplate(named, project) && isImage(named) ? [templates.get(same_as)] : [];
   const same =
     offered.find((template) => isUsable(templates, template) && hasPlatform(template)) ??
     find().find((template) => template.image?.digest === found.digest);
-  if (same !== undefined) return { ...describe(same), ...describeImage(found) };
+  const pulled = { name, versions: find(), actor: context.actor };
+  if (same !== undefined) {
+    if (same.image?.digest === found.digest) await movePulledName(deps, pulled, same);
+    return { ...describe(same), ...describeImage(found) };
+  }
   const madeFor = {
     purpose: "image",
     image: { key, digest: found.digest, ...(identity && { identity }) },
@@ -218,7 +256,7 @@ export async function ensureImageTemplate(
       ...toStorageOptions(nodes),
     },
     { ...context, joins: true },
-    madeFor,
+    { ...madeFor, name_requested_at: choosePullTime(deps, pulled) },
   );
   return { template_id, job_id, ...size, ...describeImage(found) };
 }

@@ -3,6 +3,7 @@ import {
   type ImageInspection,
   type ImageSource,
   type InspectImageRequest,
+  type ResolvedImage,
   readPlatform,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -49,21 +50,27 @@ export async function inspectImage(
         }),
     );
     await found.close();
-    const { config } = found;
-    return {
-      reference: found.reference,
-      digest: found.indexDigest ?? found.digest,
-      architecture: config.architecture,
-      env: [...config.env],
-      user: config.user,
-      working_dir: config.working_dir,
-      entrypoint: [...config.entrypoint],
-      cmd: [...config.cmd],
-      exposed_ports: [...config.exposed_ports],
-      shell: [...(config.shell ?? [])],
-      on_build: [...(config.on_build ?? [])],
-    };
+    return toInspection(found);
   } finally {
     await dropScratch(id);
   }
+}
+
+export function toInspection(
+  found: Pick<ResolvedImage, "reference" | "digest" | "indexDigest" | "config">,
+): ImageInspection {
+  const { config } = found;
+  return {
+    reference: found.reference,
+    digest: found.indexDigest ?? found.digest,
+    architecture: config.architecture,
+    env: [...config.env],
+    user: config.user,
+    working_dir: config.working_dir,
+    entrypoint: [...config.entrypoint],
+    cmd: [...config.cmd],
+    exposed_ports: [...config.exposed_ports],
+    shell: [...(config.shell ?? [])],
+    on_build: [...(config.on_build ?? [])],
+  };
 }

@@ -28,7 +28,9 @@ import {
   readPurpose,
   sharingField,
   sleepField,
+  isBuiltinImage,
   isRegistryImage,
+  type TemplatePurpose,
   statusFromReplicas,
   storageOptions,
   wantedGeneration,
@@ -94,7 +96,7 @@ export async function defineTemplate(
   const isPlaced = before?.job_id === jobId && scope.length > 0;
   const all = steps.nodes.all();
   const { built_on: builder = "" } = artifact;
-  const madeFor = readPurpose({ ...job, labels: request.labels });
+  const madeFor = withConvertedDigest(readPurpose({ ...job, labels: request.labels }), job);
   // A user waits for an image, so its further holders are added when it is in service.
   const staysHere =
     fresh &&
@@ -148,6 +150,25 @@ export async function defineTemplate(
   });
 }
 
+/**
+ * A local image may have changed since the request. The built-in image keeps the request's digest,
+ * because it differs between nodes, and each pull would otherwise convert it again.
+ */
+function withConvertedDigest(madeFor: TemplatePurpose, job: JobRecord): TemplatePurpose {
+  const { image } = madeFor;
+  const converted = job.source_index_digest ?? job.source_image_digest;
+  if (image?.digest === undefined || converted === undefined) return madeFor;
+  const digest = isBuiltinImage(job.source_image_ref ?? "") ? image.digest : converted;
+  return { ...madeFor, image: { ...image, digest, verified: true } };
+}
+
+/** Equal images share an artifact, which has the name of only the first. */
+function findSourceReference(job: JobRecord, artifact: ArtifactRecord): string {
+  const own = job.operation === "CREATE" ? job.source_image_ref : undefined;
+  const pulled = job.image?.key === undefined ? undefined : job.request?.source_image_ref;
+  return own ?? pulled ?? artifact.source_image_ref;
+}
+
 function variantFields(
   job: JobRecord,
   current: TemplateRecord | undefined,
@@ -194,7 +215,7 @@ function madeFrom(
   }
   return {
     artifact_id: artifact.artifact_id,
-    image_info: imageInfo(artifact.source_image_ref, artifact.source_image_digest),
+    image_info: imageInfo(findSourceReference(job, artifact), artifact.source_image_digest),
     request: generateCreateRequest({
       templateId: job.template_id,
       artifactId: artifact.artifact_id,

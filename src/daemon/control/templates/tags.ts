@@ -31,6 +31,15 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { withoutRecord } from "../jobs/find-jobs.ts";
 import { pageSize } from "../records/pages.ts";
 import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
+import {
+  chooseRequestTime,
+  claimPulledName,
+  isPullRecord,
+  toImageReference,
+  writeImageName,
+} from "./image-name-records.ts";
+import { findSourceName } from "./image-origin.ts";
+import { isNamedAfterSource } from "./image-parents.ts";
 import { findTag } from "./template-names.ts";
 
 export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "records"> {
@@ -78,6 +87,7 @@ export function createTagService(deps: TagDeps): TagService {
       // The catalog is sorted by id, which is a tag's name.
       const start = after === undefined ? {} : { after };
       for (const { value } of catalog.list("tag", { owner: CLUSTER, ...start })) {
+        if (value !== undefined && isPullRecord(value)) continue;
         const last = items.at(-1);
         if (items.length === size && last !== undefined) return { items, next_token: last.name };
         if (value !== undefined) items.push(value);
@@ -262,14 +272,20 @@ export async function claimTemplateName(
   return ownsName(tag, id) ? "" : `the name ${name} stays with ${tag?.template_id ?? ""}`;
 }
 
-/** Points the tags that a build requested to its template. A redo changes no tags. */
+/** Points the tags of a build, or the name of a pull, to its template. A redo changes no tags. */
 export async function claimTags(records: Records, job: JobRecord, at: string): Promise<void> {
+  const { job_id: id, template_id: templateId, project } = job;
+  const template = records.get("template", templateId);
+  await claimPulledName(records, job, template, at);
   if (job.operation === "REDO") return;
-  const { job_id: id, template_id: templateId } = job;
   for (const tag of parseStoredBuild(job)?.tags ?? []) {
-    const name = qualifiedName(job.project, tag);
+    const name = qualifiedName(project, tag);
     const change = { name, id, actor: `job:${id}`, at };
     await records.update("tag", name, (current) => promoteTag(current, templateId, change));
+    if (job.names_images !== true || !template || isNamedAfterSource(tag, template)) continue;
+    const image = { project, image: toImageReference(tag) };
+    const requestedAt = chooseRequestTime(records, image, [at]);
+    await writeImageName(records, image, { ...change, templateId, requestedAt, tag: name });
   }
 }
 
@@ -279,9 +295,15 @@ export async function claimTags(records: Records, job: JobRecord, at: string): P
  */
 export async function dropForgottenTags(records: Records): Promise<void> {
   const isKnown = (id: string) => records.get("template", id) !== undefined;
-  for (const { name, history } of [...records.list("tag")].filter((tag) =>
-    isForgotten(tag, isKnown),
-  )) {
+  const forgotten = [...records.list("tag")].filter((tag) => isForgotten(tag, isKnown));
+  // Without the record of its last pull, a name would mean an earlier version again.
+  const templates = forgotten.some(isPullRecord) ? [...records.list("template")] : [];
+  const sources = new Set(
+    templates.map((one) => qualifiedName(one.project, findSourceName(one) ?? "")),
+  );
+  for (const tag of forgotten) {
+    const { name, history, image = "" } = tag;
+    if (isPullRecord(tag) && sources.has(qualifiedName(splitName(name).project, image))) continue;
     const gone = new Set<string>();
     for (const id of new Set(history.map((step) => step.template_id))) {
       const known = await records.read("template", id);

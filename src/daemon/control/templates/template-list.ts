@@ -191,16 +191,19 @@ function createBuilds(catalog: Catalog) {
 const STATUSES = [...new Set([...TEMPLATE_STATUSES, ...JOB_STATUSES])];
 
 /** @throws AppError invalid_request for an unknown status */
-export function templateFilter(filter: {
-  readonly kind?: TemplateInfo["kind"];
-  readonly status?: string;
-  readonly text?: string;
-  readonly label?: string;
-  readonly project?: string;
-  readonly visible_to?: string;
-  readonly artifact_id?: string;
-  readonly image_key?: string;
-}): (info: ListedTemplate) => boolean {
+export function templateFilter(
+  filter: {
+    readonly kind?: TemplateInfo["kind"];
+    readonly status?: string;
+    readonly text?: string;
+    readonly label?: string;
+    readonly project?: string;
+    readonly visible_to?: string;
+    readonly artifact_id?: string;
+    readonly image_key?: string;
+  },
+  listNames: (templateId: string) => readonly string[],
+): (info: ListedTemplate) => boolean {
   const status = knownStatus(filter.status, STATUSES);
   const wanted = filter.text?.toLowerCase();
   const label = filter.label ? labelFilter(filter.label) : undefined;
@@ -215,7 +218,7 @@ export function templateFilter(filter: {
     (filter.kind === undefined || info.kind === filter.kind) &&
     (status === undefined || info.status === status) &&
     (wanted === undefined ||
-      `${info.template_id} ${info.display_name} ${info.image_info}`
+      `${info.template_id} ${info.display_name} ${info.image_info} ${listNames(info.template_id).join(" ")}`
         .toLowerCase()
         .includes(wanted)) &&
     (label === undefined || label(info.labels));

@@ -12,6 +12,7 @@ import {
   describeVariants,
   durableFields,
   imageInfo,
+  isInService,
   isShared,
   mayRun,
   mayWorkIn,
@@ -35,6 +36,8 @@ import { BY_AGE, keyOfToken, matching, takePage, pageSize } from "../records/pag
 import { listReplicas } from "../records/records.ts";
 import { displayName, findTag, taggedId, templateNames } from "./template-names.ts";
 import { findHeldBytes, type SizeStore } from "../artifacts/held-bytes.ts";
+import { correctDigest } from "./image-origin.ts";
+import { ImageTable } from "./image-table.ts";
 import { OwnSizes } from "./own-sizes.ts";
 import {
   createTemplateList,
@@ -63,6 +66,7 @@ export interface TemplateReads extends Pick<
   readonly filterId: (idOrName: string) => string;
   /** Templates and snapshots, also those whose build has made no record yet, in any order. */
   readonly builds: TemplateList["builds"];
+  readonly getImageTable: () => ImageTable;
 }
 
 const MAX_UNLISTED = 256;
@@ -72,6 +76,11 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   const record = {
     template: (id: string) => catalog.get(CLUSTER, "template", id)?.value,
     artifact: (id: string) => catalog.get(CLUSTER, "artifact", id)?.value,
+  };
+  const imageTable = new ImageTable(catalog);
+  const listNames = (id: string) => {
+    const template = record.template(id);
+    return template ? imageTable.listShownNames(template) : [];
   };
   const ownSizes = new OwnSizes(catalog, deps.store);
   const templateInfo = (template: TemplateRecord): TemplateInfo => {
@@ -89,8 +98,12 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     );
     const parent =
       template.variant_of === undefined ? undefined : record.template(template.variant_of);
+    const image_names = imageTable.listShownNames(template);
+    const isNameable = view.purpose === "image" && isInService(template) && parent === undefined;
     Object.assign(
       view,
+      correctDigest(catalog, template, view),
+      (isNameable || image_names.length > 0) && { image_names },
       describeVariants(template, record.template),
       parent && { shared: isShared(parent) },
       artifact !== undefined && { artifact_data_bytes: artifact.data_bytes },
@@ -151,7 +164,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   return {
     list({ limit, next_token, count_up_to, ...filter } = {}) {
       const listed = templates.from(keyOfToken(next_token, BY_AGE), filter.image_key);
-      const rows = matching(listed, templateFilter(filter));
+      const rows = matching(listed, templateFilter(filter, listNames));
       const page = takePage(rows, pageSize(limit), BY_AGE, count_up_to);
       return { ...page, items: page.items.map((one) => one.view()) };
     },
@@ -188,6 +201,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     },
     resolveRevision: () => revision,
     filterId,
+    getImageTable: () => imageTable,
     builds: () => templates.builds(),
   };
 }

@@ -11,6 +11,7 @@ import {
   newTemplateId,
   normalizeFromImage,
   projectField,
+  readPlatform,
   KeyedLock,
   type TemplatePurpose,
   isAppError,
@@ -25,7 +26,9 @@ import { reserveBuild, submitBuild, type BuildRequestDeps } from "./build-reques
 import { createTemplate, type CreateDeps } from "./create.ts";
 import type { Deletions } from "./deletions.ts";
 import { ensureEmptyImage } from "./empty-image.ts";
-import { ImageNames, createImageIndex } from "./image-names.ts";
+import { ImageNames } from "./image-names.ts";
+import { ensureIdleImage } from "./idle-image.ts";
+import { inspectLocalParent } from "./image-parents.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
 import { checkPlatform } from "./platforms.ts";
@@ -35,7 +38,10 @@ import { createTemplateEdits } from "./tags.ts";
 import type { TemplateReads } from "./template-reads.ts";
 
 export interface TemplateServiceDeps
-  extends ResolveDeps, Omit<CreateDeps, "jobLog">, Omit<BuildRequestDeps, "canStart"> {
+  extends
+    ResolveDeps,
+    Omit<CreateDeps, "jobLog">,
+    Omit<BuildRequestDeps, "canStart" | "imageTable"> {
   readonly nodes: Nodes;
   readonly templateQuota: Pick<TemplateQuota, "assertFits" | "defaultSize">;
   readonly normalizeReference: ImageTemplateDeps["normalizeReference"];
@@ -120,10 +126,9 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     }
   }
 
-  const buildDeps = { ...deps, canStart };
+  const buildDeps = { ...deps, canStart, imageTable: templates.getImageTable() };
   const emptyImages = new KeyedLock();
-  const imageDeps = { ...deps, imageIndex: createImageIndex(deps) };
-  const images = (context: CallContext) => new ImageNames(imageDeps, service, context);
+  const images = (context: CallContext) => new ImageNames(buildDeps, service, context);
   const service: TemplateService = {
     ...templates,
     ...createTemplateEdits(deps),
@@ -145,12 +150,31 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       return jobs.get(await submitBuild(buildDeps, request, context, job));
     },
     async inspectImage(request, context, signal) {
-      deps.checkReference(request.image);
       const { caller, maxWaitMs } = context;
+      if (request.as_parent === true) {
+        await deps.catchUp();
+        const local = inspectLocalParent(
+          buildDeps,
+          caller?.project,
+          request.image,
+          readPlatform(request),
+        );
+        if (local !== undefined) return local;
+      }
+      deps.checkReference(request.image);
       return deps.inspectImage(request, { project: caller?.project, signal, maxWaitMs });
     },
     ensureForImage: (request, context, signal) =>
-      ensureImageTemplate(deps, { ...service, createFromImage }, request, { context, signal }),
+      ensureImageTemplate(
+        buildDeps,
+        {
+          ...service,
+          createFromImage,
+          ensureIdleImage: (...call) => ensureIdleImage(buildDeps, ...call),
+        },
+        request,
+        { context, signal },
+      ),
     ensureEmptyImage: (context) =>
       emptyImages.run(context.caller?.project ?? "", () => ensureEmptyImage(buildDeps, context)),
     listImages: (context) => images(context).list(),

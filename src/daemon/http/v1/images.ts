@@ -35,11 +35,22 @@ const inspect = route(
     summary: "Read the configuration of an image, without its layers",
     tag: "templates",
     headers,
+    query: z.object({
+      as_parent: flag
+        .optional()
+        .describe("as for FROM: a local image or template of that name comes first"),
+    }),
     body: InspectImage,
     responses: { 200: { description: "the configuration", schema: ImageInspection } },
   },
-  async ({ services }, c, { body }) =>
-    json(await services.templates.inspectImage(body, lookupContext(c), c.req.raw.signal)),
+  async ({ services }, c, { body, query }) =>
+    json(
+      await services.templates.inspectImage(
+        { ...body, ...query },
+        lookupContext(c),
+        c.req.raw.signal,
+      ),
+    ),
 );
 
 const template = route(

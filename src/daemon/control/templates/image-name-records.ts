@@ -1,0 +1,136 @@
+/**
+ * Stores the names of images, as tags with the field `image`. A name can have several records,
+ * because other readers expect certain ids. A change is written to all records of the name, and the
+ * change that was requested last counts.
+ */
+import { createHash } from "node:crypto";
+import {
+  type JobRecord,
+  type TagChange,
+  type TagRecord,
+  type TemplateRecord,
+  promoteTag,
+  qualifiedName,
+  splitLocalImage,
+  splitName,
+  withoutUndefined,
+} from "../../../domain/index.ts";
+import { DELETE, UNCHANGED, type Records } from "../records/records.ts";
+
+export interface ImageName {
+  readonly project: string | undefined;
+  /** A normalised reference. */
+  readonly image: string;
+}
+
+export const DEFAULT_NAMESPACE = "docker.io/library/";
+/** 0.4.0 reads the records `image.…`. Its pulls move no record, so it must not find this kind. */
+const PULLED = "pulled";
+
+/** A reference has characters that a tag can't have. */
+function toRecordId(prefix: string, { project, image }: ImageName): string {
+  const hash = createHash("sha256").update(image).digest("hex").slice(0, 16);
+  const readable = image
+    .replace(/.*\//, "")
+    .toLowerCase()
+    .replaceAll(/[^\w.]/g, "-")
+    .slice(0, 64);
+  return qualifiedName(project, `${prefix}.${readable}.${hash}`);
+}
+
+/** Lists of tags leave these records out, since no user has asked for a tag. */
+export const isPullRecord = ({ name, image }: TagRecord): boolean =>
+  image !== undefined && splitName(name).name.startsWith(`${PULLED}.`);
+
+/** Digests and paths say by themselves which image they mean. */
+export const isMovableName = (reference: string): boolean =>
+  !reference.includes("@") && splitLocalImage(reference) === undefined;
+
+/** Returns the reference that docker reads into the name of a template or tag. */
+export const toImageReference = (tag: string): string =>
+  DEFAULT_NAMESPACE + (tag.includes(":") ? tag : `${tag}:latest`);
+
+const getRequestTime = (tag: TagRecord | undefined): string => tag?.history.at(-1)?.asked_at ?? "";
+
+/** Lists the records of a name, the latest first. The tags of `build -t` are among them. */
+export function listNameRecords(getTag: (id: string) => TagRecord | undefined, name: ImageName) {
+  const short = name.image.replace(DEFAULT_NAMESPACE, "");
+  const tags = short.includes("/") ? [] : new Set([short, short.replace(/:latest$/, "")]);
+  return [
+    ...Array.from(tags, (tag) => qualifiedName(name.project, tag)),
+    toRecordId("image", name),
+    toRecordId(PULLED, name),
+  ]
+    .flatMap((id) => getTag(id) ?? [])
+    .filter(({ image }) => image === name.image)
+    .sort((a, b) => Date.parse(getRequestTime(b)) - Date.parse(getRequestTime(a)));
+}
+
+const readRecords = (records: Pick<Records, "get">, name: ImageName) =>
+  listNameRecords((id) => records.get("tag", id), name);
+
+/** Returns a time after the name's last change and after `times`, whatever clock has made those. */
+export function chooseRequestTime(
+  records: Pick<Records, "get">,
+  name: ImageName,
+  times: readonly string[],
+): string {
+  const known = [...times, ...readRecords(records, name).map(getRequestTime)];
+  return new Date(Math.max(...known.map((time) => Date.parse(time) || 0)) + 1).toISOString();
+}
+
+interface NameChange extends Pick<TagChange, "id" | "actor" | "at"> {
+  readonly templateId: string;
+  readonly requestedAt: string;
+  /** For a pull: what the name means at its source. */
+  readonly pulledDigest?: string;
+  /** The template's tag that is to stand for the name. */
+  readonly tag?: string;
+}
+
+/** Points the name to a template, unless a later request has moved the name. */
+export async function writeImageName(
+  records: Pick<Records, "get" | "update">,
+  name: ImageName,
+  { templateId, pulledDigest, tag, ...change }: NameChange,
+): Promise<void> {
+  const own = tag ?? toRecordId(pulledDigest === undefined ? "image" : PULLED, name);
+  const existing = readRecords(records, name).map((record) => record.name);
+  for (const id of new Set([own, ...existing])) {
+    const move = (current: TagRecord | undefined) => {
+      if (getRequestTime(current) >= change.requestedAt) return UNCHANGED;
+      const next = promoteTag(current, templateId, { ...change, name: id }) ?? current;
+      const last = next?.history.at(-1);
+      if (next === undefined || last === undefined) return UNCHANGED;
+      const step = { ...last, asked_at: change.requestedAt, pulled_digest: pulledDigest };
+      return { ...next, image: name.image, history: next.history.with(-1, withoutUndefined(step)) };
+    };
+    await records.update("tag", id, move, { everywhere: true });
+  }
+}
+
+export async function deleteImageName(records: Records, name: ImageName): Promise<void> {
+  const ids = readRecords(records, name).map((record) => record.name);
+  for (const id of ids.reverse())
+    await records.update("tag", id, (tag) => (tag ? DELETE : UNCHANGED), { everywhere: true });
+}
+
+/** Gives the name of its source to the template that a pull has made. A repair moves no name. */
+export async function claimPulledName(
+  records: Records,
+  job: JobRecord,
+  template: TemplateRecord | undefined,
+  at: string,
+): Promise<void> {
+  const { job_id: id, project, request: { source_image_ref: image = "" } = {} } = job;
+  const { key, digest: pulledDigest } = template?.image ?? {};
+  if (job.of_template === true || template === undefined || key === undefined) return;
+  if (pulledDigest === undefined || image === "" || !isMovableName(image)) return;
+  const requestedAt = job.name_requested_at ?? template.created_at;
+  const change = { id, actor: `job:${id}`, at, requestedAt, pulledDigest };
+  await writeImageName(
+    records,
+    { project, image },
+    { ...change, templateId: template.template_id },
+  );
+}

@@ -1,0 +1,88 @@
+/** The names that one client gives to images, as the other clients read them. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import type { TestDaemon } from "../support/daemon.ts";
+import { BOX, DockerUser } from "../support/docker.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
+import { scaled } from "../support/time-scale.ts";
+
+const user = new DockerUser();
+const { docker, own } = user;
+const context = join(user.dir, "context");
+let daemon: TestDaemon;
+let baseId: string;
+
+const writeDockerfile = (...lines: string[]) =>
+  writeFileSync(join(context, "Dockerfile"), lines.join("\n"));
+const build = async (options: string) =>
+  (await own(`build -q --cpu 1000 --memory 160m ${options}`, context)).trim();
+const run = async (name: string, script: string) =>
+  (await own(`run --rm --cpus 1 --memory 160m ${name} sh -c`, script)).trim();
+
+beforeAll(async () => {
+  ({ daemon } = await startWebDaemon());
+  await user.open(daemon);
+  mkdirSync(context);
+  writeDockerfile(
+    `FROM ${BOX}`,
+    "ENV WORD=base",
+    'CMD ["sh","-c","echo started >>/starts; sleep 600"]',
+  );
+  baseId = await build("-t mybase:1");
+}, scaled(300_000));
+afterAll(async () => {
+  await user.close();
+  await daemon.remove();
+});
+
+test("lists, searches and the page show the names of built and loaded images", async () => {
+  expect((await own("images --format {{.Image}}")).split("\n")).toEqual(
+    expect.arrayContaining(["mybase:1", BOX]),
+  );
+  expect(await own("images -q mybase")).toBe(`${baseId}\n`);
+  expect(await daemon.items("/v1/templates?text=mybase")).toMatchObject([{ template_id: baseId }]);
+  expect(await docker("images --format {{.Repository}}:{{.Tag}}")).toBe(`mybase:1\n${BOX}`);
+  await own("run -d --name first mybase:1");
+  expect(await own("ps --format {{.Image}}")).toBe("mybase:1\n");
+  const headers = { authorization: `Bearer ${user.token}` };
+  const readPage = async (path: string) => (await fetch(daemon.url + path, { headers })).text();
+  expect(await readPage("/ui/templates")).toContain(`title="${BOX}"`);
+  expect(await readPage("/ui/sandboxes")).toContain("mybase:1");
+  await own("rm -f first");
+  expect((await daemon.request("GET", "/v1/images?name=mybase:1")).status).toBe(404);
+});
+
+test("FROM and COPY --from take these names, and FROM the name of a template", async () => {
+  writeDockerfile("FROM mybase:1", `COPY --from=${BOX} /data/index.html /$WORD`);
+  await build("--on-demand -t child");
+  expect(await run("child", "cat /base")).toBe("from the image");
+  writeDockerfile("FROM web");
+  const { template_id } = await daemon.get("/v1/templates/web");
+  expect(JSON.parse(await own("build --check", context))).toMatchObject({
+    stages: [{ template: template_id }],
+  });
+});
+
+test("docker runs a booted template's image without the template's own command", async () => {
+  const script = "echo $WORD; test ! -e /starts";
+  expect(await docker("run --name second mybase:1 sh -c", script)).toBe("base");
+  expect(await docker("inspect -f {{.Image}} second")).toBe(
+    await docker("inspect -f {{.Id}} mybase:1"),
+  );
+  const { length } = await daemon.items("/v1/jobs");
+  expect(await docker("run --rm mybase:1 sh -c", script)).toBe("base");
+  expect(await daemon.items("/v1/jobs")).toHaveLength(length);
+  await docker("rm second");
+});
+
+test("all clients follow a name that one of them moves, and pruning spares booted templates", async () => {
+  writeDockerfile("FROM mybase:1", "ENV WORD=$WORD-docker");
+  await docker("build -t mybase:1 context");
+  expect(await run("mybase:1", "echo $WORD")).toBe("base-docker");
+  await own("tag rollback mybase:1");
+  await docker("image prune -af");
+  expect(await docker("inspect -f {{.Id}} mybase:1")).toContain(baseId.replace("tpl-", ""));
+  expect(await docker("rmi mybase:1")).toContain("Deleted");
+  expect(await own("images -q mybase")).toBe("");
+});
