@@ -180,9 +180,9 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       if (storage.mode === "unknown") return { availableBytes: Infinity, expectedBytes: Infinity };
       const isRefusing = isAboveThreshold(storage);
       const availableBytes = isRefusing ? 0 : available(storage);
-      // What the neighbours have written may be evicted after them.
-      const written = [...held].reduce((sum, one) => sum + one.bytes - one.left, 0);
-      const freed = written + ((await expected?.()) ?? 0);
+      // Not every neighbour reports its writes, and what it has written may be evicted after it.
+      const reserved = [...held].reduce((sum, one) => sum + one.bytes, 0);
+      const freed = reserved + ((await expected?.()) ?? 0);
       const { total_bytes: total, free_bytes } = storage;
       const free = Math.min(total, free_bytes + freed);
       const staysFull = freed === 0 || 100 * (1 - free / total) >= meter.thresholds.deleteOnly;

@@ -127,3 +127,15 @@ it("an image that outgrows its reservation and fills the disk gets more room eac
 it("unused images make room for a commit in the mode reject", async () => {
   await expect(createNode({ unused: 900 }).space.assertWritable()).resolves.toBeUndefined();
 });
+
+it("a pull outwaits a neighbour that does not report its writes", async () => {
+  const { disk, pull } = createNode({});
+  pull(600, async () => {
+    disk.other = 500;
+    await clock.sleep(20_000);
+    disk.other = 100;
+  });
+  const next = pull(600);
+  await vi.advanceTimersByTimeAsync(30_000);
+  expect(next.state).toBe("done");
+});
