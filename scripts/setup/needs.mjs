@@ -156,6 +156,7 @@ export const NEEDS = {
   "qemu-img": packages(withProgram("qemu-utils", "qemu-img")),
   shells: packages(withProgram("zsh"), withProgram("fish")),
   systemd: packages(withProgram("systemd", "systemd-analyze")),
+  btrfs: packages(withProgram("btrfs-progs", "mkfs.btrfs")),
   xfs: packages(withProgram("xfsprogs", "mkfs.xfs")),
 
   /** Installing this package would upgrade the host's systemd. */

@@ -269,6 +269,10 @@ class LevelCatalog implements OpenedCatalog {
     };
   }
 
+  retryWrites(): Promise<void> {
+    return this.#degraded.retryNow();
+  }
+
   stats(): CatalogStats {
     return {
       entries: this.#held.live,

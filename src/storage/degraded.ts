@@ -50,6 +50,12 @@ export class Degraded {
     return new AppError("catalog_degraded", "the catalog could not be written", { cause });
   }
 
+  /** Makes an attempt that begins after this call, unless writes are accepted by then. */
+  async retryNow(): Promise<void> {
+    await this.#attempt;
+    if (this.#reason !== "" && !this.#stopped) await this.#begin(1);
+  }
+
   /** Stops retrying, and waits for an attempt in progress. */
   async stop(): Promise<void> {
     this.#stopped = true;
@@ -60,8 +66,14 @@ export class Degraded {
   #schedule(failures: number): void {
     if (this.#stopped) return;
     this.#timer = this.#options.clock.after(backoffMs(BACKOFF, failures), () => {
-      this.#attempt = this.#retry(failures);
+      void this.#begin(failures);
     });
+  }
+
+  #begin(failures: number): Promise<void> {
+    if (this.#attempt !== undefined) return this.#attempt;
+    this.#timer?.cancel();
+    return (this.#attempt = this.#retry(failures).finally(() => (this.#attempt = undefined)));
   }
 
   async #retry(failures: number): Promise<void> {

@@ -10,11 +10,6 @@ const COMMIT_MS = 20_000;
 export const keepsWholeExtents = async (path: string): Promise<boolean> =>
   (await statfs(path)).type === BTRFS;
 
-export async function measureFreeBytes(path: string): Promise<number> {
-  const { bavail, bsize } = await statfs(path);
-  return bavail * bsize;
-}
-
 /**
  * Makes the space of deleted files count as free. btrfs would wait for its next commit, which is up
  * to 30 seconds away. Never rejects, because that commit comes in any case.

@@ -339,6 +339,8 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   put("/v1/templates/{id}/alias", 200, { path: { id: "$committed" }, body: { alias: null } }),
   remove("/v1/templates/{id}", 200, { path: { id: "$committed" }, query: { force: true } }),
   post("/v1/artifacts/{id}/undelete", 200, { path: { id: "$frozen" } }),
+  post("/v1/prune", 200, { body: { images: ["missing"] } }),
+  get("/v1/build-cache", 200),
   post("/v1/gc", 200, { query: { dry_run: true } }),
   post("/v1/retention", 200, { query: { dry_run: true, keep_last: 1, unused_ttl: "720h" } }),
 

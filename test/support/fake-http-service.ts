@@ -765,6 +765,13 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         return { state: "idle", pending: 0, done: 2, failed: 1 };
       },
     },
+    pruning: {
+      listBuildCache: async () => ({ items: [], unanswered: [] }),
+      async prune(request, context) {
+        enter("prune", request, context);
+        return { images: [], build_cache: [], freed_bytes: 0, unanswered: [] };
+      },
+    },
     retention: {
       async apply({ dryRun, policy }, context) {
         enter("applyRetention", { dryRun, policy }, context);

@@ -232,6 +232,8 @@ const CLUSTER = {
   "GET /v1/history/latest": refused(),
   "GET /v1/sandboxes/{id}/history": hidden(),
   "POST /v1/gc": refused(),
+  "POST /v1/prune": filtered(json({ images: ["$template"], build_cache: { all_projects: true } })),
+  "GET /v1/build-cache": filtered(),
   "POST /v1/retention": refused(json({ dry_run: true })),
   "POST /v1/backup": refused(),
   "GET /v1/bucket": refused(),

@@ -17,13 +17,13 @@ export class SmallDisk {
     this.path = join(folder, "mount");
   }
 
-  static async make(bytes: number): Promise<SmallDisk> {
+  static async make(bytes: number, type: "ext4" | "btrfs" = "ext4"): Promise<SmallDisk> {
     const disk = new SmallDisk(await mkdtemp(join(tmpdir(), "tc-disk-")));
     const image = join(disk.#folder, "image");
     await mkdir(disk.path);
     await (await open(image, "w")).close();
     await truncate(image, bytes);
-    run("mkfs.ext4", "-q", "-m", "0", image);
+    run(`mkfs.${type}`, "-q", ...(type === "ext4" ? ["-m", "0"] : []), image);
     run("mount", "-o", "loop", image, disk.path);
     return disk;
   }

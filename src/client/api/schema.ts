@@ -612,6 +612,18 @@ export interface Routes {
     };
     response: GcReport;
   };
+  /** Delete images and cached build steps, and free their space without a grace period */
+  "POST /v1/prune": {
+    request: {
+      body: PruneRequest;
+    };
+    response: PruneReport;
+  };
+  /** The cached build steps of the caller's project, on all nodes */
+  "GET /v1/build-cache": {
+    request: unknown;
+    response: BuildCache;
+  };
   /** The reasons why an artifact is kept: all references on all nodes */
   "GET /v1/artifacts/{id}/why": {
     request: {
@@ -2591,6 +2603,23 @@ export type Bucket = {
   other_clusters: Array<{
     id: string;
     entry_count: number;
+  }>;
+};
+
+export type BuildCache = {
+  items: Array<{
+    id: string;
+    node_id: string;
+    /** a file that several steps share counts for the earliest of them */
+    bytes: number;
+    /** a running build needs the step */
+    in_use: boolean;
+    used_at: string;
+  }>;
+  /** the nodes that are missing from this result */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
   }>;
 };
 
@@ -5562,6 +5591,46 @@ export type PromoteTagRequest = {
   template_id: string;
   /** move the tag only if it points to this template; null: only create it */
   expected_template_id?: string | null | undefined;
+};
+
+export type PruneReport = {
+  images: Array<{
+    untagged: Array<string>;
+    /** the template; absent if it has other names, or sandboxes */
+    deleted?: string;
+  }>;
+  build_cache: Array<{
+    id: string;
+    node_id: string;
+    /** a file that several steps share counts for the earliest of them */
+    bytes: number;
+    /** a running build needs the step */
+    in_use: boolean;
+    used_at: string;
+  }>;
+  /** the space that has become free on all nodes; for a project's token, the size of the data that the project no longer has, even if another project has equal data */
+  freed_bytes: number;
+  /** the nodes that are missing from this result */
+  unanswered: Array<{
+    node_id: string;
+    reason: string;
+  }>;
+};
+
+export type PruneRequest = {
+  /** template ids of images to delete; missing, protected and used images are skipped */
+  images?: ReadonlyArray<string> | undefined;
+  /** also removes these cached build steps */
+  build_cache?: {
+    /** only these steps */
+    ids?: ReadonlyArray<string> | undefined;
+    /** only steps that were unused this long */
+    unused_s?: number | undefined;
+    /** each node keeps this much of its latest steps */
+    keep_bytes?: number | undefined;
+    /** also the steps of projects; a project's token reaches only its own steps */
+    all_projects?: boolean | undefined;
+  } | undefined;
 };
 
 export type RecoveredSandbox = {

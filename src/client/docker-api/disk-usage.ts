@@ -1,5 +1,6 @@
 /** `docker system df`. */
 import PQueue from "p-queue";
+import { STEP_TYPE, describeStep, listCachedSteps } from "./build-cache.ts";
 import { summarizeContainer } from "./container-views.ts";
 import type { Container } from "./containers.ts";
 import type { Engine } from "./engine.ts";
@@ -10,10 +11,11 @@ import { describeVolume, listVolumes } from "./volume-routes.ts";
 
 export async function reportDiskUsage(engine: Engine) {
   const { io, client } = engine;
-  const [images, containers, volumes] = await Promise.all([
+  const [images, containers, volumes, steps] = await Promise.all([
     listImages(client),
     engine.containers.list(),
     listVolumes(engine),
+    listCachedSteps(client),
   ]);
   const getTemplateId = ({ sandbox }: Container) => sandbox.variant_of ?? sandbox.template_id;
   const measure = async (container: Container) => {
@@ -42,6 +44,15 @@ export async function reportDiskUsage(engine: Engine) {
       ...describeVolume(volume),
       UsageData: { Size: volume.used_bytes, RefCount: volume.users.length },
     })),
-    BuildCache: [],
+    BuildCache: steps.map((step) => ({
+      ID: step.id,
+      Type: STEP_TYPE,
+      Description: describeStep(step),
+      InUse: step.in_use,
+      Shared: false,
+      Size: step.bytes,
+      CreatedAt: step.used_at,
+      LastUsedAt: step.used_at,
+    })),
   };
 }

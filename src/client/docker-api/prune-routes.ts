@@ -1,11 +1,13 @@
 /** Routes that remove what is unused. Sandboxes and volumes that docker has not created stay. */
 import { ANONYMOUS_LABEL, labelFilter } from "../../domain/index.ts";
+import { prune } from "../api/prune.ts";
+import { pruneCachedSteps } from "./build-cache.ts";
 import { toContainerState } from "./container-views.ts";
 import type { Engine, EngineRoutes } from "./engine.ts";
 import { DockerError, ignoreErrors } from "./errors.ts";
 import { Exchange } from "./exchange.ts";
 import { compileFilters, isTrue, readFilters } from "./filters.ts";
-import { listImages, measureImages, removeImage } from "./images.ts";
+import { getIdentity, listImages, shortName } from "./images.ts";
 import { listVolumes, removeVolume } from "./volume-routes.ts";
 
 interface Prunable {
@@ -60,26 +62,19 @@ export const pruneRoutes: EngineRoutes = {
         ({ template_id, variant_of }) => variant_of ?? template_id,
       ),
     );
-    const images = await listImages(client);
-    const ImagesDeleted: object[] = [];
-    const deleted = new Set<string>();
-    for (const { template_id, names, created_at, config } of images) {
-      if (
-        used.has(template_id) ||
-        (keepsNamed && names.length > 0) ||
-        !fits({ created_at, labels: config.labels })
-      )
-        continue;
-      const removed =
-        (await removeImage(client, template_id, { all_names: true }).catch(
-          ignoreErrors("image_not_found", "template_protected", "template_in_use"),
-        )) ?? [];
-      ImagesDeleted.push(...removed);
-      if (removed.some((one) => "Deleted" in one)) deleted.add(template_id);
-    }
-    const kept = images.filter(({ template_id }) => !deleted.has(template_id));
-    const freed = measureImages(images).totalBytes - measureImages(kept).totalBytes;
-    return { ImagesDeleted, SpaceReclaimed: Math.max(0, freed) };
+    const unused = (await listImages(client)).filter(
+      ({ template_id, names, created_at, config }) =>
+        !used.has(template_id) &&
+        !(keepsNamed && names.length > 0) &&
+        fits({ created_at, labels: config.labels }),
+    );
+    const dockerIds = new Map(unused.map((one) => [one.template_id, getIdentity(one).id]));
+    const { images, freed_bytes } = await prune(client, { images: [...dockerIds.keys()] });
+    const ImagesDeleted = images.flatMap(({ untagged, deleted }) => [
+      ...untagged.map((name) => ({ Untagged: shortName(name) })),
+      ...(deleted === undefined ? [] : [{ Deleted: dockerIds.get(deleted) }]),
+    ]);
+    return { ImagesDeleted, SpaceReclaimed: freed_bytes };
   },
   async "POST /volumes/prune"(engine, call) {
     const fits = compilePrune(engine, call, "all");
@@ -97,6 +92,22 @@ export const pruneRoutes: EngineRoutes = {
     // Volumes share their layers, which a collector removes later.
     return { VolumesDeleted, SpaceReclaimed: 0 };
   },
-  /** This is about BuildKit's cache. The nodes bound the cache of build steps by themselves. */
-  "POST /build/prune": () => ({ CachesDeleted: [], SpaceReclaimed: 0 }),
+  async "POST /build/prune"({ client, io }, call) {
+    const { until = [], "unused-for": unusedFor = [], ...others } = readFilters(call);
+    const now = io.clock.now();
+    const ages = [...until, ...unusedFor].map((text) => (now - parseUntil(text, now)) / 1_000);
+    const filters = Object.entries(others).flatMap(([name, values]) =>
+      values.map((value) => [name, value] as const),
+    );
+    const readBytes = (name: string): number => {
+      if (/^\d*$/.test(call.text(name))) return Number(call.text(name));
+      throw new DockerError(400, `${name} must be a number of bytes`);
+    };
+    const { build_cache, freed_bytes } = await pruneCachedSteps(client, filters, {
+      unused_s: Math.max(0, ...ages),
+      keep_bytes: Math.max(...["keep-storage", "reserved-space", "max-used-space"].map(readBytes)),
+      minFreeBytes: readBytes("min-free-space"),
+    });
+    return { CachesDeleted: build_cache.map(({ id }) => id), SpaceReclaimed: freed_bytes };
+  },
 };

@@ -34,6 +34,8 @@ import { openBuilds } from "./builds.ts";
 import { createCore } from "./core.ts";
 import { openDataId } from "./data-id.ts";
 import { createDebugReport } from "./debug.ts";
+import { withRoomForDeletions } from "../control/pruning/room-for-deletions.ts";
+import { servePruning } from "./pruning.ts";
 import { createDisk, guardDisk } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
@@ -119,7 +121,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     busyCpus: () => loadavg()[0] ?? 0,
     meters: { files: realHistoryFiles, busyShare: createProcessorMeter(), availableMemory },
   });
-  const { services } = core;
+  const services = withRoomForDeletions(core.services, state);
   if (membership.file !== undefined) {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
@@ -129,6 +131,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(() => core.history.stop());
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
   const disk = createDisk(state, runtime, work);
+  servePruning(state, runtime, work);
   const sandboxHistory = openSandboxHistory(state, runtime, opened);
   const { service: webhooks, waitingEvents } = await openWebhooks(state, runtime, opened);
   await work.stepCache?.load();
@@ -226,6 +229,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(
     queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
     queues.every("eviction", 30_000, () => disk.evictions.relieve()),
+    queues.every("spare-space", 30_000, () => state.spareSpace.keep()),
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
     queues.every("build-cache", SWEEP_MS, () => disk.trimBuildCache()),
     queues.every("expired-uploads", SWEEP_MS, () => work.uploads?.sweep()),

@@ -1,5 +1,6 @@
 /** The part of the composition root that keeps the disk from filling up. */
 import { isDiskFull } from "../../domain/index.ts";
+import { commitDeletions } from "../../system/file-systems.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { dropReleasedParents, trimCachedParents } from "../control/builds/cached-parents.ts";
@@ -81,6 +82,7 @@ export function createDisk(
       await state.chunkServices?.chunks.trimCache();
       // The collector's own queue reports a failure.
       await state.store.packed?.collect({ isThorough: true }).catch(() => 0);
+      await commitDeletions(state.dataDir);
     }
     return {
       orphans: found,

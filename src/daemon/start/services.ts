@@ -28,6 +28,7 @@ import { Environments } from "../control/networks/environments.ts";
 import { NetworkMembers } from "../control/networks/network-members.ts";
 import { createNetworkService } from "../control/networks/network-service.ts";
 import { PacketSwitch } from "../control/networks/packet-switch.ts";
+import { createPruningService } from "../control/pruning/pruning-service.ts";
 import { clockWarning, whyOutOfTouch } from "../control/records/agreement.ts";
 import { createRefService } from "../control/refs/ref-service.ts";
 import { createCompatService } from "../control/replicas/compat-service.ts";
@@ -314,6 +315,12 @@ export function createControl(
     refs: createRefService({ refs, clusterRefs, templates }),
     compat: createCompatService({ compat, resnapshot, templates }),
     retention: { apply: (options, { actor }) => retention.apply({ ...options, actor }) },
+    pruning: createPruningService({
+      ...state,
+      cleanup,
+      templates: templateService,
+      graceMs: config.artifact_grace_ms,
+    }),
     storage: state.storage,
     nodes: nodeService,
     cluster: { ...clusterService, moveAndLeave: ({ timeout_s }) => leaving.run(timeout_s) },

@@ -44,6 +44,8 @@ import { createImagePackMeter } from "../control/disk/image-packs.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { SpaceWaits } from "../control/disk/space-waits.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
+import type { NodePruner } from "../control/disk/prune-methods.ts";
+import { SpareSpace } from "../control/disk/spare-space.ts";
 import { Volumes } from "../control/volumes/volume-store.ts";
 import { createStorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
@@ -135,6 +137,8 @@ export interface ReclaimableSource {
   collect: (sweep: boolean, remove?: string) => Promise<ReclaimableSpace>;
   /** Frees what guests have deleted. Set once the merges run, if the driver has layers. */
   freeDeletedData?: () => Promise<number>;
+  /** Set once the reconcilers exist. */
+  pruner?: NodePruner;
 }
 
 /** This node's side of the cluster, and what it knows of the other members. */
@@ -190,6 +194,7 @@ export interface HostState extends State {
   readonly layeredDisks: LayeredDisks;
   readonly content: FileContentStore;
   readonly locks: NodeLocks;
+  readonly spareSpace: SpareSpace;
 }
 
 async function makeDirectories(dataDir: string): Promise<Directories> {
@@ -232,6 +237,7 @@ export interface HostDeps {
   readonly chunkFiles?: OpenedChunkFiles;
   readonly bucket?: OpenedBucket | undefined;
   readonly pins?: Pins;
+  readonly spareSpace?: SpareSpace;
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
   readonly buildCache?: BuildCacheSize;
@@ -247,6 +253,9 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   await markNewDataFolder(dataDir);
   const dirs = await makeDirectories(dataDir);
   const mounts = watchMounts(dataDir, DIRECTORIES, log);
+  const spareSpace = new SpareSpace(dirs.catalog, deps);
+  // Opening the catalog writes, and without a daemon nothing can be deleted.
+  await spareSpace.release();
   const readAhead = readRefsAhead(log);
   const { catalog, membership } = await openMembership({
     readAhead,
@@ -258,6 +267,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
   });
   opened.push(() => catalog.close());
   await migrate(catalog, log);
+  await spareSpace.keep();
   const preexisting = await openPreexistingFiles(catalog, dataDir, log);
   // Everything is kept until the first refresh, which precedes the first removal.
   const pins = createPins({ catalog, dataDir, preexisting });
@@ -320,13 +330,13 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
     config.bucket_url === ""
       ? undefined
       : (await import("./bucket-files.ts")).openBucket(deps, opened);
-  const own = { dirs, catalog, membership, chunkFiles, bucket, content, ...disk };
+  const own = { dirs, catalog, membership, chunkFiles, bucket, content, spareSpace, ...disk };
   const state: State = createState(
     deps,
     { ...own, compress: zlibCompressor, dataChannels },
     opened,
   );
-  return { ...state, content, locks, layeredDisks, takeReadRefs: readAhead.take };
+  return { ...state, content, locks, layeredDisks, spareSpace, takeReadRefs: readAhead.take };
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */
@@ -423,6 +433,15 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
         store.find(artifactId)?.digest === digest && !store.isSuspect(digest),
       packages: (digest) => store.packages(digest),
       reclaimable: (sweep, remove) => reclaimable.collect(sweep, remove),
+      async makeRoom() {
+        if ((await host.spareSpace?.release(!catalog.health().writable)) !== true) return false;
+        await catalog.retryWrites?.();
+        return true;
+      },
+      getPruner() {
+        if (reclaimable.pruner !== undefined) return reclaimable.pruner;
+        throw new AppError("catalog_unavailable", `${config.node_id} is starting`);
+      },
     },
   });
   const storage = createStorageView({ ...node, diskRpc });

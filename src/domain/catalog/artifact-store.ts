@@ -170,9 +170,14 @@ export interface PackedArtifacts {
   /**
    * Removes the chunks that nothing uses, and measures what each image alone takes.
    * @param options.isThorough also rewrites packs of which little is unused
+   * @param options.keepsUnfinished even then keeps what lets interrupted conversions continue
    * @returns the bytes that became free
    */
-  collect(options?: { isThorough?: boolean; signal?: AbortSignal }): Promise<number>;
+  collect(options?: {
+    isThorough?: boolean;
+    keepsUnfinished?: boolean;
+    signal?: AbortSignal;
+  }): Promise<number>;
   /** As of the last collection. */
   usage(): PackUsage;
   /** Calls the listener when chunks may have been added or have lost their last use. */

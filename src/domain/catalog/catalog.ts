@@ -129,5 +129,7 @@ export interface Catalog {
    */
   dropQuarantined(kind: string, id: string): Promise<boolean>;
   health(): CatalogHealth;
+  /** Tries at once to make a read-only catalog writable, without the back-off. Never rejects. */
+  retryWrites?(): Promise<void>;
   close(): Promise<void>;
 }

@@ -25,6 +25,7 @@ export const FEATURES = [
   "network_operations",
   "handovers",
   "shared_address",
+  "pruning",
   "shared_metadata",
 ] as const;
 

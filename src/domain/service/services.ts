@@ -14,6 +14,7 @@ import type { JobService } from "./job-service.ts";
 import type { NetworkService } from "./network-service.ts";
 import type { NodeService } from "./node-service.ts";
 import type { ProjectService } from "./project-service.ts";
+import type { PruningService } from "./pruning-service.ts";
 import type { RefService } from "./ref-service.ts";
 import type { RetentionService } from "./retention-service.ts";
 import type { SandboxService } from "./sandbox-service.ts";
@@ -41,6 +42,7 @@ export interface Services {
   readonly refs: RefService;
   readonly compat: CompatService;
   readonly retention: RetentionService;
+  readonly pruning: PruningService;
   readonly storage: StorageService;
   readonly nodes: NodeService;
   readonly cluster: ClusterService;

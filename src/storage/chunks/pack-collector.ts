@@ -3,7 +3,7 @@
  * falsify: each collection reads the manifests again. A pack that is only partly unused is copied
  * first, so the collector begins with the packs that need the least space for that.
  */
-import { stat } from "node:fs/promises";
+import { stat, statfs } from "node:fs/promises";
 import { AppError, isNoFile, type ChunkRoot } from "../../domain/index.ts";
 import { decodeEntry, splitEntries } from "../../formats/packs/entries.ts";
 import type { Survey, WastefulPack } from "../../formats/packs/survey.ts";
@@ -25,8 +25,11 @@ export interface CollectOptions {
 const countBytes = (entries: Uint8Array): number =>
   [...splitEntries(entries)].reduce((sum, entry) => sum + decodeEntry(entry).length, 0);
 
-/** Groups the packs so that the used chunks of a group fill one new pack. */
-function* groupPacks(wasteful: readonly WastefulPack[]): Generator<WastefulPack[]> {
+/** Groups the packs so that the used chunks of a group take at most `maxBytes`. */
+function* groupPacks(
+  wasteful: readonly WastefulPack[],
+  maxBytes: number,
+): Generator<WastefulPack[]> {
   const unused = wasteful.filter(({ used }) => used.length === 0);
   if (unused.length > 0) yield unused;
   const partly = wasteful
@@ -36,7 +39,7 @@ function* groupPacks(wasteful: readonly WastefulPack[]): Generator<WastefulPack[
   let group: WastefulPack[] = [];
   let total = 0;
   for (const { one, bytes } of partly) {
-    if (group.length > 0 && total + bytes > MAX_PACK_BYTES) {
+    if (group.length > 0 && total + bytes > maxBytes) {
       yield group;
       [group, total] = [[], 0];
     }
@@ -101,7 +104,9 @@ export function collectPacks(
         signal,
       );
     let freedBytes = 0;
-    for (const group of groupPacks(survey.wasteful)) {
+    const { bavail, bsize } = await statfs(store.dir);
+    const maxBytes = Math.min(MAX_PACK_BYTES, (bavail * bsize) / 2);
+    for (const group of groupPacks(survey.wasteful, maxBytes)) {
       signal?.throwIfAborted();
       freedBytes += await removeGroup(store, collection, group, signal);
     }

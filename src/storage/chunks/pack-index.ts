@@ -178,7 +178,8 @@ export class PackIndex {
           const at = findEmpty(to.subarray(start));
           if (at >= 0) to.set(entry, start + at);
         }
-        // Holes would make later changes need space, also those that free the disk.
+        // Holes would make later changes need space, also those that free the disk. On btrfs and
+        // ZFS every change needs space, for which `PackStore.retire` provides.
         await writeExactly(file, to, bucketPosition(2 * first));
       }
       await commitFile(scratch, path);

@@ -10,6 +10,7 @@
  *   that are open, whose threads may have found a chunk there. Their entries restore the pack.
  */
 import { randomInt } from "node:crypto";
+import { rmSync } from "node:fs";
 import { open, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -18,6 +19,7 @@ import {
   FIRST_CACHE_WRITER,
   KeyedLock,
   chunkHash,
+  findDiskFailure,
   isCachePack,
   listDataChunks,
   noneIfMissing,
@@ -33,6 +35,7 @@ import { ENTRY_BYTES, decodeEntry, toBuffer } from "../../formats/packs/entries.
 import type { ChunkLocation } from "../../formats/packs/entries.ts";
 import { measurePack } from "../../formats/packs/pack-file.ts";
 import { runPackTask, type RunPackTask } from "../../formats/packs/pack-tasks.ts";
+import type { WastefulPack } from "../../formats/packs/survey.ts";
 import { syncFolder } from "../durable.ts";
 import { KeptPages } from "./kept-pages.ts";
 import { ENTRIES_PER_TURN, PackIndex } from "./pack-index.ts";
@@ -245,14 +248,21 @@ export class PackStore {
    * Call it in the turn in which they were found untouched.
    * @returns the packs whose files are gone
    */
-  async retire(packs: readonly { pack: number; indexed: Uint8Array }[]): Promise<number[]> {
+  async retire(packs: readonly WastefulPack[]): Promise<number[]> {
     for (const { pack } of packs) this.#retired.set(pack, undefined);
-    try {
+    const forget = async () => {
       for (const { pack, indexed } of packs) {
         await this.index.remove(indexed, () => this.#retired.has(pack));
       }
       // The new locations of moved chunks must outlive a power cut.
       await this.index.flush();
+    };
+    try {
+      await forget().catch(async (error: unknown) => {
+        if (findDiskFailure(error) !== "disk_space_low" || !this.#removeEarly(packs)) throw error;
+        await syncFolder(join(this.dir, CHUNK_FOLDERS.packs));
+        await forget();
+      });
     } catch (error) {
       for (const { pack } of packs) this.#retired.delete(pack);
       throw error;
@@ -265,6 +275,19 @@ export class PackStore {
       if (await this.#removeIfUnused(pack)) removed.push(pack);
     }
     return removed;
+  }
+
+  /**
+   * Makes room for changing the index on a full disk that never overwrites in place, such as btrfs.
+   * A crash then leaves entries without a pack, which count as missing chunks of no image.
+   * @returns whether a pack was removed
+   */
+  #removeEarly(packs: readonly WastefulPack[]): boolean {
+    if ([...this.#sessions].some(({ mayReuse }) => mayReuse)) return false;
+    const unused = packs.filter(({ pack, used }) => used.length === 0 && this.#retired.has(pack));
+    // Synchronously, so that no session begins in between and finds a chunk there.
+    for (const { pack } of unused) rmSync(packPath(this.dir, pack), { force: true });
+    return unused.length > 0;
   }
 
   /** Never rejects: the next collection finds a file that stays. */

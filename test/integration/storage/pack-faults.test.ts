@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import {
   listStoredChunks,
   numberedChunks,
@@ -13,6 +13,7 @@ import {
   readArtifact,
   type PackingStore,
 } from "../../support/packs.ts";
+import { SmallDisk } from "../../support/small-disk.ts";
 import { withFolder } from "../../support/storage.ts";
 import { scaled } from "../../support/time-scale.ts";
 import { startTypeScript } from "../../support/ts-process.ts";
@@ -96,4 +97,21 @@ it.each(["packs", "collects"])("keeps the image on a disk that fills while it %s
     });
   }
   expect(failures).toBeGreaterThan(30);
+});
+
+it("removes unused packs on a full btrfs, where a change of the index needs space", async () => {
+  const disk = await SmallDisk.make(128 * 1024 ** 2, "btrfs");
+  onTestFinished(() => disk.remove());
+  const store = await openPackingStore(disk.path);
+  await publishPacked(store, "image", IMAGE);
+  await publishPacked(store, "other", numberedChunks(Array.from({ length: 64 }, (_, n) => 10 + n)));
+  await store.remove("other");
+  // Each commit of the file system frees a little.
+  for (let round = 0; round < 3; round++) {
+    disk.sync();
+    await disk.fill();
+  }
+  expect(await store.packed.collect({})).toBeGreaterThan(0);
+  expect(listStoredChunks(store.packed.dir, "packs")).toHaveLength(4);
+  expect((await readArtifact(store, "image")).equals(IMAGE)).toBe(true);
 });

@@ -53,6 +53,7 @@ const undeleteArtifact = onSource({
 
 export const MAINTENANCE_OPERATIONS = [
   define("gc", 12, { "POST /v1/gc": {} }),
+  define("prune", 8, { "POST /v1/prune": { body: { build_cache: { all_projects: true } } } }),
   define("apply retention", 2, { "POST /v1/retention": { query: { unused_ttl: "720h" } } }),
   define("check versions", 4, {
     "POST /v1/compat/rescan": { body: { all_nodes: true } },

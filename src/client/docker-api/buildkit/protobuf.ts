@@ -37,6 +37,11 @@ export const encode = (fields: Fields): Buffer =>
 export const toMapEntries = (map: Readonly<Record<string, string>>): Fields[] =>
   Object.entries(map).map(([key, value]) => ({ 1: key, 2: value }));
 
+export const toTimestamp = (ms: number): Fields => ({
+  1: Math.floor(ms / 1_000),
+  2: Math.floor(ms % 1_000) * 1e6,
+});
+
 /** A missing field has the default of its type. */
 export class Message {
   readonly #numbers = new Map<number, number>();

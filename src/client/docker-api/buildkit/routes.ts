@@ -11,8 +11,9 @@ import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, toDockerError } from "../errors.ts";
 import { toImageId } from "../ids.ts";
 import { withScratchFolder } from "../scratch-folder.ts";
+import { pruneCache, reportCache } from "./cache-calls.ts";
 import { type GrpcCall, GrpcClient, type GrpcHandler, serveGrpc } from "./grpc.ts";
-import { type Fields, type Message, toMapEntries } from "./protobuf.ts";
+import { type Message, toMapEntries, toTimestamp } from "./protobuf.ts";
 import { solveDockerfile } from "./solve.ts";
 
 const CONTROL = "/moby.buildkit.v1.Control";
@@ -40,11 +41,6 @@ class Arrivals<T> {
     }
   }
 }
-
-const toTimestamp = (ms: number): Fields => ({
-  1: Math.floor(ms / 1_000),
-  2: Math.floor(ms % 1_000) * 1e6,
-});
 
 /** Shows the builder's output as the log of one step. */
 function startProgress({ io: { clock } }: Engine, ref: string, send: GrpcCall["send"]) {
@@ -137,9 +133,8 @@ function createHandler(engine: Engine, sessions: Arrivals<GrpcClient>): GrpcHand
       await ends.get(request.text(1), signal);
     },
     [`${CONTROL}/Session`]: (call) => tunnelSession(sessions, call),
-    // The nodes bound the cache of build steps by themselves.
-    [`${CONTROL}/DiskUsage`]: ({ send }) => send({}),
-    [`${CONTROL}/Prune`]: () => undefined,
+    [`${CONTROL}/DiskUsage`]: (call) => reportCache(engine, call),
+    [`${CONTROL}/Prune`]: (call) => pruneCache(engine, call),
     [`${GATEWAY}/Ping`]: ({ send }) => send({ 1: CAPABILITIES.map((id) => ({ 1: id, 2: 1 })) }),
     [`${GATEWAY}/Solve`](call) {
       if (call.request.text(2) !== "dockerfile.v0")

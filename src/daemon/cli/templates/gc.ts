@@ -1,8 +1,23 @@
 import { Option, type Command } from "commander";
+import { prune } from "../../../client/api/prune.ts";
 import { formatBytes } from "../../../domain/core.ts";
-import type { ArtifactWhy, GcReport, TemplateWhy, Unusable } from "../../../domain/index.ts";
+import type {
+  ArtifactWhy,
+  GcReport,
+  PruneReport,
+  TemplateWhy,
+  Unusable,
+} from "../../../domain/index.ts";
 import { withJson, type CliContext } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
+
+interface GcFlags {
+  readonly json?: boolean;
+  readonly dryRun?: boolean;
+  readonly remove?: string;
+  readonly now?: boolean;
+  readonly buildCache?: boolean;
+}
 
 /** `gc` and `why`: deletes unused artifacts, and explains why something is kept or missing. */
 export function registerGc(program: Command, context: CliContext): void {
@@ -18,14 +33,34 @@ export function registerGc(program: Command, context: CliContext): void {
         "delete only the kept file or folder of this name, for good",
       ).conflicts("dryRun"),
     )
-    .action(
-      async (flags: { json?: boolean; dryRun?: boolean; remove?: string }, command: Command) =>
-        context.withClient(command, async (client) => {
-          const { remove, dryRun } = flags;
-          const query = remove === undefined ? { dry_run: dryRun } : { remove };
-          const report = await client.call("POST /v1/gc", { query });
-          io.out(flags.json === true ? json(report) : reportText(report));
-        }),
+    .addOption(
+      new Option("--now", "delete only unused artifacts, without their grace period").conflicts([
+        "dryRun",
+        "remove",
+      ]),
+    )
+    .addOption(
+      new Option("--build-cache", "like --now, and also empty the cache of build steps").conflicts([
+        "dryRun",
+        "remove",
+      ]),
+    )
+    .action(async (flags: GcFlags, command: Command) =>
+      context.withClient(command, async (client) => {
+        const { remove, dryRun, now, buildCache } = flags;
+        if (now === true || buildCache === true) {
+          const pruned = await prune(
+            client,
+            buildCache ? { build_cache: { all_projects: true } } : {},
+          );
+          return io.out(flags.json === true ? json(pruned) : prunedText(pruned));
+        }
+        const query = remove === undefined ? { dry_run: dryRun } : { remove };
+        const report = await client.call("POST /v1/gc", { query });
+        io.out(flags.json === true ? json(report) : reportText(report));
+        if (!flags.json && !dryRun && report.items.some(isInGrace))
+          io.err("artifacts keep their space until DUE_AT: `gc --now` frees it at once\n");
+      }),
     );
   const why = program
     .command("why")
@@ -64,6 +99,15 @@ export function registerUndelete(group: Command, context: CliContext): void {
       }),
     );
 }
+
+const isInGrace = ({ status, step }: GcReport["items"][number]): boolean =>
+  status === "READY" && step === "none";
+
+const prunedText = ({ freed_bytes, unanswered }: PruneReport): string =>
+  [
+    `freed ${formatBytes(freed_bytes)}\n`,
+    ...unanswered.map(({ node_id, reason }) => `${node_id} is not pruned: ${reason}\n`),
+  ].join("");
 
 const isEmpty = ({ items, orphans, evictions, unanswered, unusable = [] }: GcReport): boolean =>
   items.length + orphans.length + evictions.length + unanswered.length + unusable.length === 0;

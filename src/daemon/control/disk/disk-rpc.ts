@@ -7,7 +7,8 @@ import {
   type ReclaimableSpace,
 } from "../../../domain/index.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc, type RpcDeps } from "../rpc/rpc.ts";
+import { createRpcClient, serveRpc, type RpcClient, type RpcDeps } from "../rpc/rpc.ts";
+import { PRUNE_METHODS, type NodePruner } from "./prune-methods.ts";
 
 /** Removing gigabytes takes time. */
 const SWEEP_TIMEOUT_MS = 60_000;
@@ -34,6 +35,8 @@ export const storageProtocol = defineProtocol({
       }),
       response: reclaimableSpaceSchema,
     },
+    make_room: { request: z.object({}), response: z.looseObject({ was_full: z.boolean() }) },
+    ...PRUNE_METHODS,
   },
 });
 
@@ -49,6 +52,10 @@ export interface LocalDisk {
    * even if there is a reason to keep it.
    */
   reclaimable(sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
+  /** Lets a full disk take the writes of a deletion. @returns whether the disk was full */
+  makeRoom(): Promise<boolean>;
+  /** @throws AppError catalog_unavailable while the node starts */
+  getPruner(): NodePruner;
 }
 
 /** Calls any member, including this node. */
@@ -61,11 +68,21 @@ export interface DiskRpc {
   packages(nodeId: string, digest: string): Promise<Uint8Array | undefined>;
   /** @throws AppError peer_unreachable, wire_invalid */
   reclaimable(nodeId: string, sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
+  /** @throws AppError peer_unreachable, wire_invalid */
+  makeRoom(nodeId: string, options?: { timeoutMs: number }): Promise<boolean>;
+  readonly pruning: RpcClient<typeof PRUNE_METHODS>;
 }
 
 export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): DiskRpc {
   const { transport, members, own } = deps;
+  const pruner: NodePruner = {
+    cached_steps: (request) => own.getPruner().cached_steps(request),
+    prepare_prune: (request) => own.getPruner().prepare_prune(request),
+    prune: (request) => own.getPruner().prune(request),
+  };
   serveRpc(transport, storageProtocol, {
+    ...pruner,
+    make_room: async () => ({ was_full: await own.makeRoom() }),
     measure: async () => ({ storage: await own.measure() }),
     holds: ({ artifact_id, digest }) => ({ holds: own.holds(artifact_id, digest) }),
     async packages({ digest }) {
@@ -77,6 +94,11 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
 
   const client = createRpcClient(deps, storageProtocol);
   return {
+    pruning: createRpcClient(deps, { ...storageProtocol, methods: PRUNE_METHODS }, pruner),
+    async makeRoom(nodeId, options) {
+      if (nodeId === members.self) return own.makeRoom();
+      return (await client.call(nodeId, "make_room", {}, options)).was_full;
+    },
     async measure(nodeId) {
       if (nodeId === members.self) return own.measure();
       return (await client.call(nodeId, "measure", {})).storage;

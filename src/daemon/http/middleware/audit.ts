@@ -49,9 +49,14 @@ const toAuditRow = (c: AppContext, subject: string, result: string, status: numb
 
 type AuditDeps = Pick<RouteDeps, "audit" | "log" | "clock">;
 
-/** Writes a row for one of several objects that a request creates. Never rejects. */
-export const auditPart = (deps: AuditDeps, c: AppContext, subject: string): Promise<void> =>
-  createAuditWriter(deps.audit, deps.log, deps.clock)(toAuditRow(c, subject, "ok", 201), false);
+/** Writes a row for one of several objects that a request changes. Never rejects. */
+export const auditPart = (
+  deps: AuditDeps,
+  c: AppContext,
+  subject: string,
+  status = 201,
+): Promise<void> =>
+  createAuditWriter(deps.audit, deps.log, deps.clock)(toAuditRow(c, subject, "ok", status), false);
 
 /** The function runs after the handler. It returns a promise only if it writes a row. */
 export function createAudit(deps: AuditDeps & SubjectDeps) {

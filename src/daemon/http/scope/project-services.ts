@@ -50,7 +50,7 @@ function publicFact(node: NodeFact): NodeFact {
 
 function listOffered(scope: ProjectScope): Offered {
   const { project, services } = scope;
-  const { bundles, history, nodes, projects, status, usage } = services;
+  const { bundles, history, nodes, projects, pruning, status, usage } = services;
   const own = (name: string): string => {
     if (name === project) return name;
     throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
@@ -69,6 +69,10 @@ function listOffered(scope: ProjectScope): Offered {
     events: projectEvents(scope),
     // No import: a bundle chooses the ids of its artifacts, and QEMU would load its device state.
     bundles: { export: async (id, context) => bundles.export(scope.ownTemplateId(id), context) },
+    pruning: {
+      listBuildCache: (context) => pruning.listBuildCache(context),
+      prune: (request, context) => pruning.prune(request, context),
+    },
     nodes: { list: () => nodes.list().map(publicFact), get: (id) => publicFact(nodes.get(id)) },
     projects: { list: () => [projects.get(project)], get: (name) => projects.get(own(name)) },
     usage: {

@@ -2,7 +2,16 @@
 import { z } from "@hono/zod-openapi";
 import { json } from "../kit/response.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
-import { Artifact, ArtifactWhyView, GcReportView, TemplateWhyView } from "./schemas.ts";
+import { auditPart } from "../middleware/audit.ts";
+import {
+  Artifact,
+  ArtifactWhyView,
+  BuildCacheView,
+  GcReportView,
+  Prune,
+  PruneReportView,
+  TemplateWhyView,
+} from "./schemas.ts";
 import { callContext } from "./templates.ts";
 
 const tag = "gc";
@@ -36,6 +45,39 @@ const collect = route(
     const options = { dryRun: dry_run === true, ...named };
     return json(await services.artifacts.collectGarbage(options, callContext(c)));
   },
+);
+
+const prune = route(
+  {
+    method: "post",
+    path: "/v1/prune",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Delete images and cached build steps, and free their space without a grace period",
+    tag,
+    body: Prune,
+    responses: { 200: { description: "what was removed, and its space", schema: PruneReportView } },
+  },
+  async (deps, c, { body }) => {
+    const report = await deps.services.pruning.prune(body, callContext(c));
+    await Promise.all(report.images.map(({ deleted = "" }) => auditPart(deps, c, deleted, 200)));
+    return json(report);
+  },
+);
+
+const listBuildCache = route(
+  {
+    method: "get",
+    path: "/v1/build-cache",
+    role: "read",
+    target: "local",
+    ownership: "none",
+    summary: "The cached build steps of the caller's project, on all nodes",
+    tag,
+    responses: { 200: { description: "the steps", schema: BuildCacheView } },
+  },
+  async ({ services }, c) => json(await services.pruning.listBuildCache(callContext(c))),
 );
 
 const whyArtifact = route(
@@ -80,4 +122,11 @@ const undelete = route(
   async ({ services }, c) => json(await services.artifacts.undelete(param(c), callContext(c))),
 );
 
-export const gcRoutes: readonly Route[] = [collect, whyArtifact, whyTemplate, undelete];
+export const gcRoutes: readonly Route[] = [
+  collect,
+  prune,
+  listBuildCache,
+  whyArtifact,
+  whyTemplate,
+  undelete,
+];

@@ -24,6 +24,9 @@ import {
   createdAccessTokenSchema,
   createdTokenSchema,
   gcReportSchema,
+  buildCacheSchema,
+  pruneReportSchema,
+  pruneRequestSchema,
   importedSchema,
   restoreProgressSchema,
   bucketStatusSchema,
@@ -182,6 +185,9 @@ export const ConnectedMember = named("Connected", connectedSchema);
 export const ArtifactWhyView = named("ArtifactWhy", artifactWhySchema);
 export const TemplateWhyView = named("TemplateWhy", templateWhySchema);
 export const GcReportView = named("GcReport", gcReportSchema);
+export const BuildCacheView = named("BuildCache", buildCacheSchema);
+export const Prune = named("PruneRequest", pruneRequestSchema);
+export const PruneReportView = named("PruneReport", pruneReportSchema);
 export const RetentionReportView = named("RetentionReport", retentionReportSchema);
 export const CompatMatrix = named("CompatMatrix", compatMatrixSchema);
 export const CompatPreviewView = named("CompatPreview", compatPreviewSchema);

@@ -1,5 +1,6 @@
 /** Tests how two nodes with one register clean up artifacts, and what they never delete. */
 import { beforeEach, describe, expect, it } from "vitest";
+import { ArtifactHolds } from "../../../../../src/daemon/control/artifacts/holds.ts";
 import { OnDemandIndex } from "../../../../../src/daemon/control/artifacts/on-demand-index.ts";
 import {
   createCleanup,
@@ -85,7 +86,10 @@ const HOUR_MS = 3_600_000;
 /** Milliseconds that have passed on every node, whatever its wall clock says. */
 let passedMs = 0;
 
-const createSide = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side => {
+const createSide = (
+  name: Node,
+  { aheadMs = HOUR_MS, graceMs = 0, artifactHolds = new ArtifactHolds() } = {},
+): Side => {
   const clock = {
     ...manualClock(),
     now: () => Date.parse(AT) + aheadMs + passedMs,
@@ -121,6 +125,7 @@ const createSide = (name: Node, { aheadMs = HOUR_MS, graceMs = 0 } = {}): Side =
     isBuilding: () => false,
     graceMs,
     grace,
+    artifactHolds,
     files: new KeyedLock(),
     pins: {
       async refresh() {
@@ -181,6 +186,31 @@ const replica = (name: Node, id: string, artifact_id: string | undefined) =>
     artifact_id === undefined ? undefined : aReplica({ node_id: name, artifact_id }),
   );
 const GOING = { status: "CLEANUP_PENDING", unreferenced_at: AT } as const;
+
+describe("pruning", () => {
+  it("ends only a grace period that has begun", async () => {
+    sides.a = createSide("a", { graceMs: HOUR_MS });
+    await artifact("renewed");
+    expect(await sides.a.cleanup.advance("renewed", { endsGrace: true })).toBe("grace");
+    expect(await sides.a.cleanup.advance("renewed", { endsGrace: true })).toBe("release");
+  });
+
+  it("keeps an artifact that an import holds, even after another node has released it", async () => {
+    const artifactHolds = new ArtifactHolds();
+    const { cleanup, files } = (sides.a = createSide("a", { artifactHolds }));
+    const end = artifactHolds.hold(["new"], "import");
+    await artifact("new");
+    await publishHolding("a", "new");
+    expect(await cleanup.evict("new")).toBe(false);
+    expect(await sides.b.cleanup.advance("new", { isUrgent: true })).toBe("release");
+    expect(await cleanup.clean("new")).toBe(false);
+    await cleanup.release("new");
+    expect([getArtifact("new")?.status, files.size]).toEqual(["READY", 1]);
+    end();
+    await cleanup.release("new");
+    expect(files.size).toBe(0);
+  });
+});
 
 describe("an artifact with a template's base memory", () => {
   const attempt = (phase: "DISTRIBUTING" | "SNAPSHOTTING" | "READY" | "FAILED", generation = 1) =>

@@ -1,0 +1,52 @@
+/** Lets the requests that free space work on full disks, in every API and on the page. */
+import type { Services } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { DiskRpc } from "../disk/disk-rpc.ts";
+
+interface RoomDeps extends NodeDeps<"nodes" | "isUp"> {
+  readonly diskRpc: Pick<DiskRpc, "makeRoom">;
+}
+
+/** A member that hangs must not delay ordinary deletions for long. It goes on by itself. */
+const WAIT_MS = { usual: 1_000, full: 15_000 };
+
+/** Asks all members: a full member can neither vote on a deletion nor publish that it is full. */
+async function makeRoom({ nodes, isUp, diskRpc }: RoomDeps): Promise<void> {
+  const timeoutMs = (await diskRpc.makeRoom(nodes.self)) ? WAIT_MS.full : WAIT_MS.usual;
+  const others = nodes
+    .all()
+    .filter(
+      ({ node_id: id, features }) => id !== nodes.self && isUp(id) && features?.includes("pruning"),
+    );
+  await Promise.allSettled(others.map(({ node_id }) => diskRpc.makeRoom(node_id, { timeoutMs })));
+}
+
+/** Deletions of sandboxes, networks and uploads need no write, and are left as they are. */
+export function withRoomForDeletions(services: Services, deps: RoomDeps): Services {
+  const { templates, snapshots, volumes, projects, artifacts, retention, pruning } = services;
+  const withRoom = async <T>(work: () => Promise<T>, { dryRun = false } = {}): Promise<T> => {
+    if (!dryRun) await makeRoom(deps);
+    return work();
+  };
+  return {
+    ...services,
+    templates: {
+      ...templates,
+      delete: (...call) => withRoom(() => templates.delete(...call)),
+      removeImage: (...call) => withRoom(() => templates.removeImage(...call)),
+    },
+    snapshots: { ...snapshots, delete: (...call) => withRoom(() => snapshots.delete(...call)) },
+    volumes: {
+      ...volumes,
+      delete: (...call) => withRoom(() => volumes.delete(...call)),
+      deleteSnapshot: (...call) => withRoom(() => volumes.deleteSnapshot(...call)),
+    },
+    projects: { ...projects, delete: (...call) => withRoom(() => projects.delete(...call)) },
+    artifacts: {
+      ...artifacts,
+      collectGarbage: (...call) => withRoom(() => artifacts.collectGarbage(...call), call[0]),
+    },
+    retention: { apply: (...call) => withRoom(() => retention.apply(...call), call[0]) },
+    pruning: { ...pruning, prune: (...call) => withRoom(() => pruning.prune(...call)) },
+  };
+}

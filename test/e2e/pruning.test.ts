@@ -1,0 +1,71 @@
+/** Space comes back on request, and on a disk without a free block. */
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { TestDaemon } from "../support/daemon.ts";
+import { putImage, startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
+import { SmallDisk } from "../support/small-disk.ts";
+import { cli } from "../support/web-cluster.ts";
+import {
+  FLAGS,
+  MIB,
+  expectFreed,
+  fillUntilReadOnly,
+  makeLayer,
+  readFreeMib,
+} from "./setup/pruned-disk.ts";
+
+let disk: SmallDisk;
+let daemon: TestDaemon;
+let registry: FakeRegistry;
+
+beforeAll(async () => {
+  [disk, registry] = await Promise.all([SmallDisk.make(256 * MIB), startFakeRegistry()]);
+  daemon = await TestDaemon.make("rootfs", FLAGS, { dataDir: disk.path });
+  await daemon.start();
+});
+afterAll(async () => {
+  await Promise.all([daemon.remove(), registry.stop()]);
+  await disk.remove();
+});
+
+/** @returns its artifact's id */
+async function createTemplate(name: string): Promise<string> {
+  putImage(registry, [await makeLayer("data", 8)], { tag: name });
+  const source_image_ref = `${registry.host}/app:${name}`;
+  const job = await daemon.submit({
+    source_image_ref,
+    display_name: name,
+    writable_layer_size: "16Mi",
+  });
+  return String((await daemon.ended(job.job_id))["artifact_id"]);
+}
+const remove = async (name: string) =>
+  expect(await daemon.request("DELETE", `/v1/templates/${name}`)).toMatchObject({ status: 200 });
+const pruneNow = async () => Number(JSON.parse(await cli(daemon, "gc --now --json")).freed_bytes);
+
+it("gc --now frees what it reports, and keeps used and undeleted artifacts", async () => {
+  const [used, undeleted] = await Promise.all(["used", "undeleted", "old"].map(createTemplate));
+  await Promise.all(["undeleted", "old"].map(remove));
+  await daemon.request("POST", `/v1/artifacts/${undeleted}/undelete`);
+  expect((await daemon.cli(["gc"])).stderr).toContain("gc --now");
+  await expectFreed([disk], 8, pruneNow);
+  const left = (await daemon.items("/v1/artifacts")).map(({ artifact_id }) => artifact_id);
+  expect(left).toEqual([used, undeleted].sort());
+});
+
+it("a template is deleted while the catalog is read-only for lack of space", async () => {
+  await fillUntilReadOnly(daemon, disk);
+  await remove("used");
+  await pruneNow();
+  // The spare space and the template have 8 MiB each.
+  expect(readFreeMib(disk)).toBeGreaterThan(15);
+});
+
+it("a daemon starts on a full disk", async () => {
+  await daemon.stop();
+  await disk.free();
+  await daemon.start();
+  await daemon.stop();
+  await disk.fill();
+  await daemon.start();
+  expect(await daemon.items("/v1/templates")).toEqual([]);
+});
