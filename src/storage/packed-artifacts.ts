@@ -259,9 +259,10 @@ export class PackedArtifactStore implements PackedArtifacts {
     return [...digests.map(toRoot), ...others.flat()];
   }
 
-  async collect(options: { isThorough?: boolean; signal?: AbortSignal } = {}): Promise<number> {
+  async collect(options: Parameters<PackedArtifacts["collect"]>[0] = {}): Promise<number> {
     try {
-      const listRoots = () => this.#listRoots(options.isThorough === true);
+      const listRoots = () =>
+        this.#listRoots(options.isThorough === true && !options.keepsUnfinished);
       this.#collected = await collectPacks(this.packs, { ...options, listRoots });
       this.#problem = undefined;
       return this.#collected.freedBytes;

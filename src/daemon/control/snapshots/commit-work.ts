@@ -111,7 +111,11 @@ export async function commitSandbox(
   const parentArtifact = records.get("artifact", parent?.artifact_id ?? "");
   // After the snapshot, the sandbox and its image may be deleted while the commit reads that image.
   const parentIds = parentArtifact === undefined ? [] : [parentArtifact.artifact_id];
-  await steps.enter("SNAPSHOTTING", 10, { artifact_ids: parentIds });
+  await records.update(
+    "job",
+    job.job_id,
+    (current) => current && { ...current, artifact_ids: parentIds },
+  );
   const template = {
     project: info.project,
     templateId: id,
