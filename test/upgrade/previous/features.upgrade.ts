@@ -83,7 +83,13 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
 
     const backup = join(fleet.dir, `${node_id}.backup`);
     await succeeds(entry, "backup", backup, "--artifacts");
-    await succeeds(owner, "restore", backup, "--check");
+    await succeeds(upgraded, "restore", backup, "--check");
+    if (entry === upgraded) {
+      const { stderr } = await old.cli(["restore", backup, "--merge"]);
+      expect(stderr).toContain("the backup has format 3, and this release reads 2");
+      await succeeds(entry, "backup", backup);
+      await succeeds(old, "restore", backup, "--check");
+    }
     await must(entry, "DELETE", path);
     await receiver.until(sandbox_id, "sandbox.deleted");
 
