@@ -13,6 +13,7 @@ const context = join(user.dir, "context");
 let daemon: TestDaemon;
 let baseId: string;
 
+const listItems = async (path: string) => (await user.call("GET", path))["items"] as unknown[];
 const writeDockerfile = (...lines: string[]) =>
   writeFileSync(join(context, "Dockerfile"), lines.join("\n"));
 const build = async (options: string) =>
@@ -41,7 +42,7 @@ test("lists, searches and the page show the names of built and loaded images", a
     expect.arrayContaining(["mybase:1", BOX]),
   );
   expect(await own("images -q mybase")).toBe(`${baseId}\n`);
-  expect(await daemon.items("/v1/templates?text=mybase")).toMatchObject([{ template_id: baseId }]);
+  expect(await listItems("/templates?text=mybase")).toMatchObject([{ template_id: baseId }]);
   expect(await docker("images --format {{.Repository}}:{{.Tag}}")).toBe(`mybase:1\n${BOX}`);
   await own("run -d --name first mybase:1");
   expect(await own("ps --format {{.Image}}")).toBe("mybase:1\n");
@@ -50,7 +51,8 @@ test("lists, searches and the page show the names of built and loaded images", a
   expect(await readPage("/ui/templates")).toContain(`title="${BOX}"`);
   expect(await readPage("/ui/sandboxes")).toContain("mybase:1");
   await own("rm -f first");
-  expect((await daemon.request("GET", "/v1/images?name=mybase:1")).status).toBe(404);
+  // The name belongs to the project.
+  expect((await daemon.cli(["tpl", "info", BOX])).stderr).toContain("not found");
 });
 
 test("FROM and COPY --from take these names, and FROM the name of a template", async () => {
@@ -58,7 +60,7 @@ test("FROM and COPY --from take these names, and FROM the name of a template", a
   await build("--on-demand -t child");
   expect(await run("child", "cat /base")).toBe("from the image");
   writeDockerfile("FROM web");
-  const { template_id } = await daemon.get("/v1/templates/web");
+  const { template_id } = await user.call("GET", "/templates/web");
   expect(JSON.parse(await own("build --check", context))).toMatchObject({
     stages: [{ template: template_id }],
   });
@@ -70,19 +72,20 @@ test("docker runs a booted template's image without the template's own command",
   expect(await docker("inspect -f {{.Image}} second")).toBe(
     await docker("inspect -f {{.Id}} mybase:1"),
   );
-  const { length } = await daemon.items("/v1/jobs");
+  const { length } = await listItems("/jobs");
   expect(await docker("run --rm mybase:1 sh -c", script)).toBe("base");
-  expect(await daemon.items("/v1/jobs")).toHaveLength(length);
+  expect(await listItems("/jobs")).toHaveLength(length);
   await docker("rm second");
 });
 
 test("all clients follow a name that one of them moves, and pruning spares booted templates", async () => {
+  const id = await docker("inspect -f {{.Id}} mybase:1");
   writeDockerfile("FROM mybase:1", "ENV WORD=$WORD-docker");
   await docker("build -t mybase:1 context");
   expect(await run("mybase:1", "echo $WORD")).toBe("base-docker");
   await own("tag rollback mybase:1");
   await docker("image prune -af");
-  expect(await docker("inspect -f {{.Id}} mybase:1")).toContain(baseId.replace("tpl-", ""));
+  expect(await docker("inspect -f {{.Id}} mybase:1")).toBe(id);
   expect(await docker("rmi mybase:1")).toContain("Deleted");
   expect(await own("images -q mybase")).toBe("");
 });
