@@ -1,5 +1,6 @@
 // Measures images with common layers: what they cost beside dockerd, and how fast guests read them.
 import { startCountingRegistry } from "../lib/counting-registry.mjs";
+import { benchBooted } from "./family/booted.mjs";
 import { benchChildren } from "./family/children.mjs";
 import { measureIsolated } from "./family/isolate.mjs";
 import { debianLayer, fillerLayers, libraryLayers } from "./family/layers.mjs";
@@ -7,7 +8,7 @@ import { READING_GROUPS, measureReading, prepareWholeFiles } from "./family/read
 import { STORING_GROUPS, measureStoring } from "./family/storing.mjs";
 
 /** These groups prepare their own inputs and daemons, and return their rows. */
-const SEPARATE_GROUPS = { children: benchChildren };
+const SEPARATE_GROUPS = { children: benchChildren, booted: benchBooted };
 const GROUPS = Object.keys({ ...STORING_GROUPS, ...READING_GROUPS, ...SEPARATE_GROUPS });
 
 /** @param wanted groups of rows, separated by commas */
