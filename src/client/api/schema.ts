@@ -5239,7 +5239,7 @@ export type Node = {
       /** why guests wait, if that is known */
       problem?: string;
     };
-    /** the on-demand images that it holds, as of the last collection; absent without any */
+    /** the images that it holds in packs, as of the last collection; absent without any */
     image_packs?: {
       /** space that the packs take */
       bytes: number;
@@ -8412,7 +8412,7 @@ export type StorageList = {
       /** why guests wait, if that is known */
       problem?: string;
     };
-    /** the on-demand images that it holds, as of the last collection; absent without any */
+    /** the images that it holds in packs, as of the last collection; absent without any */
     image_packs?: {
       /** space that the packs take */
       bytes: number;

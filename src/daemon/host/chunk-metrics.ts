@@ -53,7 +53,7 @@ export function countChunks(registry: Registry, prefix: string): ChunkMetrics {
         this.set(packs === undefined ? 0 : pick(packs));
       },
     });
-  packGauge("bytes", "Space that the packs of held on-demand images take", (one) => one.bytes);
+  packGauge("bytes", "Space that the packs of held images take", (one) => one.bytes);
   packGauge("unused_bytes", "Space in packs that no image needs", (one) => one.unused_bytes);
   packGauge(
     "unshared_bytes",

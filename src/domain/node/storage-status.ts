@@ -93,7 +93,7 @@ export const storageSchema = z.object({
   chunk_store: chunkStoreSchema.optional().describe("absent while it is empty"),
   image_packs: imagePacksSchema
     .optional()
-    .describe("the on-demand images that it holds, as of the last collection; absent without any"),
+    .describe("the images that it holds in packs, as of the last collection; absent without any"),
   held_by: z
     .object({
       paused_sandboxes: consumerSchema,

@@ -105,7 +105,7 @@ function imageSections(list: StorageList): Html {
       </tr>`;
     });
   const heads = ["Image", "Owner", "Node", "Size", "Own size"];
-  return html`${section("On-demand images", all.length, () => packTotals(all))}
+  return html`${section("Images in packs", all.length, () => packTotals(all))}
   ${section("Largest images by their own size", rows.length, () => storageTable("Largest images", heads, rows))}`;
 }
 
