@@ -16,6 +16,7 @@ import {
   type StoredArtifact,
   type StoredBuild,
   type StoredEgress,
+  type WithSpace,
   architectureField,
   assertCapability,
   buildResources,
@@ -52,7 +53,7 @@ import {
   type About,
 } from "../artifacts/publish-file.ts";
 import { listDerivedPackages, type DerivedPackageDeps } from "../artifacts/derived-packages.ts";
-import { snapshotBytes } from "../disk/space.ts";
+import { snapshotBytes, withSpace } from "../disk/space.ts";
 import { fetchHeld } from "../replicas/frozen-replicas.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { SecretKeys } from "../secrets/secret-keys.ts";
@@ -124,9 +125,6 @@ type Fetch = (artifact: ArtifactRecord, signal: AbortSignal) => Promise<unknown>
 const HASH_CHARACTERS = 8;
 
 const ORIGIN = { made_from: "steps" };
-
-/** Memory that a node's base snapshot may have written, if this build is the first to need it. */
-const BASE_MIB = 256;
 
 /** Attempts at an image's root filesystem whose holders are lost one after another. */
 const FETCH_ATTEMPTS = 3;
@@ -294,18 +292,16 @@ class StepBuild {
       // Other builds expect the mounts of earlier steps, and 0.3.0 would leave out such a disk.
       ...(usesBase ? [{ usesBase }] : []),
     ]);
-    const saved = { memoryMib: usesBase ? Math.min(memoryMib, BASE_MIB) : memoryMib };
+    const reserve: WithSpace = (bytes, work) => withSpace(this.#deps.space, bytes, work);
     const boot = async (): Promise<StepResult> => {
       const { id, dir } = cache.allocate();
-      const reservation = await this.#deps.space.reserve(snapshotBytes(saved), "snapshot");
-      try {
-        const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir, usesBase };
-        const snapshot = await driver.makeSnapshot(input, { signal, onStep: say });
-        const { project } = this.#job;
-        return await cache.keep({ id, key, path: [key], snapshot, project, parent: file.digest });
-      } finally {
-        reservation.release();
-      }
+      const input = { templateId: id, rootfsPath: file.path, guest: this.#guest, dir, usesBase };
+      const options = { signal, onStep: say };
+      const snapshot = await (usesBase
+        ? driver.makeSnapshot(input, { ...options, withSpace: reserve })
+        : reserve(snapshotBytes(this.#guest), () => driver.makeSnapshot(input, options)));
+      const { project } = this.#job;
+      return cache.keep({ id, key, path: [key], snapshot, project, parent: file.digest });
     };
     return { requestPath: [key], resolvePath: async () => [key], image, boot };
   }
