@@ -39,6 +39,17 @@ async function createCaller(...flags: string[]) {
   return callsWith([a], String(token));
 }
 
+test("run --rm -v keeps the command's last writes, and logs no warning about them", async () => {
+  const words = "run --rm --node a -m 256 -v last:/data builtin:busybox sh -c".split(" ");
+  // The deletion races with the guest's own shutdown.
+  for (const count of [1, 2, 3]) {
+    const done = await a.cli([...words, "echo x >>/data/log; cat /data/log"]);
+    expect(done, done.stderr).toMatchObject({ code: 0, stdout: "x\n".repeat(count) });
+  }
+  await cli("volume", "delete", "last");
+  expect(a.output.match(/.*may lack its last writes.*/g)).toBeNull();
+});
+
 test("concurrent starts create a volume once, and rm -v deletes it with its last user", async () => {
   const mounts = [
     { ...anonymous("x-both"), create: { labels: { tier: "gold" } } },

@@ -55,7 +55,7 @@ export async function repairVolumes(
  */
 export async function detachVolumes(
   vmDir: string,
-  connect: () => Promise<AgentConnection>,
+  guest: { connect(): Promise<AgentConnection>; awaitPowerOff(): Promise<boolean> },
   { clock, log }: { readonly clock: Clock; readonly log: Log },
 ): Promise<void> {
   const { sandbox, process } = (await readVmRecord(vmDir)) ?? {};
@@ -67,8 +67,16 @@ export async function detachVolumes(
     throw new Error(`the guest did not write everything within ${CLOSE_MS / 1_000} s`);
   });
   late.catch(() => undefined);
+  const close = async () => {
+    try {
+      await closeVolumes(await guest.connect(), volumes);
+    } catch (error) {
+      // A guest whose command has exited writes everything by itself, and responds no more.
+      if (!(await guest.awaitPowerOff())) throw error;
+    }
+  };
   try {
-    await Promise.race([connect().then((agent) => closeVolumes(agent, volumes)), late]);
+    await Promise.race([close(), late]);
   } catch (error) {
     const fields = { sandbox_id: sandboxId, reason: errorText(error) };
     log.warn("a sandbox's volumes may lack its last writes", fields);

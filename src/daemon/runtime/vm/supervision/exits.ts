@@ -133,6 +133,17 @@ export class SandboxExits {
     if (watched !== undefined) watched.verdict = exit;
   }
 
+  /**
+   * Waits for the end of a VM whose command has exited.
+   * @returns whether the guest has then powered off, before which its agent syncs all disks
+   */
+  async awaitPowerOff(sandboxId: string): Promise<boolean> {
+    const watched = this.#watched.get(sandboxId);
+    if (watched?.main === undefined) return false;
+    await watched.over;
+    return watched.isGuestShutdown;
+  }
+
   forget(sandboxId: string): void {
     this.#watched.delete(sandboxId);
     this.#listening.delete(sandboxId);

@@ -252,7 +252,11 @@ export class Supervisor {
     await this.running.folders.recover().catch(ignore);
     await this.readers.close(sandboxId);
     const running = this.running.get(sandboxId);
-    await detachVolumes(dir, () => this.connect(sandboxId), this.deps);
+    const guest = {
+      connect: () => this.connect(sandboxId),
+      awaitPowerOff: () => this.exits.awaitPowerOff(sandboxId),
+    };
+    await detachVolumes(dir, guest, this.deps);
     this.running.delete(sandboxId);
     this.exits.forget(sandboxId);
     this.onRemove(sandboxId);

@@ -5,7 +5,9 @@ import { expect, test, vi } from "vitest";
 import type { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
 import { GuestError } from "../../../../../src/daemon/runtime/agent/guest-stream.ts";
 import { closeVolumes } from "../../../../../src/daemon/runtime/agent/guest-volumes.ts";
+import { SandboxExits } from "../../../../../src/daemon/runtime/vm/supervision/exits.ts";
 import type { DriverVolume } from "../../../../../src/domain/index.ts";
+import { realClock } from "../../../../support/http-app.ts";
 
 function closeInFailingGuest(error: number, closed: Promise<void>): Promise<void> {
   const open = () => ({
@@ -34,3 +36,21 @@ test("any other failure to write the volumes is reported", async () => {
   const closing = closeInFailingGuest(constants.errno.EMFILE, Promise.resolve());
   await expect(closing).rejects.toThrow("cannot sync");
 });
+
+test.each([
+  ["powers off after its command's exit", true, true, true],
+  ["is killed after its command's exit", true, false, false],
+  ["crashes while its command runs", false, true, false],
+])(
+  "the daemon knows whether a guest that %s has synced",
+  async (_how, hasExited, isByGuest, isSynced) => {
+    const exits = new SandboxExits(() => "/nonexistent", realClock);
+    const vm = { onShutdown: (listener: (isByGuest: boolean) => void) => listener(isByGuest) };
+    const main = { flags: ~0, stream: { collect: async () => ({ end: { code: 0, signal: 0 } }) } };
+    const agent = { connection: { ready: hasExited ? [main] : [] }, log: Promise.resolve() };
+    exits.watch("box", 1, Promise.resolve(), vm as never);
+    exits.listenTo("box", agent as never);
+    await setImmediate();
+    expect(await exits.awaitPowerOff("box")).toBe(isSynced);
+  },
+);
