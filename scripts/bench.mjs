@@ -58,7 +58,7 @@ const names = Object.keys(parts).join(", ");
 if (wanted.includes("--help") || wanted.includes("-h")) {
   console.log(
     `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}\n` +
-      "image-family=GROUP,... measures some of pulls, equal-files, builds, large-builds, children, booted, sequential, runs, python\n" +
+      "image-family=GROUP,... measures some of pulls, equal-files, builds, stages, large-builds, children, booted, sequential, runs, python\n" +
       "throughput=GROUP,... measures some of run, e2b, exec, floor, steady, download, output, pause, private, memory, full-node, dockerd-runs, dockerd-copies\n" +
       "image-fleet=COUNT pulls that many images in place of 500",
   );
