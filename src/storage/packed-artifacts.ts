@@ -96,6 +96,7 @@ export class PackedArtifactStore implements PackedArtifacts {
   list = (): string[] => this.#folders.listPacked();
   begin = (options = {}): PackSession => this.packs.begin({ ...options, reuses: true });
   onChange = (listener: () => void): (() => void) => this.packs.onChange(listener);
+  retiredBytes = (): number => this.packs.retiredBytes();
   ownBytes = (digest: string): number | undefined => this.#collected?.ownBytes.get(digest);
 
   receive(digest: string, manifest: ChunkManifest, publish: () => Promise<void>) {

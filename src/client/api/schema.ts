@@ -4700,6 +4700,8 @@ export type ImageTemplate = {
   template_id: string;
   /** the job to wait for; absent if the template is ready */
   job_id?: string;
+  /** the job brings back an image that was dropped or is damaged */
+  is_pulled_again?: boolean;
   /** no node can choose a size at the start, so the template has cpus and memory */
   has_size?: boolean;
   /** the project's default, if the template has another */
@@ -5248,6 +5250,8 @@ export type Node = {
       /** what the images would take as whole files */
       unshared_bytes: number;
       images: number;
+      /** pulled images that were dropped for space, and that the node does not hold */
+      dropped_images?: number;
       largest: Array<{
         artifact_id: string;
         template_id?: string;
@@ -8421,6 +8425,8 @@ export type StorageList = {
       /** what the images would take as whole files */
       unshared_bytes: number;
       images: number;
+      /** pulled images that were dropped for space, and that the node does not hold */
+      dropped_images?: number;
       largest: Array<{
         artifact_id: string;
         template_id?: string;
@@ -8594,6 +8600,8 @@ export type Template = {
   desired_nodes: Array<string>;
   /** desired_nodes hold the image whole; the others fetch what their sandboxes read */
   on_demand?: boolean;
+  /** why a start would wait. dropped: no node has kept the image; pulling: the responding node is pulling it again; damaged: the responding node's copy lacks chunks */
+  image_state?: string;
   /** with on_demand: nodes that should hold the image whole */
   copies?: number;
   /** it is deleted after it has had no sandbox on any node for this many seconds */

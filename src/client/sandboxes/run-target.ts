@@ -62,7 +62,11 @@ export async function prepareImage(
     throw withPathHint(error, reference);
   });
   if (image.job_id === undefined) return image;
-  if (!quiet) io.err(`converting ${plain(reference)}; later runs reuse its template\n`);
+  const notice =
+    image.is_pulled_again === true
+      ? `pulling ${plain(reference)} again, because it was dropped for space or is damaged`
+      : `converting ${plain(reference)}; later runs reuse its template`;
+  if (!quiet) io.err(`${notice}\n`);
   requireReady(await followJob(io, client, image.job_id, { quiet, isAside: true }));
   return image;
 }

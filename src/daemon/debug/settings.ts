@@ -26,6 +26,7 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
     "artifact_grace",
     "orphan_grace",
     "on_demand_builds",
+    "drop_unused_images",
     "on_demand_repair_after",
     "durable_repair_after",
     "storage_thresholds",

@@ -61,6 +61,11 @@ export function countChunks(registry: Registry, prefix: string): ChunkMetrics {
     (one) => one.unshared_bytes,
   );
   packGauge("images", "Images that this node holds in packs", (one) => one.images);
+  packGauge(
+    "dropped_images",
+    "Pulled images that were dropped for space, and that this node does not hold",
+    (one) => one.dropped_images ?? 0,
+  );
   packGauge("collection_failing", "1 while unused chunks cannot be removed", (one) =>
     Number(one.problem !== undefined),
   );

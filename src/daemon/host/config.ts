@@ -397,6 +397,10 @@ export const configSchema = z.strictObject({
     .enum(["off", "on"])
     .default("off")
     .describe("on: builds that this node receives, such as E2B's, are on demand by default"),
+  drop_unused_images: z
+    .enum(["off", "on"])
+    .default("on")
+    .describe("on: a node that is short of space drops pulled images until their next use"),
   build_cache_size: z
     .string()
     .refine(

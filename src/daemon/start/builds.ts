@@ -15,6 +15,7 @@ import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.
 import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
 import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/builder.ts";
 import { neededBytes } from "../images/disk-space.ts";
+import { ImageOrigins } from "../control/artifacts/image-origins.ts";
 import { GraceTimes } from "../control/artifacts/grace-times.ts";
 import { createRootfsBuilder } from "../images/rootfs-builder.ts";
 import { listRootfsPackages } from "../images/rootfs-packages.ts";
@@ -40,6 +41,7 @@ import type { BuildDeps } from "../control/templates/job-run.ts";
 export interface Work {
   readonly artifacts: Artifacts;
   readonly builds: BuildsWorker;
+  readonly origins: ImageOrigins;
   readonly variants: Variants;
   readonly inspectImage: TemplateServiceDeps["inspectImage"];
   readonly cleanup: Cleanup;
@@ -165,6 +167,17 @@ export function createBuilds(
       ),
     isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
   });
+  // No job shows the waits of a pull for a start or a repair.
+  const waiter = { pause: () => undefined, resume: () => Promise.resolve() };
+  const origins = new ImageOrigins({
+    ...forModule(state, "images"),
+    ...sourceDeps,
+    artifacts,
+    concurrency: config.concurrent_builds,
+    withRoom: (work, signal) =>
+      state.spaceWaits.run(work, { signal, waiter, limitMs: config.job_deadline_ms }),
+  });
+  state.imageSupply.pullFrom(origins);
   const variants = new Variants({
     ...state,
     ...sourceDeps,
@@ -194,6 +207,7 @@ export function createBuilds(
     artifacts,
     builds,
     variants,
+    origins,
     inspectImage: (request, call) =>
       inspectImage({ ...sourceDeps, records, random, nodes: state.nodes }, request, call),
     cleanup,

@@ -36,7 +36,7 @@ import { openDataId } from "./data-id.ts";
 import { createDebugReport } from "./debug.ts";
 import { withRoomForDeletions } from "../control/pruning/room-for-deletions.ts";
 import { servePruning } from "./pruning.ts";
-import { createDisk, guardDisk } from "./disk.ts";
+import { createDisk, guardDisk, startEvictions } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
 import { createSnapshotWork, openRuntime } from "./runtime.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
@@ -228,8 +228,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const limitHeap = limitHeapGrowth(catalog);
   opened.push(
     queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
-    queues.every("eviction", 30_000, () => disk.evictions.relieve()),
     queues.every("spare-space", 30_000, () => state.spareSpace.keep()),
+    startEvictions(state, disk.evictions),
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
     queues.every("build-cache", SWEEP_MS, () => disk.trimBuildCache()),
     queues.every("expired-uploads", SWEEP_MS, () => work.uploads?.sweep()),

@@ -2,6 +2,7 @@
 import { isDiskFull } from "../../domain/index.ts";
 import { commitDeletions } from "../../system/file-systems.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
+import { ImageDrops } from "../control/artifacts/image-drops.ts";
 import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
 import { dropReleasedParents, trimCachedParents } from "../control/builds/cached-parents.ts";
 import { createFileSystemReader } from "../control/disk/file-systems.ts";
@@ -9,6 +10,7 @@ import { DiskGuard } from "../control/disk/guard.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
+import { RESYNC_MS, type WorkQueue } from "../control/work/work-queue.ts";
 import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";
@@ -17,7 +19,7 @@ import type { Runtime } from "./runtime.ts";
 export function createDisk(
   state: State,
   { replicas, transfers: { collector } }: Pick<Runtime, "replicas" | "transfers">,
-  { cleanup, stepCache }: Pick<Work, "cleanup" | "stepCache">,
+  { cleanup, stepCache, origins, files }: Pick<Work, "cleanup" | "stepCache" | "origins" | "files">,
 ): { readonly orphans: Orphans; readonly evictions: Evictions; trimBuildCache(): Promise<void> } {
   const { config, metrics, meter, pins, mounts } = state;
   const known = createDataLayout({
@@ -42,6 +44,10 @@ export function createDisk(
     ...forModule(state, "eviction"),
     cleanup,
     orphans,
+    drops:
+      config.drop_unused_images === "on"
+        ? new ImageDrops({ ...forModule(state, "eviction"), origins, files, replicas })
+        : undefined,
     async reclaimCache(bytes) {
       await replicas.dropIdle();
       // The collector's own queue reports a failure.
@@ -55,7 +61,10 @@ export function createDisk(
     },
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
   });
-  state.space.onShort((bytes) => evictions.reclaim(bytes));
+  state.space.onShort(
+    (bytes) => evictions.reclaim(bytes),
+    () => evictions.expectedBytes(),
+  );
   const cached = stepCache && { ...state, cleanup, cache: stepCache };
   const trimBuildCache = async () => {
     if (cached !== undefined && (await trimCachedParents(cached))) await pins.refresh();
@@ -93,6 +102,27 @@ export function createDisk(
   };
   metrics.watchOrphans(() => orphans.latest());
   return { orphans, evictions, trimBuildCache };
+}
+
+/** Frees space as soon as an image has filled the disk. @returns the function that ends this */
+export function startEvictions(
+  { queues, catalog, nodeId, meter }: State,
+  evictions: Evictions,
+): () => Promise<void> {
+  const queue: WorkQueue = queues.start({
+    name: "eviction",
+    settleMs: 250,
+    resyncMs: RESYNC_MS,
+    watch: () => [
+      catalog.subscribe(({ kind, owner }) => kind === "holding" && owner === nodeId && queue.add()),
+    ],
+    list: () => [""],
+    async run() {
+      await meter.measure();
+      await evictions.relieve();
+    },
+  });
+  return async () => void queue.stop();
 }
 
 /** Starts to watch what guests write. @returns the function that ends this */

@@ -66,6 +66,8 @@ import { createTemplateQuota, type TemplateQuota } from "../control/quotas/templ
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import type { ConsumerReport } from "../control/disk/consumers.ts";
 import { ArtifactHolds } from "../control/artifacts/holds.ts";
+import { isHeldElsewhere } from "../control/artifacts/builder.ts";
+import { ImageSupply } from "../control/artifacts/image-supply.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../control/work/work-queues.ts";
@@ -162,6 +164,7 @@ export interface ClusterState {
   /** The sandboxes and volumes of all members, also of those that are down. */
   readonly inventory: Inventory;
   readonly onDemand: OnDemandIndex;
+  readonly imageSupply: ImageSupply;
   /** By node id: how many of its replicas are ready. */
   readonly coverage: ReturnType<typeof createCoverage>;
   /** Requests to other members about jobs. */
@@ -446,11 +449,29 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   });
   const storage = createStorageView({ ...node, diskRpc });
   const provenanceServices = createProvenanceServices(node, { membership, cluster, diskRpc });
+  const onDemand = new OnDemandIndex(catalog);
+  const isInBucket = (digest: string) => host.bucket?.files.isAvailable(digest) === true;
+  const imageSupply: ImageSupply = new ImageSupply({
+    ...forModule(node, "images"),
+    swarm: provenanceServices.swarm,
+    onDemand,
+    isHeldElsewhere: (artifact) =>
+      isHeldElsewhere({ catalog, nodes, clock, isInBucket }, node.nodeId, artifact),
+    isCached: async (digest) => (await chunkServices?.chunks.cachedShare(digest)) === 1,
+  });
+  const describeDamage = (digest: string) => imageSupply.describeDamage(digest);
   const chunkServices =
     host.chunkFiles &&
     createChunks(
       node,
-      { ...host.chunkFiles, ...provenanceServices, swarm: cluster.swarm, pins, space },
+      {
+        ...host.chunkFiles,
+        ...provenanceServices,
+        swarm: cluster.swarm,
+        pins,
+        space,
+        describeDamage,
+      },
       opened,
     );
   const projects = createProjects(node);
@@ -492,14 +513,15 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
     ...(chunkServices && { chunkServices }),
     ...(host.bucket && { openedBucket: host.bucket }),
-    isInBucket: (digest) => host.bucket?.files.isAvailable(digest) === true,
+    isInBucket,
     accessTokens,
     projects,
     quotas,
     templateSizes,
     templateQuota: createTemplateQuota(quotas, templateSizes, node),
     auditTrail,
-    onDemand: new OnDemandIndex(catalog),
+    onDemand,
+    imageSupply,
     coverage: createCoverage(node),
   };
 }

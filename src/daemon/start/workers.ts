@@ -60,7 +60,10 @@ export async function startWorkers(
   const { scrubContent, ...contentWork } = startContentWork(state, runtime, { durability, moves });
   awaitAtStop(contentWork);
   if (driver.keepRestartBase) leaveAtStop(keepRestartBases({ ...shared, driver, sandboxes }));
-  awaitAtStop(startScrub({ ...forModule(shared, "scrub"), scrubContent }));
+  awaitAtStop(state.imageSupply);
+  awaitAtStop(
+    startScrub({ ...forModule(shared, "scrub"), repairs: state.imageSupply.repairs, scrubContent }),
+  );
   opened.push(startPackWork(state, runtime), announceCluster(state));
   if (control.followStates) awaitAtStop(control.followStates());
   awaitAtStop(builds.queue.start());

@@ -178,6 +178,8 @@ export interface PackedArtifacts {
     keepsUnfinished?: boolean;
     signal?: AbortSignal;
   }): Promise<number>;
+  /** The size of the collected packs whose files stay until the running conversions have ended. */
+  retiredBytes(): number;
   /** As of the last collection. */
   usage(): PackUsage;
   /** Calls the listener when chunks may have been added or have lost their last use. */
@@ -195,6 +197,8 @@ export interface VerifyOptions {
   readonly pace?: (bytes: number) => Promise<void>;
   /** Remembers what was found intact, so that one round reads the base of many images once. */
   readonly checked?: Set<string>;
+  /** For a packed image: only looks its chunks up in the index. */
+  readonly skipsReading?: boolean;
 }
 
 /**

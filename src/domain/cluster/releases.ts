@@ -26,6 +26,7 @@ export const FEATURES = [
   "handovers",
   "shared_address",
   "pruning",
+  "dropped_images",
   "shared_metadata",
 ] as const;
 

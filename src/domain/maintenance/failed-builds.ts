@@ -134,6 +134,9 @@ function adviceOn(one: TemplateInfo, job: ReturnType<FindJob>): string {
       : `take another one, and delete this: \`templatecenter snapshot delete ${id}\``;
   }
   if (one.last_error === IMAGE_IS_LOST) {
+    // Only a converted image has a digest by which the cluster gets the same bytes again.
+    if (one.image_info.includes(" + steps ") || one.origin_sandbox_id !== "")
+      return "start one of its holders; if none has an intact copy, restore it from a backup or make it anew";
     return `start one of its holders, or wait until it is built again: \`templatecenter job log ${job_id}\``;
   }
   if (status === "PARTIALLY_READY") {

@@ -3,11 +3,12 @@ import { formatBytes } from "../base/bytes.ts";
 import type { ImagePacks } from "./storage-status.ts";
 
 export function imagePacksText(packs: ImagePacks): string {
-  const { bytes, unused_bytes, unshared_bytes, images, problem } = packs;
+  const { bytes, unused_bytes, unshared_bytes, images, dropped_images, problem } = packs;
   return [
     `${images} ${images === 1 ? "image" : "images"} in ${formatBytes(bytes)} of packs`,
     `${formatBytes(unshared_bytes)} unshared`,
     `${formatBytes(unused_bytes)} unused`,
+    ...(dropped_images ? [`${dropped_images} dropped until their next use`] : []),
     ...(problem === undefined ? [] : [problem]),
   ].join("; ");
 }

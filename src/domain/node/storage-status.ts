@@ -56,6 +56,12 @@ const imagePacksSchema = z.object({
   unused_bytes: z.number().nonnegative().describe("the part of bytes that no image needs"),
   unshared_bytes: z.number().nonnegative().describe("what the images would take as whole files"),
   images: z.number().int().nonnegative(),
+  dropped_images: z
+    .number()
+    .int()
+    .nonnegative()
+    .optional()
+    .describe("pulled images that were dropped for space, and that the node does not hold"),
   largest: z.array(
     z.object({
       artifact_id: z.string(),

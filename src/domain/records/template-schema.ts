@@ -137,6 +137,8 @@ export const templateRecordSchema = z.looseObject({
   distribution_scope: z.array(shortTextSchema).optional(),
   /** Only `copies` nodes are desired. Others in the scope make a replica when they need one. */
   on_demand: z.boolean().optional(),
+  /** A holder has dropped the pulled image for space. No copy is replaced until it is used. */
+  image_dropped: z.boolean().optional(),
   /** For a snapshot: the least number of nodes that should hold it. */
   copies: z.number().int().positive().optional(),
   /** Takes the place of the cluster's `retention_unused_ttl`. */
@@ -156,6 +158,8 @@ export const templateRecordSchema = z.looseObject({
   updated_at: timestampSchema,
 });
 export type TemplateRecord = z.infer<typeof templateRecordSchema>;
+
+export type ImageState = "dropped" | "pulling" | "damaged";
 
 export const templateInfoSchema = z.object({
   template_id: z.string(),
@@ -231,6 +235,13 @@ export const templateInfoSchema = z.object({
     .boolean()
     .optional()
     .describe("desired_nodes hold the image whole; the others fetch what their sandboxes read"),
+  image_state: z
+    .string()
+    .optional()
+    .describe(
+      "why a start would wait. dropped: no node has kept the image; pulling: the responding node " +
+        "is pulling it again; damaged: the responding node's copy lacks chunks",
+    ),
   copies: z.number().optional().describe("with on_demand: nodes that should hold the image whole"),
   expire_after_s: z
     .number()

@@ -30,6 +30,10 @@ export type ImageTemplateRequest = z.infer<typeof imageTemplateRequestSchema>;
 export const imageTemplateSchema = z.object({
   template_id: z.string(),
   job_id: z.string().optional().describe("the job to wait for; absent if the template is ready"),
+  is_pulled_again: z
+    .boolean()
+    .optional()
+    .describe("the job brings back an image that was dropped or is damaged"),
   has_size: z
     .boolean()
     .optional()

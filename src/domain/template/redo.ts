@@ -169,7 +169,12 @@ export function nextRedoGeneration(
 
 /** Assigns the new generation to the targets. Applying it twice has no further effect. */
 export function applyRedo(template: TemplateRecord, plan: RedoPlan, at: string): TemplateRecord {
-  const { generations: before = {}, artifact_released: _used, ...rest } = template;
+  const {
+    generations: before = {},
+    artifact_released: _used,
+    image_dropped: _mark,
+    ...rest
+  } = template;
   const desired = [...new Set([...template.desired_nodes, ...plan.targets])].sort();
   // ALL includes nodes that are down: they follow when they return.
   const generation = plan.mode === "ALL" ? plan.generation : template.generation;

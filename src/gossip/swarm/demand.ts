@@ -145,6 +145,10 @@ export class DemandFetcher implements ChunkFetcher {
       }
       if (batch.missing.size === 0) return;
       await clock.sleep(backoffMs(RETRY, round), { signal: this.#closed.signal });
+      // The repair or the pull of an image on this node may have brought the chunks.
+      for (const [index, name] of batch.missing)
+        if (await cache.has(name).catch(() => false)) batch.missing.delete(index);
+      if (batch.missing.size === 0) return void (this.#problem = undefined);
     }
   }
 

@@ -97,6 +97,9 @@ export class PackStore {
   isKept = (location: ChunkLocation | undefined): location is ChunkLocation =>
     location !== undefined && !isCachePack(location.pack) && !this.#retired.has(location.pack);
 
+  retiredBytes = (): number =>
+    [...this.#retired.keys()].reduce((sum, pack) => sum + measurePack(this.dir, pack), 0);
+
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);

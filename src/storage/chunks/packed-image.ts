@@ -151,7 +151,8 @@ export class PackedImageCheck {
   async findCorruptChunks(manifest: ChunkManifest, options: VerifyOptions): Promise<number[]> {
     const session = this.#store.begin({ isQuiet: true });
     try {
-      await session.keep(manifest);
+      const unlisted = await session.keep(manifest);
+      if (options.skipsReading === true) return unlisted;
       await this.#dropDamaged(manifest, options);
       const lacking = await session.keep(manifest);
       const [first] = lacking.map((index) => toKey(chunkHash(manifest, index)));

@@ -56,7 +56,7 @@ export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, no
       }
     </td>
     <td class="num">
-      ${replicaStrip(template)}${template.on_demand === true ? html`<div class="sub">on demand</div>` : nothing}
+      ${replicaStrip(template)}${template.on_demand === true ? html`<div class="sub">${template.image_state ?? "on demand"}</div>` : nothing}
     </td>
     <td class="num">${sizeCell(template)}</td>
     <td class="num">${timeAgo(template.updated_at, now)}</td>

@@ -232,6 +232,8 @@ export function templateSentence(template: TemplateInfo, job: JobInfo | undefine
 
 function onDemandSentence(template: TemplateInfo): string {
   const { status, last_error, desired_nodes } = template;
+  if (template.image_state === "dropped")
+    return `Its image was dropped to free disk space, and the next start pulls it again.${retentionText(template)}`;
   const state = status === "READY" ? "Ready on demand" : `Partially ready: ${last_error}`;
   return `${state}. Holders of the image: ${desired_nodes.join(", ")}; other nodes fetch what their sandboxes read.${retentionText(template)}`;
 }

@@ -1,7 +1,8 @@
 import { randomBytes } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { describe, expect, it } from "vitest";
-import { startScrub, type ScrubDeps } from "../../../src/daemon/control/artifacts/scrub.ts";
+import { Repairs, type RepairDeps } from "../../../src/daemon/control/artifacts/repairs.ts";
+import { startScrub } from "../../../src/daemon/control/artifacts/scrub.ts";
 import { deliverArtifact } from "../../../src/daemon/control/replicas/deliver-artifact.ts";
 import type { Holding, TemplateRecord } from "../../../src/domain/index.ts";
 import { encodeMessage } from "../../../src/gossip/swarm/messages.ts";
@@ -12,10 +13,10 @@ import { createQueues, fireUpTo, listFailures, untilIdle } from "../../support/w
 
 const MIB = 1024 * 1024;
 
-function createScrubber(net: SwarmNet, node: SwarmNode, more: Partial<ScrubDeps> = {}) {
+function createScrubber(net: SwarmNet, node: SwarmNode, more: Partial<RepairDeps> = {}) {
   const clock = manualClock();
   const queues = createQueues(clock);
-  const { stop } = startScrub({
+  const repairs = new Repairs({
     catalog: net.catalog(),
     facts: {
       nodeId: node.id,
@@ -24,10 +25,21 @@ function createScrubber(net: SwarmNet, node: SwarmNode, more: Partial<ScrubDeps>
     },
     store: node.store,
     swarm: node.swarm,
-    clock: { ...clock, sleep: () => Promise.resolve() },
+    records: { list: () => [].values() },
     log: node.log,
-    queues,
+    isHeldElsewhere: ({ artifact_id }) =>
+      [...(net.holdings.get(artifact_id) ?? [])].some(
+        ([id, held]) => id !== node.id && held?.complete,
+      ),
+    pull: () => Promise.reject(new Error("whole files are not pulled again")),
     ...more,
+  });
+  const { stop } = startScrub({
+    repairs,
+    store: node.store,
+    swarm: node.swarm,
+    clock: { ...clock, sleep: () => Promise.resolve() },
+    queues,
   });
   const pass = (ms: number) => (fireUpTo(clock, ms), untilIdle(queues));
   return { stop, pass, round: () => pass(Infinity), failures: () => listFailures(queues) };

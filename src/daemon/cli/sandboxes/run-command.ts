@@ -17,6 +17,7 @@ import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { json } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
+import { explainCommand, explainStart } from "./image-notices.ts";
 import { catchSignals } from "./catch-signals.ts";
 import {
   NEVER_ABORTED,
@@ -204,11 +205,14 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
   const signals = catchSignals(io);
   const ended = new AbortController();
   try {
-    const sandbox = await client.call("POST /v1/sandboxes", {
+    const start = client.call("POST /v1/sandboxes", {
       body: request,
       signal: signals.signal,
       silenceMs: 0,
     });
+    const sandbox = await (flags.quiet === true
+      ? start
+      : explainStart(io, client, target.templateId, start));
     const { sandbox_id: sandboxId, warning } = sandbox;
     if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
@@ -220,7 +224,9 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     );
     const wanted = { sandboxId, command, flags };
     const code =
-      command.length === 0 || onlyCreates ? 0 : await runMainCommand(io, client, wanted, signals);
+      command.length === 0 || onlyCreates
+        ? 0
+        : await explainCommand(io, client, sandboxId, runMainCommand(io, client, wanted, signals));
     if (isAttached) throw new ExitCode(code);
     io.out(flags.json === true ? json(sandbox) : `${sandboxId}\n`);
   } catch (error) {

@@ -25,6 +25,7 @@ import {
 } from "./run-flags.ts";
 import { type Mount, splitMounts } from "../../../client/sandboxes/mounts.ts";
 import { mountFlag, volumeFlag } from "./mount-flag.ts";
+import { explainStart } from "./image-notices.ts";
 import { runBatch } from "./sandbox-batch.ts";
 import { portsText } from "../lists/cells.ts";
 import {
@@ -319,11 +320,12 @@ export function registerRun(
           }
           const { count, json: isJson = false } = flags;
           if (count !== undefined) return runBatch(context.io, client, { ...body, count }, isJson);
-          const made = await client.call("POST /v1/sandboxes", {
+          const start = client.call("POST /v1/sandboxes", {
             body,
             // A start without the snapshot's memory waits for a boot.
             silenceMs: 0,
           });
+          const made = await explainStart(context.io, client, body.template_id, start);
           context.io.out(isJson ? json(made) : sandboxText(made));
         }),
     );

@@ -255,6 +255,7 @@ function templateText(one: TemplateDetail): string {
     ["artifact", artifact],
     ["artifact_on_disk", diskText(one.artifact_disk_bytes)],
     ["artifact_own_size", diskText(one.artifact_own_bytes)],
+    ["image_state", one.image_state],
     ["artifact_digest", one.artifact_digest],
     ["labels", labels.join(", ")],
     ["protected", one.protected ? "yes" : ""],

@@ -9,6 +9,7 @@ import {
   LIMITS,
   artifactMachine,
   errorText,
+  isAppError,
   timestampNow,
   type ArtifactRecord,
   type InjectInputs,
@@ -50,6 +51,17 @@ export interface EnsureHooks {
   readonly onLog: (message: string) => void;
 }
 
+/** A READY artifact, and what it was converted from. */
+interface Reconversion {
+  readonly artifact: ArtifactRecord;
+  readonly spec: ArtifactSpec;
+  readonly image: ResolvedImage;
+  readonly request: CreateFromImageRequest;
+  readonly injection: InjectionPlan;
+}
+
+type ConversionHooks = Omit<EnsureHooks, "builder">;
+
 /**
  * Finds and builds artifacts. A BUILDING record names the node and the leadership that build it.
  */
@@ -72,6 +84,12 @@ export interface Artifacts {
     injection: InjectionPlan,
     hooks: EnsureHooks,
   ): Promise<{ artifact: ArtifactRecord; fresh: boolean }>;
+  /**
+   * Makes this node hold a dropped or damaged artifact. Its record stays READY, so that a failure
+   * loses nothing.
+   * @throws AppError artifact_source_missing if the conversion gives other bytes
+   */
+  convertAgain(subject: Reconversion, hooks: ConversionHooks): Promise<void>;
   /** Reports whether the artifact is READY and this node or another one that is up has the file. */
   isAvailable(artifact: ArtifactRecord | undefined): boolean;
   /** Releases an artifact that nothing refers to, at once or after the grace period. */
@@ -288,10 +306,15 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     image: ResolvedImage,
     request: CreateFromImageRequest,
     injection: InjectionPlan,
-    { signal, waiter, onProgress, onLog }: EnsureHooks,
+    { signal, waiter, onProgress, onLog }: ConversionHooks,
   ): Promise<ArtifactRecord> => {
     const describe: Conversion["describe"] = async (result, parts) => {
       const packages = result.packages && (await encodePackages(result.packages));
+      if (claimed.status === "READY") {
+        if (result.digest === claimed.digest)
+          return { artifact: claimed, packages: packages?.bytes };
+        throw new AppError("artifact_source_missing", "its conversion gives other bytes now");
+      }
       const origin = describeOrigin(image, request, injection, { ...result, packages });
       const provenance = await deps.provenances.sign(origin);
       const artifact = ready(claimed, {
@@ -316,6 +339,33 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       ? conversions.convert(conversion)
       : buildFile(conversion);
   };
+
+  /** The caller has the lock of the build key. */
+  const restoreBytes = (
+    { artifact, spec, image, request, injection }: Reconversion,
+    hooks: ConversionHooks,
+  ) =>
+    deps.files.run(artifact.artifact_id, async () => {
+      const { artifact_id: id, digest } = artifact;
+      const held = store.findDigest(digest);
+      if (held !== undefined && !store.isSuspect(digest))
+        await store.addSidecar(digest, { artifact });
+      else {
+        await hooks.waiter?.resume();
+        hooks.onLog(`no node that is up has artifact ${id} intact: converting its image again`);
+        // Other images wait for the lost chunks of a packed copy.
+        const form = held?.isPacked === true ? { ...request, on_demand: true } : request;
+        await buildBytes({ ...spec, claimed: artifact }, image, form, injection, hooks);
+      }
+      await publishHolding(artifact);
+      if (artifact.cleaned_by?.includes(facts.nodeId) !== true) return;
+      // This node has once given up a spare copy, and its new copy would not count.
+      await records.update("artifact", id, (current) =>
+        current?.status === "READY"
+          ? { ...current, cleaned_by: current.cleaned_by?.filter((one) => one !== facts.nodeId) }
+          : undefined,
+      );
+    });
 
   /** Resolves when the artifact's record has changed, or after a while. */
   const recordChange = async (artifactId: string, signal: AbortSignal): Promise<void> => {
@@ -376,6 +426,15 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     return oneBuild.run(
       spec.buildKey,
       async () => {
+        const known = records.get("artifact", spec.artifactId);
+        const isMissing = known?.status === "READY" && known.parts && !isAvailable(known);
+        if (isMissing && !(await hasForgedOrigin(known))) {
+          const subject = { artifact: known, spec, image, request, injection };
+          await restoreBytes(subject, hooks).catch((error: unknown) => {
+            // Other bytes need a new record.
+            if (!isAppError(error, "artifact_source_missing")) throw error;
+          });
+        }
         // A leadership that has ended never returns, but one that is unknown here may still last.
         let ended: Builder | undefined;
         for (;;) {
@@ -417,6 +476,10 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
     resolveSpec: (image, request, injection, owner) =>
       chooseSpec(deps, { imageDigest: image.digest, request, injection, owner }),
     ensure,
+    convertAgain: (subject, hooks) =>
+      oneBuild.run(subject.spec.buildKey, () => restoreBytes(subject, hooks), {
+        signal: hooks.signal,
+      }),
     isAvailable,
     release: (artifactId, options) => deps.cleanup.release(artifactId, options),
     recover: createRecovery({ ...deps, publishHolding, isHere }),

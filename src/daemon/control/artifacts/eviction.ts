@@ -1,9 +1,9 @@
 /**
  * Frees disk space when it runs short: first results of build steps, then orphan files, then copies
- * of unreferenced artifacts, then copies that other nodes have too and that nothing needs here. The
- * last copy of a referenced artifact is never evicted: `Cleanup.evict` names this node in its
- * record before it removes anything. If two nodes rely on each other's copy, one of them is
- * refused.
+ * of unreferenced artifacts, then copies that other nodes have too and that nothing needs here, and
+ * last unused pulled images. Apart from these, the last copy of a referenced artifact is never
+ * evicted: `Cleanup.evict` names this node in its record before it removes anything. If two nodes
+ * rely on each other's copy, one of them is refused.
  */
 import {
   chooseEvictions,
@@ -19,15 +19,27 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { Orphans } from "../disk/orphans.ts";
+import { guestReserveBytes } from "../disk/space.ts";
+import type { ImageDrops } from "./image-drops.ts";
+import type { PulledImage } from "./pulled-images.ts";
 
-export interface EvictionDeps extends NodeDeps<"nodeId" | "log" | "records" | "isInTouch"> {
+/** Images are dropped to this share of the disk below the threshold, so the next pull stays below. */
+const HEADROOM_SHARE = 0.05;
+/** A sandbox usually follows a pull. Only a write that needs the space drops a younger image. */
+const MIN_UNUSED_MS = 5_000;
+
+export interface EvictionDeps extends NodeDeps<
+  "nodeId" | "clock" | "log" | "records" | "isInTouch"
+> {
   readonly store: Pick<ArtifactStore, "find" | "diskBytes" | "packed">;
   readonly cleanup: Cleanup;
   readonly orphans: Orphans;
   readonly meter: DiskMeter;
   /** Removes results of build steps. @returns the bytes that became free */
   readonly reclaimCache?: (bytes: number) => Promise<number>;
-  readonly onEvicted?: (kind: Eviction["kind"], bytes: number) => void;
+  /** Absent if the node keeps its pulled images. */
+  readonly drops?: Pick<ImageDrops, "list" | "drop"> | undefined;
+  readonly onEvicted?: (kind: Eviction["kind"] | "pulled", bytes: number) => void;
 }
 
 export interface Evictions {
@@ -35,12 +47,14 @@ export interface Evictions {
   due(): readonly Eviction[];
   /** Frees at least this many bytes, as far as possible. */
   reclaim(bytes: number): Promise<void>;
+  /** The most that may become free without an operator, once pulled images are unused. */
+  expectedBytes(): number;
   /** Frees space until the node takes snapshots again. */
   relieve(): Promise<void>;
 }
 
 export function createEvictions(deps: EvictionDeps): Evictions {
-  const { records, store, cleanup, meter, log } = deps;
+  const { records, store, cleanup, meter, log, drops, clock } = deps;
   const lock = new KeyedLock();
 
   const toCandidate = (
@@ -100,7 +114,40 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     return store.packed.collect({ isThorough: true }).catch(() => 0);
   };
 
-  const run = async (bytes: number): Promise<void> => {
+  const pendingBytes = (): number => store.packed?.retiredBytes() ?? 0;
+  /** With the chunks that it shares, which become free with the last image that has them. */
+  const fullBytes = ({ digest, artifacts }: PulledImage): number =>
+    Math.max(store.diskBytes(digest) ?? 0, artifacts[0]?.data_bytes ?? 0);
+  const sumBytes = (images: readonly PulledImage[]): number =>
+    images.reduce((sum, image) => sum + fullBytes(image), 0);
+
+  /** @param isRelief no write waits for the space */
+  const dropImages = async (bytes: number, isRelief: boolean): Promise<void> => {
+    if (drops === undefined || bytes <= pendingBytes()) return;
+    const images = drops.list();
+    const { total_bytes = 0, free_bytes = 0 } = meter.latest() ?? {};
+    const guestsLackSpace = isRelief && free_bytes < guestReserveBytes(total_bytes);
+    // Where other data fills the disk, each run would pull its image again, and to no avail.
+    if (sumBytes(images) + pendingBytes() < bytes && !guestsLackSpace) return;
+    let left = bytes + (isRelief ? total_bytes * HEADROOM_SHARE : 0) - pendingBytes();
+    let uncollected = 0;
+    for (const image of images) {
+      if (left <= 0) break;
+      if (isRelief && Math.abs(clock.now() - image.usedAtMs) < MIN_UNUSED_MS) continue;
+      const own = store.diskBytes(image.digest) ?? fullBytes(image);
+      if (!(await drops.drop(image))) continue;
+      deps.onEvicted?.("pulled", own);
+      left -= own;
+      // Common chunks may now belong to one image alone, which only a collection measures.
+      uncollected += fullBytes(image) - own;
+      if (uncollected < left) continue;
+      await collectChunks();
+      uncollected = 0;
+    }
+    await collectChunks();
+  };
+
+  const run = async (bytes: number, isRelief: boolean): Promise<void> => {
     let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
     if (left > 0) left -= await collectChunks();
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
@@ -116,6 +163,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
       if (await evict(next)) left -= next.bytes;
     }
     if (tried.size > 0) await collectChunks();
+    await dropImages(left, isRelief);
     await meter.measure();
   };
   /** Continues with the others when one eviction fails. */
@@ -132,7 +180,8 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     }
   };
   /** Serves requests for space one after the other, each with the space that is left then. */
-  const reclaim = (bytes: number): Promise<void> => lock.run("reclaim", () => run(bytes));
+  const reclaim = (bytes: number, isRelief = false): Promise<void> =>
+    lock.run("reclaim", () => run(bytes, isRelief));
 
   return {
     due: () =>
@@ -140,8 +189,9 @@ export function createEvictions(deps: EvictionDeps): Evictions {
         ? []
         : chooseEvictions(candidates(), excess()).map(({ sinceMs: _since, ...one }) => one),
     reclaim,
+    expectedBytes: () => sumBytes(drops?.list() ?? []) + pendingBytes(),
     async relieve() {
-      if (excess() > 0 && !lock.isBusy("reclaim")) await reclaim(excess());
+      if (excess() > 0 && !lock.isBusy("reclaim")) await reclaim(excess(), true);
     },
   };
 }

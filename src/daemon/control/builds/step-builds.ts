@@ -38,6 +38,7 @@ import {
   toStepRulesPurpose,
   unpackRestrictions,
 } from "../../../domain/index.ts";
+import type { ImageSupply } from "../artifacts/image-supply.ts";
 import { compactManifest } from "../../../formats/packs/compact-manifest.ts";
 import {
   canPublishChanges,
@@ -68,6 +69,7 @@ export interface StepBuildDeps
     Pick<DerivedPackageDeps, "listPackages">,
     Pick<StageDeps, "egress" | "buildEgress" | "readNodeCertificates"> {
   readonly cache: StepCache;
+  readonly imageSupply?: Pick<ImageSupply, "ensure">;
   readonly secretKeys: Pick<SecretKeys, "decrypt">;
   readonly archives: Archives;
   readonly upload: StageDeps["upload"];
@@ -361,6 +363,7 @@ class StepBuild {
     const known = [...new Set([...this.#parents.values()].map(({ file }) => file.artifactId))];
     // Nothing removes what an active job names.
     await enter("PULLING", { artifact_ids: [...known, id] });
+    await this.#deps.imageSupply?.ensure(id, { signal, onWait: this.#hooks.say });
     const held = store.find(id);
     if (held?.digest === artifact.digest) return held;
     await fetch(records.get("artifact", id) ?? artifact, signal);

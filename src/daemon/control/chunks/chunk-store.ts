@@ -58,6 +58,8 @@ export interface ChunkStoreDeps extends NodeDeps<"clock" | "log"> {
   readonly pins: Pick<Pins, "refresh" | "whyBytes">;
   readonly space: Pick<Space, "reserve">;
   readonly provenances: Pick<Provenances, "assertValid">;
+  /** Says what has become of the repair of a damaged image on this node. */
+  readonly describeDamage?: (digest: string) => string | undefined;
   /** Called when a guest is about to need the disk server. */
   readonly onPrepare: () => void;
   readonly onFetched: (reason: FetchReason, bytes: number) => void;
@@ -96,7 +98,8 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   }
 
   isPrepared = (digest: string): boolean => this.#prepared.has(digest);
-  problem = (digest: string): string | undefined => this.#open.find(digest)?.fetcher.problem();
+  problem = (digest: string): string | undefined =>
+    this.#deps.describeDamage?.(digest) ?? this.#open.find(digest)?.fetcher.problem();
   reclaim = (bytes: number): Promise<number> => this.#deps.cache.reclaim(bytes);
 
   usage(): ChunkStoreUsage {

@@ -25,7 +25,15 @@ function measureImages({ store, catalog, listTemplates }: ImagePackDeps) {
       const user = template && { template_id: template.template_id, ...projectField(template) };
       return { artifact_id, ...user, image, bytes: data_bytes, own_bytes };
     });
-  return { unshared_bytes: images.reduce((sum, { data_bytes }) => sum + data_bytes, 0), largest };
+  const dropped = new Set<string>();
+  for (const { value } of catalog.list("template"))
+    if (value?.image_dropped === true) dropped.add(value.artifact_id ?? "");
+  for (const { artifact } of held) dropped.delete(artifact.artifact_id);
+  return {
+    unshared_bytes: images.reduce((sum, { data_bytes }) => sum + data_bytes, 0),
+    largest,
+    ...(dropped.size > 0 && { dropped_images: dropped.size }),
+  };
 }
 
 /** The result returns undefined while the node has no packs. */

@@ -68,6 +68,13 @@ export class OnDemandReplicas {
     return expired;
   }
 
+  /** Removes an unused replica now, unless this node is a holder. Waits for no other work. */
+  async dropUnwanted(id: string): Promise<void> {
+    this.#needs.demand.forget(id);
+    this.#work.consider(id);
+    if (this.#work.planOf(id) === "remove") await this.#work.running(id);
+  }
+
   /** Reports whether the replica is READY, fits this node's versions, and is not being removed. */
   #isUsable(id: string): boolean {
     const { facts } = this.#deps;

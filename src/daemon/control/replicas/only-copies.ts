@@ -24,7 +24,8 @@ export function onlyCopies(
     nodes.isMember(holder) && (holder === nodeId || isCounted(holder));
   const imports = [...records.list("job")].filter(({ operation }) => operation === "IMPORT");
   return findOnlyCopies(nodeId, {
-    templates: records.list("template"),
+    // The registry has an image that another holder has dropped.
+    templates: [...records.list("template")].filter(({ image_dropped }) => !image_dropped),
     listReplicas: (id) => listReplicas(catalog, id).filter((one) => counts(one.node_id)),
     findBuildKey: (id) => catalog.get(CLUSTER, "artifact", id)?.value?.build_key ?? "",
     listHolders: (id) =>
@@ -44,7 +45,7 @@ export function countHandovers(
   const others = nodes.all().filter((node) => node.healthy && !node.drained);
   let count = 0;
   for (const template of records.list("template")) {
-    if (template.on_demand !== true) continue;
+    if (template.on_demand !== true || template.image_dropped === true) continue;
     const holds = (nodeId: string) =>
       catalog.get(nodeId, "holding", template.artifact_id ?? "")?.value?.complete === true;
     if (!holds(nodes.self) || others.some(({ node_id }) => holds(node_id))) continue;

@@ -18,8 +18,10 @@ import {
   statusFromHolders,
   statusFromReplicas,
   timestampNow,
+  withoutUndefined,
 } from "../../../domain/index.ts";
 import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
+import { hasSandboxes, isPinned } from "../artifacts/pulled-images.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { ledRecords, listReplicas, templateIds } from "../records/records.ts";
@@ -43,7 +45,7 @@ export interface PlacementDeps extends NodeDeps<
 /** The key that waits until this node is in touch, on behalf of all postponed templates. */
 const POSTPONED = "";
 
-type Change = Pick<TemplateRecord, "desired_nodes" | "status" | "last_error">;
+type Change = Pick<TemplateRecord, "desired_nodes" | "status" | "last_error" | "image_dropped">;
 
 /** The state by which all templates of one turn are judged. */
 interface Sight {
@@ -84,10 +86,11 @@ export class PlacementWorker {
   }
 
   #watch(): (() => void)[] {
-    const { catalog, nodes, leases, onDemand } = this.#deps;
+    const { catalog, nodes, leases, onDemand, records } = this.#deps;
     return [
       catalog.subscribe(({ kind, id, owner, value }) => {
         if (kind === "template" || kind === "replica") this.queue.add(id);
+        if (kind === "refs" && records.get("template", id)?.image_dropped) this.queue.add(id);
         if (kind === "holding" || kind === "artifact") {
           for (const templateId of onDemand.templates(id)) this.queue.add(templateId);
         }
@@ -164,7 +167,7 @@ export class PlacementWorker {
         // A stopped worker does not learn of new jobs.
         if (current === undefined || signal.aborted) return undefined;
         const change = this.#wantedChange(current, this.#sight());
-        return change && { ...current, ...change, updated_at: at };
+        return change && withoutUndefined({ ...current, ...change, updated_at: at });
       });
     });
     if (led !== undefined) this.queue.add(templateId);
@@ -213,16 +216,26 @@ export class PlacementWorker {
   #holderChange(template: TemplateRecord, sight: Sight): Change | undefined {
     const { template_id: id } = template;
     const seen = this.#holders.of(template, sight.all);
-    const desired_nodes = chooseHolders(template, seen);
+    const wasDropped = template.image_dropped === true;
+    // A dropped image gets new copies only when it is needed again.
+    const isDropped =
+      wasDropped && !hasSandboxes(this.#deps, template) && !isPinned(this.#deps, template);
+    const desired_nodes = isDropped
+      ? template.desired_nodes.filter((holder) => seen.isMember(holder) && seen.isWhole(holder))
+      : chooseHolders(template, seen);
     const findReplica = (nodeId: string) => this.#deps.catalog.get(nodeId, "replica", id)?.value;
-    const { status, last_error } = statusFromHolders(desired_nodes, seen, findReplica);
+    const { status, last_error } = isDropped
+      ? ({ status: "READY", last_error: "" } as const)
+      : statusFromHolders(desired_nodes, seen, findReplica);
     const isSame =
+      isDropped === wasDropped &&
       status === template.status &&
       last_error === template.last_error &&
       desired_nodes.join("\0") === template.desired_nodes.join("\0");
     if (isSame) return undefined;
     // A node that joins or returns gets the record before the facts about the copies.
-    if (sight.isInTouch()) return { desired_nodes, status, last_error };
+    if (sight.isInTouch())
+      return { desired_nodes, status, last_error, image_dropped: isDropped || undefined };
     this.#postpone(id);
     return undefined;
   }

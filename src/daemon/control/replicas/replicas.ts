@@ -80,6 +80,8 @@ export class ReplicasWorker {
     await Promise.all(this.#onDemand.expire(0).flatMap((id) => this.#work.running(id) ?? []));
   }
 
+  dropUnwanted = (templateId: string): Promise<void> => this.#onDemand.dropUnwanted(templateId);
+
   snapshot(templateId: string): DriverSnapshot | undefined {
     return this.#made.get(templateId)?.snapshot;
   }

@@ -5,6 +5,7 @@ import type {
   MemoryBrake,
   Sighting,
 } from "../../../domain/index.ts";
+import type { ImageSupply } from "../artifacts/image-supply.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
@@ -23,6 +24,8 @@ export interface SandboxesDeps
     NodeDeps<"nodeId" | "tracer" | "queues" | "isolateGuests" | "readNodeCertificates"> {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;
+  /** Absent where images are whole files. */
+  readonly imageSupply?: Pick<ImageSupply, "ensureIntact">;
   readonly space: Pick<Space, "reserve">;
   readonly volumes: Pick<
     Volumes,

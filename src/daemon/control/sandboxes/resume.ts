@@ -60,6 +60,7 @@ export async function wakeSandbox(
   if (state.kind !== "asleep") return;
   assertHostStays(context);
   const guest = toNodeGuest(context, sandbox.requireSpec());
+  await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   // A sleeping sandbox has kept its share of its project's quota.
   await withReservation(memory.reserve(originSnapshotId(info)), async () => {
     await durability.of(info)?.beforeRun(info);
@@ -100,6 +101,7 @@ export async function resumeSandbox(
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
   const guest = toNodeGuest(context, sandbox.requireSpec());
   assertCapability(driver, boots ? "restart" : "pause");
+  await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   assertHostStays(context);
   await withReservation(admission.reserve(info), async () => {
     await durability.of(info)?.beforeRun(info);
@@ -153,6 +155,9 @@ export async function bootStopped(
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toNodeGuest(context, sandbox.requireSpec());
+  // A lease lets users copy the intact files out of a sandbox whose image is damaged.
+  if (request.lease === undefined)
+    await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   await admission.assertMayRestart(sandbox, isIdle);
   const others = registry.listSharing(info);
   const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);

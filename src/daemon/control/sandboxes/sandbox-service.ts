@@ -28,6 +28,7 @@ import {
   withoutUndefined,
   completeOwner,
 } from "../../../domain/index.ts";
+import type { ImageSupply } from "../artifacts/image-supply.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import { RequestLog } from "../secrets/request-log.ts";
@@ -59,6 +60,7 @@ export interface SandboxServiceDeps extends Pick<StopDeps, "hub" | "clock"> {
   readonly startsFromImage: (templateId: string) => boolean;
   /** What a template, or else a project, sets for new sandboxes. */
   readonly defaults: (templateId: string, project?: string) => SleepSetting & DurableSetting;
+  readonly imageSupply: Pick<ImageSupply, "startWith">;
   readonly replicas: Pick<ReplicasWorker, "forSandbox">;
   readonly sandboxes: Sandboxes;
   readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
@@ -119,55 +121,56 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
         request,
       );
       assertMayRun(context.caller, () => deps.templateNames(chosen.template_id));
-      const made = await replicas.forSandbox(chosen.template_id, context.signal);
-      // A generated id needs no claim.
-      const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
-      const published = request.ports?.map(({ port }) => port) ?? [];
-      const { disk_sync } = request;
-      const template = await deps.egress.withStartEgress(
-        chosen.request,
-        request.egress,
-        context.caller,
-      );
-      const configured = withContainerFields(
-        disk_sync === undefined ? template : { ...template, disk_sync },
-        request,
-      );
-      const defaults = deps.defaults(chosen.template_id, context.caller?.project);
-      const unlessBooted = deps.startsFromImage(chosen.template_id) ? "image" : undefined;
-      const input: RunInput = {
-        request: completeOwner(request),
-        from: request.boot === true ? "disk" : unlessBooted,
-        templateId: chosen.template_id,
-        variantOf: deps.findVariantOf(
-          made.snapshot.snapshotId === undefined ? chosen.template_id : made.snapshot.templateId,
-        ),
-        defaultSleep: defaults,
-        durability: chooseDurability(request, defaults),
-        effective: withStartAccess(
-          withLimits(
-            withSize(withEnvironment(withPorts(configured, published), request.env), request),
-            request.limits,
-          ),
-          request,
-          context.caller,
-        ),
-        startedBy: {
-          started_by: context.actor,
-          token_id: context.caller?.token_id,
-          ...projectField(context.caller),
-        },
-        ...made,
-        isFrozen: deps.isFrozen(chosen.template_id, made.generation),
-        ...(context.signal === undefined ? {} : { signal: context.signal }),
-      };
-      const boot = () => sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
       const { volumes, mounts, purpose, main } = request;
-      const needs = { volumes, mounts, project: context.caller?.project };
-      // The volume's server has locked the disk for its temporary guest.
-      const started = await (purpose === undefined
-        ? starts.create(needs, main !== undefined, boot)
-        : boot());
+      const start = async (signal: AbortSignal | undefined) => {
+        const made = await replicas.forSandbox(chosen.template_id, signal);
+        // A generated id needs no claim.
+        const keys = sandboxKeys({ ...request, ...projectField(context.caller) });
+        const published = request.ports?.map(({ port }) => port) ?? [];
+        const { disk_sync } = request;
+        const template = await deps.egress.withStartEgress(
+          chosen.request,
+          request.egress,
+          context.caller,
+        );
+        const configured = withContainerFields(
+          disk_sync === undefined ? template : { ...template, disk_sync },
+          request,
+        );
+        const defaults = deps.defaults(chosen.template_id, context.caller?.project);
+        const unlessBooted = deps.startsFromImage(chosen.template_id) ? "image" : undefined;
+        const input: RunInput = {
+          request: completeOwner(request),
+          from: request.boot === true ? "disk" : unlessBooted,
+          templateId: chosen.template_id,
+          variantOf: deps.findVariantOf(
+            made.snapshot.snapshotId === undefined ? chosen.template_id : made.snapshot.templateId,
+          ),
+          defaultSleep: defaults,
+          durability: chooseDurability(request, defaults),
+          effective: withStartAccess(
+            withLimits(
+              withSize(withEnvironment(withPorts(configured, published), request.env), request),
+              request.limits,
+            ),
+            request,
+            context.caller,
+          ),
+          startedBy: {
+            started_by: context.actor,
+            token_id: context.caller?.token_id,
+            ...projectField(context.caller),
+          },
+          ...made,
+          isFrozen: deps.isFrozen(chosen.template_id, made.generation),
+          ...(signal === undefined ? {} : { signal }),
+        };
+        const boot = () => sandboxRpc.claimSandbox(keys, () => sandboxes.run(input));
+        const needs = { volumes, mounts, project: context.caller?.project };
+        // The volume's server has locked the disk for its temporary guest.
+        return purpose === undefined ? starts.create(needs, main !== undefined, boot) : boot();
+      };
+      const started = await deps.imageSupply.startWith(chosen.template_id, context.signal, start);
       try {
         if (main === undefined) await starts.placeMounts(started.sandbox_id, { isNew: true });
         else if (request.guest?.container) await starts.fillVolumes(started.sandbox_id);

@@ -299,6 +299,7 @@ async function startCopies(
   const labels = { ...info.labels, ...request.labels };
   if (request.labels !== undefined) assertNoProblems(sandboxLabelProblems(labels));
   assertCapability(driver, "fork");
+  await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
   const describe = (index: number): SandboxInfo => ({
     ...withoutFields(info, ...UNCOPIED_FIELDS),

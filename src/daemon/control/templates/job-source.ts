@@ -3,15 +3,13 @@
  * enough to build the same bytes again, but not to work out the artifact's id.
  */
 import {
-  ANNOTATIONS,
   AppError,
-  imageInfo,
   isFromImage,
-  isRegistryImage,
   type CreateFromImageRequest,
   type JobRecord,
 } from "../../../domain/index.ts";
 import type { ArtifactSpec } from "../artifacts/artifacts.ts";
+import { toSourceRequest } from "../artifacts/image-origins.ts";
 import type { Records } from "../records/records.ts";
 
 export interface RecordedSource {
@@ -32,16 +30,9 @@ export function recordedSource(
   const template = records.get("template", job.template_id);
   const artifact = records.get("artifact", template?.artifact_id ?? "");
   if (!template || !artifact || !isFromImage(template, artifact)) return undefined;
-  const { source_image_ref: image, artifact_id: artifactId, build_key: buildKey } = artifact;
-  const isLocal = !isRegistryImage(image);
-  const injected = template.request.annotations?.[ANNOTATIONS.injectEnvd] ?? "";
+  const { artifact_id: artifactId, build_key: buildKey } = artifact;
   return {
-    request: {
-      source_image_ref: isLocal ? image : imageInfo(image, artifact.source_image_digest),
-      writable_layer_size: artifact.writable_layer_size,
-      with_cube_ca: artifact.cube_egress_ca_fingerprint !== "",
-      container_overrides: { annotations: { [ANNOTATIONS.injectEnvd]: injected } },
-    },
+    request: toSourceRequest(artifact, template),
     resolveSpec(found) {
       if (found.buildKey === buildKey) {
         return { ...found, artifactId, fingerprint: artifact.template_spec_fingerprint };

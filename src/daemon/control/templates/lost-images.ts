@@ -1,6 +1,7 @@
 /**
- * Builds the image of an on-demand template again when all its holders are lost, by a redo such as
- * an operator would request. Builds are reproducible, so guests that wait for chunks then continue.
+ * Converts the image of an on-demand template again when all its holders are lost, by a redo such as
+ * an operator would request. Conversions are reproducible, so guests that wait for chunks then
+ * continue. The steps of a build would give other bytes, so a built image waits for its holder.
  */
 import {
   AppError,
@@ -8,6 +9,7 @@ import {
   IMAGE_IS_LOST,
   candidateOrder,
   isAppError,
+  isFromImage,
   isInService,
   type TemplateRecord,
 } from "../../../domain/index.ts";
@@ -18,11 +20,13 @@ import { awaitRedo, type RedoDeps } from "../jobs/job-end.ts";
 
 export type LostImageDeps = RedoDeps & NodeDeps<"log" | "nodes">;
 
-const isLost = (template: TemplateRecord | undefined): boolean =>
-  template?.last_error === IMAGE_IS_LOST && isInService(template);
-
 export function lostImageWork(deps: LostImageDeps): WorkKind {
   const { records, nodes, log } = deps;
+  const isLost = (template: TemplateRecord | undefined): boolean => {
+    if (template?.last_error !== IMAGE_IS_LOST || !isInService(template)) return false;
+    const artifact = records.get("artifact", template.artifact_id ?? "");
+    return artifact === undefined || isFromImage(template, artifact);
+  };
   return {
     name: "lost-images",
     resyncMs: 5_000,

@@ -1,6 +1,7 @@
 /** Accepts redo requests. Reasons against a redo are reported at once; the job does the rest. */
 import {
   AppError,
+  IMAGE_IS_LOST,
   type ArtifactRecord,
   type JobRecord,
   type RedoMode,
@@ -18,6 +19,7 @@ import {
   inScope,
   isActiveJob,
   isAppError,
+  isFromImage,
   newJobId,
   pickFields,
   projectField,
@@ -82,6 +84,30 @@ const inProgress = (templateId: string, jobId: string): AppError =>
     { meta: { job_id: jobId } },
   );
 
+/** @throws AppError redo_not_allowed if a redo would replace an image that is only out of reach */
+function assertNoHolderAway(
+  { catalog, nodes }: Pick<RedoDeps, "catalog" | "nodes">,
+  template: TemplateRecord,
+  artifact: ArtifactRecord,
+): void {
+  if (template.last_error !== IMAGE_IS_LOST || isFromImage(template, artifact)) return;
+  const holders = [...catalog.list("holding", { id: artifact.artifact_id })].flatMap(
+    ({ owner, value }) => (value?.complete === true && nodes.isMember(owner) ? owner : []),
+  );
+  if (holders.length === 0 || holders.some((holder) => nodes.get(holder)?.healthy)) return;
+  const names = holders.sort().join(" or ");
+  throw new AppError(
+    "redo_not_allowed",
+    `the image of ${template.template_id} cannot be made again with the same bytes, and works again when ${names} is back`,
+    {
+      meta: {
+        holders,
+        hint: `start ${names}; remove a node that is lost for good from the cluster`,
+      },
+    },
+  );
+}
+
 /** @throws AppError the reasons against a redo, like `submitRedo` */
 function findRedo(
   deps: Pick<RedoDeps, "records" | "catalog" | "nodes" | "templates">,
@@ -112,6 +138,7 @@ function findRedo(
   const replicas = listReplicas(catalog, id);
   const placement = template ?? { desired_nodes: [], ...originalRequest(jobs) };
   const artifact = records.get("artifact", template?.artifact_id ?? "");
+  if (template && artifact) assertNoHolderAway(deps, template, artifact);
   const targets = targetsOfRedo(nodes, placement, replicas, { mode, scope, artifact });
   const selected = replicas.filter((replica) => targets.includes(replica.node_id));
   return { id, template, jobs, mode, targets, resume: chooseResumePhase(latest, selected) };

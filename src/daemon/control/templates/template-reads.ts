@@ -38,6 +38,7 @@ import { displayName, findTag, taggedId, templateNames } from "./template-names.
 import { findHeldBytes, type SizeStore } from "../artifacts/held-bytes.ts";
 import { correctDigest } from "./image-origin.ts";
 import { ImageTable } from "./image-table.ts";
+import type { ImageSupply } from "../artifacts/image-supply.ts";
 import { OwnSizes } from "./own-sizes.ts";
 import {
   createTemplateList,
@@ -49,6 +50,7 @@ import {
 export interface TemplateReadDeps extends WarningDeps, NodeDeps<"random" | "catalog" | "nodes"> {
   readonly guestNetwork?: GuestNetworkMode;
   readonly store: SizeStore;
+  readonly imageSupply?: Pick<ImageSupply, "findState">;
 }
 
 export interface TemplateReads extends Pick<
@@ -87,6 +89,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     const artifact = record.artifact(template.artifact_id ?? "");
     const artifact_disk_bytes = artifact && findHeldBytes(deps.store, artifact);
     const artifact_own_bytes = ownSizes.find(template);
+    const image_state = deps.imageSupply?.findState(template);
     const view = templateView(
       {
         ...template,
@@ -105,6 +108,7 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
       correctDigest(catalog, template, view),
       (isNameable || image_names.length > 0) && { image_names },
       describeVariants(template, record.template),
+      image_state !== undefined && { image_state },
       parent && { shared: isShared(parent) },
       artifact !== undefined && { artifact_data_bytes: artifact.data_bytes },
       artifact_own_bytes !== undefined && { artifact_own_bytes },

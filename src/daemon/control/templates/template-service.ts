@@ -6,6 +6,7 @@ import {
   type InspectImageRequest,
   type JobRecord,
   type JobService,
+  type RedoRequest,
   type TemplateService,
   newJobId,
   newTemplateId,
@@ -29,6 +30,7 @@ import { ensureEmptyImage } from "./empty-image.ts";
 import { ImageNames } from "./image-names.ts";
 import { ensureIdleImage } from "./idle-image.ts";
 import { inspectLocalParent } from "./image-parents.ts";
+import { withReturnJob, type ImageReturnDeps } from "./image-return.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
 import type { InspectCall } from "./inspect-image.ts";
 import { checkPlatform } from "./platforms.ts";
@@ -43,6 +45,8 @@ export interface TemplateServiceDeps
     Omit<CreateDeps, "jobLog">,
     Omit<BuildRequestDeps, "canStart" | "imageTable"> {
   readonly nodes: Nodes;
+  readonly store: ImageReturnDeps["store"];
+  readonly imageSupply: ImageReturnDeps["imageSupply"];
   readonly templateQuota: Pick<TemplateQuota, "assertFits" | "defaultSize">;
   readonly normalizeReference: ImageTemplateDeps["normalizeReference"];
   readonly templates: TemplateReads;
@@ -164,8 +168,8 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       deps.checkReference(request.image);
       return deps.inspectImage(request, { project: caller?.project, signal, maxWaitMs });
     },
-    ensureForImage: (request, context, signal) =>
-      ensureImageTemplate(
+    async ensureForImage(request, context, signal) {
+      const image = await ensureImageTemplate(
         buildDeps,
         {
           ...service,
@@ -174,7 +178,11 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
         },
         request,
         { context, signal },
-      ),
+      );
+      const redo = async (login: RedoRequest) =>
+        (await service.redo(image.template_id, login, context)).job_id;
+      return withReturnJob(deps, image, { request, signal, redo });
+    },
     ensureEmptyImage: (context) =>
       emptyImages.run(context.caller?.project ?? "", () => ensureEmptyImage(buildDeps, context)),
     listImages: (context) => images(context).list(),

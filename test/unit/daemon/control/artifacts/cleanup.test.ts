@@ -493,6 +493,7 @@ describe("eviction under disk pressure", () => {
     disk = full(90);
     const { cleanup, files } = sides[name];
     return createEvictions({
+      clock: realClock,
       nodeId: name,
       records: records(),
       store: {
