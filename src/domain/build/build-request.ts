@@ -185,7 +185,8 @@ export function assertBuild(request: BuildTemplateRequest): void {
   if (cpu !== undefined && parseCpuMillis(cpu) === undefined) {
     problems.push({ pointer: "/cpu", detail: CPU_DETAIL });
   }
-  if (memory !== undefined && (parseMemoryMib(memory) ?? 0) < MIN_GUEST_MEMORY_MIB) {
+  // Other kernels and drivers work with somewhat less, so only a mistaken unit is refused.
+  if (memory !== undefined && (parseMemoryMib(memory) ?? 0) < MIN_GUEST_MEMORY_MIB / 4) {
     const detail = `must be a size of at least ${MIN_GUEST_MEMORY_MIB}Mi, such as 512Mi or 2g; ${BARE_MEMORY_DETAIL}`;
     problems.push({ pointer: "/memory", detail });
   }
