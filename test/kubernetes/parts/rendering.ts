@@ -11,6 +11,8 @@ const EVERYTHING = {
   image: { ...image, tag: "1", pullSecrets: ["login"] },
   replicas: 5,
   existingSecret: "own",
+  registrySecret: "logins",
+  serviceAccount: { annotations: { "example.com/role": "puller" } },
   config: {
     allowed_hosts: ["sandboxes.example.com"],
     audit_rows: 5_000_000,
@@ -61,6 +63,7 @@ const STANDARDS = ["restricted", "baseline", "privileged"];
 const REFUSED: [values: object, message: RegExp][] = [
   [{ image: {} }, /set image\.repository/],
   [{ replicaCount: 5 }, /replicaCount/],
+  [{ registrySecret: "a", config: { registry_auth_file: "/b" } }, /either registrySecret/],
   [{ replicas: -1 }, /replicas/],
   [{ kvm: { mode: "auto" } }, /devicePlugin/],
   [{ kvm: { group: "kvm" } }, /kvm\/group/],
@@ -122,6 +125,16 @@ async function checkValues(): Promise<void> {
   assert.deepEqual({ ...config, ...others, accelerator: "kvm" }, { ...config });
   assert.ok(text.includes(`.svc.example.internal,${allowed_hosts.join()}"`));
   assert.equal(text.match(/scheme: HTTPS/g)?.length, 3);
+  assert.equal(config["registry_auth_file"], "/run/secrets/registry-logins/.dockerconfigjson");
+  assert.match(
+    JSON.stringify(find(text, "StatefulSet")),
+    /"mountPath":"\/run\/secrets\/registry-logins","readOnly":true}.*"secretName":"logins"/,
+  );
+  assert.match(JSON.stringify(find(text, "ServiceAccount")), /"example.com\/role":"puller"/);
+  assert.doesNotMatch(
+    await render({ registrySecret: null, serviceAccount: null }),
+    /registry-logins/,
+  );
 
   const monitor = await render({ metrics: { podMonitor: { enabled: true, labels: { a: "b" } } } });
   assert.match(

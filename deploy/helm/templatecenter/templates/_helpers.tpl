@@ -58,6 +58,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $_ := set $config $key $value -}}
 {{- end -}}
 {{- end -}}
+{{- if .Values.registrySecret -}}
+{{- if $config.registry_auth_file -}}
+{{- fail "set either registrySecret or config.registry_auth_file" -}}
+{{- end -}}
+{{- $_ := set $config "registry_auth_file" "/run/secrets/registry-logins/.dockerconfigjson" -}}
+{{- end -}}
 {{- /*
 A pod's name resolves only while the pod exists, so no cluster is founded in the absence of one of
 the first three. The Service's name adds the later pods, which may know the cluster too.

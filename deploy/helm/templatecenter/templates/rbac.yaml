@@ -5,6 +5,10 @@ metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "templatecenter.labels" . | nindent 4 }}
+  {{- /* `helm upgrade --reuse-values` leaves out the values that an earlier chart lacked. */}}
+  {{- with (.Values.serviceAccount | default dict).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role

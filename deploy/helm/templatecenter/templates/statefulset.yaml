@@ -124,6 +124,10 @@ spec:
             - { name: data, mountPath: /var/lib/templatecenter }
             - { name: config, mountPath: /etc/templatecenter, readOnly: true }
             - { name: secrets, mountPath: /run/secrets/templatecenter, readOnly: true }
+            {{- if .Values.registrySecret }}
+            # The kubelet would not update a mount with a subPath.
+            - { name: registry-logins, mountPath: /run/secrets/registry-logins, readOnly: true }
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -139,6 +143,14 @@ spec:
             items:
               - { key: cluster-secret, path: cluster-secret }
               - { key: api-token, path: api-token }
+        {{- with .Values.registrySecret }}
+        - name: registry-logins
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+            # A pod must resume its sandboxes also while the Secret is being replaced.
+            optional: true
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
