@@ -6,6 +6,7 @@ import {
   AppError,
   backoffMs,
   errorText,
+  findDiskFailure,
   formatBytes,
   isAppError,
   untilAborted,
@@ -52,10 +53,17 @@ function readRefusedBytes(error: unknown): number | undefined {
   return typeof needed === "number" ? needed : undefined;
 }
 
-/** Errors of other threads and of LevelDB keep the system's code only in their text. */
-const isFailedWrite = (error: unknown): boolean =>
-  !(isAppError(error) && /^(registry|guest)_/.test(error.code)) &&
-  /\b(ENOSPC|EDQUOT)\b|No space left on device/.test(errorText(error));
+/**
+ * Errors of LevelDB and of a conversion's threads have the system's code only in their text. No other
+ * text counts, because it may quote a guest or an image.
+ */
+function isFailedWrite(error: unknown): boolean {
+  if (isAppError(error, "catalog_degraded")) return /ENOSPC|No space left/.test(errorText(error));
+  const isOfHost = isAppError(error, "disk_space_low") || isAppError(error, "internal");
+  const cause = isOfHost ? error.cause : undefined;
+  if (cause instanceof Error && /^(ENOSPC|EDQUOT): /.test(cause.message)) return true;
+  return findDiskFailure(error) === "disk_space_low";
+}
 
 export class SpaceWaits {
   readonly #deps: SpaceWaitDeps;

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { SpaceWaits } from "../../../../../src/daemon/control/disk/space-waits.ts";
 import { createSpace, withSpace } from "../../../../../src/daemon/control/disk/space.ts";
 import {
+  AppError,
   STORAGE_THRESHOLDS,
   errorText,
   storageFrom,
@@ -117,7 +118,7 @@ it("a wait ends at its limit, at an abort, and when another node has room", asyn
 it("an image that outgrows its reservation and fills the disk gets more room each time", async () => {
   const { disk, pull } = createNode({ unused: 800 });
   const write = async () => {
-    if (disk.unused > 600) throw new Error("ENOSPC: no space left on device, write");
+    if (disk.unused > 600) throw Object.assign(new Error("write"), { code: "ENOSPC" });
   };
   const growing = pull(10, write, { writtenBytes: () => (1_000 - disk.unused) * MIB });
   await vi.advanceTimersByTimeAsync(10_000);
@@ -139,3 +140,13 @@ it("a pull outwaits a neighbour that does not report its writes", async () => {
   await vi.advanceTimersByTimeAsync(30_000);
   expect(next.state).toBe("done");
 });
+
+it.each(["image_refused", "snapshot_failed", "guest_boot_failed"] as const)(
+  "%s with a text about a full disk fails at once",
+  async (code) => {
+    const text = "ENOSPC: No space left on device";
+    const failing = createNode({}).pull(1, () => Promise.reject(new AppError(code, text)));
+    await vi.advanceTimersByTimeAsync(0);
+    expect(failing.state).toBe(`failed: ${text}`);
+  },
+);
