@@ -129,6 +129,7 @@ export * from "./image/builtin-image.ts";
 export * from "./image/local-image.ts";
 export * from "./image/packages.ts";
 export * from "./image/registry-mirror.ts";
+export * from "./image/registry-login.ts";
 export * from "./image/registry-wait.ts";
 export * from "./image/shared-parts.ts";
 export type { SecretKeyStatus } from "./maintenance/secret-key-findings.ts";

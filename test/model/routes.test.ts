@@ -7,6 +7,7 @@ const NOT_MODELLED = {
   "they only read": [
     "POST /v1/resolve",
     "POST /v1/images/inspect",
+    "POST /v1/images/check-login",
     "POST /v1/templates/{id}/render",
     "POST /cube/sandbox/preview",
   ],

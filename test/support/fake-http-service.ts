@@ -481,6 +481,9 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         service.jobs.push(one);
         return { ...one, status: "PENDING" };
       },
+      async checkLogin(login, context) {
+        enter("checkLogin", login, context);
+      },
       async inspectImage(request, context) {
         enter("inspectImage", request, context);
         const lists = { env: [], entrypoint: [], cmd: [], shell: [], on_build: [] };

@@ -78,6 +78,9 @@ const TEMPLATES = {
   ),
   "POST /v1/images/template": unused(json({ image: IMAGE.source_image_ref })),
   "POST /v1/images/inspect": unused(json({ image: IMAGE.source_image_ref })),
+  "POST /v1/images/check-login": unused(
+    json({ registry: "no host", registry_username: "me", registry_password: "secret" }),
+  ),
   "GET /v1/images": filtered(),
   "PUT /v1/images": hidden({
     ...json({ name: "mine", image: "$template" }),

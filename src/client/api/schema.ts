@@ -223,6 +223,13 @@ export interface Routes {
     };
     response: ImageInspection;
   };
+  /** Check that a registry accepts a login, without storing the login */
+  "POST /v1/images/check-login": {
+    request: {
+      body: RegistryLogin;
+    };
+    response: undefined;
+  };
   /** Find the template in which commands of an image run, or create it with the role write. It expires when unused */
   "POST /v1/images/template": {
     request: {
@@ -5670,6 +5677,14 @@ export type RefusedMessage = {
   reason: string;
   size_bytes: number;
   content: string;
+};
+
+export type RegistryLogin = {
+  /** HOST[:PORT], or a URL whose path is ignored */
+  registry: string;
+  /** `<token>` for an identity token, `<registry-token>` for a bearer token */
+  registry_username: string;
+  registry_password: string;
 };
 
 export type RemovedImage = {

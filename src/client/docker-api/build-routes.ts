@@ -23,12 +23,12 @@ import { type BuildContext, IMAGE_OPTIONS, buildImage } from "./image-build.ts";
 import {
   findImage,
   findPlatform,
-  loginSchema,
   pullImage,
   readJsonHeader,
   shortName,
   withErrorLine,
 } from "./images.ts";
+import { loginSchema } from "./logins.ts";
 import { toMemory } from "./sandbox-request.ts";
 import { withScratchFolder } from "./scratch-folder.ts";
 

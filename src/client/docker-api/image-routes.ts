@@ -15,7 +15,6 @@ import {
   joinName,
   listImages,
   listTags,
-  loginSchema,
   measureImages,
   publishImage,
   pullImage,
@@ -25,6 +24,7 @@ import {
   toDockerConfig,
   withErrorLine,
 } from "./images.ts";
+import { checkLogin, loginSchema } from "./logins.ts";
 import { withScratchFolder } from "./scratch-folder.ts";
 import {
   type ReferencePattern,
@@ -145,6 +145,7 @@ export const imageRoutes: EngineRoutes = {
       },
     ];
   },
+  "POST /auth": checkLogin,
   async "GET /distribution/*/json"({ client }, call, image) {
     const body = { image, ...readJsonHeader(call, "x-registry-auth", loginSchema) };
     const { digest, architecture } = await client.call("POST /v1/images/inspect", { body });

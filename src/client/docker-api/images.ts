@@ -1,5 +1,5 @@
 /** Finds, converts and names images for the routes. */
-import { z } from "zod";
+import type { z } from "zod";
 import {
   type ImageIdentity,
   type ImageInfo,
@@ -32,12 +32,6 @@ export const findPlatform = (call: Query): string | undefined =>
 /** Returns a header that has JSON in base64. */
 export const readJsonHeader = <T>(call: Exchange, name: string, schema: z.ZodType<T>): T =>
   parseFields(schema, Buffer.from(String(call.request.headers[name] ?? ""), "base64").toString());
-
-export const loginSchema = z
-  .object({ username: z.string().optional(), password: z.string().optional() })
-  .transform(({ username, password }) =>
-    username && password ? { registry_username: username, registry_password: password } : {},
-  );
 
 export const listImages = async (client: Client, name?: string): Promise<ImageInfo[]> =>
   (await client.call("GET /v1/images", { query: { name } })).items;

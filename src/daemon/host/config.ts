@@ -436,7 +436,7 @@ export const configSchema = z.strictObject({
   job_deadline: duration("30s, 15m or 2h")
     .default("1h")
     .describe(
-      "time after which a running job fails, without its waits for a slot or a registry's limit: 30s, 15m, 2h; 0s: never",
+      "time after which a running job fails, without the time that it only waits: 30s, 15m, 2h; 0s: never",
     ),
   artifact_grace: duration("0s, 15m or 2h")
     .default("1h")

@@ -32,6 +32,7 @@ import { createClusterUploads } from "../control/builds/upload-rpc.ts";
 import { Uploads, projectUploadName } from "../control/builds/uploads.ts";
 import { changeArchive, listArchive, writeArchive } from "../../formats/archives.ts";
 import { BuildsWorker } from "../control/templates/builds.ts";
+import { createLoginCheck } from "../control/templates/check-login.ts";
 import { inspectImage } from "../control/templates/inspect-image.ts";
 import type { TemplateServiceDeps } from "../control/templates/template-service.ts";
 import type { WorkQueue } from "../control/work/work-queue.ts";
@@ -43,6 +44,7 @@ export interface Work {
   readonly builds: BuildsWorker;
   readonly origins: ImageOrigins;
   readonly variants: Variants;
+  readonly checkLogin: TemplateServiceDeps["checkLogin"];
   readonly inspectImage: TemplateServiceDeps["inspectImage"];
   readonly cleanup: Cleanup;
   readonly grace: GraceTimes;
@@ -208,6 +210,7 @@ export function createBuilds(
     builds,
     variants,
     origins,
+    checkLogin: createLoginCheck(sourceDeps.source, records),
     inspectImage: (request, call) =>
       inspectImage({ ...sourceDeps, records, random, nodes: state.nodes }, request, call),
     cleanup,

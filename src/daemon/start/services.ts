@@ -175,6 +175,7 @@ export function createControl(
     collection,
     cancelJob,
     inspectImage,
+    checkLogin: work.checkLogin,
     secretKeys: runtime.secretKeys,
     onDemandBuilds: config.on_demand_builds === "on",
     isAvailable: (artifact) => artifacts.isAvailable(artifact),

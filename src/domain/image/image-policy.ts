@@ -28,6 +28,8 @@ export interface ImagePattern {
   /** Number of characters that are no wildcards: the highest counts where several patterns fit. */
   readonly weight: number;
   covers(image: NamedImage): boolean;
+  /** Reports whether the pattern covers any image of that registry. */
+  coversHost?(host: string): boolean;
 }
 
 /** The files with the public keys of which one must have signed an image. */
@@ -81,6 +83,7 @@ export function parseImagePattern(text: string): ImagePattern {
     text: given,
     isLocal: false,
     weight: patternWeight(`${host}/${path ?? ""}`),
+    coversHost: (name) => isHost.test(name),
     covers: (image) =>
       image.kind === "registry" && isHost.test(image.host) && isPath.test(image.repository),
   };
@@ -179,6 +182,15 @@ export function assertImageAllowed(
     const why = `a tag can be moved; name the image by its digest: ${image.host}/${image.repository}@sha256:…`;
     throw refused("image_digest_required", "image_digests", reference, why);
   }
+}
+
+/** @throws AppError image_not_allowed if the policy allows no image of that registry */
+export function assertRegistryAllowed(policy: ImagePolicy | undefined, host: string): void {
+  const { registries = [] } = policy ?? {};
+  if (registries.length === 0 || registries.some((pattern) => pattern.coversHost?.(host))) return;
+  const allowed = registries.map(({ text }) => text).join(", ");
+  const message = `registry ${host} is refused by image_registries: it allows only ${allowed}`;
+  throw new AppError("image_not_allowed", message, { meta: { rule: "image_registries" } });
 }
 
 /** Returns the rule for an image's signature: that of the pattern that fits most closely. */

@@ -87,6 +87,15 @@ export interface ManifestDocument {
 }
 
 export interface ImageSource {
+  /** Checks that a registry accepts a login. @throws AppError invalid_request, and as `resolve` */
+  readonly checkLogin?: (
+    registry: string,
+    options: {
+      credentials: RegistryCredentials;
+      signal: AbortSignal;
+      reach?: ProjectReach | undefined;
+    },
+  ) => Promise<void>;
   /** Returns a manifest that was read lately, for another node's `fetchManifest`. */
   readonly findManifest?: (key: string) => ManifestDocument | undefined;
   /**

@@ -5,6 +5,7 @@ import type { Caller } from "../access/roles.ts";
 import type { LabelTemplateRequest } from "../base/labels.ts";
 import type { ReservedBuild } from "../build/build-request.ts";
 import type { ImageInspection, InspectImageRequest } from "../image/image-inspection.ts";
+import type { RegistryLogin } from "../image/registry-login.ts";
 import type { BuildTemplateRequest } from "../build/build-steps.ts";
 import type { TemplateWhy } from "../maintenance/collection.ts";
 import type { JobInfo } from "../records/job-schema.ts";
@@ -108,6 +109,8 @@ export interface TemplateService {
     context: CallContext,
     signal?: AbortSignal,
   ): Promise<ImageInspection>;
+  /** Stores nothing. @throws AppError as `ImageSource.checkLogin` */
+  checkLogin(login: RegistryLogin, context: CallContext, signal: AbortSignal): Promise<void>;
   /**
    * Finds the caller's template for commands of an image, or begins to create it. Requests at the
    * same time get the same job, on any node.

@@ -28,6 +28,8 @@ export const SOURCE_LIMITS = {
   connectTimeoutMs: 10_000,
   /** Time from a request to the headers of the response. */
   headersTimeoutMs: 30_000,
+  /** Attempts that may exceed that time, which doubles with each of them. */
+  lateHeads: { document: 3, layer: 6, mirroredLayer: 4 },
   /** Time between two pieces of a body. */
   idleTimeoutMs: 30_000,
   /** Number of attempts for a request, or for a blob without noticeable progress. */

@@ -2,7 +2,7 @@
 import { type FileHandle, chmod, link, lutimes, mkdir, open, symlink } from "node:fs/promises";
 import { posix } from "node:path";
 import { DockerError } from "../errors.ts";
-import { loginSchema } from "../images.ts";
+import { loginSchema } from "../logins.ts";
 import type { GrpcClient } from "./grpc.ts";
 import type { Message } from "./protobuf.ts";
 
@@ -164,12 +164,23 @@ export async function* fetchUpload(
   for await (const part of responses) yield part.bytes(1);
 }
 
-export async function fetchLogin(session: GrpcClient, host: string): Promise<object> {
-  const { responses, send, end } = session.open("/moby.filesync.v1.Auth/Credentials");
-  send({ 1: host === "docker.io" ? "registry-1.docker.io" : host });
+/** Returns the first two fields of the response. */
+async function callAuth(session: GrpcClient, method: string, request: Record<number, string>) {
+  const { responses, send, end } = session.open(`/moby.filesync.v1.Auth/${method}`);
+  send(request);
   end();
-  let login = {};
-  for await (const response of responses)
-    login = { username: response.text(1), password: response.text(2) };
-  return loginSchema.parse(login);
+  let fields: string[] = [];
+  for await (const response of responses) fields = [response.text(1), response.text(2)];
+  return fields;
+}
+
+export async function fetchLogin(session: GrpcClient, host: string): Promise<object> {
+  const server = host === "docker.io" ? "registry-1.docker.io" : host;
+  const [username, secret] = await callAuth(session, "Credentials", { 1: server });
+  if (secret)
+    return loginSchema.parse(username ? { username, password: secret } : { identitytoken: secret });
+  // Only this method returns a saved registry token. Without such a token the call fails, because
+  // it names no token server.
+  const [registrytoken] = await callAuth(session, "FetchToken", { 2: server }).catch(() => []);
+  return loginSchema.parse({ registrytoken });
 }

@@ -54,6 +54,7 @@ export interface TemplateServiceDeps
   readonly builds: BuildRequestDeps["builds"];
   readonly deletions: Pick<Deletions, "remove">;
   readonly collection: Pick<Collection, "whyTemplate">;
+  readonly checkLogin: TemplateService["checkLogin"];
   readonly inspectImage: (
     request: InspectImageRequest,
     call: InspectCall,
@@ -153,6 +154,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
       refuseWhenDraining();
       return jobs.get(await submitBuild(buildDeps, request, context, job));
     },
+    checkLogin: deps.checkLogin,
     async inspectImage(request, context, signal) {
       const { caller, maxWaitMs } = context;
       if (request.as_parent === true) {

@@ -95,6 +95,7 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     getImage: (...call) => templates.getImage(...call),
     nameImage: (...call) => templates.nameImage(...call),
     removeImage: (...call) => templates.removeImage(...call).catch(scope.withoutOtherUsers),
+    checkLogin: (...call) => templates.checkLogin(...call),
     inspectImage: (...call) => templates.inspectImage(...call),
     reserveBuild: (context, about) => templates.reserveBuild(context, about),
     async build(request, context, reserved) {

@@ -4,6 +4,7 @@ import {
   imageInfoSchema,
   imageTemplateRequestSchema,
   imageTemplateSchema,
+  registryLoginSchema,
   removedImageSchema,
 } from "../../../domain/index.ts";
 import type { AppContext } from "../kit/ports.ts";
@@ -51,6 +52,24 @@ const inspect = route(
         c.req.raw.signal,
       ),
     ),
+);
+
+const checkLogin = route(
+  {
+    method: "post",
+    path: "/v1/images/check-login",
+    role: "write",
+    target: "local",
+    ownership: "none",
+    summary: "Check that a registry accepts a login, without storing the login",
+    tag: "templates",
+    body: named("RegistryLogin", registryLoginSchema),
+    responses: { 204: { description: "the registry accepts the login" } },
+  },
+  async ({ services }, c, { body }) => {
+    await services.templates.checkLogin(body, callContext(c), c.req.raw.signal);
+    return new Response(null, { status: 204 });
+  },
 );
 
 const template = route(
@@ -148,4 +167,11 @@ const remove = route(
   },
 );
 
-export const imageRoutes: readonly Route[] = [inspect, template, list, giveName, remove];
+export const imageRoutes: readonly Route[] = [
+  inspect,
+  checkLogin,
+  template,
+  list,
+  giveName,
+  remove,
+];

@@ -41,6 +41,7 @@ export interface AuthInput {
   readonly clock: Clock;
   /** Called once, when the registry requires a login. */
   readonly findLogin: () => Promise<LoginSearch>;
+  /** Blank to check only the login. */
   readonly repository: string;
   readonly signal: AbortSignal;
 }
@@ -103,7 +104,10 @@ export class Authorizer {
     status,
   }: Pick<HttpResponse, "url" | "status">): Promise<AppError> {
     const isKnown = this.#token !== undefined || (this.#fixed !== undefined && status === 403);
-    return refusedLogin({ host: url.host, status, isKnown }, await this.#found());
+    return refusedLogin(
+      { host: url.host, status, isKnown: isKnown && this.#input.repository !== "" },
+      await this.#found(),
+    );
   }
 
   #found(): Promise<LoginSearch> {
@@ -121,6 +125,7 @@ export class Authorizer {
    * reports.
    */
   #scopeAfter(used: string | undefined, challenge: Challenge): string {
+    if (this.#input.repository === "") return "";
     const own = `repository:${this.#input.repository}:pull`;
     const isRefused = this.#token?.header === used && this.#token?.scope === own;
     return (isRefused ? pullScope(challenge) : undefined) ?? own;
@@ -148,7 +153,7 @@ export class Authorizer {
     if (refreshToken === undefined) {
       if (service !== undefined) url.searchParams.set("service", service);
       url.searchParams.delete("scope");
-      for (const one of scope.split(" ")) url.searchParams.append("scope", one);
+      for (const one of scope.split(" ").filter(Boolean)) url.searchParams.append("scope", one);
       response = await client.get({ url, headers, authorization: basicHeader(login), signal });
     } else {
       const grant = { grant_type: "refresh_token", refresh_token: refreshToken };

@@ -5,7 +5,12 @@
 import http, { type ClientRequest, type IncomingMessage } from "node:http";
 import https from "node:https";
 import { createProxyAgent } from "../../host/outgoing/proxy-clients.ts";
-import type { HttpTimeouts, Transport, TransportOptions } from "./transport.ts";
+import {
+  HeadTimeout,
+  type HttpTimeouts,
+  type Transport,
+  type TransportOptions,
+} from "./transport.ts";
 
 /** Unused connections are closed before the 5 s after which many servers do it. */
 const KEEP = { keepAlive: true, timeout: 4_000 };
@@ -18,7 +23,7 @@ export function httpTransport({ timeouts, tls, lookup, proxy }: TransportOptions
   const plain = createProxyAgent(proxy, "http:", timeouts.connectMs, settings);
   const secure = createProxyAgent(proxy, "https:", timeouts.connectMs, settings);
   return {
-    async request({ url, method, headers, body, signal }) {
+    async request({ url, method, headers, body, signal, headFactor = 1 }) {
       signal.throwIfAborted();
       const [client, agent] = url.protocol === "https:" ? [https, secure] : [http, plain];
       // The origin leaves out a login in the address, which Node.js would send.
@@ -28,7 +33,8 @@ export function httpTransport({ timeouts, tls, lookup, proxy }: TransportOptions
       const onAbort = () => request.destroy();
       signal.addEventListener("abort", onAbort);
       request.on("close", () => signal.removeEventListener("abort", onAbort));
-      const response = await awaitResponse(request.end(body), timeouts);
+      const headersMs = timeouts.headersMs * headFactor;
+      const response = await awaitResponse(request.end(body), { ...timeouts, headersMs });
       return {
         statusCode: response.statusCode ?? 0,
         headers: response.headersDistinct,
@@ -47,14 +53,15 @@ async function awaitResponse(
   timeouts: HttpTimeouts,
 ): Promise<IncomingMessage> {
   let timer: NodeJS.Timeout | undefined;
-  const expect = (what: string, ms: number) => {
+  const expect = (ms: number, toError: (ms: number) => Error) => {
     clearTimeout(timer);
-    timer = setTimeout(() => request.destroy(late(what, ms)), ms);
+    timer = setTimeout(() => request.destroy(toError(ms)), ms);
   };
   request.on("socket", (socket) => {
-    const onConnected = () => expect("answer", timeouts.headersMs);
+    const onConnected = () =>
+      expect(timeouts.headersMs, (ms) => new HeadTimeout(`no answer within ${ms} ms`));
     if (request.reusedSocket || request.protocol !== "https:") return onConnected();
-    expect("connection", timeouts.connectMs);
+    expect(timeouts.connectMs, (ms) => late("connection", ms));
     socket.once("secureConnect", onConnected);
   });
   try {

@@ -33,6 +33,8 @@ export interface HttpRequest {
   readonly authorization?: string | undefined;
   /** Sent as a POST, and to the origin of `url` only. */
   readonly form?: URLSearchParams;
+  /** Multiplies the time limit for the head of each response. */
+  readonly headFactor?: number | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -113,7 +115,7 @@ export class HttpClient {
   }
 
   async #once(url: URL, request: HttpRequest, isSameOrigin: boolean): Promise<HttpResponse> {
-    const { authorization, signal, form } = request;
+    const { authorization, signal, form, headFactor } = request;
     const proxy = findProxy(this.#options.proxies, url);
     const transport = await this.#transportFor(url, proxy);
     const headers = {
@@ -129,7 +131,7 @@ export class HttpClient {
     try {
       signal.throwIfAborted();
       const response = new RawResponse(
-        await transport.request({ url, headers, signal, ...sent }),
+        await transport.request({ url, headers, signal, headFactor, ...sent }),
         url,
       );
       if (proxy === undefined || response.status !== LOGIN_STATUS) return response;

@@ -1,5 +1,5 @@
 /** Logins for registries, and the errors of registries that refuse them. */
-import { AppError } from "../../../domain/index.ts";
+import { AppError, TOKEN_USERS } from "../../../domain/index.ts";
 
 export interface Login {
   readonly username: string;
@@ -18,17 +18,16 @@ export interface LoginSearch {
   readonly problems: readonly string[];
 }
 
-/** Username with which `docker login` and credential helpers mark an identity token. */
-const TOKEN_USER = "<token>";
-
 /** Returns undefined if the fields contain no usable credentials. */
 export function toLogin(
   saved: Omit<Login, "username" | "password"> & { username: string; password: string },
 ): Login | undefined {
   const { username, password } = saved;
-  const isToken = username === TOKEN_USER;
-  const login = isToken ? { ...saved, username: "", identityToken: password } : saved;
-  return login.username || login.identityToken || login.registryToken ? login : undefined;
+  if (username === TOKEN_USERS.identity)
+    return toLogin({ ...saved, username: "", identityToken: password });
+  if (username === TOKEN_USERS.registry)
+    return toLogin({ ...saved, username: "", registryToken: password });
+  return username || saved.identityToken || saved.registryToken ? saved : undefined;
 }
 
 /** Names a login without its secret. */

@@ -41,6 +41,12 @@ export interface RegistryInput {
   readonly signal: AbortSignal;
 }
 
+interface RequestOptions {
+  readonly signal?: AbortSignal;
+  readonly method?: "GET" | "HEAD";
+  readonly headFactor?: number;
+}
+
 const LOOPBACK = /^(?:localhost|127\.\d{1,3}\.\d{1,3}\.\d{1,3}|\[::1\])(?::\d+)?$/;
 
 /** Accesses one repository of one registry during one pull. */
@@ -101,7 +107,17 @@ export class RegistrySession {
   /** @throws AppError image_not_found, registry_unauthorized, registry_unavailable */
   async checkPresence(kind: "manifests" | "blobs", digest: string): Promise<void> {
     const headers = { accept: kind === "manifests" ? ACCEPTED_MANIFESTS : "*/*" };
-    await (await this.#request(`${kind}/${digest}`, headers, this.#input.signal, "HEAD")).discard();
+    await (await this.#request(`${kind}/${digest}`, headers, { method: "HEAD" })).discard();
+  }
+
+  /** For a session with a blank repository. @throws AppError registry_unauthorized, registry_unavailable */
+  async checkLogin(): Promise<void> {
+    const { signal, reference } = this.#input;
+    const response = await unlessMissing(
+      this.#retried((headFactor) => this.#send("", {}, { signal, method: "GET", headFactor })),
+    );
+    if (response === undefined) throw unavailable(reference.host, "the server has no registry API");
+    await response.discard();
   }
 
   async close(): Promise<void> {
@@ -131,7 +147,10 @@ export class RegistrySession {
     const { signal } = this.#input;
     const headers = { accept: ACCEPTED_MANIFESTS };
     try {
-      const response = await this.#request(`manifests/${version}`, headers, signal, "HEAD");
+      const response = await this.#request(`manifests/${version}`, headers, {
+        signal,
+        method: "HEAD",
+      });
       await response.discard();
       const announced = announcedDigest(response.header("docker-content-digest"));
       return (announced ?? version) === computeDigest(known.bytes);
@@ -143,8 +162,8 @@ export class RegistrySession {
 
   async #downloadManifest(version: string): Promise<Document> {
     const headers = { accept: ACCEPTED_MANIFESTS };
-    return await this.#retried(async () => {
-      const response = await this.#request(`manifests/${version}`, headers, this.#input.signal);
+    return await this.#retried(async (headFactor) => {
+      const response = await this.#request(`manifests/${version}`, headers, { headFactor });
       const bytes = await this.#body(response);
       if (isDigest(version)) checkDigest(version, bytes);
       const announced = announcedDigest(response.header("docker-content-digest"));
@@ -158,8 +177,8 @@ export class RegistrySession {
   }
 
   async #document(path: string, headers: Readonly<Record<string, string>>): Promise<Uint8Array> {
-    return await this.#retried(async () =>
-      this.#body(await this.#request(path, headers, this.#input.signal)),
+    return await this.#retried(async (headFactor) =>
+      this.#body(await this.#request(path, headers, { headFactor })),
     );
   }
 
@@ -171,7 +190,7 @@ export class RegistrySession {
     }
   }
 
-  async #retried<T>(work: () => Promise<T>): Promise<T> {
+  async #retried<T>(work: (headFactor: number) => Promise<T>): Promise<T> {
     return await retrying(this.#input.ports, this.#input.signal, work);
   }
 
@@ -179,10 +198,10 @@ export class RegistrySession {
   async #request(
     path: string,
     headers: Readonly<Record<string, string>>,
-    signal: AbortSignal,
-    method: "GET" | "HEAD" = "GET",
+    { signal = this.#input.signal, method = "GET", headFactor = 1 }: RequestOptions,
   ): Promise<HttpResponse> {
-    const send = () => this.#send(path, headers, signal, method);
+    const fullPath = `${this.#input.reference.repository}/${path}`;
+    const send = () => this.#send(fullPath, headers, { signal, method, headFactor });
     const resource = path.startsWith("blobs/") ? "blobs" : "manifests";
     const isCounted = method === "GET";
     return await (this.#input.limits?.send({ resource, isCounted, signal, send }) ?? send());
@@ -194,19 +213,18 @@ export class RegistrySession {
   async #send(
     path: string,
     headers: Readonly<Record<string, string>>,
-    signal: AbortSignal,
-    method: "GET" | "HEAD",
+    options: Required<RequestOptions>,
   ): Promise<HttpResponse> {
-    const { reference, ports } = this.#input;
+    const { ports } = this.#input;
     this.#base ??= this.#findBase();
     const base = await this.#base.catch((error: unknown) => {
       this.#base = undefined;
       throw error;
     });
-    const url = new URL(`/v2/${reference.repository}/${path}`, base);
+    const url = new URL(`/v2/${path}`, base);
     for (let round = 0; ; round += 1) {
       const authorization = await this.#authorizer.header();
-      const response = await this.#client.get({ url, method, headers, authorization, signal });
+      const response = await this.#client.get({ url, headers, authorization, ...options });
       const { status } = response;
       if (status === 200 || status === 206) return response;
       await response.discard();
@@ -269,12 +287,14 @@ export class RegistrySession {
     offset: number,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array, void> {
-    const backoff = new Backoff(this.#input.ports);
+    const { ports, limits } = this.#input;
+    const { layer, mirroredLayer } = SOURCE_LIMITS.lateHeads;
+    const backoff = new Backoff(ports, limits === undefined ? mirroredLayer : layer);
     const position = { offset, mayUseRange: true };
     for (;;) {
       const before = position.offset;
       try {
-        yield* this.#download(expected, position, signal);
+        yield* this.#download(expected, position, { signal, headFactor: backoff.headFactor });
         return;
       } catch (error) {
         if (position.offset - before >= SOURCE_LIMITS.progressBytes) backoff.reset();
@@ -287,13 +307,13 @@ export class RegistrySession {
   async *#download(
     expected: ExpectedContent,
     position: { offset: number; mayUseRange: boolean },
-    signal: AbortSignal,
+    options: RequestOptions & { signal: AbortSignal },
   ): AsyncGenerator<Uint8Array, void> {
     const usesRange = position.offset > 0 && position.mayUseRange;
     const headers: Record<string, string> = usesRange
       ? { range: `bytes=${position.offset}-${expected.sizeBytes - 1}` }
       : {};
-    const response = await this.#requestBlob(expected, headers, position, signal);
+    const response = await this.#requestBlob(expected, headers, position, options);
     const { host } = response.url;
     // A server may ignore the range and send everything. The known part is then skipped.
     let toSkip = response.status === 206 ? 0 : position.offset;
@@ -306,7 +326,7 @@ export class RegistrySession {
         yield rest;
       }
     } catch (error) {
-      throw networkFailure(error, host, signal);
+      throw networkFailure(error, host, options.signal);
     }
     if (position.offset >= expected.sizeBytes) return;
     throw new TransientFailure(wrongSize(expected, position.offset));
@@ -316,11 +336,11 @@ export class RegistrySession {
     expected: ExpectedContent,
     headers: Readonly<Record<string, string>>,
     position: { offset: number; mayUseRange: boolean },
-    signal: AbortSignal,
+    options: RequestOptions,
   ): Promise<HttpResponse> {
     let response: HttpResponse;
     try {
-      response = await this.#request(`blobs/${expected.digest}`, headers, signal);
+      response = await this.#request(`blobs/${expected.digest}`, headers, options);
     } catch (error) {
       // For errors such as 416, the next attempt requests everything.
       const status = error instanceof AppError ? error.meta["status"] : undefined;

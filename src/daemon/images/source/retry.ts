@@ -5,6 +5,7 @@
 import { backoffMs } from "../../../domain/core.ts";
 import type { AppError, Clock, Random } from "../../../domain/index.ts";
 import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
+import { HeadTimeout } from "./transport.ts";
 
 /**
  * Failure that may disappear after a retry. `failure` is the error for the caller if it does not.
@@ -34,10 +35,25 @@ export interface RetryPorts {
 /** Counts the attempts of one piece of work, and waits between them. */
 export class Backoff {
   readonly #ports: RetryPorts;
+  readonly #maxLateHeads: number;
   #failures = 0;
+  #lateHeads = 0;
 
-  constructor(ports: RetryPorts) {
+  /** @param maxLateHeads attempts that may end without the head of a response; they count apart */
+  constructor(
+    ports: RetryPorts,
+    maxLateHeads = ports.attempts ?? SOURCE_LIMITS.lateHeads.document,
+  ) {
     this.#ports = ports;
+    this.#maxLateHeads = maxLateHeads;
+  }
+
+  /**
+   * Multiplies the next attempt's time limit for the head. Some caches fetch a whole blob before they
+   * respond, and begin again when their client leaves.
+   */
+  get headFactor(): number {
+    return 2 ** this.#lateHeads;
   }
 
   /** Grants all attempts again after progress. */
@@ -52,6 +68,10 @@ export class Backoff {
    */
   async wait(error: unknown, signal?: AbortSignal): Promise<void> {
     if (!(error instanceof TransientFailure)) throw error;
+    if (error.failure.cause instanceof HeadTimeout) {
+      if (++this.#lateHeads >= this.#maxLateHeads) throw error.failure;
+      return;
+    }
     this.#failures += 1;
     if (this.#failures >= (this.#ports.attempts ?? SOURCE_LIMITS.attempts)) throw error.failure;
     const { backoffBaseMs, backoffCapMs, retryAfterCapMs } = SOURCE_LIMITS;
@@ -69,12 +89,12 @@ export class Backoff {
 export async function retrying<T>(
   ports: RetryPorts,
   signal: AbortSignal,
-  work: () => Promise<T>,
+  work: (headFactor: number) => Promise<T>,
 ): Promise<T> {
   const backoff = new Backoff(ports);
   for (;;) {
     try {
-      return await work();
+      return await work(backoff.headFactor);
     } catch (error) {
       await backoff.wait(error, signal);
     }

@@ -6,6 +6,8 @@ import {
   AppError,
   BUILTIN_IMAGE,
   assertImageAllowed,
+  assertRegistryAllowed,
+  invalidField,
   isAppError,
   isBelowAny,
   keyRuleFor,
@@ -35,6 +37,7 @@ import type { HttpTimeouts } from "./transport.ts";
 import type { ImageContent } from "./image.ts";
 import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import { findLocal } from "./local-path.ts";
+import { toLogin } from "./login.ts";
 import { ManifestCache } from "./manifest-cache.ts";
 import { MirroredRegistry } from "./mirrors.ts";
 import { openLayoutLayer, readLayout } from "./oci-layout.ts";
@@ -94,6 +97,7 @@ export function createImageSource(input: SourceInput): ImageSource {
   return {
     findManifest: (key) => deps.manifests.get(key),
     checkManifest: (text, options) => checkManifest(deps, text, options),
+    checkLogin: (server, options) => checkLogin(deps, server, options),
     async resolve(text: string, options: ResolveOptions): Promise<ResolvedImage> {
       const reference = parseReference(text);
       options.signal?.throwIfAborted();
@@ -186,7 +190,7 @@ interface RemoteDeps extends SourceInput {
 async function openSession(
   { clock, random, log, options = {}, trust, manifests }: RemoteDeps,
   reference: RegistryReference,
-  { reach, signal, limits, ...given }: AccessOptions & { signal: AbortSignal; limits: PullLimits },
+  { reach, signal, limits, ...given }: AccessOptions & { signal: AbortSignal; limits?: PullLimits },
   isMirror: boolean,
 ): Promise<RegistrySession> {
   // Saved logins and client certificates are the operator's, and may open private repositories.
@@ -199,12 +203,13 @@ async function openSession(
   const credentials = isMirror ? undefined : given.credentials;
   // The operator has chosen the mirror, so a project may reach its private address.
   const listed = [...(reach?.private_addresses ?? []), ...(isMirror ? [reference.host] : [])];
+  const origin = reference.repository === "" ? "that was given" : "given for this pull";
   return new RegistrySession({
     reference,
     findLogin: async () =>
       credentials === undefined
         ? await findLogin({ reference, paths, log, signal })
-        : { login: { ...credentials, origin: "given for this pull" }, problems: [] },
+        : { login: toLogin({ ...credentials, origin }), problems: [] },
     ports: { clock, random, ...(isMirror && { attempts: SOURCE_LIMITS.mirrorAttempts }) },
     http: {
       secureContext,
@@ -218,6 +223,31 @@ async function openSession(
     limits: isMirror ? undefined : limits,
     signal,
   });
+}
+
+/** Returns a reference with a blank repository. @throws AppError invalid_request */
+function parseServer(server: string): RegistryReference {
+  const [origin = ""] = /^(?:https?:\/\/)?[^/]*/.exec(server.trim()) ?? [];
+  try {
+    const reference = parseReference(`${origin}/any/image`);
+    // A name that is no host would become a user of Docker Hub, which must not get the password.
+    if (reference.kind === "registry" && reference.repository === "any/image")
+      return { ...reference, repository: "" };
+  } catch (error) {
+    if (!isAppError(error, "invalid_image_reference")) throw error;
+  }
+  throw invalidField("/registry", "must be a host, such as registry.example.com or localhost:5000");
+}
+
+async function checkLogin(
+  deps: RemoteDeps,
+  server: string,
+  request: AccessOptions & { signal: AbortSignal },
+): Promise<void> {
+  const reference = parseServer(server);
+  assertRegistryAllowed(deps.options?.policy, reference.host);
+  const session = await openSession(deps, reference, request, false);
+  await session.checkLogin().finally(() => session.close());
 }
 
 /** @throws AppError image_not_allowed, image_digest_required */

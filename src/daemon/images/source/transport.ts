@@ -23,7 +23,14 @@ export interface Sent {
   readonly method: "GET" | "HEAD" | "POST";
   readonly headers: Readonly<Record<string, string>>;
   readonly body?: string;
+  /** Multiplies `headersMs`. */
+  readonly headFactor?: number | undefined;
   readonly signal: AbortSignal;
+}
+
+/** The server has accepted a request, and has not begun its response in time. */
+export class HeadTimeout extends Error {
+  readonly code = "ETIMEDOUT";
 }
 
 export interface Received {

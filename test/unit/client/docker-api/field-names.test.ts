@@ -4,7 +4,7 @@ import {
   containerConfigSchema,
 } from "../../../../src/client/docker-api/container-config.ts";
 import { parseFields } from "../../../../src/client/docker-api/field-names.ts";
-import { loginSchema } from "../../../../src/client/docker-api/images.ts";
+import { loginSchema } from "../../../../src/client/docker-api/logins.ts";
 
 const parse = (body: object) =>
   parseFields(containerConfigSchema, JSON.stringify({ image: "box", ...body }));
