@@ -7,7 +7,6 @@ import { afterAll } from "vitest";
 import { createRootfsBuilder } from "../../src/daemon/images/rootfs-builder.ts";
 import {
   chunkHash,
-  chunkName,
   listDataChunks,
   type ChunkManifest,
   type LayerState,
