@@ -38,6 +38,7 @@ export const jobProtocol = defineProtocol({
       response: z.looseObject({
         manifest: z.object({ base64: z.string(), media_type: z.string() }).optional(),
       }),
+      timeoutMs: 5_000,
     },
     "job-log": {
       request: z.object({

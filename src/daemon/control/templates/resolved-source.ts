@@ -30,6 +30,8 @@ export const toResolvedSource = (
     source.resolve(reference, {
       ...options,
       digest: findDigest(readJob(), reference),
-      fetchManifest: (key) => fetchManifest(readJob(), key),
+      // A later run usually follows the death of a node, which may still count as up.
+      fetchManifest: async (key) =>
+        readJob().runs > 1 ? undefined : fetchManifest(readJob(), key),
     }),
 });
