@@ -167,7 +167,7 @@ async function deleteAll({ daemons, clients }, images, emptyBytes) {
   const catalogBytes = await readDiskBytes(...dirs.map((dir) => join(dir, "catalog")));
   const chunkBytes = await readDiskBytes(...dirs.map((dir) => join(dir, "artifacts")));
   console.log(
-    `  after ${seconds(ms)}; catalogs: ${mib(catalogBytes)}, artifacts: ${mib(chunkBytes)}`,
+    `  after ${seconds(ms)}; catalogs with spare space: ${mib(catalogBytes)}, artifacts: ${mib(chunkBytes)}`,
   );
   const templates = (await listTemplates(daemons[0])).filter(({ status }) => status === "DELETING");
   const sandboxes = (await daemons[0].call("GET", "/v1/sandboxes?limit=1000")).items;

@@ -27,6 +27,8 @@ let ext4: SmallDisk;
 let a: TestDaemon;
 let b: TestDaemon;
 let registry: FakeRegistry;
+/** With an operator's token. */
+let headers: Record<string, string>;
 
 beforeAll(async () => {
   [btrfs, ext4] = [await SmallDisk.make(1_536 * MIB, "btrfs"), await SmallDisk.make(1_024 * MIB)];
@@ -36,6 +38,8 @@ beforeAll(async () => {
   await a.start();
   await joinMember(a, b, "b");
   await cli(a, "cluster drain b");
+  const { body } = await a.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
+  headers = { authorization: `Bearer ${String(body["token"])}` };
   await user.open(a);
   await neighbour.open(b, "neighbour");
   mkdirSync(join(user.dir, "cli-plugins"));
@@ -87,6 +91,7 @@ it("gc frees a guest's deleted files on btrfs", async () => {
   await docker(`run -d --name box first`);
   const sh = (script: string) => docker("exec box sh -c", `${script}; busybox sync`);
   await sh("for n in 1 2 3 4 5; do busybox cp /first /f$n; done");
+  // The new VM starts with the layer, and must not keep the replaced file.
   await user.own("sandbox pause box");
   await user.own("sandbox resume box");
   await cli(a, "gc");
@@ -107,7 +112,7 @@ it("a commit keeps its parent while the container and its image are pruned", asy
   });
   const readJob = () => user.call("GET", `/jobs/${String(job_id)}`);
   await waitFor("the snapshot", async () => (await readJob())["phase"] !== "SNAPSHOTTING");
-  await user.call("DELETE", "/sandboxes/box");
+  await docker("rm -f box");
   expect((await user.call("POST", "/prune", { images: [template_id] }))["images"]).toHaveLength(1);
   await waitFor("the commit", async () => (await readJob())["status"] !== "RUNNING");
   expect(await readJob()).toMatchObject({ status: "READY", artifact_ids: [artifact_id] });
@@ -134,13 +139,12 @@ async function pullEverywhere(tag: string): Promise<string> {
   putImage(registry, [await makeLayer("data", 20)], { tag });
   const image = `${registry.host}/app:${tag}`;
   await cli(a, "pull", image);
+  const get = async (path: string) =>
+    (await (await a.fetch(a.url, path, { headers })).json()) as Row;
   await waitFor("two holders", async () => {
-    const artifacts = (await a.items("/v1/artifacts")) as {
-      source_image_ref: string;
-      artifact_id: string;
-    }[];
-    const { artifact_id } = artifacts.find((one) => one.source_image_ref === image)!;
-    const nodes = (await a.get(`/v1/artifacts/${artifact_id}/why`))["nodes"] as Row[];
+    const artifacts = (await get("/v1/artifacts"))["items"] as Row[];
+    const id = String(artifacts.find((one) => one["source_image_ref"] === image)?.["artifact_id"]);
+    const nodes = (await get(`/v1/artifacts/${id}/why`))["nodes"] as Row[];
     return nodes.filter(({ holding }) => holding === "complete").length === 2;
   });
   return image;
@@ -161,7 +165,7 @@ it("rmi and the deletion of a volume work while the disks of all nodes are full"
   const image = await pullEverywhere("full");
   await cli(a, "volume create data --size 16m");
   for (const disk of [btrfs, ext4]) await disk.fill(8 * MIB);
-  await Promise.all([fillUntilReadOnly(a, btrfs), fillUntilReadOnly(b, ext4)]);
+  await Promise.all([fillUntilReadOnly(a, btrfs, headers), fillUntilReadOnly(b, ext4, headers)]);
   await cli(b, "rmi", image);
   await cli(b, "volume delete data");
   await cli(b, "gc --now");

@@ -27,10 +27,12 @@ export async function expectFreed(disks: SmallDisk[], mib: number, prune: () => 
 }
 
 /** Audit rows use up the last block of the catalog's log. */
-export const fillUntilReadOnly = (daemon: TestDaemon, disk: SmallDisk) =>
+export const fillUntilReadOnly = (daemon: TestDaemon, disk: SmallDisk, headers = {}) =>
   waitFor("a read-only catalog", async () => {
     await disk.fill();
-    await daemon.request("POST", "/v1/jobs/missing/cancel", {});
-    const metrics = await (await daemon.fetch(daemon.url, "/metrics")).text();
+    await (
+      await daemon.fetch(daemon.url, "/v1/jobs/missing/cancel", { method: "POST", headers })
+    ).text();
+    const metrics = await (await daemon.fetch(daemon.url, "/metrics", { headers })).text();
     return /^templatecenter_catalog_degraded 1$/m.test(metrics);
   });

@@ -24,7 +24,9 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
       ...(rootfs === undefined || rootfs.onDemand !== undefined ? [] : [rootfs.path]),
       ...drives
         .flatMap(({ dir, files }) => files.slice(dir === undefined ? 0 : 1))
-        .map(({ path }) => path),
+        .map(({ path }) => path)
+        // A rule for a file keeps its space until the VM ends, even after a merge has deleted it.
+        .filter((path) => !folders.some((dir) => path.startsWith(`${dir}/`))),
       ...(start === "incoming" ? [] : [start.boot.kernel, ...start.boot.files.paths]),
       ...[statePath, vm.firmware].filter((path) => path !== undefined),
     ],
