@@ -2,6 +2,7 @@
 import { readFile, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
+import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import type { Row, TestDaemon } from "../support/daemon.ts";
 import { grow, openSite, type Site } from "../support/recovery.ts";
@@ -55,6 +56,19 @@ it("backs up the image of other nodes", async () => {
   const done = await other.cli(["backup", join(site.dir, "backup"), "--artifacts"]);
   expect(done.code, done.stderr).toBe(0);
   expect((await stat(join(site.dir, "backup"))).size).toBeGreaterThan(200_000);
+});
+
+it("writes a backup in format 3 only for a caller that reads that format", async () => {
+  const request = (headers: Record<string, string>) =>
+    other.fetch(other.url, "/v1/backup?files=all", { method: "POST", headers });
+  for (const [headers, version] of [
+    [{}, 1],
+    [{ "x-backup-format": "4" }, 3],
+  ] as const) {
+    const { header, manifests } = await readBackup((await request(headers)).body!);
+    expect([header.version, manifests.length]).toEqual([version, 1]);
+  }
+  expect((await request({ "x-backup-format": "new" })).status).toBe(400);
 });
 
 it("turns to the next holder, and names the holders when none responds", async () => {

@@ -108,3 +108,37 @@ it("brings access tokens back with their roles, and undoes no revocation", async
   await documented(to, "restore FILE --merge", file("tokens"));
   expect(await status("/v1/templates", { headers })).toBe(401);
 });
+
+it("leaves a dropped image dropped, unless the backup has it and the disk has room", async () => {
+  const [from, lazy, roomy, tight] = await Promise.all([
+    site.start("dropping"),
+    site.start("lazy"),
+    site.start("roomy", ["--storage-thresholds", "98,99,100"]),
+    site.start("tight", ["--storage-thresholds", "1,99,100"]),
+  ]);
+  const id = await site.build(from, { on_demand: true, copies: 1 });
+  await documented(from, "backup FILE", file("dropped"));
+  const backup = await readBackup(createReadStream(file("dropped").FILE));
+  backup.records.template.get(id)!.image_dropped = true;
+  await writeFile(file("dropped").FILE, rewriteBackup(backup));
+  expect((await documented(lazy, "restore FILE", file("dropped"))).stdout).toContain("ready: 1\n");
+  expect(await lazy.names("artifacts/sha256")).toEqual([]);
+
+  await documented(lazy, "backup FILE --artifacts", file("pulled"));
+  const pulls = site.registry.blobRequests;
+  await documented(roomy, "restore FILE", file("pulled"));
+  await runs(roomy, id);
+  const { stderr } = await documented(tight, "restore FILE", file("pulled"));
+  expect(stderr).toContain("dropped images that do not fit on this node");
+  expect(await tight.names("artifacts/sha256")).toEqual([]);
+  expect(site.registry.blobRequests).toBe(pulls);
+  const artifact = backup.records.template.get(id)!.artifact_id!;
+  const downloaded = await tight.cli([
+    "artifact",
+    "download",
+    artifact,
+    "--output",
+    file("ext4").FILE,
+  ]);
+  expect(downloaded.code, downloaded.stderr).toBe(0);
+});

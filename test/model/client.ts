@@ -17,6 +17,7 @@ export interface RequestParts {
   /** Bytes and streams are sent as they are, with `type`; anything else is sent as JSON. */
   readonly body?: unknown;
   readonly type?: string;
+  readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal;
 }
 
@@ -64,6 +65,7 @@ export class Client {
           ? body
           : JSON.stringify(body),
       headers: {
+        ...parts.headers,
         ...(body !== undefined && { "content-type": type }),
         ...(token && { authorization: `Bearer ${token.secret}` }),
       },

@@ -132,6 +132,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
       const listed = wanted.volumes ? await volumeService.list() : undefined;
       yield* writeBackup({
         header: await createHeader(state, wanted.files, listed),
+        maxVersion: wanted.maxVersion,
         volumes: listed && {
           items: listed.items,
           open: openVolume,

@@ -15,9 +15,13 @@ export const BACKUP_FORMAT = "templatecenter-backup";
 /** 0.3.0 reads version 1, and 0.4.0 also version 2. Both ask for a newer release otherwise. */
 export const BACKUP_VERSIONS = { plain: 1, withVolumes: 2, sharedChunks: 3 } as const;
 
-/** Returns the oldest version that can hold the content. */
-export function chooseBackupVersion(files: BackupFiles, withVolumes: boolean) {
-  if (files !== "none") return BACKUP_VERSIONS.sharedChunks;
+/**
+ * Uses a newer version only for content that gains from it.
+ * @param maxVersion the newest version that the receiver reads
+ */
+export function chooseBackupVersion(files: BackupFiles, withVolumes: boolean, maxVersion: number) {
+  const { sharedChunks } = BACKUP_VERSIONS;
+  if (files !== "none" && maxVersion >= sharedChunks) return sharedChunks;
   return withVolumes ? BACKUP_VERSIONS.withVolumes : BACKUP_VERSIONS.plain;
 }
 
@@ -120,7 +124,7 @@ export type RestoreProgress = z.infer<typeof restoreProgressSchema>;
 export interface Backups {
   /** Streams a backup of the records as they are at one moment. Needs no quorum. */
   write(
-    wanted: { readonly files: BackupFiles; readonly volumes: boolean },
+    wanted: { readonly files: BackupFiles; readonly volumes: boolean; readonly maxVersion: number },
     context: CallContext,
   ): AsyncIterableIterator<Uint8Array>;
   /**

@@ -8,6 +8,7 @@ import type { Operation, Runner } from "../operation.ts";
 import { needs } from "../space.ts";
 
 const BACKUP = "POST /v1/backup";
+const headers = { "x-backup-format": "3" };
 const RESTORE = "POST /v1/restore";
 
 /** The keys of secrets are in no backup, so the operator keeps their files beside it. */
@@ -21,7 +22,7 @@ export async function backUp(runner: Runner, node: string): Promise<void> {
   // Each disk is written to one temporary file.
   const need = needs.all(Object.values(model.sources).map((one) => needs.template(undefined, one)));
   const bytes = await runner.withRoom(need, () =>
-    cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" } }),
+    cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" }, headers }),
   );
   await writeFile(join(cluster.dir, "backup"), bytes);
   for (const { dataDir } of cluster.daemons.values()) copySecretKeys(dataDir, cluster.dir);
@@ -84,7 +85,9 @@ export const BACKUP_OPERATIONS: Operation[] = [
         await backUp(runner, node);
         // Later restores use the backup without volumes.
         const query = { files: "irreplaceable", volumes: "true" };
-        const withVolumes = Buffer.from(await cluster.api(node).download(BACKUP, { query }));
+        const withVolumes = Buffer.from(
+          await cluster.api(node).download(BACKUP, { query, headers }),
+        );
         await Promise.all(NODES.map((lost) => cluster.loseDisk(lost)));
         Object.assign(model, { sandboxes: {}, uploads: {}, sources: {} });
         for (const volume of Object.values(model.volumes)) volume.node = node;

@@ -87,6 +87,17 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     if (entry === upgraded) {
       const { stderr } = await old.cli(["restore", backup, "--merge"]);
       expect(stderr).toContain("the backup has format 3, and this release reads 2");
+      // The earlier command verifies what the upgraded daemon sends.
+      await succeeds(
+        old,
+        "--data-dir",
+        upgraded.dataDir,
+        "backup",
+        backup,
+        "--artifacts",
+        "--volumes",
+      );
+      expect(await succeeds(old, "restore", backup, "--check")).toContain("node_id: n1\n");
       await succeeds(entry, "backup", backup);
       await succeeds(old, "restore", backup, "--check");
     }

@@ -4,12 +4,15 @@ import { open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { addAbortSignal, type Readable } from "node:stream";
 import { stringify } from "smol-toml";
-import { AppError, hasVolumes, isIrreplaceable } from "../../../domain/index.ts";
+import { AppError, BACKUP_VERSIONS, hasVolumes, isIrreplaceable } from "../../../domain/index.ts";
 import { syncFolder } from "../../../storage/durable.ts";
 import { readBackup, type Backup } from "../../control/backups/read.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { json, lines } from "../kit/table.ts";
+
+/** Tells the daemon the newest format that this command can verify. */
+export const FORMAT_HEADERS = { "x-backup-format": String(BACKUP_VERSIONS.sharedChunks) };
 
 type Download = () => Promise<AsyncIterable<Uint8Array>>;
 

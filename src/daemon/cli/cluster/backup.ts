@@ -40,13 +40,13 @@ interface RestoreFlags {
 
 async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlags): Promise<void> {
   if (file !== "-") await checkOutput(file, "replace");
-  const { saveBackup, showBackup } = await backupFile();
+  const { FORMAT_HEADERS: headers, saveBackup, showBackup } = await backupFile();
   const files = flags.artifacts ? "all" : flags.irreplaceable ? "irreplaceable" : "none";
   // No time limit on silence: a snapshot's memory is hashed before it is sent.
   const query = { files, volumes: flags.volumes } as const;
   const download = () =>
     client
-      .stream("POST /v1/backup", { query, signal: io.interrupted, silenceMs: 0 })
+      .stream("POST /v1/backup", { query, headers, signal: io.interrupted, silenceMs: 0 })
       .catch((error: unknown) => {
         if (!flags.volumes || !isAppError(error, "invalid_request")) throw error;
         throw new AppError(error.code, `${error.message}: if the daemon runs 0.3.0, upgrade it`);

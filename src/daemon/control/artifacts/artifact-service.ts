@@ -14,12 +14,14 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { Collection } from "./collection.ts";
 import { findHeldBytes, type SizeStore } from "./held-bytes.ts";
+import type { ImageSupply } from "./image-supply.ts";
 import type { PackageLists } from "./package-lists.ts";
 import type { Provenances } from "./provenance.ts";
 import { keyOfToken, takePage, pageSize, wantsPage, type Row } from "../records/pages.ts";
 
 export interface ArtifactServiceDeps extends NodeDeps<"catalog" | "nodes"> {
   readonly store: SizeStore & Pick<ArtifactStore, "read" | "find" | "isSuspect">;
+  readonly imageSupply: Pick<ImageSupply, "ensure">;
   readonly provenances: Pick<Provenances, "getStatus">;
   readonly packageLists: Pick<PackageLists, "read">;
   readonly collection: Pick<Collection, "whyArtifact" | "collect">;
@@ -83,6 +85,7 @@ export function createArtifactService(deps: ArtifactServiceDeps): ArtifactServic
       if (info.status !== "READY") {
         throw new AppError("artifact_not_ready", `artifact ${id} is ${info.status}`);
       }
+      await deps.imageSupply.ensure(id);
       const holders = isIntactHere(artifact) ? [] : listOtherHolders(artifact);
       if (holders.length > 0) {
         throw new AppError(

@@ -19,6 +19,7 @@ import {
   type BundleFile,
   type BundleManifest,
   type ChunkManifest,
+  type TemplateRecord,
   type VolumeTrouble,
 } from "../../../domain/index.ts";
 import { MANIFEST } from "../bundles/format.ts";
@@ -69,10 +70,11 @@ export interface Backup {
 
 /**
  * Returns the sink for a file's bytes, which are valid only once the whole backup has been read.
+ * @param owner the file's template or snapshot
  * @param indexes the chunks that the sink gets; the others have occurred before
  */
 export type OnFile = (
-  manifest: BundleManifest,
+  owner: { readonly id: string; readonly record: TemplateRecord | undefined },
   file: BundleFile,
   chunks: ChunkManifest,
   indexes: readonly number[],
@@ -155,22 +157,26 @@ async function readMembers(
   const digests = new Set<string>();
   const origins = new ChunkOrigins();
   const isShared = header.version === BACKUP_VERSIONS.sharedChunks;
-  for (; member.name === MANIFEST; member = await members.next([MANIFEST, ...last], TEXT)) {
-    const manifest = parseBundleManifest(member.bytes);
+  const readTemplate = async (manifest: BundleManifest) => {
+    const { template_id: id } = manifest.template;
     for (const [index, file] of manifest.files.entries()) {
       if (index === 0 && digests.has(file.digest)) continue;
       const chunks = await (isShared ? readDeflatedChunks : readChunks)(members, index, file);
       const indexes = isShared ? origins.add(chunks) : listDataChunks(chunks);
-      const sink = await onFile(manifest, file, chunks, indexes);
+      const sink = await onFile({ id, record: records.template.get(id) }, file, chunks, indexes);
       for await (const { position, bytes } of readRuns(members, index, file, chunks, indexes)) {
         await sink.write(position, bytes);
       }
     }
     digests.add(manifest.artifact.digest);
     manifests.push(manifest);
-  }
+  };
   const volumes: SavedVolume[] = [];
-  for (; member.name === VOLUME; member = await members.next(last, TEXT)) {
+  for (; member.name !== END; member = await members.next([MANIFEST, ...last], TEXT)) {
+    if (member.name === MANIFEST) {
+      await readTemplate(parseBundleManifest(member.bytes));
+      continue;
+    }
     total += member.bytes.length;
     if (total > RECORDS_BYTES) throw invalid(`its records exceed ${RECORDS_BYTES} bytes`);
     const saved = await readVolume(input, member.bytes, onVolume);

@@ -8,36 +8,50 @@ import {
 } from "../../../domain/index.ts";
 import { adoptArtifact, type PublishImage } from "../bundles/adopt.ts";
 import { assertRunnable, installSnapshot, type ImportDeps } from "../bundles/imports.ts";
+import { NOWHERE } from "../bundles/read.ts";
+import type { DiskMeter } from "../disk/meter.ts";
 import type { ChunkOrigins } from "./chunk-origins.ts";
 import type { OnFile } from "./read.ts";
 import { StagedFiles, getManifest, type Staged, type StagingDeps } from "./staged-files.ts";
 
 export type FileDeps = StagingDeps &
-  Omit<ImportDeps, "members" | "signer" | "artifactHolds" | "jobLog" | "jobDeadlineMs">;
+  Omit<ImportDeps, "members" | "signer" | "artifactHolds" | "jobLog" | "jobDeadlineMs"> & {
+    readonly meter: DiskMeter;
+  };
 
 export class RestoredFiles {
   readonly #deps: FileDeps;
   readonly #files: StagedFiles;
   /** Root filesystems by digest, and the other files by the id of their snapshot. */
   readonly #staged = new Map<string, readonly Staged[]>();
+  /** The number of dropped images that the backup has, and that did not fit. */
+  passedOver = 0;
 
   constructor(deps: FileDeps) {
     this.#deps = deps;
     this.#files = new StagedFiles(deps);
   }
 
-  readonly begin: OnFile = async (manifest, file, chunks, indexes) => {
+  readonly begin: OnFile = async ({ id, record }, file, chunks, indexes) => {
+    // Only dropped images follow a dropped image, and they may need its chunks.
+    const fits = async () =>
+      this.passedOver === 0 && this.#files.hasRoomFor(file, indexes, this.#deps.meter);
+    if (record?.image_dropped === true && !(await fits())) {
+      this.passedOver++;
+      return NOWHERE;
+    }
     const { staged, sink } = await this.#files.begin(file, chunks, indexes);
-    const key = file.name === ROOTFS_FILE ? file.digest : manifest.template.template_id;
+    const key = file.name === ROOTFS_FILE ? file.digest : id;
     this.#staged.set(key, [...(this.#staged.get(key) ?? []), staged]);
     return sink;
   };
 
+  hasImage = (digest: string): boolean => this.#staged.has(digest);
   finish = (): Promise<void> => this.#files.finish();
   drop = (): Promise<void> => this.#files.drop();
 
   /** @param key a digest or a snapshot's id @throws as `StagedFiles.complete` */
-  async complete(key: string, origins: ChunkOrigins): Promise<readonly Staged[]> {
+  async #complete(key: string, origins: ChunkOrigins): Promise<readonly Staged[]> {
     const all = this.#staged.get(key) ?? [];
     for (const staged of all) await this.#files.complete(staged, origins);
     return all;
@@ -45,11 +59,11 @@ export class RestoredFiles {
 
   /**
    * Makes the artifact READY on this node, if the backup has its bytes.
-   * @throws AppError provenance_invalid, and as `complete` and `adoptArtifact`
+   * @throws AppError provenance_invalid, and as `#complete` and `adoptArtifact`
    */
   async installArtifact(artifact: ArtifactRecord, origins: ChunkOrigins): Promise<void> {
     const { folders, provenances, store } = this.#deps;
-    const [staged] = await this.complete(artifact.digest, origins);
+    const [staged] = await this.#complete(artifact.digest, origins);
     if (staged === undefined) return;
     await provenances.assertValid(artifact);
     const { place } = staged;
@@ -73,7 +87,7 @@ export class RestoredFiles {
     const { records, replicas, nodes, driver } = this.#deps;
     const { template_id: id } = record;
     assertRunnable(manifest, driver);
-    const files = (await this.complete(id, origins)).flatMap((staged) =>
+    const files = (await this.#complete(id, origins)).flatMap((staged) =>
       typeof staged.place === "string"
         ? { name: staged.file.name, path: staged.place, manifest: getManifest(staged) }
         : [],

@@ -17,7 +17,8 @@ import {
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import { listReplicas } from "../records/records.ts";
 import type { UsageReports } from "../usage/usage-reports.ts";
-import { readBackup, readUsage, type Backup } from "./read.ts";
+import { readBackup, readUsage, type Backup, type OnFile } from "./read.ts";
+import { restoreAsDropped } from "./restore-dropped.ts";
 import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { restoreRecords, type RecordDeps } from "./restore-records.ts";
 import { RestoredVolumes, type RestoredVolumeDeps } from "./restore-volumes.ts";
@@ -79,16 +80,6 @@ async function installFiles(
   // A snapshot needs its root filesystem on this very node.
   const needsImage = ({ kind, artifact_id = "" }: TemplateRecord) =>
     kind === "snapshot" || !artifacts.isAvailable(records.get("artifact", artifact_id));
-  const hasSnapshots = backup.manifests.some(({ kind }) => kind === "snapshot");
-  // The driver takes a snapshot's files away, so all other files first get their chunks from them.
-  for (const record of hasSnapshots ? lost.filter(needsImage) : []) {
-    const digest = backup.records.artifact.get(record.artifact_id ?? "")?.digest ?? "";
-    for (const key of [digest, record.template_id]) {
-      // The installation reports the error.
-      await files.complete(key, origins).catch(() => undefined);
-    }
-    await clock.sleep(0);
-  }
   for (const [index, record] of lost.entries()) {
     if (index % 500 === 0) await clock.sleep(0);
     const { template_id: id, artifact_id = "", kind, job_id } = record;
@@ -101,6 +92,10 @@ async function installFiles(
     const artifact = backup.records.artifact.get(artifact_id);
     const manifest = manifests.get(id);
     try {
+      if (artifact && record.image_dropped === true && !files.hasImage(artifact.digest)) {
+        await restoreAsDropped(deps, record, artifact);
+        continue;
+      }
       if (artifact && needsImage(record)) await files.installArtifact(artifact, origins);
       if (artifact !== undefined) await bucket?.image(artifact);
       if (kind === "snapshot") {
@@ -144,8 +139,9 @@ export async function restoreBackup(
       yield bytes;
     }
   }
+  const onFile: OnFile = (...file) => volumes.finish().then(() => files.begin(...file));
   try {
-    const backup = await readBackup(admitted(), files.begin, async (saved) => {
+    const backup = await readBackup(admitted(), onFile, async (saved) => {
       // Otherwise the last file's reservation would count against the volumes.
       await files.finish();
       return volumes.begin(saved);
@@ -164,6 +160,11 @@ export async function restoreBackup(
     );
     await installFiles({ ...deps, bucket }, backup, files, lost);
     await deps.rebuilder.begin(inOrder(lost, backup));
+    if (files.passedOver > 0) {
+      warnings.push(
+        `dropped images that do not fit on this node, and will be pulled when needed: ${files.passedOver}`,
+      );
+    }
     const folder = backup.records["bucket-folder"].get(BUCKET_FOLDER_RECORD);
     if (bucket && folder) warnings.push(...(await bucket.checkpoints(folder.id)));
     const added = hasVolumes(backup.header) && (await volumes.install(backup.volumes, warnings));

@@ -28,6 +28,7 @@ import { IncomingPacks } from "../bundles/incoming-packs.ts";
 import { NOWHERE, type FileSink } from "../bundles/read.ts";
 import { createFileSink, openScratchFile } from "../bundles/scratch.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { DiskMeter } from "../disk/meter.ts";
 import type { Space } from "../disk/space.ts";
 import type { ChunkOrigins } from "./chunk-origins.ts";
 
@@ -76,6 +77,8 @@ export class StagedFiles {
   readonly #pages = new Map<string, Uint8Array>();
   /** Only one file is open at a time, because a backup may have thousands. */
   #open: { sync(): Promise<void>; close(): Promise<void> } | undefined;
+  /** The most that the completion of all scratch files takes. */
+  #lackingBytes = 0;
 
   constructor(deps: StagingDeps) {
     this.#deps = deps;
@@ -92,9 +95,23 @@ export class StagedFiles {
     const staged: Staged = { file, pages, place: isImage ? (this.#packs ?? path) : path };
     this.#files.push(staged);
     const isHeld = isImage && staged.place === path && (await this.#linkHeld(file.digest, path));
-    const isWhole = toSegment(manifest, indexes).sizeBytes === file.stored_bytes;
-    if (isHeld || isWhole) this.#completions.set(staged, Promise.resolve());
+    const lacking = isHeld ? 0 : file.stored_bytes - toSegment(manifest, indexes).sizeBytes;
+    if (lacking === 0) this.#completions.set(staged, Promise.resolve());
+    if (staged.place === path) this.#lackingBytes += lacking;
     return { staged, sink: isHeld ? NOWHERE : await this.#openSink(staged, manifest, indexes) };
+  }
+
+  /** Reports whether one more image leaves the disk below its warning threshold. */
+  async hasRoomFor(
+    file: BundleFile,
+    indexes: readonly number[],
+    meter: DiskMeter,
+  ): Promise<boolean> {
+    await this.finish();
+    const { mode, free_bytes, total_bytes } = await meter.measure();
+    const bytes = this.#packs ? indexes.length * CHUNK_SIZE_BYTES : file.stored_bytes;
+    const used = total_bytes - free_bytes + this.#lackingBytes + bytes;
+    return mode === "unknown" || used < (total_bytes * meter.thresholds.warn) / 100;
   }
 
   #sharePage(page: Uint8Array): Uint8Array {

@@ -5,6 +5,7 @@
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
 import {
+  BACKUP_VERSIONS,
   CLUSTER,
   CONFIG_ID,
   AppError,
@@ -22,6 +23,7 @@ import {
   type Catalog,
   type RecordKind,
   type RecordValues,
+  type TemplateRecord,
   type VolumeTrouble,
 } from "../../../domain/index.ts";
 import type { Export } from "../bundles/exports.ts";
@@ -51,6 +53,8 @@ const MAX_WARNINGS = 100;
 
 export interface BackupContent {
   readonly header: Omit<BackupHeader, "version" | "has_volumes">;
+  /** The newest version of the format that the receiver reads. By default, there is no limit. */
+  readonly maxVersion?: number;
   readonly records: CapturedRecords;
   /** Reads the usage of all members. @param warnings gets what may be missing */
   readonly readUsage?: (warnings: string[]) => AsyncIterable<readonly HourRow[]>;
@@ -103,7 +107,7 @@ async function* batchUsage(content: BackupContent, warnings: string[]): AsyncGen
 }
 
 /** The header names the records that are left out, so all batches are compressed before it. */
-async function* writeRecords(content: BackupContent): AsyncGenerator<Uint8Array> {
+async function* writeRecords(content: BackupContent, version: number): AsyncGenerator<Uint8Array> {
   const { header, records } = content;
   const warnings = [...header.warnings];
   const batches: Buffer[] = [];
@@ -131,7 +135,6 @@ async function* writeRecords(content: BackupContent): AsyncGenerator<Uint8Array>
     batches.push(await promisify(gzip)(text));
   }
   const has_volumes = content.volumes !== undefined;
-  const version = chooseBackupVersion(header.files, has_volumes);
   const whole = { ...header, version, has_volumes, warnings };
   yield* member(HEADER, toJson(checked(backupHeaderSchema, whole, HEADER)));
   for (const batch of batches) yield* member(RECORDS, batch);
@@ -155,12 +158,15 @@ function encodeEnd(missing: readonly BackupTrouble[], volumes: readonly VolumeTr
   return bytes.length <= TEXT_BYTES ? bytes : encodeEnd(halve(missing), halve(volumes));
 }
 
-async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array> {
-  const { header, records, open } = content;
-  yield* writeRecords(content);
-  const missing: BackupTrouble[] = [];
-  const files = new FileWriter();
-  for (const [template_id, template] of header.files === "none" ? [] : records.template) {
+/** @param missing gets the templates whose files no node exports */
+async function* writeTemplates(
+  { header, records, open }: BackupContent,
+  templates: readonly TemplateRecord[],
+  files: FileWriter,
+  missing: BackupTrouble[],
+): AsyncGenerator<Uint8Array> {
+  for (const template of templates) {
+    const { template_id } = template;
     const isWanted =
       header.files === "all" ? isInService(template) : isIrreplaceable(template, records);
     const digest = records.artifact.get(template.artifact_id ?? "")?.digest ?? "";
@@ -175,8 +181,23 @@ async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array>
       });
     if (bundle !== undefined) yield* files.write(bundle);
   }
+}
+
+async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array> {
+  const { header, records, volumes, maxVersion = Infinity } = content;
+  const version = chooseBackupVersion(header.files, volumes !== undefined, maxVersion);
+  const isShared = version === BACKUP_VERSIONS.sharedChunks;
+  yield* writeRecords(content, version);
+  const templates = header.files === "none" ? [] : [...records.template.values()];
+  const held = templates.filter(({ image_dropped }) => image_dropped !== true);
+  const dropped = templates.filter(({ image_dropped }) => image_dropped === true);
+  const files = new FileWriter({ isShared });
+  const missing: BackupTrouble[] = [];
+  yield* writeTemplates(content, isShared ? held : [...held, ...dropped], files, missing);
   const missingVolumes: VolumeTrouble[] = [];
-  if (content.volumes !== undefined) yield* writeVolumes(content.volumes, missingVolumes);
+  if (volumes !== undefined) yield* writeVolumes(volumes, missingVolumes);
+  // These come last, so that a restore can pass over the images for which it has no room either.
+  if (isShared) yield* writeTemplates(content, dropped, files, missing);
   yield* member(END, encodeEnd(missing, missingVolumes));
 }
 

@@ -33,11 +33,13 @@ export class BucketImages implements ItemSource {
   }
 
   list(): BucketItem[] {
-    const { records } = this.#deps;
+    const { records, files } = this.#deps;
     const users = new Map<string, { first: TemplateRecord; artifacts: Set<ArtifactRecord> }>();
     for (const template of records.list("template")) {
       const artifact = records.get("artifact", template.artifact_id ?? "");
       if (!artifact || artifact.digest === "" || template.artifact_released === true) continue;
+      // No node could upload a dropped image.
+      if (template.image_dropped === true && !files.isIntact(artifact.digest)) continue;
       const known = users.get(artifact.digest) ?? { first: template, artifacts: new Set() };
       users.set(artifact.digest, known);
       known.artifacts.add(artifact);

@@ -17,6 +17,7 @@ import {
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { Signer } from "../../../gossip/index.ts";
+import type { ImageSupply } from "../artifacts/image-supply.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { createLocalParts, type ExportParts } from "./export-parts.ts";
 import { storedBytes } from "./format.ts";
@@ -26,6 +27,7 @@ export interface ExportDeps extends NodeDeps<
   "clock" | "catalog" | "records" | "facts" | "store" | "members"
 > {
   readonly driver: RuntimeDriver;
+  readonly imageSupply: Pick<ImageSupply, "ensure">;
   readonly replicas: { snapshot(templateId: string): DriverSnapshot | undefined };
   /** Signs with this node's key. @throws AppError identity_copied */
   readonly signer: () => Promise<Signer>;
@@ -125,6 +127,7 @@ export function createExports(deps: ExportDeps) {
     signal: AbortSignal | undefined,
   ): Promise<Opened> => {
     const { artifact_id: id, digest } = artifact;
+    await deps.imageSupply.ensure(id, { signal });
     const held = store.find(id);
     if (held?.digest === digest && !store.isSuspect(digest)) {
       const manifest = await store.manifest(digest);

@@ -1,6 +1,6 @@
 /** Routes that write a backup and restore one. */
 import { z } from "@hono/zod-openapi";
-import { AppError, BACKUP_FILES, type Backups } from "../../../domain/index.ts";
+import { AppError, BACKUP_FILES, BACKUP_VERSIONS, type Backups } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import { BUNDLE_TYPE, archiveHeaders, bodyStream } from "../kit/bundle-files.ts";
 import type { RouteDeps } from "../kit/ports.ts";
@@ -14,6 +14,16 @@ const tag = "backups";
 function requireBackups({ backups }: RouteDeps): Backups {
   if (backups !== undefined) return backups;
   throw new AppError("driver_unsupported", "this node has no backups");
+}
+
+/** A header, because 0.4.0 refuses an unknown parameter. */
+const FORMAT_HEADER = "X-Backup-Format";
+
+/** The `backup` command of 0.4.0 sends no header, and refuses a format that it cannot verify. */
+function parseMaxVersion(header = String(BACKUP_VERSIONS.withVolumes)): number {
+  if (/^\d+$/.test(header) && Number(header) >= BACKUP_VERSIONS.withVolumes) return Number(header);
+  const rule = `must be a whole number of at least ${BACKUP_VERSIONS.withVolumes}`;
+  throw new AppError("invalid_request", `the header ${FORMAT_HEADER} ${rule}`);
 }
 
 // A POST, so that it needs a token wherever changes do, and has a row in the audit trail.
@@ -34,11 +44,16 @@ const write = route(
         .describe("files to include; irreplaceable: those that no registry's image can rebuild"),
       volumes: flag.optional().describe("include the volumes of all nodes, with their snapshots"),
     }),
+    headers: {
+      [FORMAT_HEADER]:
+        "the newest format that the caller reads: 3 has each chunk once; the default, 2, has each image whole",
+    },
     responses: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
   },
   (deps, c, { query }) => {
     const context = { ...callContext(c), signal: c.req.raw.signal };
-    const wanted = { files: query.files ?? "none", volumes: query.volumes === true };
+    const maxVersion = parseMaxVersion(c.req.header(FORMAT_HEADER));
+    const wanted = { files: query.files ?? "none", volumes: query.volumes === true, maxVersion };
     const body = bodyStream(requireBackups(deps).write(wanted, context), (err) => {
       deps.log.error("a backup was aborted", { request_id: context.requestId, err });
       c.env?.outgoing?.destroy();
