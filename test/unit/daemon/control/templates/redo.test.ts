@@ -3,11 +3,22 @@ import { randomUUID } from "node:crypto";
 import { expect, it } from "vitest";
 import {
   dropLateRedo,
+  previewRedo,
   submitRedo,
   type RedoDeps,
 } from "../../../../../src/daemon/control/templates/redo.ts";
 import { afterFailure } from "../../../../../src/daemon/control/templates/job-failure.ts";
-import { AppError, CLUSTER, type ReplicaStatus } from "../../../../../src/domain/index.ts";
+import {
+  lostImageWork,
+  type LostImageDeps,
+} from "../../../../../src/daemon/control/templates/lost-images.ts";
+import {
+  AppError,
+  CLUSTER,
+  FROM_STEPS,
+  IMAGE_IS_LOST,
+  type ReplicaStatus,
+} from "../../../../../src/domain/index.ts";
 import type { OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { aJob } from "../../../../support/fake-http-service.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
@@ -125,4 +136,33 @@ it.each([
   });
   await expect(submitted).rejects.toMatchObject({ code: "no_quorum" });
   expect([...records.list("job")]).toHaveLength(left);
+});
+
+/** The view of node a while b, the only holder of an on-demand image, is down. */
+function withHolderDown(build_key: string) {
+  const lost = { status: "PARTIALLY_READY", last_error: IMAGE_IS_LOST, desired_nodes: ["a", "b"] };
+  const stored: Record<string, unknown> = {
+    template: { ...templateValue("tpl-1"), ...lost, on_demand: true, artifact_id: "rfs-1" },
+    artifact: { artifact_id: "rfs-1", build_key },
+  };
+  const get = (node_id: string) => ({
+    node_id,
+    healthy: node_id === "a",
+    storage: { mode: "healthy" },
+  });
+  const holding = { owner: "b", value: { complete: true } };
+  return {
+    records: { get: (kind: string) => stored[kind], list: () => [] },
+    catalog: { list: (kind: string) => (kind === "holding" ? [holding] : []) },
+    nodes: { self: "a", get, all: () => ["a", "b"].map(get), isMember: () => true },
+    templates: { get: () => ({ template_id: "tpl-1" }) },
+  } as unknown as RedoDeps & LostImageDeps;
+}
+
+it("converts a pulled image again while its holder is down, but runs no build again", () => {
+  const [pulled, built] = [withHolderDown("0".repeat(64)), withHolderDown(`${FROM_STEPS}1`)];
+  expect(lostImageWork(pulled).isDue?.("tpl-1")).toBe(true);
+  expect(previewRedo(pulled, "tpl-1", {}).nodes).toEqual(["a"]);
+  expect(lostImageWork(built).isDue?.("tpl-1")).toBe(false);
+  expect(() => previewRedo(built, "tpl-1", {})).toThrow("works again when b is back");
 });

@@ -1,0 +1,174 @@
+/** A node that is short of space drops pulled images, and gets them back when they are needed. */
+import { writeFile } from "node:fs/promises";
+import { execa } from "execa";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { reply, startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
+import { joinMember } from "../support/guest-daemon.ts";
+import { buildExecutable } from "../support/build.ts";
+import { SmallDisk } from "../support/small-disk.ts";
+import { cli } from "../support/web-cluster.ts";
+import {
+  MIB,
+  awaitState,
+  leaveRoom,
+  nodeOn,
+  pull,
+  pushTask,
+  readState,
+  runTask,
+  type Task,
+} from "./setup/task-images.ts";
+
+let disks: [SmallDisk, SmallDisk];
+let registry: FakeRegistry;
+let a: TestDaemon;
+let b: TestDaemon | undefined;
+type Pulled = Task & { readonly id: string };
+let older: Pulled;
+let newer: Pulled;
+/** All of these were used before the two others. */
+let kept: Record<"pinned" | "withdrawn" | "private" | "stopped", Pulled>;
+
+async function add(name: string, mib: number, more = {}): Promise<Pulled> {
+  const task = pushTask(registry, name, mib * MIB);
+  return { ...task, id: await pull(a, task, more) };
+}
+const readTemplate = ({ id }: Pulled) => a.get(`/v1/templates/${id}`);
+const listHolders = async (image: Pulled) =>
+  (await a.get(`/v1/artifacts/${String((await readTemplate(image))["artifact_id"])}`))[
+    "holders"
+  ] as string[];
+
+/** Keeps the disk nearly full until the node no longer holds the image. */
+async function squeezeOut(image: Pulled, nodeId = "a"): Promise<void> {
+  const disk = disks[nodeId === "a" ? 0 : 1];
+  await waitFor("the drop", async () => {
+    await leaveRoom(disk, -35 * MIB);
+    return !(await listHolders(image)).includes(nodeId);
+  });
+  await disk.free();
+}
+
+beforeAll(async () => {
+  disks = [await SmallDisk.make(600 * MIB), await SmallDisk.make(600 * MIB)];
+  registry = await startFakeRegistry();
+  registry.misbehave = ({ headers }, response, path) => {
+    if (!path.includes("/private/") || headers.authorization !== undefined) return false;
+    response.writeHead(401, { "www-authenticate": 'Basic realm="tasks"' }).end();
+    return true;
+  };
+  a = await nodeOn(disks[0], "a");
+  await a.start();
+  kept = {
+    pinned: await add("pinned", 1),
+    withdrawn: await add("withdrawn", 1),
+    private: await add("private", 1, { registry_username: "u", registry_password: "secret" }),
+    stopped: await add("stopped", 1),
+  };
+  await cli(a, "tpl protect", kept.pinned.id);
+  registry.blobs.delete(kept.withdrawn.layer);
+  await cli(a, "run", kept.stopped.image, "sleep", "0");
+  [older, newer] = [await add("older", 4), await add("newer", 40)];
+  await runTask(a, older);
+});
+afterAll(async () => {
+  await Promise.all([a.remove(), b?.remove(), registry.stop()]);
+  for (const disk of disks) await disk.remove();
+});
+
+it("keeps all images if the operator has turned dropping off", async () => {
+  await a.stop();
+  await leaveRoom(disks[0], -4 * MIB);
+  const config = `${disks[1].path}/config.toml`;
+  await writeFile(config, 'drop_unused_images = "off"\n');
+  await a.start({ flags: ["--config", config] });
+  const { stderr } = await a.cli(["pull", pushTask(registry, "large", 24 * MIB).image]);
+  expect(stderr).toContain("are needed");
+  expect(await readState(a, newer.id)).toBeUndefined();
+});
+
+it("drops the least recently used image that it can get back, also after a restart", async () => {
+  await a.stop();
+  await a.start();
+  await awaitState(a, newer.id, "dropped");
+  await waitFor("the space", async () => (await a.items("/v1/storage"))[0]?.["writable"] === true);
+  for (const { id } of [older, ...Object.values(kept)])
+    expect(await readState(a, id)).toBeUndefined();
+  expect(await readTemplate(newer)).toMatchObject({ status: "READY", desired_nodes: [] });
+  expect(await cli(a, "images --format", "{{.Image}} {{.ImageState}}")).toContain("newer dropped");
+  await expect.poll(() => cli(a, "storage --refresh"), { timeout: 9_000 }).toContain("1 dropped");
+  const metrics = await (await fetch(`${a.url}/metrics`)).text();
+  expect(metrics).toMatch(/evictions_total\{kind="pulled".*\} 1$/m);
+  expect(metrics).toMatch(/image_packs_dropped_images.* 1$/m);
+});
+
+it("runs the same bytes under the name after the tag has moved", async () => {
+  const { artifact_digest } = await readTemplate(older);
+  await squeezeOut(older);
+  pushTask(registry, "older", MIB);
+  expect(await runTask(a, older)).toContain(`pulling ${older.image} again`);
+  expect(await readTemplate(older)).toMatchObject({ artifact_digest, desired_nodes: ["a"] });
+});
+
+it("names the image that its registry has lost, and says why a start by id waits", async () => {
+  await squeezeOut(older);
+  const blob = registry.blobs.get(older.layer)!;
+  registry.blobs.delete(older.layer);
+  expect((await a.cli(["run", "--rm", older.image, "sleep", "0"])).stderr).toMatch(/error.*older/);
+  expect((await a.cli(["sandbox", "run", older.id])).stderr).toContain(
+    `the image ${older.image} (${older.id}) was dropped to free disk space, and cannot be pulled again`,
+  );
+
+  registry.blobs.set(older.layer, blob);
+  const args = ["--data-dir", a.dataDir, "run", "--rm", older.id, "md5sum", "/task"];
+  const run = execa(process.execPath, [await buildExecutable(), ...args]);
+  const notice = new Promise((resolve) => run.stderr.once("data", resolve));
+  const before = registry.misbehave;
+  registry.misbehave = (request, response, path) => {
+    if (!path.endsWith(older.layer)) return before(request, response, path);
+    void notice.then(() => reply(registry, request, response, path));
+    return true;
+  };
+  expect(await run).toMatchObject({
+    stdout: `${older.md5}  /task`,
+    stderr: expect.stringContaining("which is being pulled again"),
+  });
+});
+
+it("pulls the image again for an export and for a build, and keeps the built image", async () => {
+  await squeezeOut(older);
+  await cli(a, "tpl export", older.id, "-o", `${disks[1].path}/older.bundle`);
+  await squeezeOut(older);
+  await writeFile(`${disks[1].path}/Dockerfile`, `FROM ${older.image}\nRUN echo 1 >/one\n`);
+  await cli(a, "build --name child --idle --on-demand", disks[1].path);
+  await squeezeOut(older);
+  expect(await readState(a, "child")).toBeUndefined();
+  await runTask(a, older, "child");
+});
+
+it("replaces no dropped copy in a cluster, until the image is pinned", async () => {
+  b = await joinMember(a, await nodeOn(disks[1], "b"), "b");
+  await waitFor("space", async () =>
+    (await a.items("/v1/storage?refresh=true")).every(({ writable }) => writable),
+  );
+  const [used, unused] = [await add("used", 1), await add("unused", 1)];
+  await cli(b, "run", used.image, "sleep", "0");
+  await waitFor("two copies", async () => (await listHolders(unused)).length === 2);
+  const { job_id } = await readTemplate(unused);
+  await squeezeOut(unused, "a");
+  expect(await readTemplate(unused)).toMatchObject({ status: "READY", desired_nodes: ["b"] });
+  await squeezeOut(unused, "b");
+  // Placement has seen both drops by the time that a later image has its two copies.
+  const later = await add("later", 1);
+  await waitFor("two copies", async () => (await listHolders(later)).length === 2);
+  expect(await readTemplate(unused)).toMatchObject({
+    status: "READY",
+    image_state: "dropped",
+    job_id,
+  });
+  expect((await listHolders(used)).sort()).toEqual(["a", "b"]);
+
+  await cli(a, "tpl protect", unused.id);
+  await waitFor("two copies", async () => (await listHolders(unused)).length === 2);
+});
