@@ -54,10 +54,12 @@ it("gc --now frees what it reports, and keeps used and undeleted artifacts", asy
 
 it("a template is deleted while the catalog is read-only for lack of space", async () => {
   await fillUntilReadOnly(daemon, disk);
+  // A collection that frees nothing must not leave the spare space to the other program.
+  await cli(daemon, "gc");
+  await fillUntilReadOnly(daemon, disk);
   await remove("used");
   await pruneNow();
-  // The spare space and the template have 8 MiB each.
-  expect(readFreeMib(disk)).toBeGreaterThan(15);
+  expect(readFreeMib(disk)).toBeGreaterThan(7.5);
 });
 
 it("a daemon starts on a full disk", async () => {

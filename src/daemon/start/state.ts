@@ -441,6 +441,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
         await catalog.retryWrites?.();
         return true;
       },
+      returnRoom: async () => host.spareSpace?.keep({ isUnused: true }),
       getPruner() {
         if (reclaimable.pruner !== undefined) return reclaimable.pruner;
         throw new AppError("catalog_unavailable", `${config.node_id} is starting`);

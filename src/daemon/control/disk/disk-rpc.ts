@@ -36,6 +36,7 @@ export const storageProtocol = defineProtocol({
       response: reclaimableSpaceSchema,
     },
     make_room: { request: z.object({}), response: z.looseObject({ was_full: z.boolean() }) },
+    return_room: { request: z.object({}), response: z.looseObject({}) },
     ...PRUNE_METHODS,
   },
 });
@@ -54,6 +55,8 @@ export interface LocalDisk {
   reclaimable(sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
   /** Lets a full disk take the writes of a deletion. @returns whether the disk was full */
   makeRoom(): Promise<boolean>;
+  /** Sets that room aside again, before another program takes it. */
+  returnRoom(): Promise<void>;
   /** @throws AppError catalog_unavailable while the node starts */
   getPruner(): NodePruner;
 }
@@ -70,6 +73,8 @@ export interface DiskRpc {
   reclaimable(nodeId: string, sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
   /** @throws AppError peer_unreachable, wire_invalid */
   makeRoom(nodeId: string, options?: { timeoutMs: number }): Promise<boolean>;
+  /** @throws AppError peer_unreachable, wire_invalid */
+  returnRoom(nodeId: string): Promise<void>;
   readonly pruning: RpcClient<typeof PRUNE_METHODS>;
 }
 
@@ -82,6 +87,7 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
   };
   serveRpc(transport, storageProtocol, {
     ...pruner,
+    return_room: () => own.returnRoom().then(() => ({})),
     make_room: async () => ({ was_full: await own.makeRoom() }),
     measure: async () => ({ storage: await own.measure() }),
     holds: ({ artifact_id, digest }) => ({ holds: own.holds(artifact_id, digest) }),
@@ -98,6 +104,9 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
     async makeRoom(nodeId, options) {
       if (nodeId === members.self) return own.makeRoom();
       return (await client.call(nodeId, "make_room", {}, options)).was_full;
+    },
+    async returnRoom(nodeId) {
+      await (nodeId === members.self ? own.returnRoom() : client.call(nodeId, "return_room", {}));
     },
     async measure(nodeId) {
       if (nodeId === members.self) return own.measure();

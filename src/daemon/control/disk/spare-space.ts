@@ -16,6 +16,8 @@ const MIB = 1024 ** 2;
 const SIZE = { share: 1 / 64, minMib: 8, maxMib: 32 };
 /** Time for which a deletion may use the space. */
 const RELEASED_MS = 30_000;
+/** Stays free for the catalog, so that a deletion can end in the background. */
+const LEFT_BYTES = 256 * 1024;
 
 export class SpareSpace {
   readonly #dir: string;
@@ -24,6 +26,7 @@ export class SpareSpace {
   readonly #log: Log;
   readonly #lock = new KeyedLock();
   #releasedAt = -Infinity;
+  #releasedBytes = 0;
 
   /** @param dir the catalog's folder */
   constructor(dir: string, { clock, log }: { clock: Pick<Clock, "monotonic">; log: Log }) {
@@ -33,12 +36,19 @@ export class SpareSpace {
     this.#log = log;
   }
 
-  /** Creates the file, if as much again stays free. Never rejects: the next call tries again. */
-  keep(): Promise<void> {
+  /**
+   * Creates the file if as much again stays free, and otherwise takes back what is left of the
+   * released space. Never rejects: the next call tries again.
+   * @param options.isUnused the request for which the space was released needs it no longer
+   */
+  keep({ isUnused = false } = {}): Promise<void> {
     const work = async () => {
-      if (this.#clock.monotonic() - this.#releasedAt < RELEASED_MS) return;
+      if (!isUnused && this.#clock.monotonic() - this.#releasedAt < RELEASED_MS) return;
       const { wanted, free, kept } = await this.#measure();
-      if (kept < wanted && free >= 2 * wanted) await this.#allocate(wanted);
+      const left = Math.min(this.#releasedBytes, free - LEFT_BYTES);
+      const bytes = free >= 2 * wanted ? wanted : left;
+      if (kept < bytes) await this.#allocate(bytes);
+      this.#releasedBytes = 0;
     };
     return this.#lock
       .run("", work)
@@ -57,6 +67,7 @@ export class SpareSpace {
       this.#releasedAt = this.#clock.monotonic();
       if (kept === 0) return true;
       await rm(this.#path, { force: true });
+      this.#releasedBytes = Math.min(kept, wanted);
       this.#log.warn("the disk is full, so its spare space was released", { bytes: kept });
       // A file system gives freed blocks out only after it has committed their removal.
       await commitDeletions(this.#dir);
@@ -84,7 +95,8 @@ export class SpareSpace {
       trySystem("fallocate", file.fd, 0, 0, bytes);
       if ((await file.stat()).blocks * 512 >= bytes) return;
       // Some file systems allocate nothing in advance, and compress zeros.
-      for (let at = 0; at < bytes; at += MIB) await file.writeFile(randomBytes(MIB));
+      for (let at = 0; at < bytes; at += MIB)
+        await file.writeFile(randomBytes(Math.min(MIB, bytes - at)));
       await file.sync();
     } finally {
       await file.close();
