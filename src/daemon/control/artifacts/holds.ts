@@ -1,5 +1,5 @@
 /**
- * Keeps the artifacts of work that has no job, such as an import or a backup. The grace period does
+ * Keeps the artifacts of work that has no job, such as an import. The grace period does
  * not protect these artifacts, because pruning and a full disk skip that period.
  */
 export class ArtifactHolds {

@@ -51,7 +51,7 @@ export function createPruningService(deps: PruningDeps): PruningService {
       const { images, artifacts } = await deleteImages(deps, names, context);
       const prepared = await askNodes(deps, project, (id) => pruning.call(id, "prepare_prune", {}));
       await deps.catchUp();
-      // A node that is silent now may be running an import or a backup, and objects by itself.
+      // A node that is silent now may be running an import, and objects by itself.
       const held = new Set(prepared.results.flatMap((one) => one.held));
       const candidates = project === undefined ? [...deps.records.list("artifact")] : artifacts;
       const artifact_ids = await markUnreferenced(
