@@ -15,7 +15,6 @@ import {
 import {
   AppError,
   CLUSTER,
-  FROM_STEPS,
   IMAGE_IS_LOST,
   type ReplicaStatus,
 } from "../../../../../src/domain/index.ts";
@@ -160,7 +159,7 @@ function withHolderDown(build_key: string) {
 }
 
 it("converts a pulled image again while its holder is down, but runs no build again", () => {
-  const [pulled, built] = [withHolderDown("0".repeat(64)), withHolderDown(`${FROM_STEPS}1`)];
+  const [pulled, built] = [withHolderDown("0".repeat(64)), withHolderDown("steps:1")];
   expect(lostImageWork(pulled).isDue?.("tpl-1")).toBe(true);
   expect(previewRedo(pulled, "tpl-1", {}).nodes).toEqual(["a"]);
   expect(lostImageWork(built).isDue?.("tpl-1")).toBe(false);
