@@ -84,7 +84,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   remove("/v1/uploads/{sha256}", 200, { path: { sha256: TEXT_HASH } }),
   post("/v1/images/inspect", 200, { body: { image } }),
   post("/v1/images/check-login", 400, {
-    body: { registry: "", registry_username: "me", registry_password: "secret" },
+    body: { registry: "no host", registry_username: "me", registry_password: "secret" },
   }),
   post("/v1/images/template", 404, { body: { image, pull: "never" } }),
   get("/v1/images", 200),

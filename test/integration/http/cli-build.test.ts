@@ -181,8 +181,13 @@ describe("tpl build", () => {
     ]);
     const calls = shell.fixture.service.calls.filter(({ name }) => name === "inspectImage");
     expect(calls.map(({ argument }) => argument)).toEqual([
-      { image: "a.test/one", registry_username: "me", registry_password: "secret" },
-      { image: "b.test/two" },
+      {
+        image: "a.test/one",
+        registry_username: "me",
+        registry_password: "secret",
+        as_parent: true,
+      },
+      { image: "b.test/two", as_parent: true },
     ]);
   });
 

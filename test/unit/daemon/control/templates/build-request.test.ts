@@ -33,6 +33,8 @@ function createDeps(records: Records, onDemandBuilds = false) {
     random: { uuid: randomUUID, bytes: randomBytes },
     jobDeadlineMs: 60_000,
     checkReference: () => undefined,
+    normalizeReference: String,
+    imageTable: { findGiven: () => undefined },
   } as unknown as BuildRequestDeps;
 }
 
