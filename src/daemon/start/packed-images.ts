@@ -2,9 +2,9 @@
 import type { ArtifactRecord, RuntimeDriver } from "../../domain/index.ts";
 import { startImageForms } from "../control/chunks/image-forms.ts";
 import { startPackCollection } from "../control/chunks/pack-collection.ts";
+import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { stopAll } from "../control/work/work-queues.ts";
 import { forModule } from "./deps.ts";
-import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
 /** The other artifacts are files of saved guests, which VMs map or open directly. */
@@ -19,7 +19,7 @@ export function enablePacks(state: State, driver: Pick<RuntimeDriver, "capabilit
 }
 
 /** Lists the digests of the booted templates on which VMs of this node run. */
-function listBusy({ records, onDemand }: State, { sandboxes }: Runtime): Set<string> {
+function listBusy({ records, onDemand }: State, sandboxes: Sandboxes): Set<string> {
   const digests = new Set<string>();
   for (const { pid, snapshot_id, template_id } of sandboxes.list()) {
     if (pid === undefined) continue;
@@ -31,7 +31,7 @@ function listBusy({ records, onDemand }: State, { sandboxes }: Runtime): Set<str
 }
 
 /** @returns the function that stops the work */
-export function startPackWork(state: State, runtime: Runtime): () => Promise<void> {
+export function startPackWork(state: State, sandboxes: Sandboxes): () => Promise<void> {
   const { packed } = state.store;
   if (packed === undefined) return () => Promise.resolve();
   const deps = { ...forModule(state, "chunks"), packed };
@@ -40,7 +40,7 @@ export function startPackWork(state: State, runtime: Runtime): () => Promise<voi
     startImageForms({
       ...deps,
       isWanted: isWantedInPacks(state),
-      listBusy: () => listBusy(state, runtime),
+      listBusy: () => listBusy(state, sandboxes),
     }),
     startPackCollection({ ...deps, trimCache }),
   ];

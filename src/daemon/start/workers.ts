@@ -64,7 +64,7 @@ export async function startWorkers(
   awaitAtStop(
     startScrub({ ...forModule(shared, "scrub"), repairs: state.imageSupply.repairs, scrubContent }),
   );
-  opened.push(startPackWork(state, runtime), announceCluster(state));
+  opened.push(startPackWork(state, sandboxes), announceCluster(state));
   if (control.followStates) awaitAtStop(control.followStates());
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());

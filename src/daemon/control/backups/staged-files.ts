@@ -159,7 +159,11 @@ export class StagedFiles {
   async finish(): Promise<void> {
     const file = this.#open;
     this.#open = undefined;
-    await file?.sync().finally(() => file.close());
+    try {
+      await file?.sync();
+    } finally {
+      await file?.close();
+    }
     await this.#packs?.finish();
   }
 
