@@ -1,11 +1,13 @@
 /** A node that is short of space drops pulled images, and gets them back when they are needed. */
 import { writeFile } from "node:fs/promises";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { reply, startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
 import { joinMember } from "../support/guest-daemon.ts";
 import { buildExecutable } from "../support/build.ts";
+import { startCli } from "../support/cli-process.ts";
+import { DockerUser } from "../support/docker.ts";
 import { SmallDisk } from "../support/small-disk.ts";
 import { cli } from "../support/web-cluster.ts";
 import {
@@ -145,6 +147,27 @@ it("pulls the image again for an export and for a build, and keeps the built ima
   await squeezeOut(older);
   expect(await readState(a, "child")).toBeUndefined();
   await runTask(a, older, "child");
+});
+
+it("pulls the image again for docker's client, and for a download", async () => {
+  const user = new DockerUser();
+  onTestFinished(() => user.close());
+  user.start = async (line, ...last) =>
+    startCli(await buildExecutable(), ["--data-dir", a.dataDir, ...line.split(" "), ...last], {
+      env: user.env,
+    });
+  await user.startApi();
+  await squeezeOut(older);
+  expect(await user.docker(`run --rm ${older.image} md5sum /task`)).toBe(`${older.md5}  /task`);
+  await squeezeOut(older);
+  const { artifact_id } = await readTemplate(older);
+  const path = `/v1/artifacts/${String(artifact_id)}`;
+  const token = String((await a.get(path))["download_token"]);
+  const response = await fetch(`${a.url}${path}/content?token=${token}`, {
+    headers: { range: "bytes=1080-1081" },
+  });
+  // The magic number of ext4.
+  expect(Buffer.from(await response.arrayBuffer()).toString("hex")).toBe("53ef");
 });
 
 it("replaces no dropped copy in a cluster, until the image is pinned", async () => {
