@@ -162,7 +162,7 @@ it("pulls the image again for docker's client, and for a download", async () => 
   await squeezeOut(older);
   const { artifact_id } = await readTemplate(older);
   const path = `/v1/artifacts/${String(artifact_id)}`;
-  const token = String((await a.get(path))["download_token"]);
+  const token = String((await a.get(`${path}?include_token=true`))["download_token"]);
   const response = await fetch(`${a.url}${path}/content?token=${token}`, {
     headers: { range: "bytes=1080-1081" },
   });
