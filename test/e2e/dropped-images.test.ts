@@ -142,7 +142,7 @@ it("pulls the image again for an export and for a build, and keeps the built ima
   await squeezeOut(older);
   await cli(a, "tpl export", older.id, "-o", `${disks[1].path}/older.bundle`);
   await squeezeOut(older);
-  await writeFile(`${disks[1].path}/Dockerfile`, `FROM ${older.image}\nRUN echo 1 >/one\n`);
+  await writeFile(`${disks[1].path}/Dockerfile`, `FROM ${older.id}\nRUN echo 1 >/one\n`);
   await cli(a, "build --name child --idle --on-demand", disks[1].path);
   await squeezeOut(older);
   expect(await readState(a, "child")).toBeUndefined();
