@@ -61,6 +61,7 @@ export function reply(
   const manifest = version === undefined ? undefined : manifests.get(version);
   if (manifest !== undefined) {
     response.setHeader("content-type", manifest.type);
+    response.setHeader("content-length", manifest.bytes.length);
     response.setHeader("docker-content-digest", sha256Digest(manifest.bytes));
     return void response.end(manifest.bytes);
   }
