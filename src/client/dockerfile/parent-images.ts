@@ -5,6 +5,7 @@ import {
   errorText,
   isLoginFor,
   isRegistryImage,
+  keepsLoginRegistry,
   splitLocalImage,
 } from "../../domain/core.ts";
 import type { ImageInspection, InspectImageRequest } from "../../domain/index.ts";
@@ -46,8 +47,9 @@ export async function inspectParentImages(
     if (next === undefined) return parents;
     const { image, at } = next;
     tried.add(image);
-    const first = images.find((one) => parents.get(one.image)?.template_id === undefined);
-    const own = isLoginFor(first?.image ?? "", image) ? login : {};
+    const remote = images.filter((one) => parents.get(one.image)?.template_id === undefined);
+    const own =
+      keepsLoginRegistry(images, remote) && isLoginFor(images[0]?.image ?? "", image) ? login : {};
     try {
       parents.set(image, await inspect({ image: absoluteImage(dir, image), ...own }));
     } catch (cause) {

@@ -28,3 +28,15 @@ const registryHost = (reference: string): string => {
 /** A build's password is for one registry: that of its first image. */
 export const isLoginFor = (firstImage: string, reference: string): boolean =>
   registryHost(reference) === registryHost(firstImage);
+
+type Stages = readonly { readonly image?: string | undefined }[];
+
+/**
+ * A stage that is resolved to the cluster's own image makes a later image the first image. The
+ * password must not pass to that image's registry.
+ */
+export function keepsLoginRegistry(written: Stages, resolved: Stages): boolean {
+  const findFirst = (stages: Stages) => stages.find(({ image }) => image !== undefined)?.image;
+  const first = findFirst(resolved);
+  return first === undefined || isLoginFor(findFirst(written) ?? "", first);
+}

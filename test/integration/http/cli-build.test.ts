@@ -191,6 +191,30 @@ describe("tpl build", () => {
     ]);
   });
 
+  it.each([
+    ["a.test/two", "secret"],
+    ["b.test/two", undefined],
+  ])("after the cluster's own a.test/one, %s gets the password %s", async (image, password) => {
+    const { services, calls } = shell.fixture.service;
+    const inspect = services.templates.inspectImage.bind(services.templates);
+    services.templates.inspectImage = async (...args) => ({
+      ...(await inspect(...args)),
+      ...(args[0].image === "a.test/one" && { template_id: TPL }),
+    });
+    const text = `FROM a.test/one AS one\nFROM ${image}\nCOPY --from=one /a /\n`;
+    const done = await build(text, "--registry-username me", {
+      TEMPLATECENTER_REGISTRY_PASSWORD: "secret",
+    });
+    expect(done.code, done.err).toBe(0);
+    expect(sent().map((one) => one.registry_password)).toEqual([password]);
+    expect(calls.findLast(({ name }) => name === "inspectImage")?.argument).toEqual({
+      image,
+      as_parent: true,
+      registry_username: password && "me",
+      registry_password: password,
+    });
+  });
+
   it("names the line of a base that can't be read, which is only a warning for --check", async () => {
     shell.fixture.service.services.templates.inspectImage = () =>
       Promise.reject(new AppError("image_not_found", "there is no such image"));

@@ -2,7 +2,14 @@
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Command } from "commander";
-import { AppError, decodeText, ERRORS, errorText, type ErrorCode } from "../../../domain/core.ts";
+import {
+  AppError,
+  decodeText,
+  ERRORS,
+  errorText,
+  keepsLoginRegistry,
+  type ErrorCode,
+} from "../../../domain/core.ts";
 import {
   type BuildStage,
   type BuildStep,
@@ -115,6 +122,7 @@ export async function runBuild(
   );
   const body = {
     ...(await buildRequest(io, flags, prepared)),
+    ...([prepared, ...others].every(({ keepsLogin }) => keepsLogin) && dockerfile.login),
     ...(isFixed && { platform: prepared.architecture }),
     ...(others.length > 0 && { variants: Object.fromEntries(variants) }),
   };
@@ -140,7 +148,7 @@ interface ReadBuild {
   readonly plan: BuildPlan;
   readonly files: PreparedBuild;
   readonly parents: ReadonlyMap<string, ImageInspection>;
-  readonly login: ParentImageDeps["login"];
+  readonly keepsLogin: boolean;
 }
 
 /** Names of the Dockerfile that docker and buildah look for, in this order. */
@@ -232,10 +240,12 @@ async function readBuild(
   const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
   const onUnknown = flags.check === true ? warn : undefined;
   const parents = await inspectParentImages(text, options, { dir, login, inspect, onUnknown });
-  const plan = withLocalParents(translateDockerfile(text, { ...options, parents }), parents);
+  const written = translateDockerfile(text, { ...options, parents });
+  const plan = withLocalParents(written, parents);
+  const keepsLogin = keepsLoginRegistry(written.stages, plan.stages);
 
   const files = await prepareBuild(plan, { dir, dockerfile, file });
-  return { architecture, plan, files, parents, login };
+  return { architecture, plan, files, parents, keepsLogin };
 }
 
 function printNotes(io: CliIo, { quiet }: BuildFlags, { plan, files }: ReadBuild): void {
@@ -289,7 +299,7 @@ const MAX_PORTS = 64;
 async function buildRequest(
   io: CliIo,
   flags: BuildFlags,
-  { plan, files, parents, login }: ReadBuild,
+  { plan, files, parents }: ReadBuild,
 ): Promise<BuildTemplateRequest> {
   const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
   const start = chooseStart(io, flags, plan);
@@ -312,7 +322,6 @@ async function buildRequest(
     start,
     probe,
     force: flags.cache ? undefined : true,
-    ...login,
     writable_layer_size: flags.writableLayerSize,
     cpu: `${flags.cpu}m`,
     memory: `${flags.memory}Mi`,

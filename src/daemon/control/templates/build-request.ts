@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  type BuildStage,
   type BuildTemplateRequest,
   type CallContext,
   type JobRecord,
@@ -15,6 +16,7 @@ import {
   assertClusterCapability,
   findBuildParent,
   isActiveJob,
+  keepsLoginRegistry,
   listAllStages,
   mapStages,
   maySee,
@@ -72,13 +74,18 @@ function withGivenImages(
   deps: BuildRequestDeps,
   request: BuildTemplateRequest,
   { caller }: CallContext,
-) {
-  return mapStages(request, (stage) => {
+): BuildTemplateRequest {
+  const resolveStage = (stage: BuildStage): BuildStage => {
     const { image, ...rest } = stage;
     const isOpen = image !== undefined && request.image_digests?.[image] === undefined;
     const given = isOpen ? findGivenImage(deps, caller?.project, image) : undefined;
     return given === undefined ? stage : { ...rest, template: given.template_id };
-  });
+  };
+  const keepsLogin = [request, ...Object.values(request.variants ?? {})].every(({ stages }) =>
+    keepsLoginRegistry(stages, stages.map(resolveStage)),
+  );
+  const { registry_username: _username, registry_password: _password, ...anonymous } = request;
+  return mapStages(keepsLogin ? request : anonymous, resolveStage);
 }
 
 async function withStoredRestrictions(
@@ -224,8 +231,8 @@ export async function submitBuild(
     toNewTemplate({ project, template_id: job?.template_id ?? context.requestId, request: image }),
   );
   const jobId = reserved ?? (await reserveBuild(deps, context));
-  if (requested.registry_password !== undefined) {
-    const { registry_username: username = "", registry_password: password } = requested;
+  if (resolved.registry_password !== undefined) {
+    const { registry_username: username = "", registry_password: password } = resolved;
     deps.builds.keepCredentials(jobId, { username, password });
   }
   await fill(deps, jobId, fields);

@@ -77,6 +77,31 @@ test.each([
   await expect(submitBuild(deps, { ...request, ...options }, context)).rejects.toThrow(text);
 });
 
+test.each([
+  ["a.test/two", true],
+  ["b.test/two", false],
+])("after the cluster's own a.test/one, %s gets the login: %s", async (image, isKept) => {
+  const records = memoryRecords(await openMemoryCatalog());
+  const own = { template_id: "tpl-1" };
+  const kept: string[] = [];
+  const deps = {
+    ...createDeps(records),
+    imageTable: {
+      findGiven: (name: { image: string }) => (name.image === image ? undefined : own),
+    },
+    templates: { get: () => own },
+    builds: { keepCredentials: (jobId: string) => kept.push(jobId) },
+  } as unknown as BuildRequestDeps;
+  const stages = [
+    { name: "one", image: "a.test/one", steps: [] },
+    { image, steps: [] },
+  ];
+  const login = { registry_username: "me", registry_password: "secret" };
+  const id = await submitBuild(deps, { stages, ...login }, context);
+  expect(kept).toEqual(isKept ? [id] : []);
+  expect(records.get("job", id)?.request?.registry_username).toBe(isKept ? "me" : undefined);
+});
+
 test("restricted steps are stored in the form that 0.4.0 reads", async () => {
   const records = memoryRecords(await openMemoryCatalog());
   const stages = [{ image: "example.com/a:1", steps: [{ type: "run" as const, words: ["true"] }] }];
