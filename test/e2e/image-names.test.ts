@@ -89,3 +89,10 @@ test("all clients follow a name that one of them moves, and pruning spares boote
   expect(await docker("rmi mybase:1")).toContain("Deleted");
   expect(await own("images -q mybase")).toBe("");
 });
+
+test("docker rmi keeps a booted template whose --name equals its tag", async () => {
+  writeDockerfile("FROM web", 'CMD ["sleep","600"]');
+  const id = await build("--name both -t both");
+  expect(await docker("rmi both")).not.toContain("Deleted");
+  expect(await user.call("GET", "/templates/both")).toMatchObject({ template_id: id });
+});

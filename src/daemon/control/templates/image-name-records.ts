@@ -96,7 +96,8 @@ export async function writeImageName(
 ): Promise<void> {
   const own = tag ?? toRecordId(pulledDigest === undefined ? "image" : PULLED, name);
   const existing = readRecords(records, name).map((record) => record.name);
-  for (const id of new Set([own, ...existing])) {
+  // `run` reads the tag of `build -t` directly, so that tag must not be left behind by a crash.
+  for (const id of new Set([...existing, own])) {
     const move = (current: TagRecord | undefined) => {
       if (getRequestTime(current) >= change.requestedAt) return UNCHANGED;
       const next = promoteTag(current, templateId, { ...change, name: id }) ?? current;

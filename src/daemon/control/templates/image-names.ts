@@ -102,7 +102,7 @@ export class ImageNames {
     let deleted: string | undefined;
     try {
       // The deletion comes first, so that the image keeps its names after a refusal.
-      if (untagged.length === names.length && !(is_booted && this.#hasOtherTag(template_id))) {
+      if (untagged.length === names.length && !(is_booted && this.#hasOtherName(template_id))) {
         await this.#templates.delete(template_id, {}, this.#context);
         deleted = template_id;
       }
@@ -113,8 +113,11 @@ export class ImageNames {
     return { untagged, deleted };
   }
 
-  #hasOtherTag(templateId: string): boolean {
-    return [...this.#deps.records.list("tag")].some(
+  #hasOtherName(templateId: string): boolean {
+    const { records } = this.#deps;
+    // With `--name web -t web`, both names share one tag.
+    if (records.get("template", templateId)?.display_name) return true;
+    return [...records.list("tag")].some(
       (tag) => tag.template_id === templateId && tag.image === undefined,
     );
   }

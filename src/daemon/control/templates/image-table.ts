@@ -15,7 +15,7 @@ import {
   readPurpose,
 } from "../../../domain/index.ts";
 import { KeyIndex, followKind } from "../records/key-index.ts";
-import { type ImageName, listNameRecords } from "./image-name-records.ts";
+import { type ImageName, isPullRecord, listNameRecords } from "./image-name-records.ts";
 import {
   findConvertedDigest,
   findPinnedReference,
@@ -79,11 +79,16 @@ export class ImageTable {
 
   find(name: ImageName): NameEntry {
     const sources = this.listFromSource(name);
-    const step = this.#findLastStep(listNameRecords(this.#getTag, name)[0]);
+    const records = listNameRecords(this.#getTag, name);
+    let step = this.#findLastStep(records[0]);
     const stored = this.#getTemplate(step?.template_id ?? "");
     const target = stored && isOwnTemplate(stored, name.project) ? stored : undefined;
-    if (step?.pulled_digest === undefined)
-      return target ? { template: target, isGiven: true } : { template: sources[0] };
+    if (step !== undefined && step.pulled_digest === undefined) {
+      if (target !== undefined) return { template: target, isGiven: true };
+      // The newest conversion may be a version that the registry has withdrawn.
+      step = records.find(isPullRecord)?.history.findLast((one) => one.pulled_digest !== undefined);
+    }
+    if (step === undefined) return { template: sources[0] };
     // A member of 0.4.0 pulls without storing the name, and its `rmi` removes only the key.
     const later = sources.find((one) => !one.image?.verified && one.created_at > step.asked_at);
     if (later !== undefined) return { template: later, pulledDigest: this.#findDigest(later) };

@@ -56,6 +56,7 @@ export async function movePulledName(
     const job = await records.update("job", job_id, (stored) =>
       stored && isActiveJob(stored) ? { ...stored, name_requested_at: requestedAt } : undefined,
     );
+    if (job?.status === "FAILED") return;
     // The job reads that time when it enters this phase, and then takes the name itself.
     if (job?.operation === "CREATE" && !["REGISTERING", "READY"].includes(job.phase)) return;
   }

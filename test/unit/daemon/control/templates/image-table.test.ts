@@ -101,6 +101,32 @@ it("the record of a pull stays until the withdrawn versions are gone too", async
   expect([...records.list("tag")]).toEqual([]);
 });
 
+it("a given name whose template is deleted means the last pull, not a withdrawn version", async () => {
+  await Promise.all([putVersion(1), putVersion(2), putVersion(3)]);
+  await pull(1, 4);
+  await giveName(3, 5);
+  await remove(3);
+  expect(templates.getImageTable().find({ project: undefined, image: NAME })).toMatchObject({
+    template: { template_id: "tpl-1" },
+    pulledDigest: digest(1),
+  });
+});
+
+it("a name and its tag of a build agree after a crash between their records", async () => {
+  await Promise.all([putVersion(1), putVersion(2)]);
+  const change = { id: "c3", actor: "me", at: day(3), requestedAt: day(3), templateId: "tpl-1" };
+  await writeImageName(
+    records,
+    { project: undefined, image: NAME },
+    { ...change, tag: "app:stable" },
+  );
+  const { update } = records;
+  const crash = () => Promise.reject(new Error("crash"));
+  records = { ...records, update: (...call) => update(...call).then(crash) };
+  await expect(pull(2, 4)).rejects.toThrow("crash");
+  expect([find(NAME), records.get("tag", "app:stable")?.template_id]).toEqual(["tpl-2", "tpl-2"]);
+});
+
 it("follows a member of 0.4.0 that pulls a later version, or removes the name", async () => {
   await putVersion(1);
   await pull(1, 2);
