@@ -15,11 +15,12 @@ const CONVERSION = { waitMs: 45_000, pollMs: 250, registryWaitMs: 10_000 } as co
 
 async function awaitConversion({ services, clock }: Ui, jobId: string): Promise<void> {
   for (const end = clock.monotonic() + CONVERSION.waitMs; ; await clock.sleep(CONVERSION.pollMs)) {
-    const { status, progress, error_message, waiting_for, note } = services.jobs.get(jobId);
+    const { status, progress, error_message, waiting_for, registry_wait, note } =
+      services.jobs.get(jobId);
     if (status === "READY") return;
     if (status === "FAILED") throw new AppError("image_refused", error_message);
     if (clock.monotonic() < end) continue;
-    const state = waiting_for === undefined ? `${Math.round(progress)} %` : note;
+    const state = (waiting_for ?? registry_wait) === undefined ? `${Math.round(progress)} %` : note;
     throw new AppError(
       "template_has_no_ready_replica",
       `the image is still being converted (${state}): send this form again to go on waiting`,

@@ -353,9 +353,7 @@ export function createArtifacts(deps: ArtifactDeps): Artifacts {
       else {
         await hooks.waiter?.resume();
         hooks.onLog(`no node that is up has artifact ${id} intact: converting its image again`);
-        // Other images wait for the lost chunks of a packed copy.
-        const form = held?.isPacked === true ? { ...request, on_demand: true } : request;
-        await buildBytes({ ...spec, claimed: artifact }, image, form, injection, hooks);
+        await buildBytes({ ...spec, claimed: artifact }, image, request, injection, hooks);
       }
       await publishHolding(artifact);
       if (artifact.cleaned_by?.includes(facts.nodeId) !== true) return;
