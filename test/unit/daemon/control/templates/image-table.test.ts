@@ -120,7 +120,7 @@ it("a name and its tag of a build agree after a crash between their records", as
     { project: undefined, image: NAME },
     { ...change, tag: "app:stable" },
   );
-  const { update } = records;
+  const update = records.update.bind(records);
   const crash = () => Promise.reject(new Error("crash"));
   records = { ...records, update: (...call) => update(...call).then(crash) };
   await expect(pull(2, 4)).rejects.toThrow("crash");
