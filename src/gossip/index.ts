@@ -6,7 +6,7 @@ export { addressToDial } from "./members/addresses.ts";
 export { createCluster, type Cluster, type ClusterOptions } from "./cluster.ts";
 export { connectPeers, type PeerOptions } from "./connect.ts";
 export { createFormation } from "./formation/formation.ts";
-export type { Formation, MembershipActions } from "./formation/ports.ts";
+export type { Formation, Discovery, MembershipActions } from "./formation/ports.ts";
 export { createDiscovery, type TcpDiscovery } from "./discovery/discovery.ts";
 export { requestPeer } from "./ports/request.ts";
 export { decodeJson, encodeJson } from "./ports/json-body.ts";

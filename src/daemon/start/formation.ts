@@ -1,6 +1,11 @@
 /** Lets a node with a cluster secret find, found or join its cluster, and respond to its peers. */
 import { errorText, timestampNow } from "../../domain/index.ts";
-import { createDiscovery, createFormation, type TcpDiscovery } from "../../gossip/index.ts";
+import {
+  createDiscovery,
+  createFormation,
+  type Discovery,
+  type TcpDiscovery,
+} from "../../gossip/index.ts";
 import { followClusterSecret } from "../host/cluster-secret.ts";
 import { findMissingMount } from "../host/missing-mounts.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -28,10 +33,10 @@ export function createSecretChannel({ config, clock, log }: DaemonDeps): SecretC
 export async function startFormation(
   state: State,
   { discovery, readSecret }: SecretChannel,
-  { membershipActions }: Pick<Control, "membershipActions">,
+  control: Pick<Control, "membershipActions">,
   opened: Closers,
 ): Promise<void> {
-  const { nodeId, config, membership, cluster, catalog, clock, random, queues } = state;
+  const { nodeId, config, membership, cluster, clock, queues } = state;
   const checkSecret = async (): Promise<void> => {
     state.formation.secretWarning = await readSecret().then(
       () => undefined,
@@ -61,6 +66,17 @@ export async function startFormation(
     state.formation.findObstacle = () => "its cluster's configuration, which its catalog lacks";
     return;
   }
+  await runFormation(state, discovery, control, opened);
+}
+
+/** Runs the formation over any discovery. The simulation supplies its own. */
+export async function runFormation(
+  state: State,
+  discovery: Discovery,
+  { membershipActions }: Pick<Control, "membershipActions">,
+  opened: Closers,
+): Promise<void> {
+  const { nodeId, config, membership, cluster, catalog, clock, random } = state;
   const formation = createFormation({
     nodeId,
     catalogId: membership.catalogId,

@@ -17,6 +17,7 @@ export function createRemovalWork(
   const { config, members, membership, auditTrail } = state;
   const lock = new KeyedLock();
   const shared = {
+    clusterFile: membership.clusterFile,
     withMembershipLock: <T>(work: () => Promise<T>): Promise<T> => lock.run("membership", work),
     onlyCopies: (nodeId: string, options?: OnlyCopyOptions) =>
       onlyCopies(state, nodeId, options).filter(

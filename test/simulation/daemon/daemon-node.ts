@@ -29,6 +29,9 @@ import { COPIES, Machine, type MachineEvents, type Trouble } from "./machine.ts"
 import { simMoves } from "./move-files.ts";
 import { SimStore } from "./store.ts";
 
+export type DaemonDeps = Parameters<typeof createState>[0];
+export type Stored = Pick<Parameters<typeof createState>[1], "catalog" | "membership">;
+
 export interface DaemonIncarnation {
   readonly state: State;
   readonly runtime: Runtime;
@@ -44,6 +47,8 @@ export interface DaemonSettings {
   readonly trouble: Trouble;
   readonly events: MachineEvents;
   readonly builds: Set<BuildUnderWay>;
+  /** Further keys of the configuration. */
+  readonly flags?: Parameters<typeof loadConfig>[0]["flags"];
 }
 
 /** A holder of an on-demand template that is down for this long is replaced. */
@@ -92,7 +97,7 @@ export class DaemonNode extends SimNode {
       health: {} as Health,
       bulk: createBulk(host.clock()),
     };
-    const state = this.#state(deps);
+    const state = this.#state(deps, await this.openStored(deps));
     await state.volumes.load();
     const { cluster, catalog } = state;
     const plain = simDriver(machine, { hasVolumes: true });
@@ -120,7 +125,7 @@ export class DaemonNode extends SimNode {
     const runtime = { ...driven, snapshotWork: createSnapshotWork(state, driven, work) };
     const core = createCore(state, runtime, work, {
       isDraining: () => false,
-      restart: () => undefined,
+      restart: (reason) => this.restart(reason),
       address: () => "",
       certificateEnd: () => undefined,
       cpuCount: 2,
@@ -128,11 +133,12 @@ export class DaemonNode extends SimNode {
     });
     const { registers, leadership, transport } = cluster;
     this.incarnation = { catalog, transport, registers, leadership };
-    cluster.attach(this.network.transport(host));
+    const daemon = { state, runtime, work, core };
+    await this.connect(daemon);
     await core.recover();
     await core.work([]);
     if (host.incarnation !== started) return;
-    this.daemon = { state, runtime, work, core };
+    this.daemon = daemon;
     begin(this, this.incarnation);
   }
 
@@ -141,8 +147,37 @@ export class DaemonNode extends SimNode {
     this.daemon = undefined;
   }
 
-  #state(deps: Parameters<typeof createState>[0]): State {
-    const { host, machine } = this;
+  /** The node is a member from the beginning, and neither joins nor leaves. */
+  protected openStored: (deps: DaemonDeps) => Promise<Stored> = async () => {
+    const { host } = this;
+    const refuse = () => Promise.reject(new Error("membership is not simulated"));
+    return {
+      catalog: openSimulatedCatalog(host, this.disk, this.onMerge),
+      membership: {
+        clusterFile: { read: async () => undefined, write: refuse, remove: refuse },
+        file: undefined,
+        catalogId: this.name,
+        wasEmptied: false,
+        presharedKey: () => "",
+        renewIdentity: async () => undefined,
+        connect: refuse,
+        signer: () => Promise.reject(new Error("bundles are not simulated")),
+        isVerified: () => true,
+        markVerified: async () => undefined,
+      },
+    };
+  };
+
+  protected async connect({ state }: DaemonIncarnation): Promise<void> {
+    state.cluster.attach(this.network.transport(this.host));
+  }
+
+  protected restart(reason: string): void {
+    this.host.world.note(`${this.name} wants a restart: ${reason}`);
+  }
+
+  #state(deps: DaemonDeps, stored: Stored): State {
+    const { machine } = this;
     const store = new SimStore(machine);
     const layout = Object.fromEntries(
       DIRECTORIES.map((name) => [name, `/${name}`]),
@@ -156,18 +191,7 @@ export class DaemonNode extends SimNode {
       );
     const hostDeps: Parameters<typeof createState>[1] = {
       dirs,
-      catalog: openSimulatedCatalog(host, this.disk, this.onMerge),
-      membership: {
-        file: undefined,
-        catalogId: this.name,
-        wasEmptied: false,
-        presharedKey: () => "",
-        renewIdentity: async () => undefined,
-        connect: () => Promise.reject(new Error("membership is not simulated")),
-        signer: () => Promise.reject(new Error("bundles are not simulated")),
-        isVerified: () => true,
-        markVerified: async () => undefined,
-      },
+      ...stored,
       store,
       chunks: simChunks(machine, () => this.#peers().map((one) => (one as DaemonNode).machine)),
       volumes: this.#volumes(deps),
@@ -204,7 +228,7 @@ export class DaemonNode extends SimNode {
     return createState(deps, hostDeps, []);
   }
 
-  #volumes({ clock, log, random }: Parameters<typeof createState>[0]): Volumes {
+  #volumes({ clock, log, random }: DaemonDeps): Volumes {
     const { volumeFiles: files, moveFiles } = this.machine;
     const write = async (path: string, text: string) => {
       await clock.sleep(5);
@@ -255,6 +279,7 @@ export class DaemonNode extends SimNode {
         on_demand_repair_after: `${REPAIR_AFTER_MS}ms`,
         durable_repair_after: `${2 * REPAIR_AFTER_MS}ms`,
         artifact_grace: `${artifactGraceMs}ms`,
+        ...this.#settings.flags,
       },
       environment: {},
       hostname: this.name,

@@ -63,5 +63,15 @@ export async function writeClusterFile(dataDir: string, content: ClusterFile): P
   await replaceFile(join(dataDir, NAME), text, { mode: 0o600, flush: "file-and-folder" });
 }
 
-export const removeClusterFile = (dataDir: string): Promise<void> =>
-  rm(join(dataDir, NAME), { force: true });
+/** The file of one node. The simulation supplies its own. */
+export interface ClusterFileStore {
+  read(): Promise<ClusterFile | undefined>;
+  write(content: ClusterFile): Promise<void>;
+  remove(): Promise<void>;
+}
+
+export const createClusterFileStore = (dataDir: string): ClusterFileStore => ({
+  read: () => readClusterFile(dataDir),
+  write: (content) => writeClusterFile(dataDir, content),
+  remove: () => rm(join(dataDir, NAME), { force: true }),
+});

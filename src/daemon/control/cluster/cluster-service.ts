@@ -30,7 +30,7 @@ import {
   type Transport,
 } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { readClusterFile, removeClusterFile, writeClusterFile } from "./cluster-file.ts";
+import type { ClusterFileStore } from "./cluster-file.ts";
 import { refusedMessages } from "./cluster-view.ts";
 import type { FormationState } from "./formation-state.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
@@ -38,8 +38,9 @@ import type { MemberRemovals } from "./member-removals.ts";
 import { hasOwnRecords, listSettings, listSettingsWithoutTokens } from "./own-records.ts";
 
 export interface ClusterServiceDeps extends NodeDeps<
-  "nodeId" | "clock" | "random" | "log" | "catalog" | "records" | "dataDir"
+  "nodeId" | "clock" | "random" | "log" | "catalog" | "records"
 > {
+  readonly clusterFile: ClusterFileStore;
   /** Lists what only that member has and nobody can make again. */
   readonly onlyCopies: (nodeId: string) => readonly OnlyCopy[];
   /** @throws AppError node_not_found */
@@ -94,11 +95,11 @@ function assertNoSettingsLost(nodeId: string, lost: readonly string[]): void {
 export function createClusterService(
   deps: ClusterServiceDeps,
 ): Omit<ClusterService, "moveAndLeave"> & { readonly membershipActions: MembershipActions } {
-  const { records, cluster, formation, dataDir, nodeId, log } = deps;
+  const { records, cluster, formation, clusterFile, nodeId, log } = deps;
   const withLock = deps.withMembershipLock;
 
   const assertAlone = async (): Promise<void> => {
-    if (cluster.members.config() !== undefined || (await readClusterFile(dataDir)) !== undefined) {
+    if (cluster.members.config() !== undefined || (await clusterFile.read()) !== undefined) {
       throw new AppError("already_clustered", `${nodeId} is in a cluster already: leave it first`);
     }
   };
@@ -115,7 +116,7 @@ export function createClusterService(
     const transport = await deps.connect(file.preshared_key);
     cluster.attach(transport);
     try {
-      await writeClusterFile(dataDir, { ...file, founding: true });
+      await clusterFile.write({ ...file, founding: true });
       await cluster.admission.bootstrap({
         clusterId: file.cluster_id,
         inherited: await inheritance(deps.catalog, timestampNow(deps.clock)),
@@ -125,11 +126,11 @@ export function createClusterService(
       });
     } catch (error) {
       await cluster.transport.detach();
-      await removeClusterFile(dataDir);
+      await clusterFile.remove();
       throw error;
     }
     // The next start completes the file, if this fails.
-    await writeClusterFile(dataDir, file).catch(() => undefined);
+    await clusterFile.write(file).catch(() => undefined);
     log.info("this node is now a cluster of its own", { cluster_id: file.cluster_id });
   };
 
@@ -179,7 +180,7 @@ export function createClusterService(
         peerId: transport.peerId,
         addresses: transport.addresses(),
       });
-      await writeClusterFile(dataDir, {
+      await clusterFile.write({
         format: 1,
         state: "entering",
         cluster_id: wanted.cluster_id,
@@ -220,7 +221,7 @@ export function createClusterService(
   };
 
   const leave: ClusterService["leave"] = async ({ force, accept_data_loss }) => {
-    const file = await readClusterFile(dataDir);
+    const file = await clusterFile.read();
     if (file === undefined) return stopWaiting(force === true);
     const hasOthers = cluster.members.others().length > 0;
     const isChecked = hasOthers && accept_data_loss !== true;
@@ -248,7 +249,7 @@ export function createClusterService(
         log.info("took over the records of the members that respond", { nodes: salvage.nodes });
       }
     }
-    await writeClusterFile(dataDir, { ...file, state, salvage, admission: undefined });
+    await clusterFile.write({ ...file, state, salvage, admission: undefined });
     formation.noteLeft();
     log.info("this node has left the cluster", { cluster_id: file.cluster_id, state });
     deps.restart("this node has left its cluster");

@@ -27,12 +27,7 @@ import {
 } from "../../../gossip/index.ts";
 import { openCatalog, type OpenedCatalog, type ReadAhead } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import {
-  readClusterFile,
-  removeClusterFile,
-  writeClusterFile,
-  type ClusterFile,
-} from "./cluster-file.ts";
+import { createClusterFileStore, type ClusterFile, type ClusterFileStore } from "./cluster-file.ts";
 import type { Config } from "../../host/config.ts";
 import { readHome } from "./home.ts";
 import { forgetLeftBehind, leaveBehind } from "./left-behind.ts";
@@ -51,7 +46,21 @@ export interface MembershipDeps extends NodeDeps<"clock" | "random" | "log"> {
   readonly readAhead?: ReadAhead;
 }
 
+/** What a membership keeps on the host. The simulation supplies its own. */
+export interface MembershipStorage<C extends Catalog> {
+  readonly clusterFile: ClusterFileStore;
+  openCatalog(forgetReplicated: boolean): Promise<C>;
+  removeIdentity(): Promise<void>;
+}
+
+type LoadDeps = Pick<MembershipDeps, "config" | "log" | "random">;
+type StoredMembership = Pick<
+  Membership,
+  "clusterFile" | "file" | "catalogId" | "wasEmptied" | "renewIdentity"
+>;
+
 export interface Membership {
+  readonly clusterFile: ClusterFileStore;
   /** Undefined if this node is not in a cluster. */
   readonly file: ClusterFile | undefined;
   readonly catalogId: string;
@@ -86,7 +95,7 @@ export interface Membership {
  * Returns the catalog's id, which is created with it. cluster.json names the catalog that belongs
  * to it.
  */
-async function ensureCatalogId(catalog: OpenedCatalog, random: Random): Promise<string> {
+async function ensureCatalogId(catalog: Catalog, random: Random): Promise<string> {
   const table = catalog.table("setting");
   const known = await table.get(CATALOG_ID);
   if (typeof known === "string") return known;
@@ -115,19 +124,15 @@ function inferExit(catalog: Catalog): ClusterFile | undefined {
 const hasOthers = (catalog: Catalog): boolean =>
   Object.keys(catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value?.members ?? {}).length > 1;
 
-async function openKept(
-  deps: MembershipDeps,
-): Promise<{ catalog: OpenedCatalog; file: ClusterFile | undefined }> {
-  const { log, clock, catalogDir: dir, readAhead } = deps;
+async function openKept<C extends Catalog>(
+  deps: LoadDeps,
+  storage: MembershipStorage<C>,
+): Promise<{ catalog: C; file: ClusterFile | undefined }> {
+  const { log } = deps;
+  const { clusterFile } = storage;
   const dataDir = deps.config.data_dir;
-  const file = await readClusterFile(dataDir);
-  const catalog = await openCatalog({
-    dir,
-    log,
-    clock,
-    readAhead,
-    forgetReplicated: isForgotten(file),
-  });
+  const file = await clusterFile.read();
+  const catalog = await storage.openCatalog(isForgotten(file));
   const exit = file === undefined ? inferExit(catalog) : undefined;
   if (exit === undefined) return { catalog, file };
   const name = deps.config.node_id;
@@ -143,8 +148,8 @@ async function openKept(
   );
   await catalog.close();
   // Marks the exit as unfinished, in case of a crash.
-  await writeClusterFile(dataDir, exit);
-  return openKept(deps);
+  await clusterFile.write(exit);
+  return openKept(deps, storage);
 }
 
 /**
@@ -173,35 +178,38 @@ async function standAlone(catalog: Catalog, self: string, { salvage }: ClusterFi
 /** Completes a founding that a crash has interrupted, or undoes it if no cluster exists yet. */
 async function settleFounding(
   catalog: Catalog,
-  dataDir: string,
+  clusterFile: ClusterFileStore,
   { founding: _founding, ...file }: ClusterFile,
 ): Promise<ClusterFile | undefined> {
   if (catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value === undefined) {
-    await removeClusterFile(dataDir);
+    await clusterFile.remove();
     return undefined;
   }
-  await writeClusterFile(dataDir, file);
+  await clusterFile.write(file);
   return file;
 }
 
 /**
+ * Opens the catalog, and completes a join, a return or an exit that has caused this start.
  * @throws AppError identity_copied when cluster.json and the catalog do not belong together, and
  * errors of `openCatalog`
  */
-export async function openMembership(
-  deps: MembershipDeps,
-): Promise<{ catalog: OpenedCatalog; membership: Membership }> {
-  const { config, log, clock, random } = deps;
+export async function loadMembership<C extends Catalog>(
+  deps: LoadDeps,
+  storage: MembershipStorage<C>,
+): Promise<{ catalog: C; stored: StoredMembership }> {
+  const { config, random } = deps;
+  const { clusterFile } = storage;
   const dataDir = config.data_dir;
-  const { catalog, file: found } = await openKept(deps);
+  const { catalog, file: found } = await openKept(deps, storage);
   let file = found;
   try {
     if (file?.state === "leaving" || file?.state === "surviving") {
       if (file.state === "surviving") await standAlone(catalog, config.node_id, file);
       // If cluster.json is put back later, this node must not vote with its old identity.
       await catalog.table("setting").delete(CATALOG_ID);
-      await rm(join(dataDir, IDENTITY), { force: true });
-      await removeClusterFile(dataDir);
+      await storage.removeIdentity();
+      await clusterFile.remove();
       file = undefined;
     }
     const catalogId = await ensureCatalogId(catalog, random);
@@ -211,7 +219,7 @@ export async function openMembership(
       await forgetLeftBehind(catalog);
       const { admission: _done, ...rest } = file;
       file = { ...rest, state: "member", catalog_id: catalogId };
-      await writeClusterFile(dataDir, file);
+      await clusterFile.write(file);
     } else if (file !== undefined && file.catalog_id !== catalogId) {
       throw new AppError(
         "identity_copied",
@@ -220,64 +228,84 @@ export async function openMembership(
           `cluster.json, or move cluster.json out of the data folder: ${START_STANDALONE}`,
       );
     }
-    if (file?.founding === true) file = await settleFounding(catalog, dataDir, file);
-    let key = file?.preshared_key ?? "";
-    let isVerified = true;
-    let logged: string | undefined;
-    const identity = async (): Promise<IdentityInput> => ({
-      dataDir,
-      nodeId: config.node_id,
-      ...(await readHome(dataDir)),
-      // Members know a key by its name. A node outside of a cluster may have been renamed since.
-      mayRename: file === undefined,
-      isStandalone: file === undefined || !hasOthers(catalog),
-      onDoubt: () => (isVerified = false),
-      log,
-    });
-    const membership: Membership = {
+    if (file?.founding === true) file = await settleFounding(catalog, clusterFile, file);
+    const stored: StoredMembership = {
+      clusterFile,
       file,
       catalogId,
       wasEmptied: found?.state === "entering",
-      presharedKey: () => key,
-      signer: async () => openSigner(await identity()),
       async renewIdentity(clusterId) {
         const settings = catalog.table("setting");
         // A node that joins under another name, because its name was taken, is a different node.
         const entrance = `${clusterId} ${config.node_id}`;
         if ((await settings.get(KNOCKED_AT)) === entrance) return;
-        await rm(join(dataDir, IDENTITY), { force: true });
+        await storage.removeIdentity();
         await settings.put(KNOCKED_AT, entrance);
       },
-      connect: async (presharedKey, admitUnauthenticated, sharedPort) => {
-        key = presharedKey;
-        const transport = await connectPeers({
-          ...(await identity()),
-          presharedKey,
-          listen: [config.p2p_listen],
-          announce: config.p2p_announce,
-          admitUnauthenticated,
-          sharedPort,
-          log: log.child({ module: "p2p" }),
-          clock,
-          random,
-        });
-        const addresses = transport.addresses().join(", ");
-        // A waiting node connects for each attempt to join.
-        if (addresses !== logged) log.info("listening for members", { module: "p2p", addresses });
-        logged = addresses;
-        return transport;
-      },
-      isVerified: () => isVerified,
-      async markVerified() {
-        if (isVerified) return;
-        isVerified = true;
-        log.info("the data folder was moved; no other daemon uses this node's identity");
-        await keepIdentity(await identity());
-      },
     };
-    return { catalog, membership };
+    return { catalog, stored };
   } catch (error) {
     await catalog.close();
     throw error;
   }
+}
+
+/** Loads the membership from the data folder. @throws as `loadMembership` */
+export async function openMembership(
+  deps: MembershipDeps,
+): Promise<{ catalog: OpenedCatalog; membership: Membership }> {
+  const { config, log, clock, random, catalogDir: dir, readAhead } = deps;
+  const dataDir = config.data_dir;
+  const { catalog, stored } = await loadMembership(deps, {
+    clusterFile: createClusterFileStore(dataDir),
+    openCatalog: (forgetReplicated) =>
+      openCatalog({ dir, log, clock, readAhead, forgetReplicated }),
+    removeIdentity: () => rm(join(dataDir, IDENTITY), { force: true }),
+  });
+  const { file } = stored;
+  let key = file?.preshared_key ?? "";
+  let isVerified = true;
+  let logged: string | undefined;
+  const identity = async (): Promise<IdentityInput> => ({
+    dataDir,
+    nodeId: config.node_id,
+    ...(await readHome(dataDir)),
+    // Members know a key by its name. A node outside of a cluster may have been renamed since.
+    mayRename: file === undefined,
+    isStandalone: file === undefined || !hasOthers(catalog),
+    onDoubt: () => (isVerified = false),
+    log,
+  });
+  const membership: Membership = {
+    ...stored,
+    presharedKey: () => key,
+    signer: async () => openSigner(await identity()),
+    connect: async (presharedKey, admitUnauthenticated, sharedPort) => {
+      key = presharedKey;
+      const transport = await connectPeers({
+        ...(await identity()),
+        presharedKey,
+        listen: [config.p2p_listen],
+        announce: config.p2p_announce,
+        admitUnauthenticated,
+        sharedPort,
+        log: log.child({ module: "p2p" }),
+        clock,
+        random,
+      });
+      const addresses = transport.addresses().join(", ");
+      // A waiting node connects for each attempt to join.
+      if (addresses !== logged) log.info("listening for members", { module: "p2p", addresses });
+      logged = addresses;
+      return transport;
+    },
+    isVerified: () => isVerified,
+    async markVerified() {
+      if (isVerified) return;
+      isVerified = true;
+      log.info("the data folder was moved; no other daemon uses this node's identity");
+      await keepIdentity(await identity());
+    },
+  };
+  return { catalog, membership };
 }

@@ -8,14 +8,13 @@ import { isAppError, type Entry } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
-import { readClusterFile, writeClusterFile } from "./cluster-file.ts";
+import type { ClusterFileStore } from "./cluster-file.ts";
 
 /** Far shorter than the time for which the cluster remembers a deletion. */
 const EMPTIED_MS = 3_600_000;
 
-export interface OwnReturnDeps extends NodeDeps<
-  "clock" | "log" | "catalog" | "queues" | "dataDir"
-> {
+export interface OwnReturnDeps extends NodeDeps<"clock" | "log" | "catalog" | "queues"> {
+  readonly clusterFile: ClusterFileStore;
   readonly cluster: Pick<Cluster, "members" | "transport" | "admission" | "warnings">;
   /** True if this start has dropped the replicated data. */
   readonly wasEmptied: boolean;
@@ -25,7 +24,7 @@ export interface OwnReturnDeps extends NodeDeps<
 }
 
 export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
-  const { clock, catalog, log, dataDir } = deps;
+  const { clock, catalog, log, clusterFile } = deps;
   const { members, transport, admission, warnings } = deps.cluster;
   const isListed = () => members.has(members.self);
   let emptiedUntilMs = deps.wasEmptied && !isListed() ? clock.monotonic() + EMPTIED_MS : -Infinity;
@@ -42,9 +41,9 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
 
   const restartEmpty = (entry: Entry<"cluster">): Promise<void> =>
     deps.withMembershipLock(async () => {
-      const file = await readClusterFile(dataDir);
+      const file = await clusterFile.read();
       if (file?.state !== "member") return;
-      await writeClusterFile(dataDir, { ...file, state: "entering", admission: entry });
+      await clusterFile.write({ ...file, state: "entering", admission: entry });
       deps.restart("this node was removed for its absence, and joins its cluster again");
     });
 
