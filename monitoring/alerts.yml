@@ -48,7 +48,7 @@ groups:
 
       - alert: TemplatecenterDataLost
         expr: >-
-          max by (job) (templatecenter_lost_objects) > 0
+          max by (job) (templatecenter_lost_objects{type!="accepted"}) > 0
         for: 1m
         labels: { severity: warning }
         annotations:

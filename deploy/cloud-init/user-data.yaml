@@ -13,6 +13,8 @@ write_files:
       cluster_secret_file = "/etc/templatecenter/cluster-secret"
       # Forgets a host that was deleted without leaving, unless it had the only copy of something.
       remove_absent_after = "1h"
+      # For spot instances: sandboxes that are not durable do not keep such a host a member.
+      # accept_sandbox_loss = true
 
       listen = "0.0.0.0:7330"
       api_token_file = "/etc/templatecenter/api-token"

@@ -190,6 +190,7 @@ export * from "./sandbox/identity.ts";
 export * from "./sandbox/idleness.ts";
 export * from "./sandbox/inherited-network.ts";
 export * from "./sandbox/network-access.ts";
+export * from "./sandbox/expiry.ts";
 export * from "./sandbox/inventory.ts";
 export * from "./sandbox/volume-needs.ts";
 export type * from "./catalog/checkpoint-files.ts";

@@ -154,7 +154,7 @@ export class InventoryNet {
     const start = (wanted: Wanted) =>
       rpc.claimSandbox(sandboxKeys(wanted), async () => put(wanted));
     const sent = new Map<string, number>();
-    return { catalog, inventory, rpc, rows, events, sent, put, remove, start };
+    return { catalog, members, inventory, rpc, rows, events, sent, put, remove, start };
   }
 
   #members(self: string): Members {

@@ -4987,7 +4987,7 @@ export type LoggedRequest = {
 export type LossReport = {
   node_id: string;
   at: string;
-  /** replaced: a new member took the name; removed: by an operator */
+  /** replaced: a new member took the name; removed: by an operator; absent: by accept_sandbox_loss */
   cause: string;
   /** by kind; `outdated` counts the objects of which an older copy is left */
   counts: Record<string, number>;

@@ -4,7 +4,7 @@
  * there are as many values as hosts, and those of removed members disappear.
  */
 import { Counter, Gauge, type Registry } from "prom-client";
-import { LIVENESS_STATES, LOST_KINDS } from "../../domain/index.ts";
+import { LIVENESS_STATES, LOST_KINDS, isAcceptedLoss } from "../../domain/index.ts";
 import type { Cluster } from "../../gossip/index.ts";
 
 export interface ClusterMeters {
@@ -148,9 +148,11 @@ const GAUGES: readonly Meter[] = [
     labels: ["type"],
     read({ members }) {
       const reports = members.config()?.losses ?? [];
-      const total = (kind: string) =>
-        reports.reduce((sum, one) => sum + (one.counts[kind] ?? 0), 0);
-      return LOST_KINDS.map((kind) => [{ type: kind }, total(kind)]);
+      const counts = reports.map((one) =>
+        isAcceptedLoss(one) ? { accepted: one.counts["sandbox"] ?? 0 } : one.counts,
+      );
+      const total = (kind: string) => counts.reduce((sum, one) => sum + (one[kind] ?? 0), 0);
+      return [...LOST_KINDS, "accepted"].map((kind) => [{ type: kind }, total(kind)]);
     },
   },
   {

@@ -210,6 +210,12 @@ export const configSchema = z.strictObject({
   remove_absent_after: duration("0s, 30m or 24h")
     .default("0s")
     .describe("a member that is down for this long is removed if no data is lost; 0s: never"),
+  accept_sandbox_loss: z
+    .union([z.boolean(), z.stringbool()], "must be true or false")
+    .default(false)
+    .describe(
+      "remove_absent_after gives up sandboxes that are not durable, but no volume or snapshot",
+    ),
   session_term: seconds
     .pipe(z.number(TERM_RANGE).min(0.5, TERM_RANGE).max(600, TERM_RANGE))
     .default(LIMITS.sessionTermMs / 1_000)
@@ -603,6 +609,11 @@ function combinationProblems(config: z.output<typeof configSchema>): KeyProblem[
       isExec && config.exec_driver === "",
       "driver",
       "is exec, which needs {exec_driver}, the executable's path",
+    ],
+    [
+      config.accept_sandbox_loss && durationMs(config.remove_absent_after) === 0,
+      "accept_sandbox_loss",
+      "needs {remove_absent_after}",
     ],
     [config.bucket_url !== "" && !config.bucket_key_file, "bucket_url", "needs {bucket_key_file}"],
     [

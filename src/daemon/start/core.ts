@@ -93,6 +93,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),
         volumes: () => state.volumes.list(),
+        limits: state.quotas.limits,
       });
       await publishNode();
     },

@@ -3,6 +3,8 @@ import { KeyedLock } from "../../domain/index.ts";
 import { createAbsentMembers } from "../control/cluster/absent-members.ts";
 import { MemberRemovals } from "../control/cluster/member-removals.ts";
 import { createOwnReturn } from "../control/cluster/own-return.ts";
+import { createReturnedObjects } from "../control/cluster/returned-objects.ts";
+import { createAbsentTimeouts } from "../control/inventory/absent-timeouts.ts";
 import { onlyCopies, type OnlyCopyOptions } from "../control/replicas/only-copies.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
@@ -29,10 +31,19 @@ export function createRemovalWork(
   const removals = new MemberRemovals({ ...deps, audit: auditTrail.log });
   const afterMs = config.remove_absent_after_ms;
   const checkKeys = () => secretKeys.check();
+  const acceptsSandboxLoss = config.accept_sandbox_loss;
+  const listSkewed = () =>
+    state.cluster.warnings
+      .list()
+      .flatMap(({ code, node_id }) => (code === "clock_skew" ? node_id : []));
   const queues = [
     removals.queue,
+    createAbsentTimeouts({ ...deps, listSkewed }),
+    createReturnedObjects(deps),
     createOwnReturn({ ...deps, restart, wasEmptied: membership.wasEmptied }),
-    ...(afterMs > 0 ? [createAbsentMembers({ ...deps, removals, checkKeys, afterMs })] : []),
+    ...(afterMs > 0
+      ? [createAbsentMembers({ ...deps, removals, checkKeys, afterMs, acceptsSandboxLoss })]
+      : []),
   ];
   return { ...shared, removals, removalQueues: queues };
 }

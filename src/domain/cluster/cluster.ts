@@ -52,7 +52,9 @@ export const joinTokenSchema = z.looseObject({
 export const lossReportSchema = z.looseObject({
   node_id: shortTextSchema,
   at: timestampSchema,
-  cause: shortTextSchema.describe("replaced: a new member took the name; removed: by an operator"),
+  cause: shortTextSchema.describe(
+    "replaced: a new member took the name; removed: by an operator; absent: by accept_sandbox_loss",
+  ),
   counts: z
     .record(shortTextSchema, count)
     .describe("by kind; `outdated` counts the objects of which an older copy is left"),

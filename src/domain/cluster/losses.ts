@@ -7,16 +7,26 @@ const MAX_REPORTS = 50;
 /** In all reports together, because they are part of the cluster's configuration. */
 const MAX_ITEMS = 500;
 
-/** Adds a report. The oldest reports lose their names first, and keep their counts. */
+/** Reports whether `accept_sandbox_loss` has allowed the loss. */
+export const isAcceptedLoss = ({ cause }: LossReport): boolean => cause === "absent";
+
+/**
+ * Adds a report. The oldest reports lose their names first, and keep their counts. Accepted losses
+ * are frequent, so they go before all others.
+ */
 export function addLoss(reports: readonly LossReport[], report: LossReport): LossReport[] {
   let left = MAX_ITEMS;
-  const newestFirst = [...reports, report].slice(-MAX_REPORTS).reverse();
-  const shortened = newestFirst.map((one) => {
+  const all = [...reports, report];
+  const ranked = all
+    .toReversed()
+    .sort((a, b) => Number(isAcceptedLoss(a)) - Number(isAcceptedLoss(b)));
+  const kept = new Map<LossReport, LossReport>();
+  for (const one of ranked.slice(0, MAX_REPORTS)) {
     const items = one.items.slice(0, left);
     left -= items.length;
-    return { ...one, items };
-  });
-  return shortened.reverse();
+    kept.set(one, { ...one, items });
+  }
+  return all.flatMap((one) => kept.get(one) ?? []);
 }
 
 export const keptLosses = (reports: readonly LossReport[], nowMs: number): LossReport[] =>

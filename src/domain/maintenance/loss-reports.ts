@@ -20,6 +20,21 @@ export function countLost(items: readonly LostItem[]): LossReport["counts"] {
   return counts;
 }
 
+/** Returns the same report if no item has returned, and undefined if nothing is missing any more. */
+export function withoutReturned(
+  report: LossReport,
+  hasReturned: (item: LostItem) => boolean,
+): LossReport | undefined {
+  const returned = new Set(report.items.filter(hasReturned));
+  if (returned.size === 0) return report;
+  const fewer = countLost([...returned]);
+  const counts = Object.entries(report.counts)
+    .map(([kind, count]) => [kind, count - (fewer[kind] ?? 0)] as const)
+    .filter(([, count]) => count > 0);
+  const items = report.items.filter((item) => !returned.has(item));
+  return counts.length === 0 ? undefined : { ...report, counts: Object.fromEntries(counts), items };
+}
+
 function countText(kind: string, count: number): string {
   if (kind !== "outdated") return `${count} ${count === 1 ? kind : (PLURALS.get(kind) ?? kind)}`;
   return `the latest changes of ${count} ${count === 1 ? "object" : "objects"} with copies`;
@@ -44,7 +59,8 @@ export function lostNames(
 export function lossSummary({ node_id, cause, counts }: LossReport): string {
   const what = Object.entries(counts).map(([kind, count]) => countText(kind, count));
   const how = cause === "replaced" ? "was replaced by a new member" : "was removed";
-  return `${node_id} ${how}, and the cluster has lost ${what.join(", ")}`;
+  const why = cause === "absent" ? " for its absence" : "";
+  return `${node_id} ${how}${why}, and the cluster has lost ${what.join(", ")}`;
 }
 
 export function lossAdvice({ cause, counts }: LossReport): string {

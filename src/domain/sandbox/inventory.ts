@@ -15,6 +15,7 @@ import { sandboxEndSchema } from "../guest/end-reason.ts";
 import { mainStateSchema } from "../guest/main-command.ts";
 import { mountSchema } from "../guest/mount.ts";
 import { volumeSnapshotSchema, type VolumeInfo } from "../guest/volume.ts";
+import { expirySchema, type Expiry } from "./expiry.ts";
 import { SANDBOX_STATUSES, type SandboxInfo } from "./sandbox.ts";
 import { listNeededVolumes } from "./volume-needs.ts";
 
@@ -51,6 +52,8 @@ const sandboxFields = z.object({
   mounts: z.array(mountSchema).optional().catch(undefined),
   /** Absent if there are none, and in the facts of 0.3.0. */
   needed_volumes: z.array(z.object({ name: z.string(), shared: z.boolean() })).optional(),
+  /** Absent if no timeout deletes the sandbox, and in the facts of 0.4.0. */
+  expiry: expirySchema.optional().catch(undefined),
   /** With the status DELETED: the sandbox has not ended, but left for this node. */
   moved_to: z.string().optional(),
 });
@@ -88,9 +91,11 @@ function ownerField(object: Pick<VolumeInfo, "owner" | "labels">) {
 }
 
 /** The fields that a summary has as the sandbox has them. Parsing each event would cost more. */
-const COPIED_FIELDS = sandboxFields.omit({ labels: true, needed_volumes: true }).keyof().options;
+const COPIED_FIELDS = sandboxFields
+  .omit({ labels: true, needed_volumes: true, expiry: true })
+  .keyof().options;
 
-export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
+export function summarizeSandbox(info: SandboxInfo, expiry?: Expiry): SandboxSummary {
   const summary: Record<string, unknown> = {};
   for (const field of COPIED_FIELDS) if (info[field] !== undefined) summary[field] = info[field];
   let characters = 0;
@@ -101,6 +106,7 @@ export function summarizeSandbox(info: SandboxInfo): SandboxSummary {
   const needed = listNeededVolumes(info);
   if (needed.length > 0) summary["needed_volumes"] = needed;
   if (owner !== undefined) summary["owner"] = owner;
+  if (expiry !== undefined) summary["expiry"] = expiry;
   summary["node_id"] = info.node_id;
   return summary as SandboxSummary;
 }
@@ -130,6 +136,7 @@ export function readInventoryFact(fact: RefsFact, nodeId: string): InventoryItem
 /** Describes a sandbox as far as other nodes know it: without ports, timings and long labels. */
 export const toSandboxInfo = ({
   needed_volumes: _needed,
+  expiry: _expiry,
   ...summary
 }: SandboxSummary): SandboxInfo => ({
   ...summary,

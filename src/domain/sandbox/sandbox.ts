@@ -286,7 +286,8 @@ export const sandboxSchema = z.looseObject({
 export type SandboxInfo = z.infer<typeof sandboxSchema>;
 
 /** The template or snapshot that a sandbox runs on. */
-export const originSnapshotId = (info: SandboxInfo): string => info.snapshot_id ?? info.template_id;
+export const originSnapshotId = (info: Pick<SandboxInfo, "snapshot_id" | "template_id">): string =>
+  info.snapshot_id ?? info.template_id;
 
 /**
  * Secrets of one sandbox, which give access only to that sandbox. Never part of what other nodes

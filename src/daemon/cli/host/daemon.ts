@@ -26,6 +26,10 @@ const FLAGS: readonly [flags: string, description: string][] = [
     "--remove-absent-after <duration>",
     "remove a member that is down for this long, unless data is lost (default: never)",
   ],
+  [
+    "--accept-sandbox-loss [boolean]",
+    "remove such a member even with sandboxes that are not durable",
+  ],
   ["--session-term <seconds>", "time until another node replaces a lost leader (default 8)"],
   ["--upload-limit <MiB/s>", "limit for sending artifacts to other nodes (default: none)"],
   [
@@ -104,6 +108,7 @@ function readFlags(daemon: Command): DaemonFlags {
   const names = ["dataDir", ...daemon.options.map((option) => option.attributeName())];
   const entries = names.flatMap((name) => {
     const value = values[name];
+    if (value === true && name === "acceptSandboxLoss") return [[name, "true"] as const];
     if (typeof value !== "string") return [];
     const isPath = value !== "" && /^config$|(Dir|File)$/.test(name);
     return [[name, isPath ? resolve(value) : value] as const];

@@ -46,6 +46,12 @@ export const isPulled = (template: TemplateRecord, artifact: ArtifactRecord): bo
   isFromImage(template, artifact) &&
   isRegistryImage(artifact.source_image_ref);
 
+/** Reports whether the template needs no copy, because its next use would pull its image again. */
+export function canPullAgain(deps: ImageUseDeps, template: TemplateRecord): boolean {
+  const artifact = deps.records.get("artifact", template.artifact_id ?? "");
+  return artifact?.parts !== undefined && isPulled(template, artifact) && !isPinned(deps, template);
+}
+
 /**
  * Lists the least recently used first. The times come from the catalog, so they outlive a restart.
  * @param only the digest of the one image that is wanted

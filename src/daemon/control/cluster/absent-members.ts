@@ -8,22 +8,26 @@ import {
   countLost,
   isAppError,
   lostNames,
+  type LostItem,
   type SecretKeyStatus,
 } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
+import { canPullAgain } from "../artifacts/pulled-images.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
 import type { MemberRemovals } from "./member-removals.ts";
-import { findNodeLosses, type NodeLossDeps } from "./node-losses.ts";
+import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losses.ts";
 
 const CHECK_MS = 5_000;
 const MAX_NAMED = 5;
 
-export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues"> {
+export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues" | "catalog"> {
   readonly cluster: Pick<Cluster, "members" | "liveness" | "replication" | "downMs" | "warnings">;
   readonly removals: Pick<MemberRemovals, "removeAbsent">;
   readonly checkKeys: () => Promise<readonly SecretKeyStatus[]>;
   readonly afterMs: number;
+  /** Sandboxes that are not durable keep no member. */
+  readonly acceptsSandboxLoss: boolean;
 }
 
 export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
@@ -32,14 +36,27 @@ export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
   /** By member: why it stays. */
   const reasons = new Map<string, string>();
 
-  const assertNothingLost = async (nodeId: string): Promise<void> => {
+  const isInRegistry = ({ kind, id }: LostItem): boolean => {
+    const template = kind === "template" ? deps.records.get("template", id) : undefined;
+    return template !== undefined && canPullAgain(deps, template);
+  };
+
+  /** Returns what the removal gives up. @throws AppError data_would_be_lost */
+  const acceptLosses = async (nodeId: string): Promise<NodeLosses> => {
     const keys = (await deps.checkKeys()).filter(({ state }) => state === "unknown");
-    const { items } = findNodeLosses(deps, nodeId, (other) => liveness.isUp(other));
+    const losses = findNodeLosses(deps, nodeId, (other) => liveness.isUp(other));
+    const items = losses.items.filter((item) => !isInRegistry(item));
+    const accepted = new Set(
+      losses.sandboxes
+        .filter(({ durable }) => deps.acceptsSandboxLoss && durable !== true)
+        .map(({ sandbox_id }) => sandbox_id),
+    );
+    const needed = items.filter(({ kind, id }) => kind !== "sandbox" || !accepted.has(id));
     const names = [
       ...keys.map(({ keyId }) => `perhaps secret-keys/${keyId}`),
-      ...lostNames({ items: [...items], counts: countLost(items) }, MAX_NAMED),
+      ...lostNames({ items: needed, counts: countLost(needed) }, MAX_NAMED),
     ];
-    if (names.length === 0) return;
+    if (names.length === 0) return { ...losses, items };
     const why = `it stays a member, because no node that is up has what it has: ${names.join(", ")}`;
     throw new AppError("data_would_be_lost", why);
   };
@@ -51,7 +68,7 @@ export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
       return warnings.clear(`absent ${nodeId}`);
     }
     reasons.set(nodeId, detail);
-    const advice = `bring it back, or run \`templatecenter cluster remove ${nodeId} --accept-data-loss\``;
+    const advice = `bring it back, delete these objects, or run \`templatecenter cluster remove ${nodeId} --accept-data-loss\``;
     const warning = { code: "data_would_be_lost", node_id: nodeId, detail, advice } as const;
     warnings.raise(`absent ${nodeId}`, warning);
   };
@@ -74,9 +91,9 @@ export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
       if (cluster.replication.refused().length > 0) return NOT_YET;
       try {
         // A member that has to stay costs the others no requests.
-        await assertNothingLost(nodeId);
+        await acceptLosses(nodeId);
         explain(nodeId, undefined);
-        return await removals.removeAbsent(nodeId, () => assertNothingLost(nodeId));
+        return await removals.removeAbsent(nodeId, () => acceptLosses(nodeId));
       } catch (error) {
         if (isAppError(error, "data_would_be_lost")) explain(nodeId, error.message);
         else if (!isAppError(error, "node_name_taken")) throw error;

@@ -18,10 +18,13 @@ import {
   toSandboxInfo,
   type LossReport,
   type Member,
+  type SandboxEnd,
+  type SandboxSummary,
 } from "../../../domain/index.ts";
 import type { Cluster, Removal } from "../../../gossip/index.ts";
 import type { Audit } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { toExpiredEnd } from "../inventory/inventory.ts";
 import { isInSync } from "../records/agreement.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losses.ts";
@@ -92,14 +95,13 @@ export class MemberRemovals {
 
   /**
    * Removes a member that may return.
-   * @param assertNothingLost called last, when this node knows what the others know
+   * @param acceptLosses called last, when this node knows what the others know
    * @throws AppError node_name_taken, no_quorum
    */
-  removeAbsent(nodeId: string, assertNothingLost: () => Promise<void>): Promise<void> {
-    return this.#removeDown(nodeId, async (member) => {
-      await assertNothingLost();
-      return this.#note(member, "absent", { items: [], sandboxes: [] });
-    });
+  removeAbsent(nodeId: string, acceptLosses: () => Promise<NodeLosses>): Promise<void> {
+    return this.#removeDown(nodeId, async (member) =>
+      this.#note(member, "absent", await acceptLosses()),
+    );
   }
 
   #removeDown(nodeId: string, prepare: (member: Member) => Promise<Removal>): Promise<void> {
@@ -148,11 +150,16 @@ export class MemberRemovals {
   }
 
   async #announce(row: RemovalRow): Promise<void> {
-    const { audit, hub, clock, log } = this.#deps;
-    const { node_id, peer_id, at, cause, items, sandboxes } = row;
+    const { audit, log } = this.#deps;
+    const { node_id, peer_id, at, cause, items, sandboxes, expired = [] } = row;
     const about = { actor: "daemon", request_id: "", subject: node_id, result: "ok" };
     const action = AUDIT_ACTIONS[cause];
     if (action !== undefined) await audit.append({ ...about, action, details: { peer_id } });
+    for (const some of slices(expired, NAMES_PER_LINE)) {
+      const ids = some.map(({ sandbox_id }) => sandbox_id).join(", ");
+      log.info("timed out while a member was down", { node: node_id, sandboxes: ids });
+    }
+    await this.#publishEnds(node_id, expired, toExpiredEnd(node_id, at));
     const report = toReport(row);
     if (report === undefined) return;
     const details = { cause, counts: report.counts, lost: lostNames(report, AUDITED_NAMES) };
@@ -160,12 +167,20 @@ export class MemberRemovals {
     for (const some of slices(items, NAMES_PER_LINE)) {
       log.warn("lost with a member", { node: node_id, lost: some.map(lostItemText).join(", ") });
     }
-    const end = { reason: "node_lost", at };
+    await this.#publishEnds(node_id, sandboxes, { reason: "node_lost", at });
+  }
+
+  async #publishEnds(
+    nodeId: string,
+    sandboxes: readonly SandboxSummary[],
+    end: SandboxEnd,
+  ): Promise<void> {
+    const { hub, clock } = this.#deps;
     for await (const some of slicesInTurns(clock, sandboxes, EVENTS_PER_TURN)) {
       for (const sandbox of some) {
         const { sandbox_id, project } = sandbox;
         const data = { sandbox_id, deleted: true, project, end, last: toSandboxInfo(sandbox) };
-        hub.publish("sandbox", sandbox_id, data, node_id);
+        hub.publish("sandbox", sandbox_id, data, nodeId);
       }
     }
   }

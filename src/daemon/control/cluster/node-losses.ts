@@ -21,7 +21,13 @@ import type { OnlyCopyOptions } from "../replicas/only-copies.ts";
 export interface NodeLossDeps extends NodeDeps<"records" | "nodes"> {
   readonly inventory: Pick<
     Inventory,
-    "saved" | "sandboxes" | "volumes" | "findSandboxes" | "findVolumes"
+    | "saved"
+    | "sandboxes"
+    | "volumes"
+    | "findSandboxes"
+    | "findVolumes"
+    | "hasExpired"
+    | "expiredSandboxes"
   >;
   readonly onlyCopies: (nodeId: string, options: OnlyCopyOptions) => readonly OnlyCopy[];
 }
@@ -30,6 +36,8 @@ export interface NodeLosses {
   readonly items: readonly LostItem[];
   /** The sandboxes of which nothing is left. */
   readonly sandboxes: readonly SandboxSummary[];
+  /** The sandboxes that have timed out since the node is down, which are no loss. */
+  readonly expired?: readonly SandboxSummary[];
 }
 
 const describe = (item: InventoryItem, copied_at: string | undefined): LostItem =>
@@ -53,11 +61,13 @@ export function findNodeLosses(
     const all: readonly InventoryItem[] = isSandboxSummary(item)
       ? inventory.findSandboxes(item.sandbox_id)
       : inventory.findVolumes(volumeKey(item));
-    return !withoutMoved(all, itemRecordId).includes(item);
+    return !withoutMoved([...new Set([...all, item])], itemRecordId).includes(item);
   };
+  // Nothing is lost with a temporary guest.
+  const matters = (item: InventoryItem) =>
+    !hasLeft(item) && !(isSandboxSummary(item) && item.purpose !== undefined);
   const own = [...inventory.sandboxes(nodeId), ...inventory.volumes(nodeId)].filter(
-    // Nothing is lost with a temporary guest.
-    (item) => !hasLeft(item) && !(isSandboxSummary(item) && item.purpose !== undefined),
+    (item) => matters(item) && !inventory.hasExpired(item),
   );
   const atRisk = new Map(own.map((item) => [itemRecordId(item), item]));
   /** By the id of an owner record, and by the qualified name of a volume. */
@@ -85,5 +95,6 @@ export function findNodeLosses(
     if (copy === undefined && isSandboxSummary(item)) sandboxes.push(item);
   }
   const rank = (item: LostItem) => LOST_KINDS.indexOf(toLostKind(item));
-  return { items: items.sort((a, b) => rank(a) - rank(b)), sandboxes };
+  const expired = inventory.expiredSandboxes(nodeId).filter(matters);
+  return { items: items.sort((a, b) => rank(a) - rank(b)), sandboxes, expired };
 }

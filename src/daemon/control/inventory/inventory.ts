@@ -4,11 +4,13 @@
  */
 import {
   INVENTORY_PREFIX,
+  describeExpiry,
   isInventoryId,
   isSandboxSummary,
   readInventoryFact,
   summarizeSandbox,
   summarizeVolume,
+  timestampNow,
   toSandboxInfo,
   volumeKey,
   withoutMoved,
@@ -16,6 +18,7 @@ import {
   type Entry,
   type InventoryItem,
   type ListPosition,
+  type Quota,
   type RefsFact,
   type SandboxEnd,
   type SandboxInfo,
@@ -31,7 +34,7 @@ import {
   type InventoryFactDeps,
 } from "./inventory-facts.ts";
 import { InventoryIndex } from "./inventory-index.ts";
-import { SavedIndex } from "./saved-index.ts";
+import { SavedIndex, itemRecordId } from "./saved-index.ts";
 
 export type InventoryDeps = InventoryFactDeps & NodeDeps<"catalog" | "hub" | "members">;
 
@@ -39,7 +42,16 @@ export type InventoryDeps = InventoryFactDeps & NodeDeps<"catalog" | "hub" | "me
 export interface OwnObjects {
   sandboxes(): readonly SandboxInfo[];
   volumes(): readonly Omit<VolumeSummary, "node_id">[];
+  /** Absent where there are no projects. */
+  limits?(project: string | undefined): Quota;
 }
+
+/** The end of a sandbox that has expired while its node was down. */
+export const toExpiredEnd = (nodeId: string, at: string): SandboxEnd => ({
+  reason: "timed_out",
+  detail: `while its node ${nodeId} was down`,
+  at,
+});
 
 export class Inventory {
   readonly saved: SavedIndex;
@@ -50,6 +62,10 @@ export class Inventory {
   readonly #facts: InventoryFacts;
   /** This node's items by key. */
   readonly #own = new Map<string, InventoryItem>();
+  /** By node. A newer fact gives a new item, which is judged anew. */
+  readonly #expired = new Map<string, WeakSet<InventoryItem>>();
+  /** Results of `goneSandboxes`, which a pass over all templates needs for each template. */
+  readonly #gone = new Map<string, readonly SandboxSummary[]>();
   readonly #listeners = new Set<(item: InventoryItem) => void>();
   readonly #unsubscribe: readonly (() => void)[];
   #others: ReadonlySet<string> = new Set();
@@ -59,6 +75,7 @@ export class Inventory {
     this.#deps = deps;
     this.#facts = new InventoryFacts(deps);
     this.saved = new SavedIndex(deps.catalog);
+    this.saved.onChange(() => this.#gone.clear());
     this.#followMembers();
     this.#unsubscribe = [
       this.saved.stop,
@@ -71,7 +88,8 @@ export class Inventory {
   /** The node's sandboxes in any status but DELETED, in no particular order. */
   sandboxes = (nodeId: string): readonly SandboxSummary[] =>
     this.#live(this.#index.sandboxesByNode.get(nodeId));
-  countSandboxes = (nodeId: string): number => this.#index.sandboxesByNode.count(nodeId);
+  countSandboxes = (nodeId: string): number =>
+    this.#index.sandboxesByNode.count(nodeId) - this.goneSandboxes(nodeId).length;
   volumes = (nodeId: string): readonly VolumeSummary[] =>
     this.#live(this.#index.volumesByNode.get(nodeId));
   /** The project's sandboxes on all nodes. */
@@ -87,9 +105,49 @@ export class Inventory {
     this.#live(this.#index.volumesByName.get(name));
   /** The sandboxes of all nodes in the order of a list. Do not wait during the iteration. */
   inOrder = (after: ListPosition | undefined, oldestFirst: boolean): Iterable<SandboxSummary> =>
-    this.#index.inOrder(after, oldestFirst);
+    this.#skipGone(this.#index.inOrder(after, oldestFirst));
   ownInOrder: Inventory["inOrder"] = (after, oldestFirst) =>
     this.#ownIndex.inOrder(after, oldestFirst);
+
+  /**
+   * Reports whether an item no longer counts, although its absent node still reports it: the item
+   * was taken over, was deleted, or has expired. The queries above leave such items out.
+   */
+  isGone = (item: InventoryItem): boolean =>
+    item.node_id !== this.#deps.members.self &&
+    (this.saved.isSuperseded(item) ||
+      // A checkpoint exists for this very failure, and its next owner applies the timeout.
+      (this.hasExpired(item) && this.saved.get(itemRecordId(item))?.saved === undefined));
+  /** Reports whether the item's node is down, and would have deleted the item by now. */
+  hasExpired = (item: InventoryItem): boolean =>
+    this.#expired.get(item.node_id)?.has(item) === true;
+  goneSandboxes = (nodeId: string): readonly SandboxSummary[] => {
+    const gone =
+      this.#gone.get(nodeId) ?? this.#index.sandboxesByNode.get(nodeId).filter(this.isGone);
+    this.#gone.set(nodeId, gone);
+    return gone;
+  };
+  /** The node's sandboxes that are gone only because they have expired. */
+  expiredSandboxes = (nodeId: string): readonly SandboxSummary[] =>
+    this.goneSandboxes(nodeId).filter((item) => !this.saved.isSuperseded(item));
+
+  markExpired(item: InventoryItem): void {
+    const { node_id } = item;
+    this.#expired.set(node_id, (this.#expired.get(node_id) ?? new WeakSet()).add(item));
+    this.#gone.delete(node_id);
+    if (!isSandboxSummary(item) || !this.isGone(item)) return;
+    this.#announceEnd({ ...item, end: toExpiredEnd(node_id, timestampNow(this.#deps.clock)) });
+  }
+
+  /** Call this when the node is up, and so decides about its timeouts itself. */
+  clearExpired(nodeId: string): void {
+    if (!this.#expired.has(nodeId)) return;
+    const sandboxes = this.expiredSandboxes(nodeId);
+    this.#expired.delete(nodeId);
+    this.#gone.delete(nodeId);
+    for (const item of sandboxes)
+      this.#deps.hub.publish("sandbox", item.sandbox_id, toSandboxInfo(item), nodeId);
+  }
 
   /** False until this node has found the sandboxes of its last run. */
   get isStarted(): boolean {
@@ -116,8 +174,7 @@ export class Inventory {
     if (this.#source === undefined) return;
     const { self } = this.#deps.members;
     const items = [
-      // A row may have the name that the host had earlier.
-      ...this.#source.sandboxes().map((info) => summarizeSandbox({ ...info, node_id: self })),
+      ...this.#source.sandboxes().map((info) => this.#summarize(info)),
       ...this.#source.volumes().map((volume) => summarizeVolume(volume, self)),
     ];
     const keys = new Set(items.map(itemKey));
@@ -139,11 +196,23 @@ export class Inventory {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
   }
 
-  /** A node that is down still reports what other nodes have taken over from it. */
   #live<T extends InventoryItem>(items: readonly T[]): readonly T[] {
-    const isGone = (item: T) =>
-      item.node_id !== this.#deps.members.self && this.saved.isSuperseded(item);
-    return items.some(isGone) ? items.filter((item) => !isGone(item)) : items;
+    return items.some(this.isGone) ? items.filter((item) => !this.isGone(item)) : items;
+  }
+
+  *#skipGone(items: Iterable<SandboxSummary>): Generator<SandboxSummary> {
+    for (const item of items) if (!this.isGone(item)) yield item;
+  }
+
+  #summarize(info: SandboxInfo): SandboxSummary {
+    const { members, clock } = this.#deps;
+    const before = this.#own.get(`sandbox/${info.sandbox_id}`) as SandboxSummary | undefined;
+    const limits = this.#source?.limits?.(info.project) ?? {};
+    // A later deadline after a pause or a resume is not a renewal.
+    const published = before?.status === info.status ? before.expiry : undefined;
+    const expiry = describeExpiry(info, limits, clock.now(), published);
+    // A row may have the name that the host had earlier.
+    return summarizeSandbox({ ...info, node_id: members.self }, expiry);
   }
 
   /** A node without other members spends no writes on the inventory. */
@@ -164,13 +233,12 @@ export class Inventory {
 
   #onEvent({ type, subject, data, node_id }: ChangeEvent): void {
     if (type !== "sandbox" || node_id !== undefined) return;
-    const { self } = this.#deps.members;
     const key = `sandbox/${subject}`;
     const before = this.#own.get(key) as SandboxSummary | undefined;
     const item =
       data["deleted"] === true || data["moved_to"] !== undefined
         ? before && { ...before, status: "DELETED" as const, ...endField(data) }
-        : summarizeSandbox({ ...(data as SandboxInfo), node_id: self });
+        : this.#summarize(data as SandboxInfo);
     if (item === undefined || !this.#setOwn(key, isDeleted(item) ? undefined : item)) return;
     if (this.#isPublishing()) void this.#facts.publish(item);
   }
@@ -179,12 +247,14 @@ export class Inventory {
     if (kind !== "refs" || !isInventoryId(id) || !this.#others.has(owner)) return;
     const item = value && readInventoryFact(value as RefsFact, owner);
     const before = this.#index.set(owner, id, item);
+    this.#gone.delete(owner);
     const isReplaced = before !== undefined && (item && itemKey(item)) !== itemKey(before);
     // The fact of its deletion was overtaken by a later one.
     if (isReplaced && isSandboxSummary(before) && !isDeleted(before)) this.#announceEnd(before);
     if (item === undefined) return;
     for (const listener of this.#listeners) listener(item);
-    if (!isSandboxSummary(item) || isSameItem(before, item)) return;
+    const isKnown = before !== undefined && isSameItem(before, item) && !this.hasExpired(before);
+    if (!isSandboxSummary(item) || isKnown) return;
     if (isDeleted(item)) this.#announceEnd(item);
     else this.#deps.hub.publish("sandbox", item.sandbox_id, toSandboxInfo(item), owner);
   }
@@ -200,9 +270,14 @@ export class Inventory {
 
   /** The catalog drops the facts of a removed member without a notice. */
   #followMembers(): void {
+    this.#gone.clear();
     const before = this.#others;
     this.#others = new Set(this.#deps.members.others());
-    for (const nodeId of before) if (!this.#others.has(nodeId)) this.#index.dropNode(nodeId);
+    for (const nodeId of before) {
+      if (this.#others.has(nodeId)) continue;
+      this.#index.dropNode(nodeId);
+      this.#expired.delete(nodeId);
+    }
     for (const nodeId of this.#others) {
       if (before.has(nodeId)) continue;
       for (const { id, value } of this.#listFacts(nodeId)) {

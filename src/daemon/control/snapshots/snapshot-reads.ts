@@ -19,6 +19,7 @@ import { BY_AGE, keyOfToken, takePage, pageSize, type Row } from "../records/pag
 import { SortedIndex } from "../records/sort-order.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
+import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 
 type SnapshotReads = Pick<SnapshotService, "list" | "get" | "readyNodes" | "operation" | "lineage">;
 
@@ -55,19 +56,16 @@ function createSnapshotList(catalog: Catalog) {
   };
 }
 
-export function createSnapshotReads({
-  catalog,
-  records,
-  nodes,
-}: {
-  readonly catalog: Catalog;
-  readonly records: Records;
-  readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
-}): SnapshotReads {
+export function createSnapshotReads(
+  deps: RefFactDeps & {
+    readonly records: Records;
+    readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
+  },
+): SnapshotReads {
+  const { catalog, records, nodes } = deps;
   const view = (record: TemplateRecord, options?: { includeRequest?: boolean }): SnapshotInfo => {
     const refs = { count: 0, sandboxes: [] as string[] };
-    for (const { owner, value } of catalog.list("refs", { id: record.template_id })) {
-      if (value === undefined || !nodes.isMember(owner)) continue;
+    for (const { value } of listRefFacts(deps, record.template_id)) {
       refs.count += value.count;
       refs.sandboxes.push(...value.sandboxes);
     }

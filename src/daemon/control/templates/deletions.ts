@@ -29,14 +29,14 @@ import type { CancelJob } from "../jobs/job-cancel.ts";
 import type { Leases } from "../records/leases.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { DELETE, UNCHANGED, templateIds } from "../records/records.ts";
+import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { WorkKind } from "../work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 
-export interface DeletionDeps extends NodeDeps<
-  "clock" | "random" | "log" | "catalog" | "records" | "isUp"
-> {
+export interface DeletionDeps
+  extends RefFactDeps, NodeDeps<"clock" | "random" | "log" | "catalog" | "records" | "isUp"> {
   readonly nodes: Pick<Nodes, "self" | "isMember" | "all">;
   readonly templates: Pick<TemplateService, "get">;
   readonly clusterRefs: Pick<ClusterRefs, "find" | "fence" | "unfence">;
@@ -310,12 +310,10 @@ class ClusterDeletions implements Deletions {
     refs: readonly { readonly sandbox_id: string; readonly node_id: string }[],
     isSilent: (nodeId: string) => boolean = (nodeId) => !this.#deps.isUp(nodeId),
   ): void {
-    const { catalog, nodes } = this.#deps;
     const users = refs.map((ref) => `${ref.sandbox_id}@${ref.node_id}`);
     let count = users.length;
-    for (const { owner, value } of catalog.list("refs", { id: template.template_id })) {
-      // Refs of a removed node don't count.
-      if (value === undefined || !nodes.isMember(owner) || !isSilent(owner)) continue;
+    for (const { owner, value } of listRefFacts(this.#deps, template.template_id)) {
+      if (!isSilent(owner)) continue;
       count += value.count;
       users.push(...value.sandboxes.map((sandbox) => `${sandbox}@${owner}`));
     }

@@ -17,11 +17,9 @@ import {
   slicesInTurns,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Nodes } from "../records/nodes.ts";
+import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 
-interface PlanDeps extends NodeDeps<"clock" | "catalog" | "records"> {
-  readonly nodes: Pick<Nodes, "isMember">;
-}
+type PlanDeps = RefFactDeps & NodeDeps<"clock" | "records">;
 
 /** Judges one template by the state of this moment. */
 export function planOne(
@@ -57,10 +55,8 @@ export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<
   return planned.sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
 }
 
-function retentionInput(
-  { catalog, records, nodes, clock }: PlanDeps,
-  templates: readonly TemplateRecord[],
-) {
+function retentionInput(deps: PlanDeps, templates: readonly TemplateRecord[]) {
+  const { records, clock } = deps;
   const active = new Set<string>();
   for (const job of records.list("job")) if (isActiveJob(job)) active.add(job.template_id);
   return {
@@ -69,8 +65,7 @@ function retentionInput(
     use(id: string) {
       const use = { count: 0, lastUsedAt: "", saidAt: [] as string[] };
       const ids = [id, ...listVariantIds(records.get("template", id))];
-      for (const { owner, value } of ids.flatMap((one) => [...catalog.list("refs", { id: one })])) {
-        if (value === undefined || !nodes.isMember(owner)) continue;
+      for (const { value } of ids.flatMap((one) => [...listRefFacts(deps, one)])) {
         const { count, last_used_at: at = "" } = value;
         use.count += count;
         use.saidAt.push(at);

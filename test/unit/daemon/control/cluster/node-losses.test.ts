@@ -12,6 +12,7 @@ import {
   lossSummary,
   lostNames,
   volumeKey,
+  withoutReturned,
   type InventoryItem,
   type LossReport,
   type LostItem,
@@ -52,6 +53,8 @@ function find(
     onlyCopies: () => [],
     inventory: {
       saved: { list: () => records },
+      hasExpired: (item: InventoryItem) => "expiry" in item,
+      expiredSandboxes: () => [],
       sandboxes: (id: string) => sandboxes.filter(({ node_id }) => node_id === id),
       volumes: (id: string) => volumes.filter(({ node_id }) => node_id === id),
       findSandboxes: (id: string) => sandboxes.filter(({ sandbox_id }) => sandbox_id === id),
@@ -92,6 +95,11 @@ test("nothing is lost with a temporary guest, or with a sandbox that has moved o
   expect(find([sandbox("lease", { purpose: "lease" }), ...moved], [])).toEqual([]);
 });
 
+test("the changes of a durable sandbox that has timed out are no loss", () => {
+  const ran = sandbox("ran", { expiry: { at: 0 } });
+  expect(find([ran], [saved(ran, ["a"], { is_current: false })])).toEqual([]);
+});
+
 const toReport = (node_id: string, items: LostItem[]): LossReport => ({
   node_id,
   at: AT,
@@ -106,6 +114,24 @@ test("older reports give up their names first, and keep their counts", () => {
   expect([older?.items.length, newer?.items.length]).toEqual([100, 400]);
   expect(lossSummary(older!)).toContain("400 sandboxes");
   expect(lostNames(older!, Infinity).at(-1)).toBe("and 300 more");
+});
+
+test("accepted losses displace no other report", () => {
+  const first = toReport("a", [{ kind: "volume", id: "data" }]);
+  const items = Array.from({ length: 20 }, (_, id) => ({ kind: "sandbox", id: `sb-${id}` }));
+  let reports = [first];
+  for (let host = 0; host < 60; host++)
+    reports = addLoss(reports, { ...toReport(`spot-${host}`, items), cause: "absent" });
+  expect(reports).toHaveLength(50);
+  expect([reports[0], reports.at(-1)]).toMatchObject([first, { node_id: "spot-59", items }]);
+});
+
+test("a report drops the objects that have returned, and ends with the last", () => {
+  const data = { kind: "volume", id: "data" };
+  const report = toReport("a", [data, { kind: "sandbox", id: "box" }]);
+  expect(withoutReturned(report, () => false)).toBe(report);
+  expect(withoutReturned(report, ({ id }) => id === "box")).toEqual(toReport("a", [data]));
+  expect(withoutReturned(report, () => true)).toBeUndefined();
 });
 
 test("a project's caller finds only the losses of its project, and nobody finds what has a copy", () => {

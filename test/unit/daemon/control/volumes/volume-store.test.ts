@@ -75,7 +75,7 @@ const serve = async ({
       updateVolume: () => Promise.resolve(),
       volumes: () => [],
       findVolumes: () => [],
-      sandboxes: () => released?.map(summarizeSandbox) ?? [],
+      sandboxes: () => released?.map((info) => summarizeSandbox(info)) ?? [],
       findSandboxes: () => [],
       onRemoteChange: () => undefined,
     },
