@@ -54,6 +54,8 @@ it("leaves the name with a live host, which keeps its data once it has lost it, 
   await whole([a, b, c]);
   expect(await a.get(`/v1/sandboxes/${sandbox}`)).toMatchObject({ node_id: "node-2" });
   await runs(c, snapshot);
+  const hasNoReport = async () => !("losses" in (await a.get("/v1/cluster")));
+  await waitFor("the report to drop what has returned", hasNoReport, 60_000);
 });
 
 it("lets a host wait for a disk that /etc/fstab names, instead of replacing its member", async () => {

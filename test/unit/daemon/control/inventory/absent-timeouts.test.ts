@@ -92,7 +92,7 @@ test("a project's limit ends the pause that a timeout would have begun", async (
 });
 
 test("an expired sandbox leaves the lists, its project, its name and its ref", async () => {
-  const { a, b, clock, setDown, listAt } = await open();
+  const { a, b, clock, setDown, listAt } = await open(["a", "b"]);
   b.put({ sandbox_id: "box", name: "job", project: "acme", end_at: at(20) });
   b.put({ sandbox_id: "kept" });
   const refs = { template_id: "tpl-1", count: 3, sandboxes: ["box", "foreign", "kept"] };
