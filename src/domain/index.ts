@@ -75,6 +75,7 @@ export * from "./cluster/cluster.ts";
 export * from "./cluster/liveness.ts";
 export * from "./cluster/losses.ts";
 export * from "./cluster/quorum.ts";
+export * from "./cluster/voter-changes.ts";
 export * from "./cluster/reach.ts";
 export * from "./cluster/session.ts";
 export * from "./cluster/chunk-demand.ts";

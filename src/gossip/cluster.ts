@@ -9,7 +9,7 @@ import { createAdmission, type Admission } from "./members/admission.ts";
 import { createMaintenance } from "./maintenance.ts";
 import { createLeadership } from "./leaders/leaders.ts";
 import { createRemoveDownMember, type RemoveDownMember } from "./members/down-members.ts";
-import { createLiveness, type Downtimes } from "./members/liveness.ts";
+import { createLiveness, type Downtimes, type Reachability } from "./members/liveness.ts";
 import { createMembers } from "./members/members.ts";
 import type {
   Leadership,
@@ -28,6 +28,7 @@ import { createReplication } from "./sync/index.ts";
 import type { DataChannels } from "./channels/data-channels.ts";
 import { createSwarm, type Compressor, type SwarmDeps, type SwarmStore } from "./swarm/swarm.ts";
 import { createTransportSwitch, type TransportSwitch } from "./switch.ts";
+import { createVoterCandidates, type VoterCandidates } from "./members/voter-candidates.ts";
 import { createWarnings, type Warnings } from "./members/warnings.ts";
 import { createWelcome, type IdentityCheck } from "./members/welcome.ts";
 
@@ -62,7 +63,8 @@ export interface ClusterOptions {
 export interface Cluster {
   readonly transport: TransportSwitch;
   readonly members: Members;
-  readonly liveness: Liveness;
+  readonly liveness: Liveness & Reachability;
+  readonly listVoterCandidates: VoterCandidates["list"];
   readonly registers: Registers;
   /** Lets callers stop this node from voting while its data folder is in doubt. */
   readonly voteGate: VoteGate;
@@ -108,8 +110,11 @@ export function createCluster(options: ClusterOptions): Cluster {
   });
   const { onForgotten } = options;
   const replication = createReplication({ ...deps, registers, liveness, onForgotten });
+  const listRestored = () => registers.restored.list();
+  const voterCandidates = createVoterCandidates({ ...deps, liveness, listRestored });
   const admission = createAdmission({
     ...deps,
+    voterCandidates,
     registers,
     sha256Hex: (text) => createHash("sha256").update(text).digest("hex"),
     bootId: random.uuid(),
@@ -127,7 +132,13 @@ export function createCluster(options: ClusterOptions): Cluster {
     uploadLimitBps: options.uploadLimitBps,
     publishHolding: options.publishHolding,
   });
-  const maintenance = createMaintenance({ ...deps, registers, leadership, liveness });
+  const maintenance = createMaintenance({
+    ...deps,
+    registers,
+    leadership,
+    liveness,
+    voterCandidates,
+  });
   const warnings = createWarnings(deps);
   let onCopy: (error: AppError) => void = () => undefined;
   const copied = new Promise<AppError>((resolve) => (onCopy = resolve));
@@ -171,13 +182,20 @@ export function createCluster(options: ClusterOptions): Cluster {
     transport,
     members,
     liveness,
+    listVoterCandidates: voterCandidates.list,
     registers,
     voteGate: registers.gate,
     leadership,
     replication,
     admission,
     downMs: (member) => liveness.downMs(member),
-    removeDownMember: createRemoveDownMember({ ...options, members, registers, liveness }),
+    removeDownMember: createRemoveDownMember({
+      ...options,
+      members,
+      registers,
+      liveness,
+      voterCandidates,
+    }),
     swarm,
     warnings,
     unpublishedAddresses: () => welcome.unpublished(),

@@ -120,6 +120,7 @@ export class SimNode {
       since: () => 0,
       isUp,
       onChange: () => () => undefined,
+      isLinkBroken: () => false,
       carry: () => undefined,
     };
   }

@@ -120,8 +120,8 @@ export const LIMITS = {
   registerLearnMs: 1_000,
   /** Timeout for one page of a previous voter's registers. */
   registerDumpTimeoutMs: 5_000,
-  /** A voter that is down for this long is replaced. A reboot takes less. */
-  voterReplacedAfterMs: 5 * 60_000,
+  /** A voter that is dead for this long is replaced. A daemon's restart takes less. */
+  voterReplacedAfterMs: 10_000,
   /** How long, and how many, join tokens are kept after they can no longer be used. */
   joinTokenKeptMs: 24 * 60 * 60_000,
   deadJoinTokensKept: 50,

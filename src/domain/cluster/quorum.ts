@@ -1,9 +1,7 @@
 /**
  * Registers that hold one value each, agreed by a majority of voters: the steps of CASPaxos
- * (Rystsov 2018) as pure functions, and the choice of voters. gossip/registers/voters.ts changes
- * the voters.
+ * (Rystsov 2018) as pure functions.
  */
-import { candidateOrder } from "../base/rendezvous.ts";
 
 /** Ordered by counter, then by node, so that two nodes never use the same ballot. */
 export interface Ballot {
@@ -97,48 +95,3 @@ export function latestAccepted(responses: readonly Accepted[]): Accepted {
 }
 
 export const majoritySize = (voters: number): number => Math.floor(voters / 2) + 1;
-
-/** More voters make each update slower without making it safer in practice. */
-const MAX_VOTERS = 7;
-
-/** Number of voters for a cluster size. Always odd above two: an even number tolerates no more. */
-export const voterTarget = (members: number): number =>
-  members >= 9 ? MAX_VOTERS : members >= 5 ? 5 : members === 4 ? 3 : Math.max(1, members);
-
-export interface VoterCandidate {
-  readonly nodeId: string;
-  readonly isUp: boolean;
-  /** Down for so long that it should be replaced. */
-  readonly isLost: boolean;
-  readonly isDrained: boolean;
-}
-
-/**
- * Gives the next voters, with one added or removed; undefined when no change is needed. A successor
- * is added before the old voter is removed. Only at the limit the old one goes first, which costs
- * nothing: a majority is four of six as well as of seven.
- */
-export function nextVoters(
-  members: readonly VoterCandidate[],
-  current: readonly string[],
-): readonly string[] | undefined {
-  const byId = new Map(members.map((member) => [member.nodeId, member]));
-  const gone = current.find((node) => !byId.has(node));
-  if (gone !== undefined && current.length > 1) return current.filter((node) => node !== gone);
-  const target = voterTarget(members.length);
-  const order = candidateOrder("@voters", byId.keys());
-  const isFit = (node: string) => byId.get(node)?.isUp === true && !byId.get(node)?.isDrained;
-  const spare = order.find((node) => isFit(node) && !current.includes(node));
-  const isUnfit = (node: string) =>
-    byId.get(node)?.isLost === true || byId.get(node)?.isDrained === true;
-  const unfit = [...order].reverse().find((node) => current.includes(node) && isUnfit(node));
-  const isFull = current.length >= MAX_VOTERS && unfit !== undefined && spare !== undefined;
-  if (current.length > target || isFull) {
-    const last = unfit ?? [...order].reverse().find((node) => current.includes(node));
-    return current.filter((node) => node !== last);
-  }
-  if (spare !== undefined && (current.length < target || unfit !== undefined)) {
-    return [...current, spare].sort();
-  }
-  return undefined;
-}

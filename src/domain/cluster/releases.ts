@@ -28,6 +28,7 @@ export const FEATURES = [
   "pruning",
   "dropped_images",
   "shared_metadata",
+  "live_voters",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */

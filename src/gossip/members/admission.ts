@@ -31,7 +31,6 @@ import {
   keptTokens,
   readmit,
   removeMember,
-  removeVoter,
   revokeToken,
   type Removal,
 } from "./admit.ts";
@@ -47,6 +46,7 @@ import {
 import { decodeJoinToken, encodeJoinToken, type JoinToken, type Sha256Hex } from "./join-token.ts";
 import type { PeerId, Registers, RequestOptions } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
+import type { VoterCandidates } from "./voter-candidates.ts";
 
 const JOINED_BYTES = 4 * 1024 * 1024;
 const JOIN_TIMEOUT_MS = 10_000;
@@ -85,6 +85,7 @@ type ConfigEntry = Entry<"cluster">;
 
 export interface AdmissionDeps extends HelloDeps {
   readonly registers: Registers;
+  readonly voterCandidates: Pick<VoterCandidates, "probe">;
   readonly sha256Hex: Sha256Hex;
   /** Returns the network key in base64url, for join tokens. */
   readonly psk: () => string;
@@ -120,11 +121,15 @@ export interface Admission {
   requestReturn(peer: PeerId, isEmptied: boolean): Promise<ConfigEntry>;
   /**
    * Ends the vote of this drained node. Resolves when the other voters decide without it.
-   * @param responding voters that have just responded
    * @throws AppError no_quorum, also if too few voters would be left that respond
    */
-  handOverVote(responding: readonly string[]): Promise<void>;
-  leave(): Promise<void>;
+  handOverVote(): Promise<void>;
+  /**
+   * @param options.force takes every silent voter for lost, because this node goes in any case
+   * @throws AppError no_quorum, also if too few voters would be left that respond
+   */
+  leave(options?: { force?: boolean | undefined }): Promise<void>;
+  /** @throws AppError node_not_found; no_quorum as `leave` */
   removeMember(nodeId: string, removal?: Removal): Promise<void>;
   /** Keeps out a node that was removed for its absence. @throws AppError node_not_found */
   forgetAbsent(nodeId: string): Promise<void>;
@@ -164,20 +169,40 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       return { ...config, members: { ...config.members, [nodeId]: { ...member, ...edit } } };
     });
   };
-  const takeOut = async (nodeId: string, removal?: Removal) => {
-    // A voter first stops voting. Once it is no longer a member, nobody can request its vote or its
-    // part of what the next voters must read, and with two voters both are needed.
-    await change((config) => {
-      const member = config.members[nodeId];
-      if (member === undefined) throw new AppError("node_not_found", `node ${nodeId} not found`);
-      if (config.voters.nodes.join() === nodeId) {
-        const text = `${nodeId} is the only voter: try again when another member votes`;
-        throw new AppError("no_quorum", text);
-      }
-      const members = { ...config.members, [nodeId]: { ...member, drained: true } };
-      return removeVoter({ ...config, members }, nodeId);
+  const takeOut = async (nodeId: string, removal: Removal | undefined, isForced = false) => {
+    for (let isMember = true; isMember;) {
+      const listCandidates = await deps.voterCandidates.probe();
+      const entry = await change((config) => {
+        const member = config.members[nodeId];
+        if (member === undefined || !config.voters.nodes.includes(nodeId))
+          return removeMember(config, nodeId, removal ?? { at: stamp() });
+        // A voter first stops voting. Once it is no longer a member, nobody can request its vote or
+        // its part of what the next voters must read, and with two voters both are needed. The
+        // drain keeps it from being chosen again meanwhile.
+        const members = { ...config.members, [nodeId]: { ...member, drained: true } };
+        const candidates = listCandidates(config).map((one) =>
+          isForced ? { ...one, isLost: !one.isUp } : one,
+        );
+        return handOverVote({ ...config, members }, candidates, nodeId);
+      });
+      isMember = entry.value?.members[nodeId] !== undefined;
+    }
+  };
+
+  /** @returns whether this node still votes */
+  const advanceOwnHandover = async (): Promise<boolean> => {
+    const { self } = members;
+    const listCandidates = await deps.voterCandidates.probe();
+    const entry = await change((config) => {
+      if (!config.voters.nodes.includes(self)) return undefined;
+      const candidates = listCandidates(config);
+      const next = handOverVote(config, candidates, self);
+      const staying = candidates.filter(({ isUp, isDrained }) => isUp && !isDrained);
+      if (staying.some(({ nodeId }) => next.voters.nodes.includes(nodeId))) return next;
+      const text = `the cluster needs the vote of ${self} until a node that stays has become a voter`;
+      throw new AppError("no_quorum", text);
     });
-    await change((config) => removeMember(config, nodeId, removal ?? { at: stamp() }));
+    return entry.value?.voters.nodes.includes(self) === true;
   };
 
   /** 0.3.0 and 0.4.0 send equal requests and responses, so only a protocol tells them apart. */
@@ -343,14 +368,13 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     },
     hello: (peer, options = { timeoutMs: JOIN_TIMEOUT_MS }) => hello.request(peer, options),
     onHello: (listener) => void (hello.onHeard = listener),
-    async handOverVote(responding) {
-      const step = (config: ClusterConfig) => handOverVote(config, members.self, responding);
-      while ((await change(step)).value?.voters.nodes.includes(members.self) === true);
+    async handOverVote() {
+      while (await advanceOwnHandover());
       // Only the new voters can answer this, and only when they have read the previous ones.
       await registers.read("cluster", CONFIG_ID);
     },
-    leave: () =>
-      takeOut(members.self).catch((error: unknown) => {
+    leave: ({ force } = {}) =>
+      takeOut(members.self, undefined, force).catch((error: unknown) => {
         // An earlier attempt has removed this node, and its response was lost.
         if (!isAppError(error, "node_not_found")) throw error;
       }),

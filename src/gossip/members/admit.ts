@@ -3,9 +3,11 @@ import {
   AppError,
   LIMITS,
   addLoss,
-  majoritySize,
+  changeVoters,
+  planVoteHandover,
   type ClusterConfig,
   type LossReport,
+  type VoterCandidate,
 } from "../../domain/index.ts";
 import type { PeerId } from "../ports/ports.ts";
 
@@ -159,12 +161,15 @@ export function removeMember(
   };
 }
 
-/** Begins the next configuration of voters. Returns undefined unless others vote with the node. */
-export function removeVoter(config: ClusterConfig, nodeId: string): ClusterConfig | undefined {
-  const { number, nodes: previous } = config.voters;
-  const nodes = previous.filter((node) => node !== nodeId);
-  if (nodes.length === 0 || nodes.length === previous.length) return undefined;
-  return { ...config, voters: { number: number + 1, nodes, previous } };
+/** Changes nothing if the node does not vote. @throws AppError no_quorum if its vote is needed */
+export function removeVoter(
+  config: ClusterConfig,
+  candidates: readonly VoterCandidate[],
+  nodeId: string,
+): ClusterConfig {
+  const { nodes } = config.voters;
+  const rest = nodes.filter((node) => node !== nodeId);
+  return rest.length === nodes.length ? config : changeVoters(config, candidates, rest);
 }
 
 /** Returns the name of a node that was removed for its absence, while that name is still free. */
@@ -208,32 +213,17 @@ export function readmit(
 }
 
 /**
- * Takes one step towards voters without a leaving node. Drained voters that are silent go first,
- * because they may have been switched off while they were leaving.
- * @returns undefined if the node does not vote
- * @throws AppError no_quorum if the other voters could not decide without it now
+ * Takes one step towards voters without a leaving member, but only if all steps are possible.
+ * @throws AppError no_quorum if the other voters could not decide without that member now
  */
 export function handOverVote(
   config: ClusterConfig,
+  candidates: readonly VoterCandidate[],
   nodeId: string,
-  responding: readonly string[],
-): ClusterConfig | undefined {
-  const { nodes } = config.voters;
-  if (!nodes.includes(nodeId)) return undefined;
-  const isStaying = (node: string): boolean => config.members[node]?.drained === false;
-  const others = nodes.filter((node) => node !== nodeId);
-  const silent = others.filter((node) => !responding.includes(node));
-  const up = others.filter((node) => responding.includes(node));
-  const dropped = silent.find((node) => !isStaying(node)) ?? nodeId;
-  const hasMajority = dropped !== nodeId || up.length >= majoritySize(others.length);
-  if (!hasMajority || !up.some(isStaying)) {
-    const awaited =
-      silent.length > 0
-        ? `${silent.join(" or ")} responds`
-        : "a node that stays has become a voter";
-    throw new AppError("no_quorum", `the cluster needs the vote of ${nodeId} until ${awaited}`);
-  }
-  return removeVoter(config, dropped);
+): ClusterConfig {
+  const [next] = planVoteHandover(candidates, config.voters.nodes, nodeId) ?? [];
+  // Without a plan, the attempt to remove the voter gives the reason.
+  return next ? changeVoters(config, candidates, next) : removeVoter(config, candidates, nodeId);
 }
 
 /** Returns undefined if the token was already revoked. @throws AppError join_token_not_found */

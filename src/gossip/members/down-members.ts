@@ -15,6 +15,7 @@ import {
 import type { Deps, Liveness, Registers } from "../ports/ports.ts";
 import { removeMember, removeVoter, type Removal } from "./admit.ts";
 import type { Downtimes } from "./liveness.ts";
+import type { VoterCandidates } from "./voter-candidates.ts";
 
 /** Longer than a member needs to hear that it is taken for dead, and to refute that. */
 const MIN_DOWN_MS = 5_000;
@@ -22,6 +23,7 @@ const MIN_DOWN_MS = 5_000;
 export interface DownMemberDeps extends Pick<Deps, "members" | "catalog" | "clock" | "log"> {
   readonly registers: Pick<Registers, "update">;
   readonly liveness: Pick<Liveness, "isUp"> & Downtimes;
+  readonly voterCandidates: Pick<VoterCandidates, "probe">;
   readonly sessionTermMs: number;
 }
 
@@ -76,6 +78,7 @@ export function createRemoveDownMember(deps: DownMemberDeps): RemoveDownMember {
     const former = seen?.members[nodeId];
     if (seen === undefined || former === undefined) return;
     await assertDown(seen, nodeId);
+    const listCandidates = await deps.voterCandidates.probe();
     const removal = (await prepare?.(former)) ?? { at: timestampNow(clock) };
     const entry = await registers.update("cluster", CONFIG_ID, (config) => {
       // A late or repeated request must not remove the next member of that name.
@@ -84,7 +87,7 @@ export function createRemoveDownMember(deps: DownMemberDeps): RemoveDownMember {
       if (liveness.isUp(nodeId)) throw taken(nodeId, "that member is up again");
       // Two members that are removed at once must not count on each other's copies.
       if (listPeers(config) !== listPeers(seen)) throw taken(nodeId, "the members have changed");
-      return removeMember(removeVoter(config, nodeId) ?? config, nodeId, removal);
+      return removeMember(removeVoter(config, listCandidates(config), nodeId), nodeId, removal);
     });
     if (entry?.value?.removed[former.peer_id]?.at !== removal.at) return;
     log.warn("a member that is down was removed", { node: nodeId, peer: former.peer_id });

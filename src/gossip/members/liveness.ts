@@ -22,6 +22,7 @@ import { requestPeer } from "../ports/request.ts";
 import { decodeJson, encodeJson } from "../ports/json-body.ts";
 import type { Liveness, Deps, PeerId, ProbeLoad, Verdict } from "../ports/ports.ts";
 import { stateResponseSchema } from "../sync/messages.ts";
+import { BrokenLinks, MAX_REPORTED_LINKS, type BrokenLink } from "./broken-links.ts";
 
 const PERIOD_MS = 1_000;
 /** A longer gap between two rounds means that this process was suspended, not just slow. */
@@ -37,6 +38,10 @@ const CLAIMS_PER_MESSAGE = 8;
 const GRACE_MS = 5_000;
 /** One dead member is probed every this many periods, so that it is noticed when it returns. */
 const DEAD_EVERY = 5;
+/** This rarely, a helper probes that member too, because it may have returned behind a broken link. */
+const DEAD_INDIRECTLY_EVERY = 6 * DEAD_EVERY;
+/** One member whose link fails is probed every this many periods. */
+const FAILING_LINK_EVERY = 3;
 /** Lifeguard: a node whose own probes fail waits up to this many times longer. */
 const HEALTH_MAX = 4;
 const BODY_BYTES = 8_192;
@@ -58,6 +63,8 @@ const claimSchema = z.object({
     .max(2 ** 48),
   origin: z.string().max(256),
 });
+/** The members to which the sender's links are broken. */
+const unreachableSchema = z.array(z.string().max(256)).max(MAX_REPORTED_LINKS).optional();
 export const probeSchema = z.looseObject({
   v: z.literal(1),
   incarnation: z
@@ -69,6 +76,7 @@ export const probeSchema = z.looseObject({
   target: z.string().max(256).optional(),
   state: stateResponseSchema.optional(),
   claims: z.array(claimSchema).max(CLAIMS_PER_MESSAGE + 1),
+  unreachable: unreachableSchema,
 });
 export const ackSchema = z.looseObject({
   v: z.literal(1),
@@ -83,8 +91,13 @@ export const ackSchema = z.looseObject({
     .nonnegative()
     .max(2 ** 48),
   claims: z.array(claimSchema).max(CLAIMS_PER_MESSAGE + 1),
+  unreachable: unreachableSchema,
 });
-export const newsSchema = z.looseObject({ v: z.literal(1), claims: z.array(claimSchema).max(8) });
+export const newsSchema = z.looseObject({
+  v: z.literal(1),
+  claims: z.array(claimSchema).max(8),
+  unreachable: unreachableSchema,
+});
 
 /** What this node and the voters know about a member that does not respond. */
 export interface Downtimes {
@@ -98,6 +111,15 @@ export interface Downtimes {
    * @returns the voters for which it has been down for `ms`, or none if one of them reaches it
    */
   findWitnesses(nodeId: string, ms: number): Promise<readonly string[]>;
+}
+
+/** Which members reach each other. */
+export interface Reachability {
+  /** Probes the member now, through other members if this node's link to it is broken. */
+  responds(nodeId: string): Promise<boolean>;
+  /** Lists the broken links between any two members that are up. */
+  listBrokenLinks(): readonly BrokenLink[];
+  onLinkChange(listener: () => void): () => void;
 }
 
 interface Peer {
@@ -119,8 +141,9 @@ const encode = (body: object) => encodeJson({ v: 1, ...body });
 const decode = <T>(schema: z.ZodType<T>, body: Uint8Array): T =>
   decodeJson(schema, body, "a liveness message", BODY_BYTES);
 
-class Detector implements Liveness, Downtimes {
+class Detector implements Liveness, Downtimes, Reachability {
   readonly #deps: Deps;
+  readonly #links: BrokenLinks;
   readonly #peers = new Map<string, Peer>();
   readonly #listeners = new Set<(nodeId: string, state: LivenessState) => void>();
   readonly #queue = new Map<string, { claim: LivenessClaim; left: number }>();
@@ -142,6 +165,11 @@ class Detector implements Liveness, Downtimes {
 
   constructor(deps: Deps) {
     this.#deps = deps;
+    this.#links = new BrokenLinks({
+      ...deps,
+      isUp: (nodeId) => this.isUp(nodeId),
+      onOwnChange: () => this.#publish([]),
+    });
     this.#startedWall = deps.clock.now();
     this.#syncMembers();
     deps.transport.handle("probe", (from, body) => this.#onProbe(from, body));
@@ -164,6 +192,23 @@ class Detector implements Liveness, Downtimes {
   onChange(listener: (nodeId: string, state: LivenessState) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
+  }
+
+  isLinkBroken(nodeId: string): boolean {
+    return this.#links.isBroken(nodeId);
+  }
+
+  listBrokenLinks(): readonly BrokenLink[] {
+    return this.#links.list();
+  }
+
+  onLinkChange(listener: () => void): () => void {
+    return this.#links.onChange(listener);
+  }
+
+  async responds(nodeId: string): Promise<boolean> {
+    if (!this.isLinkBroken(nodeId)) return this.#ping(nodeId, 2 * RESPONSE_MS);
+    return (await this.#pingIndirectly(nodeId, HELPERS, RESPONSE_MS)).includes(true);
   }
 
   carry(load: ProbeLoad): void {
@@ -211,7 +256,7 @@ class Detector implements Liveness, Downtimes {
         if (node === undefined) return;
         if (!connected && this.isUp(node)) void this.#probe(node);
         // Requests to a dead member are refused, so its return must not wait for the next probe.
-        const isDoubted = this.getState(node) !== "alive";
+        const isDoubted = this.getState(node) !== "alive" || this.#links.isFailing(node);
         if (connected && this.#ready && isDoubted) void this.#ping(node, RESPONSE_MS);
       }),
     ];
@@ -270,6 +315,7 @@ class Detector implements Liveness, Downtimes {
       peer.timer?.cancel();
       this.#peers.delete(node);
       this.#queue.delete(node);
+      this.#links.forget(node);
     }
     for (const node of others) {
       if (this.#peers.has(node)) continue;
@@ -310,7 +356,10 @@ class Detector implements Liveness, Downtimes {
     if (next !== undefined) void this.#probe(next);
     const dead = [...this.#peers.keys()].filter((node) => !this.isUp(node)).sort();
     const lazarus = this.#round % DEAD_EVERY === 0 ? this.#pick(dead, 1)[0] : undefined;
-    if (lazarus !== undefined) void this.#probe(lazarus);
+    const helpers = this.#round % DEAD_INDIRECTLY_EVERY === 0 ? 1 : 0;
+    if (lazarus !== undefined) void this.#probe(lazarus, helpers);
+    const failing = this.#round % FAILING_LINK_EVERY === 0 ? this.#links.nextToProbe() : undefined;
+    if (failing !== undefined) void this.#probe(failing);
   }
 
   /** Returns the next member of the ring. The ring is shuffled after each full round. */
@@ -336,7 +385,7 @@ class Detector implements Liveness, Downtimes {
     return picked;
   }
 
-  async #probe(node: string): Promise<void> {
+  async #probe(node: string, helpers = HELPERS): Promise<void> {
     if (!this.#ready || this.#probing.has(node)) return;
     this.#probing.add(node);
     const { clock, members } = this.#deps;
@@ -348,20 +397,15 @@ class Detector implements Liveness, Downtimes {
         this.#health = Math.max(0, this.#health - 1);
         return;
       }
-      const helpers = this.#pick(
-        [...this.#peers.keys()].filter((other) => other !== node && this.isUp(other)).sort(),
-        HELPERS,
-      );
-      const responses = await Promise.all(
-        helpers.map((helper) => this.#pingIndirectly(helper, node, helperLimit)),
-      );
+      const responses = await this.#pingIndirectly(node, helpers, helperLimit);
       // No helper responded, so this node may be the one that is slow or cut off.
-      if (helpers.length > 0 && responses.every((response) => response === undefined)) {
+      if (responses.length > 0 && responses.every((response) => response === undefined)) {
         this.#health = Math.min(HEALTH_MAX, this.#health + 1);
       }
       const peer = this.#peers.get(node);
       const paused = clock.monotonic() - begun > limit + helperLimit + PERIOD_MS;
-      if (peer === undefined || paused || !this.#ready || responses.includes(true)) return;
+      if (peer === undefined || paused || !this.#ready) return;
+      if (responses.includes(true)) return this.#links.noteOnlyIndirect(node);
       if (!peer.heard && clock.monotonic() - peer.knownAt < GRACE_MS) return;
       const { incarnation } = peer;
       this.#apply({ node, state: "suspect", incarnation, origin: members.self });
@@ -375,31 +419,41 @@ class Detector implements Liveness, Downtimes {
     return ack !== undefined;
   }
 
-  /** Undefined if the helper itself did not respond. */
+  /** @returns for each helper whether it reached the target; undefined if it did not respond */
   async #pingIndirectly(
-    helper: string,
     target: string,
+    count: number,
     timeoutMs: number,
-  ): Promise<boolean | undefined> {
-    const ack = await this.#send(helper, target, timeoutMs);
-    return ack?.ok;
+  ): Promise<(boolean | undefined)[]> {
+    const usable = [...this.#peers.keys()].filter(
+      (node) => node !== target && this.isUp(node) && !this.isLinkBroken(node),
+    );
+    const helpers = this.#pick(usable.sort(), count);
+    const acks = await Promise.all(helpers.map((helper) => this.#send(helper, target, timeoutMs)));
+    return acks.map((ack) => ack?.ok);
   }
 
   async #send(node: string, target: string | undefined, timeoutMs: number) {
     const { members, transport, log } = this.#deps;
     const peerId = members.findPeer(node);
     if (peerId === undefined) return undefined;
+    const wasTargetDead = target !== undefined && !this.isUp(target);
     try {
       const body = encode({
         incarnation: this.#incarnation,
         target,
         claims: this.#claimsFor(node),
         state: this.#load?.report(),
+        unreachable: this.#links.report(),
       });
       const read = (response: Uint8Array) => decode(ackSchema, response);
       const request = { to: peerId, protocol: "probe", body, read } as const;
       const ack = await requestPeer(transport, request, { timeoutMs });
       this.#heard(node, ack.incarnation);
+      this.#links.hear(node, ack.unreachable);
+      this.#links.noteResponse(node);
+      // Behind a broken link, a member whose refutation was missed would otherwise stay dead.
+      if (wasTargetDead && ack.ok) this.#heard(target, 0);
       if (ack.state !== undefined) this.#load?.hear(peerId, ack.state);
       ack.claims.forEach((claim) => this.#apply(claim));
       return ack;
@@ -420,6 +474,7 @@ class Detector implements Liveness, Downtimes {
     // the sender.
     const claims = this.#claimsFor(node);
     this.#heard(node, probe.incarnation);
+    this.#links.hear(node, probe.unreachable);
     if (probe.state !== undefined) this.#load?.hear(from, probe.state);
     probe.claims.forEach((claim) => this.#apply(claim));
     const target = probe.target;
@@ -432,14 +487,17 @@ class Detector implements Liveness, Downtimes {
       incarnation: this.#incarnation,
       claims,
       state: this.#load?.report(),
+      unreachable: this.#links.report(),
     });
   }
 
   #onNews(from: PeerId, body: Uint8Array): Verdict {
-    if (this.#deps.members.findNode(from) === undefined) return "ignore";
+    const node = this.#deps.members.findNode(from);
+    if (node === undefined) return "ignore";
     try {
       const news = this.#decoded(from, () => decode(newsSchema, body));
       news.claims.forEach((claim) => this.#apply(claim));
+      this.#links.hear(node, news.unreachable);
       return "accept";
     } catch {
       return "reject";
@@ -524,6 +582,7 @@ class Detector implements Liveness, Downtimes {
     peer.since = this.#deps.clock.now();
     peer.origins = new Set();
     peer.changedAt = peer.suspectedAt = this.#deps.clock.monotonic();
+    if (state === "dead") this.#links.forget(node);
     for (const listener of this.#listeners) listener(node, state);
   }
 
@@ -550,11 +609,16 @@ class Detector implements Liveness, Downtimes {
 
   /** Claims spread with probes. The first node to make a claim also publishes it at once. */
   #spread(claim: LivenessClaim, publish: boolean): void {
-    const { members, transport, log } = this.#deps;
+    const { members } = this.#deps;
     this.#queue.set(claim.node, { claim, left: retransmits(members.nodes().length) });
-    if (!publish || !this.#running) return;
+    if (publish) this.#publish([claim]);
+  }
+
+  #publish(claims: readonly LivenessClaim[]): void {
+    const { transport, log } = this.#deps;
+    if (!this.#running) return;
     transport
-      .publish("liveness", encode({ claims: [claim] }))
+      .publish("liveness", encode({ claims, unreachable: this.#links.report() }))
       .catch((error: unknown) =>
         log.debug("a liveness claim could not be published", { reason: errorText(error) }),
       );
@@ -564,6 +628,8 @@ class Detector implements Liveness, Downtimes {
 /**
  * Creates the failure detector. Registers the handlers of protocol "probe" and topic "liveness".
  */
-export function createLiveness(deps: Deps): Liveness & Downtimes & { start(): void; stop(): void } {
+export function createLiveness(
+  deps: Deps,
+): Liveness & Downtimes & Reachability & { start(): void; stop(): void } {
   return new Detector(deps);
 }

@@ -263,6 +263,8 @@ export interface Liveness {
   since(nodeId: string): number;
   /** Alive, or only suspected. Always true for this node itself. */
   isUp(nodeId: string): boolean;
+  /** The member is up and other members reach it, but this node has not for several seconds. */
+  isLinkBroken(nodeId: string): boolean;
   onChange(listener: (nodeId: string, state: LivenessState) => void): () => void;
   /** Adds data to probes. Nodes exchange them every few seconds anyway, so it costs no messages. */
   carry(load: ProbeLoad): void;

@@ -238,12 +238,13 @@ export function createClusterService(
     let state: "leaving" | "surviving" = hasOthers && !isLoss ? "leaving" : "surviving";
     let salvage: Salvage | undefined;
     try {
-      if (hasOthers) await cluster.admission.leave();
+      if (hasOthers) await cluster.admission.leave({ force });
     } catch (error) {
       if (!isAppError(error, "no_quorum")) throw error;
       // The cluster has removed this node already, so it only has to forget the cluster.
       if (!(await wasRemoved())) {
-        if (force !== true) throw withWayOut(error);
+        // A cluster that has refused the change still has its quorum, and needs no recovery.
+        if (force !== true) throw "refused_voters" in error.meta ? error : withWayOut(error);
         state = "surviving";
         salvage = await salvageOthers({ ...cluster, catalog: deps.catalog });
         log.info("took over the records of the members that respond", { nodes: salvage.nodes });

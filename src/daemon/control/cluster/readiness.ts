@@ -11,7 +11,8 @@ export interface ReadinessDeps {
   readonly formation: Pick<FormationState, "waitingFor" | "hasLeft">;
   readonly cluster: {
     readonly members: Pick<Cluster["members"], "self" | "config" | "findPeer">;
-    readonly liveness: Pick<Cluster["liveness"], "isUp">;
+    readonly liveness: Pick<Cluster["liveness"], "isUp" | "isLinkBroken">;
+    readonly listVoterCandidates: Cluster["listVoterCandidates"];
     readonly transport: Pick<Cluster["transport"], "connections">;
     readonly replication: Pick<Cluster["replication"], "peers">;
     readonly registers: Pick<Cluster["registers"], "status">;
@@ -63,29 +64,35 @@ function findMissingChanges(cluster: ReadinessDeps["cluster"], { voters }: Clust
     .peers()
     .filter(({ nodeId, comparedAt }) => comparedAt === 0 && voters.nodes.includes(nodeId))
     .map(({ nodeId }) => nodeId)
-    .filter((nodeId) => cluster.liveness.isUp(nodeId));
+    .filter((nodeId) => cluster.liveness.isUp(nodeId) && !cluster.liveness.isLinkBroken(nodeId));
   return uncompared.length === 0 ? undefined : `fetches the changes of ${uncompared.join(", ")}`;
 }
 
-function findMissingVote(cluster: ReadinessDeps["cluster"], config: ClusterConfig) {
-  const { members, registers, voteGate, warnings } = cluster;
-  const { voters } = config;
-  if (!voters.nodes.includes(members.self)) {
-    const isReached = createIsReached(cluster);
-    const candidates = Object.values(config.members).map(({ node_id: nodeId, drained }) => ({
-      nodeId,
-      isUp: isReached(nodeId),
-      isLost: false,
-      isDrained: drained,
-    }));
-    // Voters are added one at a time, so this node's turn may come after another node's.
-    let next = nextVoters(candidates, voters.nodes);
-    for (let step = 0; step < candidates.length && next !== undefined; step++) {
-      if (next.includes(members.self)) return "is about to become a voter";
-      next = nextVoters(candidates, next);
-    }
-    return undefined;
+/** Names a coming change of the voters, before which the cluster can spare fewer nodes. */
+function findPendingChange(cluster: ReadinessDeps["cluster"], config: ClusterConfig) {
+  const { members, liveness } = cluster;
+  const { nodes } = config.voters;
+  const candidates = cluster
+    .listVoterCandidates(config)
+    .map((one) => ({ ...one, isLost: !liveness.isUp(one.nodeId) }));
+  // Only a node that is not drained changes the voters.
+  if (!candidates.some(({ isUp, isDrained }) => isUp && !isDrained)) return undefined;
+  // Voters change one at a time, so this node's turn may come after another node's.
+  let settled: readonly string[] = nodes;
+  for (let step = 0; step < 2 * candidates.length; step++) {
+    const next = nextVoters(candidates, settled);
+    if (next === undefined) break;
+    settled = next;
   }
+  const dead = nodes.filter((nodeId) => !liveness.isUp(nodeId) && !settled.includes(nodeId));
+  if (dead.length > 0) return `waits for the replacement of dead voters: ${dead.join(", ")}`;
+  const isChosen = settled.includes(members.self) && !nodes.includes(members.self);
+  return isChosen ? "is about to become a voter" : undefined;
+}
+
+function findMissingVote(cluster: ReadinessDeps["cluster"], { voters }: ClusterConfig) {
+  const { members, registers, voteGate, warnings } = cluster;
+  if (!voters.nodes.includes(members.self)) return undefined;
   const restored = warnings
     .list()
     .find(({ code, node_id }) => code === "voter_restored" && node_id === members.self);
@@ -112,7 +119,9 @@ export function createReadiness(deps: ReadinessDeps): () => ReadinessCheck[] {
     const missing =
       outside !== undefined || wasReady || config === undefined
         ? outside
-        : (findMissingChanges(cluster, config) ?? findMissingVote(cluster, config));
+        : (findMissingChanges(cluster, config) ??
+          findPendingChange(cluster, config) ??
+          findMissingVote(cluster, config));
     const unresumed = wasReady ? undefined : describeUnresumed(deps.listUnresumed());
     wasReady ||= missing === undefined && unresumed === undefined;
     return [

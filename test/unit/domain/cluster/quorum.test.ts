@@ -9,24 +9,13 @@ import {
   isOver,
   latestAccepted,
   majoritySize,
-  nextVoters,
   prepareStep,
   sessionValidityMs,
-  voterConfigSchema,
-  voterTarget,
   watchLeftMs,
   watchSession,
-  type VoterCandidate,
 } from "../../../../src/domain/index.ts";
 
 const ballot = (counter: number, node = "a") => ({ counter, node });
-const member = (nodeId: string, more: Partial<VoterCandidate> = {}): VoterCandidate => ({
-  nodeId,
-  isUp: true,
-  isLost: false,
-  isDrained: false,
-  ...more,
-});
 
 describe("a voter", () => {
   test("promises only higher ballots, and refuses lower ones", () => {
@@ -71,57 +60,6 @@ test("any two majorities of the same voters share a voter", () => {
   for (let voters = 1; voters <= 7; voters++) {
     expect(2 * majoritySize(voters)).toBeGreaterThan(voters);
   }
-});
-
-describe("voters", () => {
-  test("are all members up to three, then odd numbers up to seven", () => {
-    expect([1, 2, 3, 4, 5, 8, 9, 60].map(voterTarget)).toEqual([1, 2, 3, 3, 5, 5, 7, 7]);
-  });
-
-  test("change one at a time, and a lost voter leaves only when its successor votes", () => {
-    const all = ["a", "b", "c", "d"].map((id) => member(id));
-    expect(nextVoters(all, ["a"])).toHaveLength(2);
-    const lost = all.map((one) =>
-      one.nodeId === "b" ? { ...one, isUp: false, isLost: true } : one,
-    );
-    const added = nextVoters(lost, ["a", "b", "c"]);
-    expect(added).toEqual(["a", "b", "c", "d"]);
-    expect(nextVoters(lost, added ?? [])).toEqual(["a", "c", "d"]);
-    expect(nextVoters(lost, ["a", "c", "d"])).toBeUndefined();
-  });
-
-  // Eight voters could not be listed in any message, so the cluster would have no quorum.
-  test("never exceed the number that a configuration can list, however many are replaced", () => {
-    for (let size = 1; size <= 12; size++) {
-      const names = Array.from({ length: size }, (_, index) => `n${index}`);
-      const settle = (members: readonly VoterCandidate[], from: readonly string[]) => {
-        let voters = { number: 1, nodes: [...from], previous: [] as string[] };
-        for (;;) {
-          const nodes = nextVoters(members, voters.nodes);
-          if (nodes === undefined) return voters.nodes;
-          voters = { number: voters.number + 1, nodes: [...nodes], previous: voters.nodes };
-          voterConfigSchema.parse(voters);
-          expect(nodes.length).toBeLessThanOrEqual(7);
-          expect(voters.number).toBeLessThan(20);
-        }
-      };
-      const all = names.map((name) => member(name));
-      const first = settle(all, ["n0"]);
-      expect(first).toHaveLength(voterTarget(size));
-      for (const unfit of first) {
-        for (const why of [{ isDrained: true }, { isUp: false, isLost: true }]) {
-          const members = all.map((one) => (one.nodeId === unfit ? { ...one, ...why } : one));
-          const last = settle(members, first);
-          expect(last).toHaveLength(voterTarget(size));
-          expect(last.includes(unfit)).toBe(first.length === size);
-        }
-      }
-    }
-  });
-
-  test("that are no longer members are replaced first", () => {
-    expect(nextVoters([member("a"), member("c")], ["a", "b", "c"])).toEqual(["a", "c"]);
-  });
 });
 
 describe("a session", () => {

@@ -11,7 +11,15 @@ async function setUp(uses = 1) {
   const host = (name: string) => {
     const deps = hostDeps(net, name, [name], config);
     const psk = () => "A".repeat(43);
-    const admission = createAdmission({ ...deps, registers, sha256Hex, bootId: name, psk });
+    const voterCandidates = { probe: async () => () => [] };
+    const admission = createAdmission({
+      ...deps,
+      voterCandidates,
+      registers,
+      sha256Hex,
+      bootId: name,
+      psk,
+    });
     const self = { nodeId: name, peerId: `p${name}`, addresses: [] };
     return { ...deps, admission, self };
   };

@@ -107,13 +107,15 @@ test("a voter that was away finds the new member, and no acknowledged change is 
   await net.line.run(15_000);
   expect((await keepTrying(net, b, "e")).at(-1)).toBe("done");
   const next = await net.join(c, "e", "e2");
-  await net.until("it to vote", () => next.cluster.registers.status().active);
   expect(d.cluster.liveness.isUp("e")).toBe(false);
 
   net.reconnect("pd");
   await net.until("d to know", () => d.config().members["e"]?.peer_id === "pe2");
   expect(d.cluster.downMs("e")).toBe(0);
-  await net.until("d to vote", () => d.cluster.registers.status().active);
+  await net.until("five voters", () => b.config().voters.nodes.length === 5);
+  const votes = ({ cluster: { registers } }: Member) =>
+    registers.status().active && registers.status().number === b.config().voters.number;
+  await net.until("them to vote", () => [b, d, next].every(votes));
   await net.halt(a);
   await net.halt(c);
   expect((await net.run(d.cluster.registers.read("session", "x")))?.value).toEqual(session);

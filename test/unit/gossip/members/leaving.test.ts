@@ -53,15 +53,15 @@ test("another node can lead a member's templates as soon as it has left", async 
 });
 
 /** Drains the member, and ends its vote as `cluster leave --move` does. */
-async function handOverVote({ name, cluster }: Member, responding: string[]): Promise<void> {
+async function handOverVote({ name, cluster }: Member): Promise<void> {
   await cluster.admission.setDrained(name, true);
-  await cluster.admission.handOverVote(responding);
+  await cluster.admission.handOverVote();
 }
 
 test("two of three voters hand over their votes at once, and the third decides alone", async () => {
   const { net, a, b, c } = await three();
   const stop = async (member: Member) => {
-    await handOverVote(member, ["a", "b", "c"]);
+    await handOverVote(member);
     await member.cluster.stop();
   };
   await net.run(Promise.all([stop(b), stop(c)]));
@@ -73,7 +73,7 @@ test("two of three voters hand over their votes at once, and the third decides a
 test("a voter keeps its vote while the others have no majority that responds", async () => {
   const { net, a, b, c } = await three();
   await net.halt(b);
-  await expect(net.run(handOverVote(c, ["a", "c"]))).rejects.toThrow("until b responds");
+  await expect(net.run(handOverVote(c))).rejects.toThrow("until b responds");
   expect(a.config().voters.nodes).toEqual(["a", "b", "c"]);
   await net.stop();
 });
@@ -82,7 +82,7 @@ test("a leaving voter first ends the vote of one that was switched off while lea
   const { net, a, b, c } = await three();
   await net.run(b.cluster.admission.setDrained("b", true));
   await net.halt(b);
-  await net.run(handOverVote(c, ["a", "c"]));
+  await net.run(handOverVote(c));
   await net.halt(c);
   await net.run(a.cluster.admission.setDrained("a", false));
   expect(a.config().voters.nodes).toEqual(["a"]);
@@ -93,8 +93,58 @@ test("the only voter cannot leave a member behind that does not vote yet", async
   const net = new MemberNet();
   const a = await net.found("a");
   await net.admit(a, "b");
-  await expect(net.run(a.cluster.admission.leave())).rejects.toThrow("a is the only voter");
-  await expect(net.run(handOverVote(a, ["a"]))).rejects.toThrow("has become a voter");
+  await expect(net.run(a.cluster.admission.leave())).rejects.toThrow(
+    "until another member can vote",
+  );
+  await expect(net.run(handOverVote(a))).rejects.toThrow("until another member can vote");
   expect(Object.keys(a.config().members)).toEqual(["a", "b"]);
+  await net.stop();
+});
+
+test("a leaving voter does not leave the cluster to drained voters", async () => {
+  const { net, a, b, c } = await three();
+  for (const { name } of [a, b]) await net.run(a.cluster.admission.setDrained(name, true));
+  await expect(net.run(handOverVote(c))).rejects.toThrow("a node that stays has become a voter");
+  await net.stop();
+});
+
+test("beside a voter that has just died, a leave and a removal change nothing until it is lost", async () => {
+  const { net, a, b, c } = await three();
+  await net.halt(c);
+  const before = a.config();
+  const refusal = "the cluster needs the vote of b until c responds";
+  await expect(net.run(b.cluster.admission.leave())).rejects.toThrow(refusal);
+  await expect(net.run(a.cluster.admission.removeMember("b"))).rejects.toThrow(refusal);
+  expect((await net.run(a.cluster.registers.read("cluster", "config")))?.value).toEqual(before);
+  await net.line.run(30_000);
+  await leave(net, b);
+  await net.run(a.cluster.admission.setDrained("a", false));
+  expect(a.config().voters.nodes).toEqual(["a"]);
+  await net.again(c);
+  await net.until("c to vote again", () => a.config().voters.nodes.includes("c"));
+  await net.stop();
+});
+
+test.each([
+  ["passes its vote to a member without a vote", ["d"], false, ["a", "c", "d"]],
+  ["ends that vote too if the leave is forced", [], true, ["a"]],
+])("beside a voter that has just died, a leaving voter %s", async (_what, more, force, voters) => {
+  const { net, a, b, c } = await three();
+  for (const name of more) await net.join(a, name);
+  await net.line.run(3_000);
+  await net.halt(c);
+  await net.run(b.cluster.admission.leave({ force }));
+  await net.halt(b);
+  await net.run(a.cluster.admission.setDrained("a", false));
+  expect(a.config().voters.nodes).toEqual(voters);
+  await net.stop();
+});
+
+test("a voter stays while the other two cannot reach each other", async () => {
+  const { net, a, b } = await three();
+  net.cut.add("pa>pc").add("pc>pa");
+  await net.until("b to know", () => b.cluster.liveness.listBrokenLinks().length > 0);
+  await expect(net.run(b.cluster.admission.leave())).rejects.toThrow("a and c reach each other");
+  await net.run(a.cluster.admission.removeMember("c"));
   await net.stop();
 });

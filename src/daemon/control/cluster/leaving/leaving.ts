@@ -136,7 +136,7 @@ export class Leaving {
   }
 
   async #run(attempt: Attempt): Promise<void> {
-    const { members, clock } = this.#deps;
+    const { members, cluster, clock } = this.#deps;
     const { signal } = attempt.abort;
     const stores = this.#requireStores();
     const unsubscribe = members.onChange(() => {
@@ -150,7 +150,7 @@ export class Leaving {
         try {
           attempt.obstacles = await untilAborted(this.#empty(attempt, stores), signal);
           if (attempt.obstacles.length === 0) {
-            await this.#handOverVote();
+            await cluster.admission.handOverVote();
             return await this.#leave();
           }
         } catch (error) {
@@ -227,22 +227,11 @@ export class Leaving {
     this.#hasLeft = true;
   }
 
-  /** Asks each voter, because one that is restarting still counts as up. */
-  async #handOverVote(): Promise<void> {
-    const { members, service, cluster } = this.#deps;
-    const voters = members.voters()?.nodes ?? [];
-    const responses = await Promise.allSettled(voters.map((nodeId) => service.contents(nodeId)));
-    const responding = responses.flatMap((one) =>
-      one.status === "fulfilled" && one.value.responds ? one.value.node_id : [],
-    );
-    await cluster.admission.handOverVote(responding);
-  }
-
   /** The host may be switched off all the same, which must not cost the others their quorum. */
   async #giveUp(attempt: Attempt, { message: when }: AppError): Promise<AppError> {
-    const { service, members, log } = this.#deps;
+    const { service, members, cluster, log } = this.#deps;
     if (attempt.isDrained) {
-      await this.#handOverVote().catch((error: unknown) => {
+      await cluster.admission.handOverVote().catch((error: unknown) => {
         log.warn("this node could not hand over its vote", { reason: errorText(error) });
       });
     }

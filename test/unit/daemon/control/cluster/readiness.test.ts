@@ -14,6 +14,7 @@ function openNode() {
     up: ALL,
     connected: ALL,
     compared: ALL,
+    cutOff: [] as string[],
     isActive: true,
     isOpen: true,
     warnings: [] as { code: string; node_id: string; detail?: string }[],
@@ -28,7 +29,16 @@ function openNode() {
         voters: { number: 3, nodes: state.voters },
       }),
     },
-    liveness: { isUp: (nodeId: string) => state.up.includes(nodeId) },
+    liveness: {
+      isUp: (nodeId: string) => state.up.includes(nodeId),
+      isLinkBroken: (nodeId: string) => state.cutOff.includes(nodeId),
+    },
+    listVoterCandidates: () =>
+      state.members.map((nodeId) => ({
+        nodeId,
+        isUp: state.up.includes(nodeId),
+        isDrained: false,
+      })),
     transport: { connections: () => state.connected },
     replication: {
       peers: () =>
@@ -59,6 +69,10 @@ test.each<[Change, string]>([
   [{ voters: ["b", "c"] }, "is about to become a voter"],
   [{ voters: ["b"] }, "is about to become a voter"],
   [{ voters: ["c"] }, "is about to become a voter"],
+  [
+    { members: [...ALL, "d"], voters: ["b", "c", "d"] },
+    "waits for the replacement of dead voters: d",
+  ],
   [{ unresumed: ["sb-1", "sb-2"] }, "resumes sb-1 and 1 more after the shutdown"],
 ])("%j keeps a node from becoming ready, but not from staying so", (change, detail) => {
   const starting = openNode();
@@ -72,7 +86,8 @@ test.each<[Change, string]>([
 
 test.each<Change>([
   { up: ["a", "b"], connected: ["b"], compared: ["b"] },
-  { members: [...ALL, "d"], voters: ["b", "c", "d"], up: ALL },
+  { members: [...ALL, "d"], voters: ["b", "c", "d"], up: [...ALL, "d"] },
+  { connected: ["b"], compared: ["b"], cutOff: ["c"] },
   { members: ["a"], voters: ["a"], connected: [], compared: [] },
 ])("%j is enough to become ready", (change) => {
   const { state, failing } = openNode();
