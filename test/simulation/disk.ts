@@ -68,6 +68,13 @@ export class Disk {
     this.sequence = sequence;
   }
 
+  /** As at the start of a node that has joined. */
+  forgetReplicated(): void {
+    const { entries, local } = this.rows;
+    entries.clear();
+    for (const key of local.keys()) if (/^(register|checkpoint)\0/.test(key)) local.delete(key);
+  }
+
   /** Returns the state that a start from this disk would read. */
   entry(address: { owner: string; kind: string; id: string }): Entry | undefined {
     return this.rows.entries.get(entryKey(address))?.entry;

@@ -17,6 +17,7 @@ import { operations } from "./daemon/operations.ts";
 import { ondemand } from "./daemon/on-demand.ts";
 import { scheduling } from "./daemon/scheduling.ts";
 import { volumeCopies } from "./daemon/volume-copies.ts";
+import { createFleetScenario } from "./fleet/scenario.ts";
 import { formation, founding } from "./formation/scenario.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
@@ -504,6 +505,10 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   bases,
   disasters: { ...operations, start: disasters },
   identity,
+  fleet3: createFleetScenario(3, 30),
+  fleet4: createFleetScenario(4, 30),
+  fleet5: createFleetScenario(5, 30),
+  fleet20: createFleetScenario(20, 30),
 };
 
 export async function simulate(name: string, seed: number): Promise<Outcome> {

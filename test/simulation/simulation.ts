@@ -1,5 +1,10 @@
 /** Runs one seed: nodes, random faults, and the conditions that must hold after every step. */
-import { ENTRY_SCHEMAS, type ClusterConfig, type Entry } from "../../src/domain/index.ts";
+import {
+  ENTRY_SCHEMAS,
+  errorText,
+  type ClusterConfig,
+  type Entry,
+} from "../../src/domain/index.ts";
 import type { Lease } from "../../src/gossip/ports/ports.ts";
 import { SimNode, createConfig, type Incarnation } from "./node.ts";
 import { Network, World, settle, type Faults } from "./world.ts";
@@ -37,6 +42,8 @@ export interface Scenario {
   hear?(sim: Simulation, at: string, entry: Entry): void;
   /** Additional events besides the faults, once per run. */
   start?(sim: Simulation): void;
+  /** Causes faults and checks their effects step by step. The run lasts until the script ends. */
+  script?(sim: Simulation): Promise<void>;
   check?(sim: Simulation): void;
   /** Ends the faults that the scenario itself causes. */
   calm?(sim: Simulation): void;
@@ -51,6 +58,7 @@ export class Simulation {
   readonly network: Network;
   readonly nodes: SimNode[];
   readonly scenario: Scenario;
+  readonly seed: number;
   /** Tokens of acknowledged updates, by register. */
   readonly acknowledged = new Map<string, string[]>();
   /** Leader of a template in each epoch. */
@@ -66,6 +74,7 @@ export class Simulation {
     const draw = new World(seed ^ 0x5bd1e995, NO_FAULTS).chance;
     const faults = { ...drawFaults(draw), ...scenario.faults(draw) };
     this.scenario = scenario;
+    this.seed = seed;
     this.world = new World(seed, faults);
     this.network = new Network(this.world);
     const { members } = scenario;
@@ -101,6 +110,7 @@ export class Simulation {
     };
     const { runMs = RUN_MS, calmMs = CALM_MS } = this.scenario;
     try {
+      await this.#runScript(check);
       await this.world.runUntil(runMs, check);
       this.calm = true;
       this.network.calm = true;
@@ -109,7 +119,7 @@ export class Simulation {
       for (const node of this.nodes) {
         node.disk.fullUntil = 0;
         node.host.wake();
-        if (!node.host.up) this.boot(node);
+        if (!node.host.up && this.scenario.script === undefined) this.boot(node);
       }
       await this.world.runUntil(runMs + calmMs, check);
       const ended = this.scenario.end?.(this) ?? Promise.resolve();
@@ -134,6 +144,17 @@ export class Simulation {
     }
     const outcome = { counts, traceHash, trace };
     return this.broken === "" ? outcome : { ...outcome, violation: this.broken };
+  }
+
+  async #runScript(check: () => void): Promise<void> {
+    if (this.scenario.script === undefined) return;
+    let isOver = false;
+    void this.scenario
+      .script(this)
+      .catch((error: unknown) => this.fail(errorText(error)))
+      .finally(() => (isOver = true));
+    await settle();
+    while (!isOver) await this.world.runUntil(this.world.now + 500, check);
   }
 
   /** Repeats while the node lives and the faults last. */

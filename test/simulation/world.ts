@@ -49,8 +49,11 @@ export class Chance {
 /** Far more microtasks than any event needs. */
 const MAX_TURNS = 2_000_000;
 
+/** Timers that were due in skipped time fire within this time after the skip. */
+export const LATE_TIMER_MS = 10_000;
+
 interface Event {
-  readonly at: number;
+  at: number;
   readonly order: number;
   run(): void;
   cancelled: boolean;
@@ -141,6 +144,20 @@ export class World {
     return event;
   }
 
+  /**
+   * Advances all clocks together, as if the whole world had been suspended. Each timer that was due
+   * meanwhile fires once. Near events keep their distance, so that no request under way times out.
+   */
+  skip(milliseconds: number): void {
+    const end = this.now + milliseconds;
+    for (const event of this.#heap.splice(0)) {
+      if (event.cancelled) continue;
+      event.at = Math.max(event.at, end + Math.min(event.at - this.now, LATE_TIMER_MS));
+      push(this.#heap, event);
+    }
+    this.now = end;
+  }
+
   /** Runs until true time `end`, and calls `check` after each event. */
   async runUntil(end: number, check: () => void): Promise<void> {
     for (;;) {
@@ -154,7 +171,7 @@ export class World {
       await settle();
       check();
     }
-    this.now = end;
+    this.now = Math.max(this.now, end);
   }
 }
 

@@ -85,7 +85,7 @@ export class FormingNode extends SimNode {
     const { links, bootstrapExpect, resolve } = this.#settings;
     host.up = true;
     const endpoint = links.open(host, this.address);
-    if (this.#admission !== undefined) this.#forgetReplicated();
+    if (this.#admission !== undefined) this.disk.forgetReplicated();
     const catalog = openSimulatedCatalog(host, this.disk, this.onMerge);
     if (this.#admission !== undefined) await catalog.merge([this.#admission]);
     this.#admission = undefined;
@@ -177,12 +177,5 @@ export class FormingNode extends SimNode {
         world.count("members replaced");
       },
     };
-  }
-
-  /** As at the start of a node that has joined. */
-  #forgetReplicated(): void {
-    const { entries, local } = this.disk.rows;
-    entries.clear();
-    for (const key of local.keys()) if (/^(register|checkpoint)\0/.test(key)) local.delete(key);
   }
 }
