@@ -84,6 +84,7 @@ export async function runFormation(
     hasLeft: state.formation.hasLeft,
     discovery,
     actions: membershipActions,
+    onLaterMember: (peer) => state.formation.onLaterMember(peer),
     cluster,
     catalog,
     clock,

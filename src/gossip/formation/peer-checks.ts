@@ -68,7 +68,9 @@ export class PeerChecks {
     this.#clear(address);
     if (state !== "member" || this.isConnected(node_id)) return;
     try {
-      await cluster.transport.dial([address], { timeoutMs: DIAL_TIMEOUT_MS, signal });
+      const peer = await cluster.transport.dial([address], { timeoutMs: DIAL_TIMEOUT_MS, signal });
+      const isUnknown = cluster.members.findNode(peer) === undefined;
+      if (isUnknown && status.has_quorum && !own.has_quorum) this.#deps.onLaterMember?.(peer);
     } catch (error) {
       log.debug("a peer could not be dialled", { node: node_id, reason: errorText(error) });
     }

@@ -1,7 +1,7 @@
 /** What the forming of clusters needs from the network and from the daemon, and what it offers. */
 import type { Catalog, Clock, Log, Random } from "../../domain/index.ts";
 import type { Warnings } from "../members/warnings.ts";
-import type { Liveness, Members, RequestOptions, Transport } from "../ports/ports.ts";
+import type { Liveness, Members, PeerId, RequestOptions, Transport } from "../ports/ports.ts";
 
 export interface ResolvedPeers {
   /** One multiaddr for each IP address and port, such as `/ip4/10.0.0.1/tcp/7331`. */
@@ -61,6 +61,8 @@ export interface FormationDeps {
   readonly hasLeft: boolean;
   readonly discovery: Discovery;
   readonly actions: MembershipActions;
+  /** Called when this member lacks a quorum, and has connected to a later member that has a quorum. */
+  readonly onLaterMember?: (peer: PeerId) => void;
   readonly cluster: {
     readonly members: Members;
     readonly liveness: Pick<Liveness, "isUp">;

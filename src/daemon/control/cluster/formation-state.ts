@@ -17,6 +17,8 @@ export interface FormationStateDeps extends NodeDeps<"nodeId" | "members"> {
 export class FormationState {
   /** Set once the node asks its peers. */
   findObstacle: () => string | undefined = () => undefined;
+  /** Set by the worker that brings this node back. See `FormationDeps`. */
+  onLaterMember: (peer: string) => void = () => undefined;
   /** Set while the secret's file cannot be used. */
   secretWarning: ClusterWarning | undefined;
   readonly #deps: FormationStateDeps;

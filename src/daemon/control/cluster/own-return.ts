@@ -9,6 +9,7 @@ import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
 import type { ClusterFileStore } from "./cluster-file.ts";
+import type { FormationState } from "./formation-state.ts";
 
 /** Far shorter than the time for which the cluster remembers a deletion. */
 const EMPTIED_MS = 3_600_000;
@@ -16,6 +17,7 @@ const EMPTIED_MS = 3_600_000;
 export interface OwnReturnDeps extends NodeDeps<"clock" | "log" | "catalog" | "queues"> {
   readonly clusterFile: ClusterFileStore;
   readonly cluster: Pick<Cluster, "members" | "transport" | "admission" | "warnings">;
+  readonly formation: Pick<FormationState, "onLaterMember">;
   /** True if this start has dropped the replicated data. */
   readonly wasEmptied: boolean;
   /** Runs work while this node neither joins nor leaves. */
@@ -28,6 +30,35 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
   const { members, transport, admission, warnings } = deps.cluster;
   const isListed = () => members.has(members.self);
   let emptiedUntilMs = deps.wasEmptied && !isListed() ? clock.monotonic() + EMPTIED_MS : -Infinity;
+
+  /** A member with the cluster's secret. All members that this node knows may have been replaced. */
+  let laterMember: string | undefined;
+  deps.formation.onLaterMember = (peer) => {
+    laterMember = peer;
+    queue.hurry();
+  };
+
+  /** Returns the later member, unless this node's removal is final. */
+  const askLaterMember = async (): Promise<string | undefined> => {
+    const peer = laterMember;
+    laterMember = undefined;
+    if (peer === undefined) return undefined;
+    try {
+      await admission.hello(peer);
+      return peer;
+    } catch (error) {
+      if (!isAppError(error, "node_removed")) throw error;
+      if (error.meta["removal"] === "absent") return peer;
+      const advice = "`templatecenter cluster leave --force` lets this node continue alone";
+      warnings.raise("removed", {
+        code: error.code,
+        node_id: members.self,
+        detail: error.message,
+        advice,
+      });
+      return undefined;
+    }
+  };
 
   /** Finds a member that says that this node may return. */
   const findInviting = async (): Promise<string | undefined> => {
@@ -52,9 +83,12 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
     retry: RETRY.bulk,
     list: () => [""],
     watch: () => [warnings.onChange(() => queue.hurry()), members.onChange(() => queue.hurry())],
-    isDue: () => !isListed() || warnings.list().some(({ code }) => code === "node_removed"),
+    isDue: () =>
+      laterMember !== undefined ||
+      !isListed() ||
+      warnings.list().some(({ code }) => code === "node_removed"),
     async run() {
-      const peer = await findInviting();
+      const peer = (await askLaterMember()) ?? (await findInviting());
       if (peer === undefined) return NOT_YET;
       const entry = await admission.requestReturn(peer, clock.monotonic() < emptiedUntilMs);
       if (entry.value?.members[members.self]?.peer_id !== transport.peerId) {
