@@ -48,6 +48,7 @@ export function suspendUntilVerified(
       status: () => opened.status(),
       counts: () => opened.counts(),
       isSettled: (kind, id, version) => opened.isSettled(kind, id, version),
+      listCopiedDeletions: (ageMs) => opened.listCopiedDeletions(ageMs),
       purge: (tombstones, times) => opened.purge(tombstones, times),
       start: () => opened.start(),
       stop: () => opened.stop(),

@@ -68,7 +68,7 @@ const splitKey = (key: string): { kind: string; id: string } => {
 
 export class Acceptor {
   readonly #catalog: Catalog;
-  readonly #clock: Pick<Clock, "monotonic" | "sleep">;
+  readonly #clock: Pick<Clock, "now" | "monotonic" | "sleep">;
   readonly #gate: Pick<VoteGate, "isOpen">;
   readonly #loadedAt: number;
   /** By row: monotonic time of its last change in this process. */
@@ -94,7 +94,7 @@ export class Acceptor {
 
   constructor(
     catalog: Catalog,
-    clock: Pick<Clock, "monotonic" | "sleep">,
+    clock: Pick<Clock, "now" | "monotonic" | "sleep">,
     gate: Pick<VoteGate, "isOpen">,
     incarnations: Pick<Incarnations, "step">,
   ) {
@@ -346,6 +346,28 @@ export class Acceptor {
   }
 
   /**
+   * Lists old deletions that only the registers have. A change of the voters copies such rows, also
+   * to voters that have purged the tombstone or have never had it.
+   */
+  listCopiedDeletions(ageMs: number): Entry[] {
+    const found: Entry[] = [];
+    for (const [key, row] of this.#rows) {
+      const { version, value } = row.accepted;
+      if (value !== undefined || version === 0 || !this.#isOlder(row, ageMs)) continue;
+      const { kind, id } = splitKey(key);
+      if (isRecordKind(kind) && this.#catalog.get(CLUSTER, kind, id) === undefined) {
+        found.push({ owner: CLUSTER, kind, id, version });
+      }
+    }
+    return found;
+  }
+
+  /** Ballots are times in microseconds, so a row keeps its age when a new voter copies it. */
+  #isOlder({ promised }: RegisterRow, ageMs: number): boolean {
+    return promised.counter < (this.#clock.now() - ageMs) * 1_000;
+  }
+
+  /**
    * Deletes final tombstones from the catalog and the registers in one step. A row stays if this
    * process has touched its register within `quietMs`, because the promise would be lost with it
    * and a proposal of an older ballot may still be under way. Empty registers that were not touched
@@ -367,7 +389,8 @@ export class Acceptor {
       return row === undefined || (row.accepted.version <= version && isQuiet(key, quietMs));
     });
     const empty = [...this.#rows].filter(
-      ([key, row]) => row.accepted.version === 0 && isQuiet(key, ageMs),
+      ([key, row]) =>
+        row.accepted.version === 0 && isQuiet(key, this.#isOlder(row, ageMs) ? quietMs : ageMs),
     );
     // The memory changes first, so that a value that is accepted during the write gets a new row.
     const keys = [...gone.map(({ kind, id }) => `${kind}/${id}`), ...empty.map(([key]) => key)];

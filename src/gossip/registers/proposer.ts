@@ -29,6 +29,7 @@ export interface ProposerDeps {
   readonly random: Random;
   /** Newest configuration that this node knows. @throws AppError no_quorum without any */
   readonly voters: () => VoterConfig;
+  readonly isUp: (voter: string) => boolean;
   /** Extracts the voters from a value, if the register contains the configuration. */
   readonly votersIn: (key: string, value: unknown) => VoterConfig | undefined;
   /** Called with newly chosen voters. Resolves when this node has stored them. */
@@ -241,11 +242,13 @@ export class Proposer {
 
   /** Collects results of a majority. @throws Refused when that is impossible or takes too long */
   #gather({ voters, untilMs, responded }: Round, operation: WireOperation): Promise<VotedResult[]> {
-    const { clock, request } = this.#deps;
+    const { clock, request, isUp } = this.#deps;
     const needed = majoritySize(voters.nodes.length);
     return new Promise((resolve, reject) => {
       const votes: { voter: string; unmet: readonly string[]; result: VotedResult }[] = [];
       const silent = new Set(voters.nodes);
+      const pending = new Set(voters.nodes);
+      let wasRefused = false;
       let failed = 0;
       const timer = clock.after(Math.max(1, untilMs - clock.monotonic()), () =>
         reject(new Refused(`no response from ${[...silent].join(", ")}`)),
@@ -256,7 +259,9 @@ export class Proposer {
       };
       const giveUp = () => {
         const isOver = failed + votes.length === voters.nodes.length;
-        if (!isOver && failed <= voters.nodes.length - needed) return;
+        // After a refusal, another attempt is faster than the time limit for a dead voter.
+        const needsDead = wasRefused && votes.length + [...pending].filter(isUp).length < needed;
+        if (!isOver && !needsDead && failed <= voters.nodes.length - needed) return;
         timer.cancel();
         const reason =
           silent.size > 0
@@ -268,6 +273,8 @@ export class Proposer {
         request(voter, voters, operation).then(
           (result) => {
             responded.set(voter, true);
+            pending.delete(voter);
+            wasRefused ||= result?.ok !== true;
             if (result?.promised !== undefined) {
               this.#highest = Math.max(this.#highest, toBallot(result.promised).counter);
             }
@@ -281,6 +288,7 @@ export class Proposer {
           },
           () => {
             responded.set(voter, false);
+            pending.delete(voter);
             fail();
           },
         );

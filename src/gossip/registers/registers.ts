@@ -109,6 +109,7 @@ class NodeRegisters implements OpenedRegisters {
       clock,
       random,
       voters: () => this.#newest(),
+      isUp: (voter) => deps.liveness.isUp(voter),
       votersIn: (key, value) =>
         key === CONFIG_KEY ? (value as ClusterConfig | undefined)?.voters : undefined,
       learn: (voters) => this.#voters.hear(voters),
@@ -233,6 +234,10 @@ class NodeRegisters implements OpenedRegisters {
 
   isSettled(kind: EntryKind, id: string, version: number): boolean {
     return this.#acceptor.isSettled(`${kind}/${id}`, version);
+  }
+
+  listCopiedDeletions(ageMs: number): readonly Entry[] {
+    return this.#acceptor.listCopiedDeletions(ageMs);
   }
 
   purge(tombstones: readonly Entry[], times: { quietMs: number; ageMs: number }): Promise<number> {

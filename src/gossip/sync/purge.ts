@@ -6,7 +6,14 @@
  * that has one. But all members have responded, and no message travels for as long as a tombstone
  * is kept.
  */
-import { LIMITS, errorText, isRecordKind, type Entry, type EntryKind } from "../../domain/index.ts";
+import {
+  LIMITS,
+  errorText,
+  isRecordKind,
+  type Entry,
+  type EntryKind,
+  type LocalWrite,
+} from "../../domain/index.ts";
 import { requestPeer } from "../ports/request.ts";
 import type { Deps, PeerId, RequestOptions } from "../ports/ports.ts";
 import { decode, encode, settledResponseSchema } from "./messages.ts";
@@ -21,6 +28,8 @@ export interface PurgeTimes {
 export interface SettledRegisters {
   /** Reports whether this voter can't bring back anything older than that version. */
   isSettled(kind: EntryKind, id: string, version: number): boolean;
+  /** Lists the deletions of that age which the registers have and the catalog lacks. */
+  listCopiedDeletions(ageMs: number): readonly Entry[];
   /** Deletes the tombstones from the catalog and the registers, if nothing uses their registers. */
   purge(tombstones: readonly Entry[], times: { quietMs: number; ageMs: number }): Promise<number>;
 }
@@ -44,9 +53,16 @@ const AT_ONCE = 1_000;
 /** No proposal is in progress for this long, so older ballots may be forgotten. */
 const QUIET_MS = 60 * 60_000;
 
+const toKey = ({ owner, kind, id }: Entry): string => `${kind}\0${id}\0${owner}`;
+
 export class Purge {
   readonly #deps: PurgeDeps;
   readonly #times: PurgeTimes;
+  /**
+   * Tombstones about which another member has asked, and which are therefore old. If each new member
+   * counted their age from its join, it would pass them on to the next new member for ever.
+   */
+  readonly #oldElsewhere = new Map<string, Entry>();
   #marks: Mark[] = [];
   #loaded = false;
   #purged = 0;
@@ -91,6 +107,8 @@ export class Purge {
     const { catalog, registers } = this.#deps;
     return keys.map(([owner, kind, id, version]) => {
       const held = catalog.get(owner, kind as EntryKind, id);
+      if (held?.version === version && held.value === undefined)
+        this.#oldElsewhere.set(toKey(held), held);
       if (held !== undefined) return held.version >= version;
       return !isRecordKind(kind) || registers.isSettled(kind, id, version);
     });
@@ -100,6 +118,7 @@ export class Purge {
   async round(): Promise<number> {
     const { catalog, log, registers } = this.#deps;
     await this.#mark();
+    await this.#dropFormerCheckpoints();
     const old = await this.#old();
     const { ageMs } = this.#times;
     const times = { ageMs, quietMs: Math.min(ageMs, QUIET_MS) };
@@ -140,10 +159,29 @@ export class Purge {
 
   /** Returns tombstones that are old enough. */
   async #old(): Promise<Entry[]> {
-    const { catalog, clock } = this.#deps;
+    const { catalog, clock, registers } = this.#deps;
     const before = clock.now() - this.#times.ageMs;
     const mark = this.#marks.filter(({ at }) => at <= before).at(-1);
-    return mark === undefined ? [] : catalog.tombstones(mark.sequence, AT_ONCE);
+    const own = mark === undefined ? [] : await catalog.tombstones(mark.sequence, AT_ONCE);
+    for (const [key, { owner, kind, id, version }] of this.#oldElsewhere) {
+      if (catalog.get(owner, kind, id)?.version !== version) this.#oldElsewhere.delete(key);
+    }
+    return [
+      ...this.#oldElsewhere.values(),
+      ...own.filter((entry) => !this.#oldElsewhere.has(toKey(entry))),
+      ...registers.listCopiedDeletions(this.#times.ageMs),
+    ].slice(0, AT_ONCE);
+  }
+
+  /** Deletes this node's positions in the change feeds of former members. */
+  async #dropFormerCheckpoints(): Promise<void> {
+    const { catalog, members } = this.#deps;
+    const local: LocalWrite[] = [];
+    for await (const [key] of catalog.table("checkpoint").range()) {
+      const isPeer = !key.startsWith("@");
+      if (isPeer && members.findNode(key) === undefined) local.push({ table: "checkpoint", key });
+    }
+    if (local.length > 0) await catalog.merge([], { local, sync: false });
   }
 
   /** Returns tombstones of which no member has an older version. */

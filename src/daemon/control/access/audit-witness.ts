@@ -11,6 +11,9 @@ import type { NodeDeps } from "../deps/node-deps.ts";
  * remain.
  */
 const NOTES = 256;
+const ROW = "audit-noted/";
+/** A node that was removed for its absence may return with its trail. */
+const KEPT_AFTER_REMOVAL_MS = 7 * 24 * 3_600_000;
 
 interface Notes {
   /** A node that was removed and joins again begins anew. */
@@ -18,7 +21,7 @@ interface Notes {
   readonly heads: readonly AuditHead[];
 }
 
-export interface WitnessDeps extends NodeDeps<"log" | "catalog" | "members"> {
+export interface WitnessDeps extends NodeDeps<"clock" | "log" | "catalog" | "members"> {
   readonly audit: Pick<Audit, "append">;
 }
 
@@ -30,9 +33,9 @@ export interface Witness {
 export const thinned = (heads: readonly AuditHead[]): readonly AuditHead[] =>
   heads.length <= NOTES ? heads : heads.filter((_, at) => at >= NOTES / 2 || at % 2 === 0);
 
-export function createWitness({ audit, catalog, members, log }: WitnessDeps): Witness {
+export function createWitness({ audit, catalog, clock, members, log }: WitnessDeps): Witness {
   const table = catalog.table("setting");
-  const rowKey = (nodeId: string): string => `audit-noted/${nodeId}`;
+  const rowKey = (nodeId: string): string => ROW + nodeId;
   let writing: Promise<unknown> = Promise.resolve();
   /** Nodes whose cut was reported since the start. */
   const reported = new Set<string>();
@@ -41,6 +44,15 @@ export function createWitness({ audit, catalog, members, log }: WitnessDeps): Wi
     const peer = members.findPeer(nodeId) ?? "";
     const known = (await table.get(rowKey(nodeId))) as Notes | undefined;
     return known?.peer === peer ? known : { peer, heads: [] };
+  };
+
+  const dropFormerMembers = async (): Promise<void> => {
+    for await (const [key, notes] of table.range({ prefix: ROW })) {
+      if (members.has(key.slice(ROW.length))) continue;
+      const at = members.config()?.removed[(notes as Notes).peer]?.at;
+      if (at === undefined || clock.now() - Date.parse(at) > KEPT_AFTER_REMOVAL_MS)
+        await table.delete(key);
+    }
   };
 
   const note = async (nodeId: string, head: AuditHead): Promise<void> => {
@@ -59,6 +71,8 @@ export function createWitness({ audit, catalog, members, log }: WitnessDeps): Wi
     }
     reported.delete(nodeId);
     await table.put(rowKey(nodeId), { peer, heads: thinned([...heads, head]) });
+    // Only a new member adds a row.
+    if (last === undefined) await dropFormerMembers();
   };
 
   const heard = ({ kind, owner, value }: Entry): void => {

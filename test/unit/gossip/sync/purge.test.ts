@@ -99,6 +99,18 @@ describe("a tombstone", () => {
     expect(await tombstones(again)).toEqual([]);
   });
 
+  test("does not get younger at a new member", async () => {
+    const { net, a } = await deleted();
+    await a.write(templateEntry("other", 1));
+    await net.line.run(0.8 * HOUR);
+    net.setMembers(["a", "b", "c", "d"]);
+    const d = await net.open("d", { purge });
+    await net.line.run(0.1 * HOUR);
+    expect(await tombstones(d)).toHaveLength(2);
+    await net.line.run(0.5 * HOUR);
+    expect(await tombstones(d)).toEqual([]);
+  });
+
   test("that was dropped is not pulled back from a node that still has it", async () => {
     const { net, a, b } = await deleted();
     await a.catalog.purge([tombstone(RECORD), tombstone(FACT)]);
