@@ -50,7 +50,7 @@ export class Chance {
 const MAX_TURNS = 2_000_000;
 
 /** Timers that were due in skipped time fire within this time after the skip. */
-export const LATE_TIMER_MS = 10_000;
+export const LATE_TIMER_MS = 2_000;
 
 interface Event {
   at: number;

@@ -10,8 +10,6 @@ const TOMBSTONE_MS = 6 * DAY_MS;
 /** Deletions wait a week for a host that may return, and then become tombstones. */
 const LEFTOVER_MS = 8 * DAY_MS + TOMBSTONE_MS;
 const SUBJECT = /host-?\d{3}|(?:sb|tpl)-[0-9a-f]{24}/g;
-/** Histories whose own limits (`endedJobsKept`, `audit_rows`) a month does not reach. */
-const HISTORIES = /^(?:register\/)?(?:job|job-progress|job-log|audit)\//;
 
 interface Row {
   readonly key: string;
@@ -69,7 +67,6 @@ export class RowCheck {
       return world.now - since > TOMBSTONE_MS;
     }
     const subjects = (key.match(SUBJECT) ?? []).map((one) => one.replace(/^host-?/, "host-"));
-    if (HISTORIES.test(key)) return false;
     return subjects.some(
       (one) =>
         !(one in config.members) &&

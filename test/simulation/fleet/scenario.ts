@@ -2,7 +2,7 @@
  * The scenarios `fleet3` to `fleet20`: each day, a group of whole daemons loses a working host
  * without a goodbye, and gets an empty one. No operator helps, and the faults never end.
  */
-import { LIMITS, errorText } from "../../../src/domain/index.ts";
+import { LIMITS, errorText, isAppError } from "../../../src/domain/index.ts";
 import { NO_FAULTS, type Scenario, type Simulation } from "../simulation.ts";
 import { LATE_TIMER_MS } from "../world.ts";
 import { Client } from "./client.ts";
@@ -15,6 +15,8 @@ import { RowCheck } from "./rows.ts";
 const SPREAD_MS = 2_000;
 /** Two hosts cannot lose one and keep a majority. */
 const MIN_HOSTS = 3;
+/** Periodic work runs once after each skip. */
+const SKIPS_PER_NIGHT = 3;
 
 class Replacements {
   readonly #fleet: Fleet;
@@ -57,6 +59,8 @@ class Replacements {
     const wanted = Math.max(MIN_HOSTS, this.#size + chance.pick([-1, 0, 0, 0, 0, 1]));
     do {
       await this.#loseHost(day);
+      if (day % 14 === 2 && fleet.network.brokenLink.length === 0)
+        await this.#leaveBesideDeadHost();
       await client.deleteSome(0.25);
       await client.check();
       if (day % 3 === 0) await client.buildTemplate(day);
@@ -92,6 +96,22 @@ class Replacements {
     await client.startLocal(chance.pick(fleet.working));
     await fleet.awaitAgreement();
     this.#requests.isLossUnnoticed = false;
+  }
+
+  /** The leave may be refused, but must not cost the quorum either way. */
+  async #leaveBesideDeadHost(): Promise<void> {
+    const fleet = this.#fleet;
+    await this.#client.deleteSome(1);
+    const at = fleet.working.findLast(({ name }) => fleet.config.voters.nodes.includes(name))!;
+    const result = await this.#requests.attempt(
+      "leave",
+      ({ services, context }) => services.cluster.leave({}, context),
+      { at, allowed: ["no_quorum"] },
+    );
+    fleet.world.count(isAppError(result) ? "leaves refused" : "leaves");
+    if (isAppError(result)) return;
+    fleet.lose(at, "switched off");
+    await fleet.awaitAgreement();
   }
 
   #chooseVictim(): FleetNode {
@@ -142,8 +162,10 @@ class Replacements {
   async #passNight(day: number): Promise<void> {
     const fleet = this.#fleet;
     await fleet.sleep(SPREAD_MS);
-    fleet.world.skip(day * DAY_MS - fleet.world.now);
-    await fleet.sleep(LATE_TIMER_MS + SPREAD_MS);
+    for (let left = SKIPS_PER_NIGHT; left > 0; left--) {
+      fleet.world.skip((day * DAY_MS - fleet.world.now) / left);
+      await fleet.sleep(LATE_TIMER_MS + SPREAD_MS);
+    }
     this.#client.noteTimeouts();
   }
 

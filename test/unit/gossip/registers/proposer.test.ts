@@ -21,6 +21,7 @@ async function update(responses: Record<string, VoterResponse>, isNew = false) {
   const net = new Net();
   const { clock, random } = hostDeps(net, "n0", voters.nodes);
   const proposer = new Proposer({
+    isUp: () => true,
     nodeId: "n0",
     clock,
     random,
@@ -92,6 +93,7 @@ test("a written value is kept for as long as a promise is valid, and no longer",
   const net = new Net();
   const { clock, random } = hostDeps(net, "n0", voters.nodes);
   const proposer = new Proposer({
+    isUp: () => true,
     nodeId: "n0",
     clock,
     random,
