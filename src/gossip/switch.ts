@@ -2,7 +2,7 @@
  * A transport that can be attached and detached while the node runs. A node outside of a cluster
  * has none. Handlers are registered once, and apply to every attached transport.
  */
-import { AppError } from "../domain/index.ts";
+import { AppError, isAppError } from "../domain/index.ts";
 import type { PeerId, Pipes, Protocol, Topic, Transport, Verdict } from "./ports/ports.ts";
 
 export interface TransportSwitch extends Transport {
@@ -22,6 +22,12 @@ export function createTransportSwitch(): TransportSwitch {
   const listeners = new Set<(peer: PeerId, connected: boolean) => void>();
   let onPipe: Parameters<Pipes["accept"]>[0] | undefined;
   const notClustered = () => new AppError("peer_unreachable", "this node is not in a cluster");
+  const failures: Record<string, number> = {};
+  const countFailure = (channel: Protocol | "pipe", error: unknown): never => {
+    const outcome = `unreachable:${channel}`;
+    if (isAppError(error, "peer_unreachable")) failures[outcome] = (failures[outcome] ?? 0) + 1;
+    throw error;
+  };
 
   return {
     get peerId() {
@@ -30,7 +36,7 @@ export function createTransportSwitch(): TransportSwitch {
     pipes: {
       async connect(to) {
         if (real?.pipes === undefined) throw notClustered();
-        return real.pipes.connect(to);
+        return real.pipes.connect(to).catch((error: unknown) => countFailure("pipe", error));
       },
       accept(handler) {
         onPipe = handler;
@@ -60,7 +66,9 @@ export function createTransportSwitch(): TransportSwitch {
     },
     async request(to, protocol, body, options) {
       if (real === undefined) throw notClustered();
-      return real.request(to, protocol, body, options);
+      return real
+        .request(to, protocol, body, options)
+        .catch((error: unknown) => countFailure(protocol, error));
     },
     handle(protocol, handler) {
       protocols.set(protocol, handler);
@@ -84,7 +92,7 @@ export function createTransportSwitch(): TransportSwitch {
     },
     refuse: (from, protocol, response, why) => real?.refuse(from, protocol, response, why),
     quarantinedMessages: () => real?.quarantinedMessages() ?? [],
-    counters: () => real?.counters() ?? {},
+    counters: () => ({ ...real?.counters(), ...failures }),
     traffic: () => real?.traffic() ?? [],
     close: async () => real?.close(),
   };

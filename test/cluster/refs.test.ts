@@ -40,6 +40,13 @@ it("reports the node that does not respond; its refs disappear when it is remove
   expect(found["unanswered"]).toMatchObject([{ node_id: "node-1" }]);
   const inUse = await cluster.node(0).request("DELETE", `/v1/templates/${templateId}`);
   expect(inUse.body).toMatchObject({ code: "template_in_use" });
+  await cluster.until(0, "node-1 to be dead", ({ members }) =>
+    members.some(({ liveness }) => liveness === "dead"),
+  );
+  const release = (id: string) =>
+    cluster.node(0).request("DELETE", `/v1/runtime-refs?sandbox_id=${id}`);
+  expect((await release("sb-driven")).body).toMatchObject({ code: "peer_unreachable" });
+  expect((await release("sb-unknown")).status).toBeLessThan(300);
   const refused = await cluster.node(0).request("DELETE", "/v1/nodes/node-1");
   expect(refused.body["detail"]).toContain("does not respond, and last had 1 sandbox");
   const removed = await cluster.node(0).request("DELETE", "/v1/nodes/node-1?accept_data_loss=true");

@@ -94,10 +94,8 @@ it("keeps a volume for a sandbox of another node, also while that node is down",
   await waitFor("c to be down", async () => (await a.get("/v1/nodes/c"))["healthy"] === false);
   expect(await a.get("/v1/volumes/kept")).toMatchObject({
     needed_by: [{ sandbox_id: "far", node_id: "c", shared: true, unreachable: true }],
-    use_unknown_on: ["c"],
   });
   expect(await remove("kept")).toMatchObject(IN_USE);
   expect((await rollBack()).body).toMatchObject(IN_USE);
-  expect(await remove("spare?if_unused=true")).toMatchObject({ code: "peer_unreachable" });
-  await cli(a, "volume delete spare");
+  await cli(a, "volume delete --if-unused spare");
 });

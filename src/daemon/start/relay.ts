@@ -1,6 +1,6 @@
 /** Finds the nodes of sandboxes, and connects to the API of those nodes. */
 import { AppError, isAppError, type Clock } from "../../domain/index.ts";
-import type { Members, Transport } from "../../gossip/index.ts";
+import type { Liveness, Members, Transport } from "../../gossip/index.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Inventory } from "../control/inventory/inventory.ts";
 import type { Nodes } from "../control/records/nodes.ts";
@@ -17,6 +17,7 @@ export type RelayDeps = LocateDeps & {
   readonly clock: Clock;
   readonly transport: Transport;
   readonly members: Members;
+  readonly liveness: Liveness;
   readonly volumeService: Pick<NodeVolumes, "find" | "findNode">;
 };
 

@@ -259,7 +259,7 @@ export function createControl(
     sandboxService: scheduling.sandboxes,
     findNode: (id) =>
       scheduling.durability.lostSandboxes.findNode(id, () =>
-        locateOnBusyNodes({ clock, nodes, sandboxes, sandboxRpc }, id),
+        locateOnBusyNodes({ clock, liveness: state.liveness, nodes, sandboxes, sandboxRpc }, id),
       ),
   });
   const usage = createUsage(state, runtime, work);

@@ -61,6 +61,8 @@ import { createPackageLists, type PackageLists } from "../control/artifacts/pack
 import { createProvenances, type Provenances } from "../control/artifacts/provenance.ts";
 import { createNodes } from "../control/records/nodes.ts";
 import { createFacts, createRecords, holdBackNewKinds } from "../control/records/records.ts";
+import { withFailFast } from "../control/rpc/fail-fast.ts";
+import { withForwarding } from "../control/rpc/forwarding.ts";
 import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
@@ -389,7 +391,9 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     publishHolding: (artifactId, holding) => facts.put("holding", artifactId, holding),
   });
   opened.push(() => cluster.stop());
-  const { members, liveness, leadership, transport } = cluster;
+  const { members, liveness, leadership } = cluster;
+  const reach = { members, liveness, clock };
+  const transport = withForwarding(withFailFast(cluster.transport, reach), reach);
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
   const inventory = new Inventory({ catalog, facts, members, hub, clock, queues });
   opened.push(async () => inventory.stop());

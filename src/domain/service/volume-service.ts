@@ -60,7 +60,7 @@ export interface VolumeService {
   recover(name: string, request: RecoverRequest, context: CallContext): Promise<VolumeInfo>;
   /**
    * Deletes a volume of this node with everything in it, and its snapshots.
-   * @param options.ifUnused every member must confirm that no sandbox names the volume
+   * @param options.ifUnused refuses also if a stopped sandbox names the volume
    * @throws AppError volume_not_found, volume_in_use
    */
   delete(

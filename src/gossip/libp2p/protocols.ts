@@ -38,6 +38,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "layers",
   "layer-states",
   "handover",
+  "forward",
 ];
 /** Frames contain a topic's index in this list, so new topics must be added at the end. */
 export const TOPICS: readonly Topic[] = ["changes", "liveness"];

@@ -102,6 +102,8 @@ export type Protocol =
   | "volume-export"
   /** Events that wait for webhooks on a node, and those that it has dropped. */
   | "webhooks"
+  /** Requests for a third member, to which the sender has no link. */
+  | "forward"
   /** Audit trails, which stay on their nodes. */
   | "audit";
 

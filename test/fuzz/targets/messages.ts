@@ -8,6 +8,7 @@ import { folderVolumeProtocol } from "../../../src/daemon/control/mounts/deferre
 import { volumeCleanupProtocol } from "../../../src/daemon/control/mounts/volume-cleanup.ts";
 import { refProtocol } from "../../../src/daemon/control/refs/ref-rpc.ts";
 import { compatProtocol } from "../../../src/daemon/control/replicas/compat.ts";
+import { forwardProtocol } from "../../../src/daemon/control/rpc/forwarding.ts";
 import type { RpcMethods, RpcProtocol } from "../../../src/daemon/control/rpc/protocol.ts";
 import { sandboxProtocol } from "../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
 import { secretUserProtocol } from "../../../src/daemon/control/secrets/secret-users.ts";
@@ -27,6 +28,7 @@ const PROTOCOLS = [
   bundleProtocol,
   compatProtocol,
   folderVolumeProtocol,
+  forwardProtocol,
   jobProtocol,
   refProtocol,
   sandboxProtocol,

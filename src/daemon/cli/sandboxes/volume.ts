@@ -132,7 +132,7 @@ export function registerVolume(program: Command, context: CliContext): void {
     .alias("rm")
     .description("delete volumes with everything in them, and their snapshots")
     .argument("<names...>")
-    .option("--if-unused", "refuse also for stopped sandboxes, and while a node does not respond")
+    .option("--if-unused", "refuse also for stopped sandboxes")
     .action(async (names: string[], flags: { ifUnused?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {

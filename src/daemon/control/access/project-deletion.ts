@@ -9,7 +9,7 @@ export interface ProjectDeletionDeps extends NodeDeps<"records"> {
   >;
 }
 
-/** Names the kinds of objects that the project has, or may have on nodes that do not respond. */
+/** Names the kinds of objects that the project has. The lists include nodes that are down. */
 async function listOwned({ records, services }: ProjectDeletionDeps, project: string) {
   const [sandboxes, volumes] = await Promise.all([
     services.sandboxes.list({ cluster: true, project, limit: 1 }),
@@ -28,11 +28,7 @@ async function listOwned({ records, services }: ProjectDeletionDeps, project: st
     snapshots: has("snapshot"),
     webhooks: [...records.list("webhook")].some((webhook) => webhook.project === project),
   };
-  const silent = (sandboxes.unanswered ?? []).map(({ node_id }) => node_id);
-  return [
-    ...Object.entries(found).flatMap(([kind, exists]) => (exists ? [kind] : [])),
-    ...silent.map((nodeId) => `perhaps sandboxes on ${nodeId}, which does not respond`),
-  ];
+  return Object.entries(found).flatMap(([kind, exists]) => (exists ? [kind] : []));
 }
 
 /**

@@ -6,6 +6,7 @@ import { z } from "zod";
 import { AppError, isAppError, type ErrorCode } from "../../../domain/index.ts";
 import type { IdempotencyStore } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { wasNeverSent } from "../rpc/fail-fast.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 
@@ -35,9 +36,9 @@ const REFUSALS: readonly ErrorCode[] = [
 
 export function shareIdempotencyKeys(
   store: IdempotencyStore,
-  deps: NodeDeps<"transport" | "members" | "nodes">,
+  deps: NodeDeps<"transport" | "members">,
 ): IdempotencyStore {
-  const { members, nodes } = deps;
+  const { members } = deps;
   const rpc = createRpcClient(deps, PROTOCOL);
   serveRpc(deps.transport, PROTOCOL, {
     async find({ key, body_hash, address }) {
@@ -52,9 +53,7 @@ export function shareIdempotencyKeys(
   /** A daemon that has ended counts as up for some seconds, but its connection closes at once. */
   const listReachable = (): string[] => {
     const connected = new Set<string | undefined>(deps.transport.connections());
-    return members
-      .others()
-      .filter((id) => nodes.get(id)?.healthy === true && connected.has(members.findPeer(id)));
+    return members.others().filter((id) => connected.has(members.findPeer(id)));
   };
   return {
     ...store,
@@ -69,7 +68,7 @@ export function shareIdempotencyKeys(
         one.status === "fulfilled" && one.value.found ? [one.value] : [],
       );
       const failures = results.flatMap((one) =>
-        one.status === "rejected" ? [one.reason as unknown] : [],
+        one.status === "rejected" && !wasNeverSent(one.reason) ? [one.reason as unknown] : [],
       );
       const refusal = failures.find((error) => REFUSALS.some((code) => isAppError(error, code)));
       if (replay === undefined && failures.length === 0) return own;

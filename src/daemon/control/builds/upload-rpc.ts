@@ -47,14 +47,14 @@ const uploadProtocol = defineProtocol({
   },
 });
 
-export interface ClusterUploadDeps extends NodeDeps<"transport" | "members" | "isUp" | "records"> {
+export interface ClusterUploadDeps extends NodeDeps<"transport" | "members" | "records"> {
   readonly own: Pick<Uploads, "listOwn" | "removeOwn">;
 }
 
 type Found = z.infer<typeof storedSchema> & { readonly nodeId: string };
 
 export function createClusterUploads(deps: ClusterUploadDeps): ClusterUploads {
-  const { transport, members, isUp, records, own } = deps;
+  const { transport, members, records, own } = deps;
   const handlers: RpcHandlers<typeof uploadProtocol.methods> = {
     list({ after }) {
       const later = own.listOwn().filter(({ id }) => id > after);
@@ -70,7 +70,6 @@ export function createClusterUploads(deps: ClusterUploadDeps): ClusterUploads {
     const unanswered: UploadList["unanswered"] = [];
     const asking = [members.self, ...members.others()].map(async (nodeId) => {
       try {
-        if (nodeId !== members.self && !isUp(nodeId)) throw new Error("it seems to be down");
         results.push(await ask(nodeId));
       } catch (error) {
         if (nodeId === members.self) throw error;

@@ -41,6 +41,7 @@ export interface AllNodeDeps {
   readonly content: ContentStore;
   readonly folders: Folders;
 
+  /** Fails at once for a member that is dead or behind a broken link. */
   readonly transport: Transport;
   readonly members: Members;
   readonly liveness: Liveness;

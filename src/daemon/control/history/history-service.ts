@@ -37,7 +37,7 @@ const historyProtocol = defineProtocol({
   },
 });
 
-export interface HistoryServiceDeps extends NodeDeps<"clock" | "transport" | "members" | "isUp"> {
+export interface HistoryServiceDeps extends NodeDeps<"clock" | "transport" | "members"> {
   readonly recorder: Pick<HistoryRecorder, "latest" | "read">;
   readonly sampler: Pick<SandboxSampler, "watch">;
   readonly nodes: Pick<Services["nodes"], "get">;
@@ -46,7 +46,7 @@ export interface HistoryServiceDeps extends NodeDeps<"clock" | "transport" | "me
 }
 
 export function createHistoryService(deps: HistoryServiceDeps): HistoryService {
-  const { transport, members, recorder, isUp, clock } = deps;
+  const { transport, members, recorder, clock } = deps;
   const handlers: RpcHandlers<typeof historyProtocol.methods> = {
     latest: () => recorder.latest(),
     points: async ({ subject, range, until }) => ({
@@ -62,7 +62,6 @@ export function createHistoryService(deps: HistoryServiceDeps): HistoryService {
     const found = await Promise.all(
       nodeIds.map(async (nodeId) => {
         try {
-          if (nodeId !== members.self && !isUp(nodeId)) throw new Error("it seems to be down");
           return [await request(nodeId)];
         } catch (error) {
           unanswered.push({ node_id: nodeId, reason: errorText(error) });

@@ -101,6 +101,9 @@ export class Claims {
     return claimants;
   }
 
+  /** Lists the nodes that have the key or have recently claimed it, as far as this node knows. */
+  list = (kind: Kind, key: string): Claimant[] => this.#claimants(kind, key);
+
   /** `confirmed` are the claimants that have said so themselves. */
   async #askAll(send: Claim["send"]) {
     const confirmed: Claimant[] = [];

@@ -34,7 +34,7 @@ import { sandboxHolding, templateHolding, volumeHolding, type Holding } from "./
 import { quotaProtocol, type NodeReport } from "./quota-rpc.ts";
 import type { TemplateSizes } from "./template-sizes.ts";
 
-export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members" | "isUp"> {
+export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members"> {
   readonly projects: { find(name: string): Quota | undefined; read(name: string): Promise<Quota> };
   readonly inventory: Pick<Inventory, "projectSandboxes" | "projectVolumes">;
   readonly templateSizes: Pick<TemplateSizes, "list">;
@@ -314,14 +314,14 @@ export class Quotas {
 
   /** Never rejects. */
   async #askOthers(project: string, ticket: number): Promise<Reports> {
-    const { members, isUp } = this.#deps;
+    const { members } = this.#deps;
     const byNode = new Map<string, NodeReport>();
     const unanswered: string[] = [];
     await Promise.all(
       members.others().map(async (nodeId) => {
-        const report = isUp(nodeId)
-          ? await this.#client.call(nodeId, "report", { project, ticket }).catch(() => undefined)
-          : undefined;
+        const report = await this.#client
+          .call(nodeId, "report", { project, ticket })
+          .catch(() => undefined);
         if (report === undefined) unanswered.push(nodeId);
         byNode.set(nodeId, report ?? this.#lastKnown(project, nodeId));
       }),

@@ -10,7 +10,7 @@ const MAX_WAIT_MS = 3_000;
 
 interface CatchUpDeps {
   readonly members: Pick<Members, "others" | "findPeer">;
-  readonly liveness: Pick<Liveness, "isUp">;
+  readonly liveness: Pick<Liveness, "isUp" | "isLinkBroken">;
   readonly transport: Pick<Transport, "connections">;
   readonly replication: Pick<Replication, "syncWith">;
 }
@@ -36,7 +36,8 @@ export function createCatchUp(cluster: CatchUpDeps, clock: Clock): () => Promise
     const connected = new Set<string | undefined>(transport.connections());
     const reachable = members
       .others()
-      .filter((nodeId) => liveness.isUp(nodeId) && connected.has(members.findPeer(nodeId)));
+      .filter((nodeId) => liveness.isUp(nodeId) && !liveness.isLinkBroken(nodeId))
+      .filter((nodeId) => connected.has(members.findPeer(nodeId)));
     if (reachable.length === 0) return;
     await new Promise<void>((resolve) => {
       const limit = clock.after(MAX_WAIT_MS, resolve);

@@ -82,7 +82,9 @@ export interface ClusterRefs {
   unfence(templateId: string, nodes: readonly string[], version?: number): Promise<void>;
 }
 
-export interface ClusterRefDeps extends NodeDeps<"transport" | "members" | "nodes"> {
+export interface ClusterRefDeps extends NodeDeps<
+  "transport" | "members" | "nodes" | "catalog" | "isUp"
+> {
   readonly refs: RuntimeRefs;
   /** @throws AppError template_has_no_ready_replica */
   readonly assertReplica: (templateId: string) => void;
@@ -152,6 +154,14 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
       cause: new Error(first.reason),
     });
   };
+  /** A dead node has the refs of its facts, which name only the first sandboxes of a template. */
+  const mayHaveRef = (nodeId: string, sandboxId: string): boolean =>
+    deps.isUp(nodeId) ||
+    [...deps.catalog.list("refs", { owner: nodeId })].some(
+      ({ value }) =>
+        value !== undefined &&
+        (value.count > value.sandboxes.length || value.sandboxes.includes(sandboxId)),
+    );
 
   return {
     async find({ templateId, sandboxId }) {
@@ -185,8 +195,10 @@ export function createClusterRefs(deps: ClusterRefDeps): ClusterRefs {
       );
       const count = responses.reduce((sum, one) => sum + one.count, 0);
       // All refs of a sandbox are on one node.
-      if (count === 0) assertAll(unanswered, `the refs of ${sandboxId} may not have been released`);
-      return count;
+      if (count > 0) return count;
+      const holders = unanswered.filter(({ node_id }) => mayHaveRef(node_id, sandboxId));
+      assertAll(holders, `the refs of ${sandboxId} may not have been released`);
+      return 0;
     },
     async fence(templateId, nodeIds, version) {
       const { responses, unanswered } = await callAll(nodeIds, (nodeId) =>

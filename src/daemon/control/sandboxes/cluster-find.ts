@@ -1,4 +1,7 @@
-/** Finds the node of a sandbox. The inventory says which nodes to ask first. */
+/**
+ * Finds the node of a sandbox. The inventory says which nodes to ask first, and stands in for the
+ * nodes that do not respond.
+ */
 import {
   ambiguousError,
   errorText,
@@ -22,14 +25,22 @@ export interface SandboxLocation {
 
 export interface FoundSandbox {
   readonly location?: SandboxLocation;
+  /** Those nodes without a response that may have the sandbox. */
   readonly unanswered: NonNullable<SandboxPage["unanswered"]>;
+}
+
+export interface FoundOnNode {
+  readonly location?: SandboxLocation;
+  /** Without a location: the nodes that may have the sandbox, as far as the asked node knows. */
+  readonly candidates?: readonly string[];
 }
 
 export interface ClusterFindDeps {
   readonly members: Pick<Members, "self" | "nodes">;
   readonly inventory: Pick<Inventory, "findSandboxes">;
   /** Asks a node, this one included. */
-  readonly findOn: (nodeId: string, key: string) => Promise<SandboxLocation | undefined>;
+  readonly findOn: (nodeId: string, key: string) => Promise<FoundOnNode>;
+  readonly wasReported: (nodeId: string, sandboxId: string) => boolean;
 }
 
 /**
@@ -37,7 +48,7 @@ export interface ClusterFindDeps {
  * @throws AppError name_ambiguous
  */
 export async function findInCluster(
-  { members, inventory, findOn }: ClusterFindDeps,
+  { members, inventory, findOn, wasReported }: ClusterFindDeps,
   reference: string,
 ): Promise<FoundSandbox> {
   const { key, nodeId: named } = parseReference(reference);
@@ -50,9 +61,11 @@ export async function findInCluster(
   }
   const locations: SandboxLocation[] = [];
   const unanswered: { node_id: string; reason: string }[] = [];
+  const candidates = new Set(known.map(({ node_id }) => node_id));
   const ask = async (nodeId: string): Promise<void> => {
     try {
-      const found = await findOn(nodeId, key);
+      const { location: found, candidates: more = [] } = await findOn(nodeId, key);
+      for (const candidate of more) candidates.add(candidate);
       const isNew = !locations.some((one) => one.nodeId === found?.nodeId);
       if (found !== undefined && isNew && nodeIds.includes(found.nodeId)) locations.push(found);
     } catch (error) {
@@ -64,10 +77,8 @@ export async function findInCluster(
       locations.push({ sandboxId, nodeId, isEnded: false, isUnreachable: true, ...moves });
     }
   };
-  const likely = new Set([
-    ...known.map(({ node_id }) => node_id),
-    ...nodesOfSandboxId(key, nodeIds),
-  ]);
+  const homes = nodesOfSandboxId(key, nodeIds);
+  const likely = new Set([...candidates, ...homes]);
   await Promise.all([...likely].map(ask));
   // A deleted sandbox does not end the search: another node may have a new sandbox of that name,
   // which gossip has not reported yet.
@@ -89,5 +100,8 @@ export async function findInCluster(
   }
   const location =
     live[0] ?? locations.find(({ nodeId }) => nodeId === members.self) ?? locations[0];
-  return { ...(location === undefined ? {} : { location }), unanswered };
+  // Nobody claims a generated id, and its fact may not have left the node that the id names.
+  const mayHave = ({ node_id }: { node_id: string }): boolean =>
+    candidates.has(node_id) || (homes.includes(node_id) && !wasReported(node_id, key));
+  return { ...(location && { location }), unanswered: unanswered.filter(mayHave) };
 }

@@ -1,13 +1,6 @@
 /** Turns the id or name in a request into a sandbox and its node, or into an error. */
-import {
-  AppError,
-  isSandboxId,
-  nodesOfSandboxId,
-  parseReference,
-  type Clock,
-  backoffMs,
-  isAppError,
-} from "../../../domain/index.ts";
+import { AppError, isSandboxId, backoffMs, isAppError } from "../../../domain/index.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { FoundSandbox, SandboxLocation } from "./cluster-find.ts";
 import type { SandboxRpc } from "./sandbox-rpc.ts";
@@ -40,27 +33,18 @@ export async function locateSandbox(deps: LocateDeps, reference: string): Promis
   const found = await find(deps, reference);
   if (found.location?.isUnreachable === true) throw onSilentNode(reference, found.location.nodeId);
   if (found.location !== undefined) return found.location;
-  if (found.unanswered.length === 0) throw notFound(reference);
-  const { key, nodeId: named } = parseReference(reference);
-  if (named !== undefined) throw onSilentNode(key, named);
-  const silent = found.unanswered.map(({ node_id }) => node_id).sort();
-  const [home] = nodesOfSandboxId(key, silent);
-  if (home !== undefined) throw onSilentNode(key, home);
-  throw new AppError(
-    "peer_unreachable",
-    `sandbox ${key} is on none of the nodes that responded; no response from ${silent.join(", ")}`,
-    { meta: { nodes: silent } },
-  );
+  const [silent] = found.unanswered;
+  throw silent === undefined ? notFound(reference) : onSilentNode(reference, silent.node_id);
 }
 
 const RETRY = { attempts: 5, firstMs: 50, maxMs: 400 };
 
 /**
- * In a burst, a busy node may miss the search. It is asked again while it counts as up.
+ * In a burst, a busy node may miss the search. It is asked again while it is in reach.
  * @throws AppError as `locateSandbox`
  */
 export async function locateOnBusyNodes(
-  deps: LocateDeps & { readonly clock: Clock; readonly nodes: Pick<Nodes, "get"> },
+  deps: LocateDeps & NodeDeps<"clock" | "liveness">,
   reference: string,
 ): Promise<SandboxLocation> {
   for (let attempt = 1; ; attempt++) {
@@ -69,7 +53,8 @@ export async function locateOnBusyNodes(
     } catch (error) {
       if (!isAppError(error, "peer_unreachable") || attempt === RETRY.attempts) throw error;
       const { nodes: silent = [] } = error.meta as { nodes?: string[] };
-      if (!silent.some((nodeId) => deps.nodes.get(nodeId)?.healthy)) throw error;
+      const { liveness } = deps;
+      if (!silent.some((id) => liveness.isUp(id) && !liveness.isLinkBroken(id))) throw error;
       await deps.clock.sleep(backoffMs(RETRY, attempt));
     }
   }

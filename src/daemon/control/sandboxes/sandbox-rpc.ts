@@ -30,13 +30,19 @@ import type { Nodes } from "../records/nodes.ts";
 import type { Records } from "../records/records.ts";
 import { Claims, claimantSchema, type Claimant } from "../inventory/claims.ts";
 import type { Inventory } from "../inventory/inventory.ts";
-import { findInCluster, type FoundSandbox, type SandboxLocation } from "./cluster-find.ts";
+import { trackReportedIds } from "../inventory/reported-ids.ts";
+import {
+  findInCluster,
+  type FoundOnNode,
+  type FoundSandbox,
+  type SandboxLocation,
+} from "./cluster-find.ts";
 import { listCluster, ownIdsInRange } from "./cluster-list.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 import type { SignedFile } from "./signed-files.ts";
 
 const word = z.string().max(1_024);
-/** The response to a claim. */
+/** The response to a claim, and to a search for a sandbox that the node lacks. */
 const holders = z.array(claimantSchema).optional();
 
 const MAX_HOPS = 3;
@@ -149,6 +155,7 @@ function fitIntoFrame(page: SandboxPage): SandboxPage {
 export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
   const claims = new Claims(deps);
+  const wasReported = trackReportedIds(inventory);
   const whyBound = (one: SandboxSummary): string | undefined => {
     const template = deps.records.get("template", one.template_id);
     return whyBoundToNode(
@@ -176,7 +183,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     }
     const moved_to = live === undefined ? sandboxes.gate.movedTo(key) : undefined;
     const found = live ?? sandboxes.findEnded(key);
-    if (found === undefined) return { moved_to };
+    if (found === undefined) return { moved_to, holders: claims.list("sandbox", key) };
     const { sandbox_id, move_count } = found;
     return { moved_to, found: { sandbox_id, is_ended: live === undefined, move_count } };
   };
@@ -214,42 +221,45 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   });
 
   const client = createRpcClient(deps, sandboxProtocol);
-  const call: typeof client.call = async (nodeId, name, request) => {
-    // A request to a node that seems to be down would only run into its time limit.
-    if (nodes.get(nodeId)?.healthy === false) throw new Error("it seems to be down");
-    return client.call(nodeId, name, request);
-  };
 
   /** Follows a sandbox that has just moved: its new node may have been asked a moment too early. */
-  const findOn = async (
-    nodeId: string,
-    key: string,
-    hops = 0,
-  ): Promise<SandboxLocation | undefined> => {
-    const { found, moved_to } =
-      nodeId === members.self ? await findHere(key) : await call(nodeId, "find", { sandbox: key });
+  const findOn = async (nodeId: string, key: string, hops = 0): Promise<FoundOnNode> => {
+    const {
+      found,
+      moved_to,
+      holders = [],
+    } = nodeId === members.self
+      ? await findHere(key)
+      : await client.call(nodeId, "find", { sandbox: key });
     if (moved_to !== undefined && hops < MAX_HOPS) {
       const there = await findOn(moved_to, key, hops + 1).catch(() => undefined);
-      if (there !== undefined) return there;
+      if (there?.location !== undefined) return there;
     }
-    if (found === undefined) return undefined;
+    if (found === undefined) {
+      const named = [...holders.map(({ node_id }) => node_id), ...(moved_to ? [moved_to] : [])];
+      // A dead node's last facts have arrived here too, and the responding node may not know yet
+      // that the sandbox was deleted since.
+      return { candidates: named.filter((id) => nodes.get(id)?.healthy !== false) };
+    }
     const { sandbox_id: sandboxId, is_ended: isEnded, move_count: moveCount } = found;
-    return { nodeId, sandboxId, isEnded, ...(moveCount !== undefined && { moveCount }) };
+    return {
+      location: { nodeId, sandboxId, isEnded, ...(moveCount !== undefined && { moveCount }) },
+    };
   };
   const pageOf = async (nodeId: string, filter: SandboxFilter): Promise<SandboxPage> => {
     // The other node refuses unknown statuses.
     const request = { filter } as RpcRequest<typeof sandboxProtocol.methods.list>;
     if (nodeId === members.self) return ownPage(filter);
-    const { items, next_token } = await call(nodeId, "list", request);
+    const { items, next_token } = await client.call(nodeId, "list", request);
     return next_token === undefined ? { items } : { items, next_token };
   };
   const claimSandboxOn = async (nodeId: string, keys: readonly string[]): Promise<Claimant[]> =>
-    (await call(nodeId, "find", { sandbox: keys[0] ?? "", claim: keys })).holders ?? [];
+    (await client.call(nodeId, "find", { sandbox: keys[0] ?? "", claim: keys })).holders ?? [];
   const claimVolumeOn = async (nodeId: string, key: string): Promise<Claimant[]> =>
-    (await call(nodeId, "volumes", { name: key, claim: true })).holders ?? [];
+    (await client.call(nodeId, "volumes", { name: key, claim: true })).holders ?? [];
 
   return {
-    find: (reference) => findInCluster({ members, inventory, findOn }, reference),
+    find: (reference) => findInCluster({ members, inventory, findOn, wasReported }, reference),
     list: (filter) => listCluster({ members, inventory, whyBound, pageOf }, filter),
     claimSandbox: (keys, start) =>
       claims.hold({ kind: "sandbox", keys, send: (to) => claimSandboxOn(to, keys) }, start),
@@ -258,7 +268,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     async findSigner(signed) {
       const found = await Promise.all(
         members.others().map(async (nodeId) => {
-          const response = await call(nodeId, "signed", signed).catch(() => undefined);
+          const response = await client.call(nodeId, "signed", signed).catch(() => undefined);
           const sandboxId = response?.sandbox_id;
           return sandboxId === undefined ? [] : { sandboxId, nodeId, isEnded: false };
         }),
@@ -266,13 +276,16 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
       return found.flat()[0];
     },
     async volumes(nodeId, name, user) {
-      return (await call(nodeId, "volumes", { name, user })).volumes;
+      return (await client.call(nodeId, "volumes", { name, user })).volumes;
     },
     async listNeeding(nodeId, key) {
       const found: SandboxInfo[] = [];
       let next_token: string | undefined;
       do {
-        const page = await call(nodeId, "list", { filter: { next_token }, needing: { key } });
+        const page = await client.call(nodeId, "list", {
+          filter: { next_token },
+          needing: { key },
+        });
         found.push(...page.items);
         ({ next_token } = page);
       } while (next_token !== undefined);

@@ -32,6 +32,7 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "storage_not_writable",
   "disk_space_low",
   "daemon_draining",
+  "peer_unreachable",
 ]);
 
 const takesVolumes = (node: NodeFact): boolean =>

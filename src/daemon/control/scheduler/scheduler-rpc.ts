@@ -20,6 +20,7 @@ import {
   type VolumeInfo,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { wasNeverSent } from "../rpc/fail-fast.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { LocalStarts } from "./local-starts.ts";
@@ -207,6 +208,7 @@ export function createSchedulerRpc(deps: SchedulerRpcDeps): SchedulerRpc {
     try {
       return await call(lost.signal);
     } catch (cause) {
+      if (wasNeverSent(cause)) throw cause;
       if (!isAppError(cause, "peer_unreachable")) throw cause;
       // Not peer_unreachable, after which another node would be tried.
       throw new AppError("wire_invalid", `node ${nodeId} did not respond, but may have ${what}`, {

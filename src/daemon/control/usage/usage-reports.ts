@@ -159,7 +159,6 @@ export function createUsageReports(deps: UsageReportDeps): UsageReports {
   const client = createRpcClient(deps, usageProtocol, handlers);
 
   const readSums = async (nodeId: string, query: Query): Promise<HourRow[]> => {
-    if (nodeId !== members.self && !isUp(nodeId)) throw new Error("it seems to be down");
     return (await client.call(nodeId, "sums", query)).rows;
   };
 

@@ -1,7 +1,8 @@
 /**
  * Finds the sandboxes of all nodes that need a volume. A deletion closes the volume to new users,
  * and then asks every member. A sandbox is listed on its node, and then announces itself to the
- * volume's node. So at least one of the two sees the other.
+ * volume's node. So at least one of the two sees the other. A member that does not respond cannot
+ * have begun to use the volume without that announcement.
  */
 import {
   AppError,
@@ -97,11 +98,14 @@ export class ClusterNeeds {
     return { needsByKey, silent: silent.sort() };
   }
 
-  withNeeds = (volume: VolumeInfo, survey: NeedsSurvey): VolumeInfo => ({
-    ...volume,
-    needed_by: this.#select(volume, survey),
-    ...(survey.silent.length > 0 && { use_unknown_on: [...survey.silent] }),
-  });
+  withNeeds = (volume: VolumeInfo, survey: NeedsSurvey): VolumeInfo => {
+    const unknown = survey.silent.filter((nodeId) => this.#mayHideContainers(nodeId, volume));
+    return {
+      ...volume,
+      needed_by: this.#select(volume, survey),
+      ...(unknown.length > 0 && { use_unknown_on: unknown }),
+    };
+  };
 
   /** @throws AppError volume_in_use; peer_unreachable if the volume's use is unknown */
   async assertUnneeded(volume: Volume, loss: VolumeLoss): Promise<void> {
@@ -109,9 +113,7 @@ export class ClusterNeeds {
     const survey = await this.survey(key);
     const need = findBlockingNeed(this.#select(volume, survey), loss);
     if (need !== undefined) throw neededError(key, need, loss);
-    const node_id = survey.silent.find(
-      (nodeId) => loss === "delete_if_unused" || this.#mayHideContainers(nodeId, volume),
-    );
+    const node_id = survey.silent.find((nodeId) => this.#mayHideContainers(nodeId, volume));
     if (node_id === undefined) return;
     const what = `the volume ${key} may be in use on node ${node_id}, which does not respond`;
     const advice = "wait for that node, or remove it from the cluster";

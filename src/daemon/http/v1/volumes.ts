@@ -81,9 +81,7 @@ const remove = route(
     summary: "Delete a volume with everything in it, and its snapshots",
     tag,
     query: z.strictObject({
-      if_unused: flag
-        .optional()
-        .describe("also refuse for a stopped sandbox with `volumes`, and while any node is silent"),
+      if_unused: flag.optional().describe("also refuse for a stopped sandbox with `volumes`"),
     }),
     responses: { 204: { description: "the volume was deleted" } },
   },

@@ -20,6 +20,7 @@ import {
 import { Offer } from "../../transfer/offer.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
 import { filterNodes, orderNodes, type MoveOrder } from "./choose-target.ts";
+import { assertHasTemplate } from "./deleted-template.ts";
 import { Departure } from "./departure.ts";
 import type { SideDeps } from "./deps.ts";
 import { writeRow } from "./move-rows.ts";
@@ -91,6 +92,7 @@ export class OutgoingMove {
     // This check comes first, so that no checkpoint interrupts the guest if no node fits.
     const known = filterNodes(this.#deps, this.#first, order);
     if (known.fitting.length === 0) throw noTargetError(label, known.obstacles);
+    if (this.#first.sandbox) await assertHasTemplate(this.#deps, this.#first.sandbox.info);
     try {
       const move = await this.#findTarget(order).catch((error: unknown) => this.#explain(error));
       return await this.#switch(move);

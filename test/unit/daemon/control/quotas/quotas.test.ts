@@ -40,7 +40,6 @@ function cluster(quota: Quota, seed = 1) {
       projects: { find: () => quota, read: async () => quota },
       inventory: { projectSandboxes: () => world.inventory, projectVolumes: () => [] },
       templateSizes: { list: () => templates },
-      isUp: () => true,
       // The hosts' clocks are hours apart.
       clock: { now: () => index * 3_600_000, monotonic: () => world.time },
     } as unknown as QuotaDeps);

@@ -119,6 +119,12 @@ describe("a volume with a sandbox on another node", () => {
     await expect(service.delete("data", context)).rejects.toThrow("its node b does not respond");
   });
 
+  test("is unused if that node is down, and has neither reported nor announced a user", async () => {
+    const service = await withVolume({ fetchSandboxes: beSilent });
+    expect(await service.get("data")).not.toHaveProperty("use_unknown_on");
+    await service.delete("data", context, { ifUnused: true });
+  });
+
   test("refuses a sandbox that appears right after its node's last response to a deletion", async () => {
     const announcements: Promise<unknown>[] = [];
     const service = await withVolume({

@@ -1,0 +1,107 @@
+/** Requests beside a member that is alive, but behind a broken link or cut off altogether. */
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { waitFor, type Row } from "../support/daemon.ts";
+import { countFailedRequests } from "../support/failed-requests.ts";
+import { Customer } from "../support/projects.ts";
+import { TemplateCluster } from "../support/template-cluster.ts";
+import { cli } from "../support/web-cluster.ts";
+
+let own: TemplateCluster;
+let operator: Customer;
+let used: string, unused: string;
+let deletedId: string;
+
+const startAt = async (index: number, template_id: string): Promise<string> => {
+  const request = { template_id, node: "self" };
+  const { status, body } = await own.node(index).request("POST", "/v1/sandboxes", request);
+  expect(status, JSON.stringify(body)).toBe(201);
+  return String(body["sandbox_id"]);
+};
+const find = (id: string) => operator.code("GET", `/v1/sandboxes/${id}`);
+const waitForReason = (index: number, text: string) =>
+  waitFor(
+    text,
+    async () => {
+      const { unanswered } = await own.node(index).get("/v1/sandboxes?cluster=true");
+      return JSON.stringify(unanswered ?? []).includes(text);
+    },
+    90_000,
+  );
+
+beforeAll(async () => {
+  own = await TemplateCluster.make();
+  for (const name of ["used", "unused"]) await own.makeImage(name);
+  used = (await own.build(0, "used")).template_id;
+  unused = (await own.build(0, "unused")).template_id;
+  operator = await Customer.operator(own.node(0));
+  await own.heldBy(2, used, [0, 1, 2]);
+  deletedId = await startAt(2, used);
+  await own.stop(2, deletedId);
+  await own.cluster.inSync();
+});
+afterAll(() => own.remove());
+
+describe("beside a broken link", () => {
+  let failedBefore: Row;
+
+  beforeAll(async () => {
+    own.cluster.cut([0], [2]);
+    for (const index of [0, 2]) await waitForReason(index, "is broken");
+    failedBefore = await countFailedRequests(own.node(0));
+  });
+
+  it("a new name behind the link is taken at once, and other names are not found", async () => {
+    expect((await own.start(2, used, "far")).status).toBe(201);
+    expect(await find("far")).toBe("peer_unreachable");
+    expect((await own.start(0, used, "far")).body["code"]).toBe("sandbox_already_exists");
+    expect(await find("unknown")).toBe("sandbox_not_found");
+  });
+
+  it("only an unused template is deleted", async () => {
+    expect(await operator.code("DELETE", `/v1/templates/${used}`)).toBe("template_in_use");
+    await operator.json("DELETE", `/v1/templates/${unused}`);
+    expect((await own.start(2, unused, "late")).status).not.toBe(201);
+    await own.stop(2, "far");
+  });
+
+  it("a quota stays exact for simultaneous starts at both ends", async () => {
+    await cli(own.node(0), "project create acme --max-sandboxes 3");
+    const near = await operator.issue({ role: "write", project: "acme" });
+    const ends = [near, await near.at(own.node(2))];
+    const start = (end: Customer) => end.code("POST", "/v1/sandboxes", { template_id: used });
+    const codes = await Promise.all([...ends, ...ends, ...ends].map(start));
+    expect(codes.map(String).sort().join()).toMatch(/^201,201,201(,quota_exceeded){3}$/);
+    for (const { sandbox_id } of await own.node(1).items("/v1/sandboxes?cluster=true"))
+      await own.stop(1, String(sandbox_id));
+  });
+
+  it("no request was sent over the link", async () => {
+    expect(await countFailedRequests(own.node(0))).toEqual(failedBefore);
+  });
+});
+
+describe("beside a member that is cut off", () => {
+  let unreported: string;
+
+  beforeAll(async () => {
+    await own.cluster.inSync();
+    own.cluster.cut([1], [2]);
+    await waitForReason(0, "seems to be down");
+    unreported = await startAt(2, used);
+  });
+
+  it("an id that the member has generated is not found only if its deletion is known", async () => {
+    expect(await find(unreported)).toBe("peer_unreachable");
+    expect(await find(deletedId)).toBe("sandbox_not_found");
+  });
+
+  it("a sandbox whose template was deleted meanwhile names the way out of a leave", async () => {
+    await operator.json("DELETE", `/v1/templates/${used}`);
+    own.cluster.heal([0, 1], [2]);
+    await own.cluster.inSync();
+    const refused = await own.node(2).cli(["cluster", "leave", "--move", "--timeout", "5s"]);
+    expect(refused.stderr).toContain(`templatecenter sandbox delete ${unreported}`);
+    await cli(own.node(2), `sandbox delete ${unreported}`);
+    await cli(own.node(2), "cluster leave --move");
+  });
+});

@@ -1,0 +1,165 @@
+/** Every API beside a member that hangs or was killed, with real daemons, guests and clients. */
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
+import { countFailedRequests } from "../support/failed-requests.ts";
+import { FOREIGN_ROUTES, fillPath, type Placeholder } from "../support/foreign-routes.ts";
+import { Customer } from "../support/projects.ts";
+import { scaled } from "../support/time-scale.ts";
+import { cli, startWebCluster } from "../support/web-cluster.ts";
+import { connectMcp } from "./setup/mcp-client.ts";
+
+const HEX = "0f".repeat(12);
+const UUID = "0f0f0f0f-0f0f-4f0f-8f0f-0f0f0f0f0f0f";
+const UNKNOWN: Partial<Record<Placeholder, string>> = {
+  template: `tpl-${HEX}`,
+  snapshot: `snap-${HEX}`,
+  artifact: `rfs-${HEX}`,
+  upload: "0f".repeat(32),
+  job: UUID,
+  operation: UUID,
+};
+/** The operator's requests that would change the members or lock the test out. */
+const DISRUPTIVE = /^(POST|DELETE) \/v1\/(nodes|cluster|tokens)/;
+const PAGES = ["", "/sandboxes", "/sandboxes/unknown", "/volumes", "/volumes/unknown", "/audit"];
+const STACK = `services:
+  app: { image: "${BOX}", pull_policy: never, volumes: ["data:/data", "/cache"] }
+volumes: { data: {} }
+`;
+
+const user = new DockerUser();
+const { docker } = user;
+let a: TestDaemon, b: TestDaemon, c: TestDaemon;
+let operator: Customer;
+let healthyOutcomes: Record<string, string>;
+
+const toUnknown = (text: string): string =>
+  text.replaceAll(/\$([a-z]+)/g, (_all, kind: Placeholder) => UNKNOWN[kind] ?? "unknown");
+
+/** Sends every route's requests with unknown ids, as a new project with a quota. */
+async function walkRoutes(project: string): Promise<Record<string, string>> {
+  await cli(a, `project create ${project} --max-sandboxes 5`);
+  const customer = await operator.issue({ role: "write", project });
+  const outcomes: Record<string, string> = {};
+  const send = async (key: string, caller: Customer, ...request: Parameters<Customer["send"]>) => {
+    const { status, text } = await caller.send(...request);
+    // CubeMaster's routes report most errors in the body of a 200.
+    const code = (status < 300 ? /"ret_code":(\d+)/ : /code":"(\w+)"/).exec(text)?.[1] ?? "";
+    outcomes[key] = `${status} ${code}`.trim();
+  };
+  for (const [route, { outcome, requests }] of Object.entries(FOREIGN_ROUTES)) {
+    const caller = outcome === "refused" && !DISRUPTIVE.test(route) ? operator : customer;
+    const [method = "", pattern = ""] = route.split(" ");
+    for (const [index, { path, query = {}, body }] of requests.entries()) {
+      const pairs = Object.entries(query).map((pair) => pair.join("="));
+      const url = toUnknown(`${fillPath(pattern, path)}?${pairs.join("&")}`);
+      const isText = typeof body === "string";
+      const filled: unknown = body && JSON.parse(toUnknown(JSON.stringify(body)));
+      const type = /uploads|import/.test(url) ? "application/x-tar" : "application/octet-stream";
+      const headers = isText ? { "content-type": type } : {};
+      await send(`${route} ${index}`, caller, method, url, filled, headers);
+    }
+  }
+  for (const page of PAGES)
+    await send(`page ${page}`, operator, "GET", `/ui${page}`, undefined, { accept: "text/html" });
+  for (const port of ["8080", "49983"]) {
+    const headers = {
+      "x-sandbox-id": "unknown",
+      "x-sandbox-port": port,
+      "x-sandbox-token": customer.token,
+    };
+    await send(`port ${port}`, customer, "GET", "/files?path=/a", undefined, headers);
+  }
+  return outcomes;
+}
+
+const waitForHealth = (healthy: boolean) =>
+  waitFor(`c to be ${healthy ? "up" : "down"}`, async () => {
+    const views = await Promise.all([a, b].map((node) => node.get("/v1/nodes/c")));
+    return views.every((view) => view["healthy"] === healthy);
+  });
+
+beforeAll(async () => {
+  user.program = join(CURRENT_CLIENTS, "docker");
+  mkdirSync(join(user.dir, "cli-plugins"));
+  symlinkSync(
+    join(CURRENT_CLIENTS, "docker-compose"),
+    join(user.dir, "cli-plugins/docker-compose"),
+  );
+  writeFileSync(join(user.dir, "compose.yaml"), STACK);
+  [a, b, c] = await startWebCluster();
+  operator = await Customer.operator(a);
+  await user.open(a);
+  await cli(a, "volume create lost --size 32MiB --node c");
+  healthyOutcomes = await walkRoutes("healthy");
+}, scaled(300_000));
+afterAll(async () => {
+  await user.close();
+  await Promise.all([a, b, c].map((node) => node.remove()));
+});
+
+describe.each([
+  {
+    state: "hanging",
+    fail: async () => c.signal("SIGSTOP"),
+    recover: async () => c.signal("SIGCONT"),
+  },
+  { state: "killed", fail: () => c.kill(), recover: () => c.start() },
+])("beside a $state member", ({ state, fail, recover }) => {
+  let failedBefore: unknown;
+  const countFailed = () => Promise.all([a, b].map(countFailedRequests));
+
+  test("an unknown name is not found even before the member counts as dead", async () => {
+    await fail();
+    expect(await operator.code("GET", "/v1/sandboxes/unknown")).toBe("sandbox_not_found");
+    await waitForHealth(false);
+    failedBefore = await countFailed();
+    expect(failedBefore).toMatchObject([{ sandboxes: expect.any(Number) }, {}]);
+  });
+
+  test("every route responds to unknown ids as in a healthy cluster", async () => {
+    expect(healthyOutcomes["GET /v1/sandboxes/{id} 0"]).toBe("404 sandbox_not_found");
+    expect(await walkRoutes(state)).toEqual(healthyOutcomes);
+  });
+
+  test("docker inspects, removes and prunes", async () => {
+    await docker("rm -f job");
+    for (const name of ["one", "two"]) await docker(`volume create ${name}`);
+    await docker(`inspect ${BOX} one bridge`);
+    await docker("volume rm one");
+    expect(await docker("volume prune -af")).toContain("two");
+    await docker("compose -p stack up -d");
+    await user.expectFailure("volume rm stack_data", 1, "volume is in use");
+    await docker("compose -p stack down -v -t 0");
+    expect(await docker("volume ls -q")).toBe("");
+    expect(await docker("network ls")).not.toContain("stack");
+    await docker(`rmi ${BOX}`);
+    await docker("system prune -af");
+    await docker("load -i box.tar");
+  });
+
+  test("the command line and mcp say that a sandbox is not found", async () => {
+    expect((await a.cli(["sandbox", "delete", "unknown"])).stderr).toContain("not found");
+    const mcp = await connectMcp(a, "--template", "web");
+    await expect(mcp.run({ sandbox_id: "unknown" }, "true")).rejects.toThrow("not found");
+  });
+
+  test("an empty project is deleted", async () => {
+    await cli(a, `project create empty-${state}`);
+    await operator.json("DELETE", `/v1/projects/empty-${state}`);
+  });
+
+  test("a request for the member's own volume is refused", async () => {
+    expect(await operator.code("POST", "/v1/volumes/lost/snapshots", {})).toBe("peer_unreachable");
+  });
+
+  test("no request was sent to the member, which is asked again when it returns", async () => {
+    const failed = await countFailed();
+    await recover();
+    await waitForHealth(true);
+    await waitFor("c", async () => !("unanswered" in (await a.get("/v1/sandboxes?cluster=1"))));
+    expect(failed).toEqual(failedBefore);
+  });
+});
