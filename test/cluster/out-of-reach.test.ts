@@ -8,6 +8,7 @@ import { cli } from "../support/web-cluster.ts";
 
 let own: TemplateCluster;
 let operator: Customer;
+let farCustomer: Customer;
 let used: string, unused: string;
 let deletedId: string;
 
@@ -67,7 +68,8 @@ describe("beside a broken link", () => {
   it("a quota stays exact for simultaneous starts at both ends", async () => {
     await cli(own.node(0), "project create acme --max-sandboxes 3");
     const near = await operator.issue({ role: "write", project: "acme" });
-    const ends = [near, await near.at(own.node(2))];
+    farCustomer = await near.at(own.node(2));
+    const ends = [near, farCustomer];
     const start = (end: Customer) => end.code("POST", "/v1/sandboxes", { template_id: used });
     const codes = await Promise.all([...ends, ...ends, ...ends].map(start));
     expect(codes.map(String).sort().join()).toMatch(/^201,201,201(,quota_exceeded){3}$/);
@@ -87,6 +89,12 @@ describe("beside a member that is cut off", () => {
     await own.cluster.inSync();
     own.cluster.cut([1], [2]);
     await waitForReason(0, "seems to be down");
+    await waitFor(
+      "node-2 to be alone",
+      async () =>
+        (await own.node(2).items("/v1/nodes")).filter(({ healthy }) => healthy).length === 1,
+      90_000,
+    );
     unreported = await startAt(2, used);
   });
 
@@ -95,10 +103,18 @@ describe("beside a member that is cut off", () => {
     expect(await find(deletedId)).toBe("sandbox_not_found");
   });
 
+  it("a project is deleted although the member has started a sandbox for it since", async () => {
+    await farCustomer.json("POST", "/v1/sandboxes", { template_id: used, name: "late" });
+    for (const { project, token_id } of await operator.items("/v1/tokens"))
+      if (project === "acme") await operator.json("DELETE", `/v1/tokens/${String(token_id)}`);
+    await operator.json("DELETE", "/v1/projects/acme");
+  });
+
   it("a sandbox whose template was deleted meanwhile names the way out of a leave", async () => {
     await operator.json("DELETE", `/v1/templates/${used}`);
     own.cluster.heal([0, 1], [2]);
     await own.cluster.inSync();
+    await cli(own.node(2), "sandbox delete acme/late");
     const refused = await own.node(2).cli(["cluster", "leave", "--move", "--timeout", "5s"]);
     expect(refused.stderr).toContain(`templatecenter sandbox delete ${unreported}`);
     await cli(own.node(2), `sandbox delete ${unreported}`);

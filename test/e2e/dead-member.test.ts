@@ -58,7 +58,7 @@ async function walkRoutes(project: string): Promise<Record<string, string>> {
       const isText = typeof body === "string";
       const filled: unknown = body && JSON.parse(toUnknown(JSON.stringify(body)));
       const type = /uploads|import/.test(url) ? "application/x-tar" : "application/octet-stream";
-      const headers = isText ? { "content-type": type } : {};
+      const headers = isText ? { "content-type": type } : undefined;
       await send(`${route} ${index}`, caller, method, url, filled, headers);
     }
   }
