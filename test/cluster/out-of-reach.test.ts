@@ -1,5 +1,7 @@
 /** Requests beside a member that is alive, but behind a broken link or cut off altogether. */
+import { execa } from "execa";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { buildExecutable } from "../support/build.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { countFailedRequests } from "../support/failed-requests.ts";
 import { Customer } from "../support/projects.ts";
@@ -8,7 +10,7 @@ import { cli } from "../support/web-cluster.ts";
 
 let own: TemplateCluster;
 let operator: Customer;
-let farCustomer: Customer;
+let customer: Customer;
 let used: string, unused: string;
 let deletedId: string;
 
@@ -17,6 +19,14 @@ const startAt = async (index: number, template_id: string): Promise<string> => {
   const { status, body } = await own.node(index).request("POST", "/v1/sandboxes", request);
   expect(status, JSON.stringify(body)).toBe(201);
   return String(body["sandbox_id"]);
+};
+/** Runs in the node's namespace, because its socket ignores tokens. */
+const runAsCustomer = async (index: number, line: string) => {
+  const program = [process.execPath, await buildExecutable()];
+  const flags = ["--server", own.node(index).url, "--token", customer.token, ...line.split(" ")];
+  return execa("ip", ["netns", "exec", own.cluster.namespace(index), ...program, ...flags], {
+    reject: false,
+  });
 };
 const find = (id: string) => operator.code("GET", `/v1/sandboxes/${id}`);
 const waitForReason = (index: number, text: string) =>
@@ -67,12 +77,18 @@ describe("beside a broken link", () => {
 
   it("a quota stays exact for simultaneous starts at both ends", async () => {
     await cli(own.node(0), "project create acme --max-sandboxes 3");
-    const near = await operator.issue({ role: "write", project: "acme" });
-    farCustomer = await near.at(own.node(2));
-    const ends = [near, farCustomer];
-    const start = (end: Customer) => end.code("POST", "/v1/sandboxes", { template_id: used });
-    const codes = await Promise.all([...ends, ...ends, ...ends].map(start));
-    expect(codes.map(String).sort().join()).toMatch(/^201,201,201(,quota_exceeded){3}$/);
+    customer = await operator.issue({ role: "write", project: "acme" });
+    await operator.json("PUT", `/v1/templates/${used}/sharing`, { shared: true });
+    await own.cluster.inSync();
+    const starts = [0, 2, 0, 2].map((index) => runAsCustomer(index, `sandbox run ${used}`));
+    const refusals = (await Promise.all(starts)).filter(({ failed }) => failed);
+    expect(refusals.map(({ stderr }) => stderr)).toEqual([
+      expect.stringContaining("max_sandboxes"),
+    ]);
+    expect(await own.node(0).get("/v1/projects/acme/quota")).toMatchObject({
+      used: { sandboxes: 3 },
+      unanswered: [],
+    });
     for (const { sandbox_id } of await own.node(1).items("/v1/sandboxes?cluster=true"))
       await own.stop(1, String(sandbox_id));
   });
@@ -104,7 +120,9 @@ describe("beside a member that is cut off", () => {
   });
 
   it("a project is deleted although the member has started a sandbox for it since", async () => {
-    await farCustomer.json("POST", "/v1/sandboxes", { template_id: used, name: "late" });
+    expect(await runAsCustomer(2, `sandbox run ${used} --name late`)).toMatchObject({
+      exitCode: 0,
+    });
     for (const { project, token_id } of await operator.items("/v1/tokens"))
       if (project === "acme") await operator.json("DELETE", `/v1/tokens/${String(token_id)}`);
     await operator.json("DELETE", "/v1/projects/acme");
