@@ -71,3 +71,16 @@ it("a daemon starts on a full disk", async () => {
   await daemon.start();
   expect(await daemon.items("/v1/templates")).toEqual([]);
 });
+
+it("only the role admin ends the grace period of an earlier deletion", async () => {
+  await daemon.stop();
+  await disk.free();
+  await daemon.start();
+  const id = await createTemplate("earlier");
+  await remove("earlier");
+  const { token } = JSON.parse(await cli(daemon, "token create --role write --json"));
+  await cli(daemon, "gc --now --server", daemon.url, "--token", String(token));
+  expect(await cli(daemon, "artifact list --json")).toContain(id);
+  await pruneNow();
+  expect(await cli(daemon, "artifact list --json")).not.toContain(id);
+});

@@ -53,7 +53,10 @@ export function createPruningService(deps: PruningDeps): PruningService {
       await deps.catchUp();
       // A node that is silent now may be running an import, and objects by itself.
       const held = new Set(prepared.results.flatMap((one) => one.held));
-      const candidates = project === undefined ? [...deps.records.list("artifact")] : artifacts;
+      // The grace period lets an operator undo the deletions of others, so ending it needs `admin`.
+      const takesAll =
+        project === undefined && (context.caller === undefined || context.caller.role === "admin");
+      const candidates = takesAll ? [...deps.records.list("artifact")] : artifacts;
       const artifact_ids = await markUnreferenced(
         deps,
         candidates.map(({ artifact_id }) => artifact_id).filter((id) => !held.has(id)),
