@@ -6,13 +6,12 @@
  * Only chunks that no guest reads change, and their hashes: a QEMU that has it open notices nothing.
  */
 import { open, stat, type FileHandle } from "node:fs/promises";
-import { constants } from "node:os";
 import { dirname, join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { getSystemErrorName } from "node:util";
 import { CHUNK_HASH_BYTES, type FileManifest } from "../../../domain/index.ts";
 import { syncFolder } from "../../../storage/durable.ts";
-import { trySystem } from "../../../system/system-calls.ts";
+import { punchHole } from "../../host/effects/file-holes.ts";
 import {
   OVERLAYS,
   findAdjacent,
@@ -35,8 +34,6 @@ import { listPlaces } from "./layer-use.ts";
 import type { DiskDeps, LayeredDisks } from "./layered-disks.ts";
 import { CLUSTER } from "./qcow2.ts";
 
-/** FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE of <linux/falloc.h>. */
-const PUNCH_HOLE = 2 | 1;
 /** The call blocks its thread, so a large hole is made in parts. */
 const MAX_HOLE_CLUSTERS = 256;
 
@@ -48,17 +45,13 @@ interface Trim {
   readonly hashes: Buffer;
 }
 
-/** @returns 0, or a negated error number */
-const punch = ({ fd }: FileHandle, offset: number, bytes: number): number =>
-  trySystem("fallocate", fd, PUNCH_HOLE, offset, bytes) ?? -constants.errno.ENOSYS;
-
 /** Also frees the zeros that a guest has written, which changes no hash. */
 async function punchHoles({ file, hashes }: Trim): Promise<void> {
   const chunks = hashes.length / CHUNK_HASH_BYTES;
   for (let start = 0, end = 0; start < chunks; start = end = Math.max(end, start + 1)) {
     while (end < Math.min(chunks, start + MAX_HOLE_CLUSTERS) && isHole(hashes, end)) end++;
     if (end === start) continue;
-    const result = punch(file, start * CLUSTER, (end - start) * CLUSTER);
+    const result = punchHole(file, start * CLUSTER, (end - start) * CLUSTER);
     if (result < 0) {
       const code = getSystemErrorName(result);
       throw Object.assign(new Error(`${code}: no hole could be made in a layer`), { code });
@@ -141,7 +134,7 @@ export async function trimLayer(
       const file = (opened = await open(path, "r+"));
       const salt = await readSalt(file);
       // A hole beyond the end changes nothing.
-      if (salt === undefined || punch(file, (await file.stat()).size + CLUSTER, CLUSTER) < 0)
+      if (salt === undefined || punchHole(file, (await file.stat()).size + CLUSTER, CLUSTER) < 0)
         return undefined;
       const before = await readLayerManifest(deps, path);
       if (before?.digest !== parseLayerName(name)) throw new DamagedLayer(path);

@@ -1,5 +1,6 @@
 /** Boots a template once, and takes a snapshot of the ready guest. */
 import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { within } from "../within.ts";
 import {
@@ -13,6 +14,7 @@ import {
   isAppError,
   untilAborted,
 } from "../../../../domain/index.ts";
+import { freeZeros } from "../../../host/effects/file-holes.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startBeside } from "../../agent/guest-background.ts";
 import { assertOfflineMemory } from "../../agent/guest-machine.ts";
@@ -24,6 +26,7 @@ import { awaitReady, describeProbe, probeHttp } from "../../agent/readiness.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
+import { MEMORY_FILES } from "../../memory/saved-memory.ts";
 import { listSavedDisks, saveVolumes, toSavedVolumes } from "../folders/saved-volumes.ts";
 import { resetFolder, workFolder } from "../folders/snapshot-folders.ts";
 import { snapshotDisk } from "../folders/vm-folder.ts";
@@ -143,6 +146,11 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     following.stop();
     await vm.kill();
     await vm.removeRuntimeFiles();
+    // The snapshot is also whole with its zeros, and a sandbox's start should not wait for this.
+    if (boot.sandboxId === undefined)
+      await freeZeros(join(dir, MEMORY_FILES.full)).catch((error: unknown) =>
+        boot.onStep(`the saved memory keeps its zeros: ${errorText(error)}`),
+      );
     boot.signal.throwIfAborted();
     for (const disk of [snapshotDisk(dir), ...listSavedDisks(dir, copies)])
       await layeredDisks.seal(disk, { signal: boot.signal });
