@@ -1,4 +1,6 @@
 /** Space comes back on request, and on a disk without a free block. */
+import { mkdir, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { TestDaemon } from "../support/daemon.ts";
 import { putImage, startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
@@ -50,6 +52,14 @@ it("gc --now frees what it reports, and keeps used and undeleted artifacts", asy
   await expectFreed([disk], 8, pruneNow);
   const left = (await daemon.items("/v1/artifacts")).map(({ artifact_id }) => artifact_id);
   expect(left).toEqual([used, undeleted].sort());
+});
+
+it("gc --now removes the manifest of an abandoned download into packs", async () => {
+  const dir = join(daemon.dataDir, "artifacts/partial", "0".repeat(64));
+  await mkdir(dir);
+  await writeFile(join(dir, "chunks.bin"), "");
+  await pruneNow();
+  expect(await daemon.names("artifacts/partial")).toEqual([]);
 });
 
 it("a template is deleted while the catalog is read-only for lack of space", async () => {

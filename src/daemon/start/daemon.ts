@@ -131,7 +131,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(() => core.history.stop());
   // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
   const disk = createDisk(state, runtime, work);
-  servePruning(state, runtime, work);
+  servePruning(state, runtime, work, disk.orphans);
   const sandboxHistory = openSandboxHistory(state, runtime, opened);
   const { service: webhooks, waitingEvents } = await openWebhooks(state, runtime, opened);
   await work.stepCache?.load();

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { CHUNK_STORE_FOLDER } from "../../domain/index.ts";
 import { listContentFolders } from "../../storage/index.ts";
 import { commitDeletions } from "../../system/file-systems.ts";
+import type { Orphans } from "../control/disk/orphans.ts";
 import { createNodePruner } from "../control/pruning/node-pruner.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import type { Work } from "./builds.ts";
@@ -13,6 +14,7 @@ export function servePruning(
   state: State,
   { transfers }: Pick<Runtime, "transfers">,
   { cleanup, stepCache: cache }: Pick<Work, "cleanup" | "stepCache">,
+  orphans: Pick<Orphans, "sweep">,
 ): void {
   if (cache === undefined) return;
   const { dirs, dataDir, store } = state;
@@ -28,6 +30,7 @@ export function servePruning(
       ...listContentFolders(dataDir),
     ],
     async collectFiles() {
+      await orphans.sweep();
       await transfers.collector.collect();
       await state.chunkServices?.chunks.trimCache();
       await store.packed?.collect({ isThorough: true, keepsUnfinished: true });

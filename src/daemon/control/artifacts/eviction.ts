@@ -149,10 +149,12 @@ export function createEvictions(deps: EvictionDeps): Evictions {
 
   const run = async (bytes: number, isRelief: boolean): Promise<void> => {
     let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
-    if (left > 0) left -= await collectChunks();
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
-      if (removed) left -= freed;
+      if (!removed) continue;
+      left -= freed;
+      haveChunksChanged = true;
     }
+    if (left > 0) left -= await collectChunks();
     const tried = new Set<string>();
     while (left > 0) {
       // Chooses again after each eviction, because a spare copy may now be the last one.

@@ -26,6 +26,8 @@ export interface LayoutEntry {
   readonly quietMs?: number;
   /** Shortest time to keep an entry, whatever the grace period is. */
   readonly leastMs?: number;
+  /** Reports whether an orphan needs no grace period, because it can always be made again. */
+  readonly isDueAtOnce?: (name: string) => boolean;
 }
 
 export interface OrphanDeps extends NodeDeps<"nodeId" | "clock" | "log" | "dataDir"> {
@@ -86,7 +88,8 @@ export function createOrphans(deps: OrphanDeps): Orphans {
   const lock = new KeyedLock();
 
   /** Milliseconds until the entry is removed; negative when it is due. */
-  const leftMs = (entry: LayoutEntry, changedMs: number, urgent: boolean): number => {
+  const leftMs = (entry: LayoutEntry, name: string, changedMs: number, urgent: boolean): number => {
+    if (entry.isDueAtOnce?.(name) === true) return 0;
     const graceMs = urgent ? Math.min(deps.graceMs, URGENT_MS) : deps.graceMs;
     return changedMs + Math.max(entry.leastMs ?? 0, graceMs) - clock.now();
   };
@@ -96,7 +99,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
       const { bytes, changedMs } = await measure(join(dataDir, entry.folder, name));
       if (entry.quietMs !== undefined && clock.now() - changedMs < entry.quietMs) return undefined;
       const kept = entry.whyKept?.(name);
-      const dueMs = clock.now() + leftMs(entry, changedMs, false);
+      const dueMs = clock.now() + leftMs(entry, name, changedMs, false);
       return {
         node_id: deps.nodeId,
         folder: entry.folder,
@@ -154,7 +157,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
     for (const orphan of await scanAll()) {
       const entry = layout.find(({ folder }) => folder === orphan.folder);
       if (entry === undefined) continue;
-      const left = leftMs(entry, Date.parse(orphan.changed_at), urgent);
+      const left = leftMs(entry, orphan.name, Date.parse(orphan.changed_at), urgent);
       const isDue = orphan.kept === undefined && left <= 0;
       swept.push(isDue ? await remove(entry, orphan) : orphan);
     }
