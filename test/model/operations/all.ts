@@ -1,6 +1,7 @@
 /** All operations of the model. */
 import type { Operation } from "../operation.ts";
 import { BACKUP_OPERATIONS } from "./backups.ts";
+import { DROPPED_IMAGE_OPERATIONS } from "./dropped-images.ts";
 import { FILE_OPERATIONS } from "./files.ts";
 import { LEASE_OPERATIONS } from "./leases.ts";
 import { MAINTENANCE_OPERATIONS } from "./maintenance.ts";
@@ -22,6 +23,7 @@ import { WEBHOOK_OPERATIONS } from "./webhooks.ts";
 /** By the name of their file. */
 export const GROUPS: Readonly<Record<string, readonly Operation[]>> = {
   backups: BACKUP_OPERATIONS,
+  "dropped-images": DROPPED_IMAGE_OPERATIONS,
   files: FILE_OPERATIONS,
   leases: LEASE_OPERATIONS,
   maintenance: MAINTENANCE_OPERATIONS,

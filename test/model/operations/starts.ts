@@ -97,12 +97,13 @@ function chooseOptions(
 
 function planStart(context: Context, shares = false): Action<SandboxInfo[]> | undefined {
   const { model, dice, route, newKey } = context;
-  const source = dice.pick(Object.values(model.sources));
+  const named = context.isByOwner ? model.sources[context.subject ?? ""] : undefined;
+  const source = named ?? dice.pick(Object.values(model.sources));
   const isFull = shares ? listNeeding(model, SHARED_VOLUME).length >= MAX_SHARING : !hasRoom(model);
   if (source === undefined || isFull) return undefined;
   if (source.needsSize && isSdkRoute(route)) return undefined;
   const drawn = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
-  const caller = shares ? OPERATOR : drawn;
+  const caller = shares ? OPERATOR : (named?.project ?? drawn);
   const own = Object.values(model.volumes).filter(
     ({ project, key }) => project === caller && (key === SHARED_VOLUME) === shares,
   );
@@ -206,7 +207,7 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
   };
 }
 
-const runSandbox: Operation = {
+export const runSandbox: Operation = {
   name: "run",
   weight: 90,
   routes: ["POST /v1/sandboxes", BATCH, ...sdkRoutes("POST", "/sandboxes")],

@@ -42,10 +42,14 @@ const PROBE = { port: 8080, path: "/health" };
 /** A guest reaches the limits of its node and project before the end of its own disk. */
 const DISK = { writable_layer_size: "1Gi" };
 
-const hasRoom = ({ sources }: Model): boolean =>
+export const hasRoom = ({ sources }: Model): boolean =>
   Object.values(sources).filter(isTemplate).length < MAX_TEMPLATES;
 
-const writeImage = async ({ imagesDir }: Cluster, key: string, text = key): Promise<string> =>
+export const writeImage = async (
+  { imagesDir }: Cluster,
+  key: string,
+  text = key,
+): Promise<string> =>
   (await assembleDemoImage(join(imagesDir, key), { text, architecture: Cluster.architecture }))
     .reference;
 
@@ -154,28 +158,35 @@ const defineFromImage = (name: string, isOnDemand: boolean, routes: string[]): O
       : undefined,
 });
 
+const CONVERT = "POST /v1/images/template";
+
+/** @param provideImage returns a reference to the image that `writeImage` makes for the key */
+export function planConversion(
+  { dice, newKey: key }: Context,
+  provideImage = writeImage,
+): Action<string> {
+  const project = dice.pick(OWNERS);
+  const disk = [toChecksum(`${key}\n`)];
+  return {
+    caller: project,
+    need: needs.template(project),
+    detail: key,
+    changes: [key],
+    async send(api, cluster) {
+      const body = { image: await provideImage(cluster, key), ...DISK, cpus: "1", memory: "128Mi" };
+      return finishJob(api, await api.send(CONVERT, { body }));
+    },
+    refusals: () => [],
+    apply: (now, id) =>
+      addTemplate(now, { key, id, project, disk, isOnDemand: true, needsSize: true }),
+  };
+}
+
 const convertImage: Operation = {
   name: "convert an image for run",
   weight: 2,
-  routes: ["POST /v1/images/template"],
-  plan({ model, route, dice, newKey: key }): Action<string> | undefined {
-    if (!hasRoom(model)) return undefined;
-    const project = dice.pick(OWNERS);
-    const disk = [toChecksum(`${key}\n`)];
-    return {
-      caller: project,
-      need: needs.template(project),
-      detail: key,
-      changes: [key],
-      async send(api, cluster) {
-        const body = { image: await writeImage(cluster, key), ...DISK, cpus: "1", memory: "128Mi" };
-        return finishJob(api, await api.send(route, { body }));
-      },
-      refusals: () => [],
-      apply: (now, id) =>
-        addTemplate(now, { key, id, project, disk, isOnDemand: true, needsSize: true }),
-    };
-  },
+  routes: [CONVERT],
+  plan: (context) => (hasRoom(context.model) ? planConversion(context) : undefined),
 };
 
 const nameImage: Operation = {
@@ -192,7 +203,7 @@ const nameImage: Operation = {
       changes: [key],
       async send(api, cluster) {
         const body = { image: await writeImage(cluster, key), ...DISK };
-        const image = await finishJob(api, await api.send("POST /v1/images/template", { body }));
+        const image = await finishJob(api, await api.send(CONVERT, { body }));
         const name = `example.test/model:${key}`;
         await api.send("PUT /v1/images", { body: { name, image } });
         return api.send("DELETE /v1/images", { query: { name } });
