@@ -1,5 +1,7 @@
 /** The sandboxes of a member that is down: their timeouts, and `accept_sandbox_loss`. */
+import { execa } from "execa";
 import { afterAll, beforeAll, expect, it } from "vitest";
+import { buildExecutable } from "../support/build.ts";
 import type { ClusterState, TestCluster } from "../support/cluster.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { change, whole } from "../support/recovery.ts";
@@ -45,22 +47,24 @@ it(
       role: "write",
       project: "acme",
     });
-    const startJob = (more: Row) =>
-      a.fetch(a.url, "/v1/sandboxes", {
-        method: "POST",
-        headers: { authorization: `Bearer ${String(token)}`, "content-type": "application/json" },
-        body: JSON.stringify({ template_id, name: "job", node: "node-0", ...more }),
-      });
-    const timeout_s = scaled(15_000) / 1_000;
+    // A token counts only over TCP, which the node has in its namespace.
+    const client = [
+      "netns",
+      "exec",
+      cluster.namespace(0),
+      process.execPath,
+      await buildExecutable(),
+    ];
+    const run = [...client, "--server", a.url, "--token", String(token), "sandbox", "run"];
+    const startJob = (line: string) => execa("ip", [...run, ...line.split(" ")]);
+    const timeout_s = scaled(20_000) / 1_000;
     await whole(cluster.nodes);
-    expect((await startJob({ template_id: used, node: "node-2", timeout_s })).status).toBe(201);
+    await startJob(`used --name job --node node-2 --timeout ${timeout_s}s`);
     await start("extended", { timeout_s });
     await whole(cluster.nodes);
     cluster.cut([0, 1], [2]);
     await cli(c, "sandbox timeout extended 1h");
-    expect(await (await startJob({ name: "other" })).json()).toMatchObject({
-      code: "quota_exceeded",
-    });
+    await expect(startJob(`${template_id} --node node-0`)).rejects.toThrow("max_sandboxes");
     expect((await a.request("DELETE", `/v1/templates/${used}`)).body).toMatchObject({
       code: "template_in_use",
     });
@@ -71,7 +75,7 @@ it(
         async () => (await node.items("/v1/sandboxes?cluster=true")).length === 0,
       );
     expect(await a.request("GET", "/v1/sandboxes/extended")).toMatchObject({ status: 404 });
-    expect((await startJob({})).status).toBe(201);
+    await startJob(`${template_id} --name job --node node-0`);
     await change(a, "DELETE", `/v1/templates/${used}`);
 
     await restartFirst(REMOVES);
