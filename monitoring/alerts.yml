@@ -41,10 +41,21 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Members of {{ $labels.job }} cannot reach each other"
+          summary: "Members of {{ $labels.job }} do not respond"
           description: >-
             `templatecenter cluster status` names them. Bring the host back, or remove it with
             `templatecenter cluster remove NODE`.
+
+      - alert: TemplatecenterLinkBroken
+        expr: >-
+          max by (job) (templatecenter_broken_links) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Two members of {{ $labels.job }} are up, but cannot reach each other"
+          description: >-
+            `templatecenter cluster status` names them. Check the firewalls and routes between the
+            two hosts.
 
       - alert: TemplatecenterDataLost
         expr: >-

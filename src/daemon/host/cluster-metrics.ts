@@ -13,7 +13,7 @@ export interface ClusterMeters {
   readonly registers: Pick<Cluster["registers"], "counts">;
   readonly swarm: Pick<Cluster["swarm"], "counters">;
   readonly members: Pick<Cluster["members"], "config">;
-  readonly liveness: Pick<Cluster["liveness"], "getState">;
+  readonly liveness: Pick<Cluster["liveness"], "getState" | "listBrokenLinks">;
   readonly warnings: Pick<Cluster["warnings"], "list">;
   readonly hasQuorum: () => boolean;
 }
@@ -134,8 +134,14 @@ const GAUGES: readonly Meter[] = [
     },
   },
   {
+    name: "broken_links",
+    help: "Pairs of members that are up and cannot reach each other, as far as this node knows",
+    labels: [],
+    read: ({ liveness }) => [[{}, liveness.listBrokenLinks().length]],
+  },
+  {
     name: "cluster_warnings",
-    help: "Problems with other nodes that `cluster status` shows",
+    help: "Problems with other nodes that `cluster status` shows, except broken links",
     labels: ["code"],
     read({ warnings }) {
       const codes = warnings.list().map(({ code }) => code);

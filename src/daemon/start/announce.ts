@@ -18,6 +18,7 @@ export function announceCluster(state: AnnounceState): () => Promise<void> {
   };
   const off = [
     cluster.liveness.onChange(soon),
+    cluster.liveness.onLinkChange(soon),
     cluster.members.onChange(soon),
     cluster.warnings.onChange(soon),
     catalog.subscribe(({ kind }) => {

@@ -10,8 +10,12 @@ const BROKEN_AFTER = { ms: 10_000, probes: 3 } as const;
 /** Keeps probes small. If a node has more broken links, their other ends report them. */
 export const MAX_REPORTED_LINKS = 8;
 
-/** The names of the two members, sorted. */
-export type BrokenLink = readonly [string, string];
+export interface BrokenLink {
+  /** The names of the two members, sorted. */
+  readonly nodes: readonly [string, string];
+  /** When this node learned of it, in wall-clock milliseconds. */
+  readonly since: number;
+}
 
 interface BrokenLinkDeps extends Pick<Deps, "members" | "clock" | "log"> {
   readonly isUp: (nodeId: string) => boolean;
@@ -26,6 +30,8 @@ export class BrokenLinks {
   readonly #broken = new Set<string>();
   /** By member: the members that it cannot reach. */
   readonly #reports = new Map<string, readonly string[]>();
+  /** The last result of `list`, which keeps each link's time. */
+  #listed = new Map<string, BrokenLink>();
   readonly #listeners = new Set<() => void>();
 
   constructor(deps: BrokenLinkDeps) {
@@ -41,16 +47,19 @@ export class BrokenLinks {
   }
 
   list(): readonly BrokenLink[] {
-    const { members, isUp } = this.#deps;
+    const { members, clock, isUp } = this.#deps;
     const links = new Map<string, BrokenLink>();
     for (const [from, targets] of [[members.self, this.#broken] as const, ...this.#reports]) {
       // The report of a member that this node cannot probe may be outdated.
       if (!isUp(from) || this.isBroken(from)) continue;
       for (const to of targets) {
-        const link: BrokenLink = from < to ? [from, to] : [to, from];
-        if (from !== to && isUp(to)) links.set(link.join(" "), link);
+        if (from === to || !isUp(to)) continue;
+        const nodes = from < to ? ([from, to] as const) : ([to, from] as const);
+        const key = nodes.join(" ");
+        links.set(key, this.#listed.get(key) ?? { nodes, since: clock.now() });
       }
     }
+    this.#listed = links;
     return [...links].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, link]) => link);
   }
 
@@ -116,6 +125,7 @@ export class BrokenLinks {
   }
 
   #notify(): void {
+    this.list();
     for (const listener of this.#listeners) listener();
   }
 }

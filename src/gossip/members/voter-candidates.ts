@@ -41,7 +41,9 @@ export function createVoterCandidates(deps: VoterCandidateDeps): VoterCandidates
           members.findPeer(nodeId) === peer_id &&
           liveness.downMs(nodeId) >= LIMITS.voterReplacedAfterMs,
         isDrained: drained,
-        unreachable: links.flatMap(([a, b]) => (a === nodeId ? b : b === nodeId ? a : [])),
+        unreachable: links.flatMap(({ nodes: [a, b] }) =>
+          a === nodeId ? b : b === nodeId ? a : [],
+        ),
         countsLostMembers: fact?.features?.includes("live_voters") === false,
       };
     });

@@ -19,6 +19,7 @@ const FAULTS: readonly (readonly [alert: string, series: Record<string, string>]
   ["Restarting", { process_start_time_seconds: counter(0, 60) }],
   ["NoQuorum", { quorum_available: gauge(1, 0) }],
   ["MemberDead", { 'members{liveness="dead"}': gauge(0, 1) }],
+  ["LinkBroken", { broken_links: gauge(0, 1) }],
   ["DataLost", { 'lost_objects{type="volume"}': gauge(0, 1) }],
   ["ClusterProblem", { 'cluster_warnings{code="clock_skew"}': gauge(0, 1) }],
   ["CatalogsDiffer", { 'sync_diverged_seconds{peer="b"}': gauge(2, 400) }],

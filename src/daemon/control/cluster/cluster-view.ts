@@ -3,6 +3,7 @@ import {
   CLUSTER,
   groupByGuests,
   type ClusterView,
+  type ClusterWarning,
   type MemberView,
   type RefusedMessage,
 } from "../../../domain/index.ts";
@@ -58,6 +59,7 @@ export function clusterView(deps: ClusterViewDeps): ClusterView {
     divergence: [...replication.divergence()],
     warnings: [
       ...cluster.warnings.list(),
+      ...linkWarnings(cluster),
       ...(formation?.secretWarning ? [formation.secretWarning] : []),
     ],
     tokens: Object.values(config?.tokens ?? {})
@@ -66,6 +68,17 @@ export function clusterView(deps: ClusterViewDeps): ClusterView {
     messages: { ...transport.counters() },
   };
 }
+
+/** The node of a warning is an end of the link that is not this node. */
+const linkWarnings = ({ liveness, members }: Cluster): ClusterWarning[] =>
+  liveness.listBrokenLinks().map(({ nodes: [a, b], since }) => ({
+    code: "peer_unreachable",
+    node_id: a === members.self ? b : a,
+    detail: `the link between ${a} and ${b} is broken: both are up, but only other members reach both`,
+    advice:
+      "check the firewalls and routes between the two hosts: each must reach the other's `p2p_listen` port",
+    since: iso(since),
+  }));
 
 export const refusedMessages = ({
   transport,
@@ -140,8 +153,8 @@ function memberViews(
       const id = member.node_id;
       const self = id === members.self;
       const { wanted, ready } = covered.get(id) ?? { wanted: 0, ready: 0 };
-      // A dead member's last state says nothing about the present.
-      const sync = liveness.isUp(id) ? synced.get(id) : undefined;
+      // The last state of a member that is out of reach says nothing about the present.
+      const sync = liveness.isUp(id) && !liveness.isLinkBroken(id) ? synced.get(id) : undefined;
       const node = nodes.get(id);
       return {
         ...member,
@@ -149,7 +162,7 @@ function memberViews(
         voter: config.voters.nodes.includes(id),
         liveness: liveness.getState(id),
         liveness_since: iso(liveness.since(id)),
-        connected: self || connected.has(member.peer_id),
+        connected: self || (connected.has(member.peer_id) && !liveness.isLinkBroken(id)),
         wanted,
         ready,
         coverage_pct: wanted === 0 ? 100 : Math.floor((ready * 100) / wanted),

@@ -22,7 +22,13 @@ test("a dead member is neither in sync nor has a lag", async () => {
       counters: () => ({}),
     },
     members: { self: "a", config: () => config, voters: () => voters },
-    liveness: { isUp, getState: (id: string) => (isUp(id) ? "alive" : "dead"), since: () => 0 },
+    liveness: {
+      isUp,
+      getState: (id: string) => (isUp(id) ? "alive" : "dead"),
+      since: () => 0,
+      isLinkBroken: () => false,
+      listBrokenLinks: () => [],
+    },
     replication: {
       peers: () => [
         { nodeId: "b", ...peer },

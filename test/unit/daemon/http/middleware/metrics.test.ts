@@ -55,7 +55,7 @@ function countedCluster(): ClusterMeters {
   const warning = { code: "clock_skew", node_id: "b", detail: "", advice: "", since: "" };
   return {
     members: { config: () => undefined },
-    liveness: { getState: () => "alive" },
+    liveness: { getState: () => "alive", listBrokenLinks: () => [{ nodes: ["a", "b"], since: 0 }] },
     warnings: { list: () => [warning, { ...warning, node_id: "c" }] },
     hasQuorum: () => true,
     transport: {
@@ -142,6 +142,7 @@ describe("the metrics", () => {
       "sync_tombstones_purged_total 6",
       'cluster_warnings{code="clock_skew"} 2',
       'members{liveness="dead"} 0',
+      "broken_links 1",
       'sync_lag_seconds{peer="host-b"} 0.25',
       'sync_diverged_seconds{peer="host-b"} 0',
       'sync_diverged_seconds{peer="host-c"} 30',
