@@ -1,6 +1,6 @@
 /** Loads libp2p only for nodes in a cluster, which saves time and memory on others. */
 import type { Clock, Log, Random } from "../domain/index.ts";
-import type { IdentityInput } from "./libp2p/identity.ts";
+import type { IdentityInput, newIdentity } from "./libp2p/identity.ts";
 import type { SharedPort, Transport } from "./ports/ports.ts";
 
 export interface PeerOptions extends IdentityInput {
@@ -10,13 +10,20 @@ export interface PeerOptions extends IdentityInput {
   readonly announce: readonly string[];
   readonly admitUnauthenticated: () => boolean;
   readonly sharedPort?: SharedPort | undefined;
+  /** Connects with an identity that lasts as long as the process, in place of the stored one. */
+  readonly isAnonymous?: boolean | undefined;
   readonly log: Log;
   readonly clock: Clock;
   readonly random: Random;
 }
 
+let anonymousKey: ReturnType<typeof newIdentity> | undefined;
+
 /** @throws AppError identity_copied, config_invalid when this node can't listen there */
 export async function connectPeers(options: PeerOptions): Promise<Transport> {
-  const { createTransport, openIdentity } = await import("./libp2p/index.ts");
-  return createTransport({ ...options, privateKey: await openIdentity(options) });
+  const libp2p = await import("./libp2p/index.ts");
+  const key = options.isAnonymous
+    ? (anonymousKey ??= libp2p.newIdentity())
+    : libp2p.openIdentity(options);
+  return libp2p.createTransport({ ...options, privateKey: await key });
 }

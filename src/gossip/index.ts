@@ -29,3 +29,4 @@ export type {
   Transport,
 } from "./ports/ports.ts";
 export { Deflater, inflateChunk, type Compressor } from "./channels/compression.ts";
+export type { RecordComparison } from "./members/known-records.ts";

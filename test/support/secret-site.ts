@@ -5,7 +5,7 @@ import { rename, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import type { ClusterState } from "./cluster.ts";
-import { TestDaemon, waitFor, type Surroundings } from "./daemon.ts";
+import { TestDaemon, waitFor, type Row, type Surroundings } from "./daemon.ts";
 import { openSite } from "./recovery.ts";
 
 const WAIT_MS = 45_000;
@@ -78,7 +78,7 @@ export async function openSecretSite(count: number) {
   const nodes: TestDaemon[] = [];
   return {
     dir: site.dir,
-    build: (node: TestDaemon) => site.build(node),
+    build: (node: TestDaemon, more?: Row) => site.build(node, more),
     registry: site.registry,
     secret,
     file,

@@ -111,7 +111,8 @@ export function createControl(
   const policy = imagePolicy(config);
   const outOfTouch = () => whyOutOfTouch(state);
   const admitUnauthenticated = () => admitsUnauthenticated(members.config());
-  const connect = (key: string) => membership.connect(key, admitUnauthenticated, sharedPort);
+  const connect = (key: string, options?: { isAnonymous: boolean }) =>
+    membership.connect(key, admitUnauthenticated, sharedPort, options);
   const collection = createCollection({
     ...state,
     cleanup,

@@ -90,6 +90,8 @@ export const clusterConfigSchema = z.looseObject({
   losses: z.array(lossReportSchema).optional(),
   /** By token id. */
   tokens: z.record(shortTextSchema, joinTokenSchema),
+  /** Fingerprints of records that nodes had in common with the cluster before they joined it. */
+  known_records: z.array(shortTextSchema).optional(),
   /** The lost cluster that this one continues, and the survivors whose records it has. */
   took_over: z.object({ cluster_id: shortTextSchema, nodes: z.array(shortTextSchema) }).optional(),
 });

@@ -7,10 +7,14 @@ import type { Responder } from "./survey.ts";
 
 /** These refusals last for a while and leave the token unused, so a retry needs no new token. */
 const LASTING: readonly ErrorCode[] = ["node_name_taken", "node_has_templates", "clock_skew"];
+/** A token is replaced before it expires. Its member may also have been upgraded meanwhile. */
+const TOKEN_KEPT_MS = 90_000;
 
 export class Joining {
   readonly #deps: FormationDeps;
-  #token: { readonly text: string; readonly clusterId: string | undefined } | undefined;
+  #token:
+    | { readonly text: string; readonly clusterId: string | undefined; readonly untilMs: number }
+    | undefined;
 
   constructor(deps: FormationDeps) {
     this.#deps = deps;
@@ -48,10 +52,18 @@ export class Joining {
   }
 
   async #useToken({ address, status }: Responder, signal: AbortSignal): Promise<void> {
-    const { discovery, actions, nodeId } = this.#deps;
-    if (this.#token === undefined || this.#token.clusterId !== status.cluster_id) {
+    const { discovery, actions, nodeId, clock } = this.#deps;
+    if (
+      this.#token === undefined ||
+      this.#token.clusterId !== status.cluster_id ||
+      clock.monotonic() > this.#token.untilMs
+    ) {
       const { token } = await send(discovery, address, { type: "token", node_id: nodeId }, signal);
-      this.#token = { text: token, clusterId: status.cluster_id };
+      this.#token = {
+        text: token,
+        clusterId: status.cluster_id,
+        untilMs: clock.monotonic() + TOKEN_KEPT_MS,
+      };
     }
     signal.throwIfAborted();
     try {

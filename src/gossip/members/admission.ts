@@ -11,6 +11,7 @@ import {
   clusterConfigSchema,
   errorText,
   isAppError,
+  slices,
   timestampNow,
   RECORD_LEVEL,
   WIRE,
@@ -24,6 +25,7 @@ import { addressesToPublish } from "./addresses.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import {
   admit,
+  assertMayCompare,
   awaitedSurvivors,
   checkSkew,
   forgetAbsent,
@@ -44,6 +46,13 @@ import {
   type HelloDeps,
 } from "./hello.ts";
 import { decodeJoinToken, encodeJoinToken, type JoinToken, type Sha256Hex } from "./join-token.ts";
+import {
+  MAX_KNOWN_RECORDS,
+  comparisonSchema,
+  fingerprintsSchema,
+  rememberRecords,
+  type RecordComparison,
+} from "./known-records.ts";
 import type { PeerId, Registers, RequestOptions } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 import type { VoterCandidates } from "./voter-candidates.ts";
@@ -66,7 +75,15 @@ const joinSchema = z.looseObject({
 const returnSchema = joinSchema
   .pick({ v: true, addresses: true, wire: true, now: true })
   .extend({ type: z.literal("return"), is_emptied: z.boolean() });
-export const requestSchema = z.discriminatedUnion("type", [joinSchema, returnSchema, helloSchema]);
+const compareSchema = joinSchema
+  .pick({ v: true, cluster_id: true, token_id: true, secret: true })
+  .extend({ type: z.literal("compare"), records: fingerprintsSchema });
+export const requestSchema = z.discriminatedUnion("type", [
+  joinSchema,
+  returnSchema,
+  compareSchema,
+  helloSchema,
+]);
 type JoinBody = z.infer<typeof joinSchema>;
 type ReturnBody = z.infer<typeof returnSchema>;
 export const joinedSchema = z.looseObject({
@@ -105,6 +122,10 @@ export interface Admission {
    *   peer_unreachable, upgrade_incomplete
    */
   join(token: string, self: Self, options?: RequestOptions): Promise<ConfigEntry>;
+  /** Asks the token's member which of these records the cluster knows. @throws AppError as `join` */
+  compareRecords(token: JoinToken, fingerprints: readonly string[]): Promise<RecordComparison>;
+  /** Sets the source of the fingerprints of this node's records, for comparisons and a founding. */
+  provideFingerprints(list: () => readonly string[]): void;
   /**
    * @throws AppError node_removed, cluster_mismatch, identity_copied, clock_skew, not_a_member,
    *   peer_unreachable, upgrade_incomplete
@@ -139,7 +160,7 @@ export interface Admission {
   bootstrap(
     first: Self & {
       readonly clusterId: string;
-      readonly inherited?: Pick<ClusterConfig, "removed" | "took_over">;
+      readonly inherited?: Pick<ClusterConfig, "removed" | "took_over" | "known_records">;
     },
   ): Promise<ConfigEntry>;
   updateAddresses(addresses: readonly string[]): Promise<void>;
@@ -151,6 +172,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   const hello = createHello(deps);
   const mayLog = createThrottle(clock);
   const stamp = () => timestampNow(clock);
+  let listFingerprints = (): readonly string[] => [];
 
   const change = async (
     apply: (config: ClusterConfig) => ClusterConfig | undefined,
@@ -244,6 +266,25 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     return encodeAdmission({ version: entry.version, config: entry.value, now: clock.now() });
   };
 
+  const onCompare = async (body: z.infer<typeof compareSchema>): Promise<Uint8Array> => {
+    const credentials = {
+      clusterId: body.cluster_id,
+      tokenId: body.token_id,
+      secretSha256: sha256Hex(body.secret),
+    };
+    let comparison: RecordComparison = { current: [], former: [] };
+    await change((config) => {
+      assertMayCompare(config, credentials, clock.now());
+      const [own, known] = [new Set(listFingerprints()), new Set(config.known_records)];
+      comparison = {
+        current: body.records.filter((one) => own.has(one)),
+        former: body.records.filter((one) => !own.has(one) && known.has(one)),
+      };
+      return rememberRecords(config, comparison.current);
+    });
+    return encodeAdmission(comparison);
+  };
+
   const refused = (from: PeerId, body: JoinBody, error: unknown): void => {
     const code = isAppError(error) ? error.code : "internal";
     if (!mayLog(`${from} ${code}`)) return;
@@ -259,6 +300,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   transport.handle("join", async (from, bytes) => {
     const body = decodeAdmission(requestSchema, bytes);
     if (body.type === "hello") return hello.respond(from, body);
+    if (body.type === "compare") return onCompare(body);
     if (body.type === "return") return onReturn(from, body);
     try {
       return await onJoin(from, body);
@@ -340,6 +382,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
           addresses,
           expires_at: expires,
           took_over: entry.value && awaitedSurvivors(entry.value),
+          compares: true,
         },
         sha256Hex,
       );
@@ -361,6 +404,21 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       };
       return requestAdmission(peer, fields, options);
     },
+    async compareRecords(token, fingerprints) {
+      const options = { timeoutMs: JOIN_TIMEOUT_MS };
+      const to = await knock(token, options);
+      const { cluster_id, token_id, secret } = token;
+      const read = (response: Uint8Array) => decodeAdmission(comparisonSchema, response);
+      const all: RecordComparison = { current: [], former: [] };
+      for (const records of slices(fingerprints, MAX_KNOWN_RECORDS)) {
+        const body = encodeAdmission({ type: "compare", cluster_id, token_id, secret, records });
+        const part = await requestPeer(transport, { to, protocol: "join", body, read }, options);
+        all.current.push(...part.current);
+        all.former.push(...part.former);
+      }
+      return all;
+    },
+    provideFingerprints: (list) => void (listFingerprints = list),
     requestReturn(peer, is_emptied) {
       const addresses = addressesToPublish(transport.addresses());
       const fields = { type: "return", addresses, is_emptied };
@@ -400,7 +458,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       const member = { node_id: nodeId, peer_id: peerId, addresses: addressesToPublish(addresses) };
       const entry = await registers.update("cluster", CONFIG_ID, (current) => {
         if (current !== undefined) throw new AppError("already_clustered");
-        return {
+        const first = {
           cluster_id: clusterId,
           created_at: at,
           members: { [nodeId]: { ...member, joined_at: at, drained: false } },
@@ -409,6 +467,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
           tokens: {},
           ...inherited,
         };
+        return rememberRecords(first, listFingerprints()) ?? first;
       });
       if (entry === undefined) throw new AppError("not_clustered");
       return entry;

@@ -72,11 +72,7 @@ export function admit(
   nowMs: number,
 ): ClusterConfig | undefined {
   const { peerId, nodeId, tokenId } = applicant;
-  if (config.cluster_id !== applicant.clusterId) throw new AppError("cluster_mismatch");
-  const token = config.tokens[tokenId];
-  if (token === undefined || token.secret_sha256 !== applicant.secretSha256) {
-    throw new AppError("join_token_invalid", "the cluster does not know this join token");
-  }
+  const token = requireToken(config, applicant);
   const named = config.members[nodeId];
   if (named !== undefined) {
     if (named.peer_id === peerId) return undefined;
@@ -108,6 +104,28 @@ export function admit(
     removed: without(config.removed, peerId),
     tokens: { ...config.tokens, [tokenId]: { ...token, uses_left: token.uses_left - 1 } },
   };
+}
+
+type Credentials = Pick<Applicant, "clusterId" | "tokenId" | "secretSha256">;
+
+/** @throws AppError cluster_mismatch, join_token_invalid */
+function requireToken(config: ClusterConfig, { clusterId, tokenId, secretSha256 }: Credentials) {
+  if (config.cluster_id !== clusterId) throw new AppError("cluster_mismatch");
+  const token = config.tokens[tokenId];
+  if (token?.secret_sha256 === secretSha256) return token;
+  throw new AppError("join_token_invalid", "the cluster does not know this join token");
+}
+
+/**
+ * A used token passes, because its node repeats a join whose response was lost.
+ * @throws AppError cluster_mismatch, join_token_invalid, join_token_revoked, join_token_expired
+ */
+export function assertMayCompare(
+  config: ClusterConfig,
+  credentials: Credentials,
+  nowMs: number,
+): void {
+  assertGood({ ...requireToken(config, credentials), uses_left: 1 }, nowMs);
 }
 
 /** @throws AppError join_token_revoked, join_token_expired, join_token_used */

@@ -9,7 +9,6 @@ import {
   assertNothingLost,
   assertRemovable,
   hasContents,
-  isActiveJob,
   isAppError,
   timestampNow,
   type ClusterService,
@@ -33,9 +32,10 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { ClusterFileStore } from "./cluster-file.ts";
 import { refusedMessages } from "./cluster-view.ts";
 import type { FormationState } from "./formation-state.ts";
+import { assertJoinLosesNothing } from "./join-check.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
 import type { MemberRemovals } from "./member-removals.ts";
-import { hasOwnRecords, listSettings, listSettingsWithoutTokens } from "./own-records.ts";
+import { hasOwnRecords, listOwnRecords } from "./own-records.ts";
 
 export interface ClusterServiceDeps extends NodeDeps<
   "nodeId" | "clock" | "random" | "log" | "catalog" | "records"
@@ -57,7 +57,10 @@ export interface ClusterServiceDeps extends NodeDeps<
   /** See `Membership`. */
   readonly renewIdentity: (clusterId: string) => Promise<void>;
   /** Starts libp2p with that key. @throws AppError config_invalid, identity_copied */
-  readonly connect: (presharedKey: string) => Promise<Transport>;
+  readonly connect: (
+    presharedKey: string,
+    options?: { isAnonymous: boolean },
+  ) => Promise<Transport>;
   /** Restarts everything in the process, soon after the response was sent. */
   readonly restart: (reason: string) => void;
   readonly view: () => ClusterView;
@@ -70,6 +73,7 @@ const DRAIN_KNOWN = { waitMs: 3_000, pollMs: 50 } as const;
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
+const readPresharedKey = ({ psk }: JoinToken): string => hex(Buffer.from(psk, "base64url"));
 
 /** Adds recovery advice for users who wait for voters that never come back. */
 const withWayOut = (error: AppError): AppError =>
@@ -80,23 +84,14 @@ const withWayOut = (error: AppError): AppError =>
     { cause: error, meta: error.meta },
   );
 
-const nameSome = (names: readonly string[]): string =>
-  names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
-
-function assertNoSettingsLost(nodeId: string, lost: readonly string[]): void {
-  if (lost.length === 0) return;
-  throw new AppError(
-    "node_has_templates",
-    `${nodeId} has records of its own, which a join would drop (${nameSome(lost)}): ` +
-      "delete them, or drop them with `templatecenter cluster join TOKEN --discard`",
-  );
-}
-
 export function createClusterService(
   deps: ClusterServiceDeps,
 ): Omit<ClusterService, "moveAndLeave"> & { readonly membershipActions: MembershipActions } {
   const { records, cluster, formation, clusterFile, nodeId, log } = deps;
   const withLock = deps.withMembershipLock;
+  cluster.admission.provideFingerprints(() =>
+    listOwnRecords(records).map((one) => one.fingerprint),
+  );
 
   const assertAlone = async (): Promise<void> => {
     if (cluster.members.config() !== undefined || (await clusterFile.read()) !== undefined) {
@@ -134,11 +129,24 @@ export function createClusterService(
     log.info("this node is now a cluster of its own", { cluster_id: file.cluster_id });
   };
 
-  /** @param settings the names of the settings that the join must not drop without `discard` */
+  /**
+   * Connects anonymously. A member from the same machine image may have this node's identity, and a
+   * refused join must leave this node the key that has signed its artifacts.
+   */
+  const compareRecords = async (token: JoinToken, fingerprints: readonly string[]) => {
+    if (token.compares !== true) return undefined;
+    cluster.attach(await deps.connect(readPresharedKey(token), { isAnonymous: true }));
+    try {
+      return await cluster.admission.compareRecords(token, fingerprints);
+    } finally {
+      await cluster.transport.detach();
+    }
+  };
+
   const assertMayJoin = async (
     token: JoinToken,
     request: JoinRequest,
-    settings: readonly string[],
+    mayDropTokens: boolean,
   ): Promise<void> => {
     await assertAlone();
     const known = await leftBehind(deps.catalog, token, nodeId);
@@ -149,28 +157,25 @@ export function createClusterService(
       if (request.accept_data_loss === true) return;
       return assertNothingLost(nodeId, deps.onlyCopies(nodeId).filter(isDropped));
     }
-    const templates = [...records.list("template")].filter(isDropped).length;
-    const jobs = [...records.list("job")]
-      .filter(isActiveJob)
-      .filter((job) => !known.has(job.template_id)).length;
-    const lost = settings.filter((name) => !known.has(name));
-    if (templates + jobs === 0) return assertNoSettingsLost(nodeId, lost);
-    const others = lost.length === 0 ? "" : ` (and also ${nameSome(lost)})`;
-    throw new AppError(
-      "node_has_templates",
-      `${nodeId} has ${templates} templates and ${jobs} active jobs of its own${others}, which the cluster ` +
-        "does not know: join with discard to drop them (snapshots of sandboxes come along), or " +
-        "join from the other side. `templatecenter backup FILE` here and `templatecenter restore " +
-        "FILE --merge` there copy them to the cluster first",
-    );
+    await assertJoinLosesNothing({
+      ...deps,
+      listDropped: () =>
+        listOwnRecords(records).filter(
+          ({ kind, name, templateId }) =>
+            !known.has(templateId ?? name) && !(kind === "token" && mayDropTokens),
+        ),
+      compare: (fingerprints) => compareRecords(token, fingerprints),
+    });
   };
 
-  const join = async (request: JoinRequest): Promise<void> => {
+  const join = async (
+    request: JoinRequest,
+    { mayDropTokens }: { mayDropTokens: boolean },
+  ): Promise<void> => {
     const { token } = request;
     const wanted = decodeJoinToken(token, sha256Hex);
-    const presharedKey = hex(Buffer.from(wanted.psk, "base64url"));
-    // Access tokens are no obstacle, because the caller may have needed one for this request.
-    await assertMayJoin(wanted, request, listSettingsWithoutTokens(records));
+    const presharedKey = readPresharedKey(wanted);
+    await assertMayJoin(wanted, request, mayDropTokens);
     await deps.renewIdentity(wanted.cluster_id);
     const transport = await deps.connect(presharedKey);
     cluster.attach(transport);
@@ -326,13 +331,8 @@ export function createClusterService(
     hasRecords: () => hasOwnRecords(records),
     found: () => whileWaiting(found),
     issueToken: async () => (await cluster.admission.createToken(INTERNAL_TOKEN)).token,
-    join: (token) =>
-      whileWaiting(async () => {
-        const wanted = decodeJoinToken(token, sha256Hex);
-        // Nobody has requested this join, so it must not even drop access tokens.
-        await assertMayJoin(wanted, { token }, listSettings(records));
-        await join({ token });
-      }),
+    // Nobody has requested this join, so it must not even drop access tokens.
+    join: (token) => whileWaiting(() => join({ token }, { mayDropTokens: false })),
     replaceMember: (former) => deps.removals.replace(former),
   };
 
@@ -363,7 +363,8 @@ export function createClusterService(
     },
     join: (request) =>
       withLock(async () => {
-        await join(request);
+        // Access tokens are no obstacle, because the caller may have needed one for this request.
+        await join(request, { mayDropTokens: true });
         return deps.view();
       }),
     leave: (options, context) => withLock(() => leave(options, context)),

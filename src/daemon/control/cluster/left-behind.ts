@@ -22,6 +22,7 @@ interface LeftBehind {
   readonly members?: readonly { readonly node_id: string; readonly peer_id: string }[];
   /** Members whose records this node has taken along as well. */
   readonly salvaged?: readonly string[];
+  readonly known_records?: ClusterConfig["known_records"];
 }
 
 /** Returns rows to write in the batch that forgets the cluster. */
@@ -37,8 +38,8 @@ export function leaveBehind(catalog: Catalog, salvaged: readonly string[]): Loca
     peer_id,
   }));
   const settings = listSettings(readRecords(catalog));
-  const { cluster_id } = config;
-  const value: LeftBehind = { cluster_id, templates, settings, members, salvaged };
+  const { cluster_id, known_records } = config;
+  const value: LeftBehind = { cluster_id, templates, settings, members, salvaged, known_records };
   return [{ table: "setting", key: KEY, value }];
 }
 
@@ -67,10 +68,16 @@ export async function leftBehind(
 export async function inheritance(
   catalog: Pick<Catalog, "table">,
   at: string,
-): Promise<Pick<ClusterConfig, "removed" | "took_over">> {
-  const { cluster_id = "", members = [], salvaged = [] } = (await read(catalog)) ?? {};
+): Promise<Pick<ClusterConfig, "removed" | "took_over" | "known_records">> {
+  const {
+    cluster_id = "",
+    members = [],
+    salvaged = [],
+    known_records,
+  } = (await read(catalog)) ?? {};
   return {
     removed: Object.fromEntries(members.map(({ peer_id, node_id }) => [peer_id, { node_id, at }])),
+    ...(known_records && { known_records }),
     ...(salvaged.length === 0 ? {} : { took_over: { cluster_id, nodes: [...salvaged] } }),
   };
 }

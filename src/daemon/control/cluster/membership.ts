@@ -81,6 +81,7 @@ export interface Membership {
     presharedKey: string,
     admitUnauthenticated: () => boolean,
     sharedPort?: SharedPort,
+    options?: { isAnonymous: boolean },
   ): Promise<Transport>;
   /**
    * False while another daemon may run with this node's identity: the data folder comes from
@@ -280,7 +281,7 @@ export async function openMembership(
     ...stored,
     presharedKey: () => key,
     signer: async () => openSigner(await identity()),
-    connect: async (presharedKey, admitUnauthenticated, sharedPort) => {
+    connect: async (presharedKey, admitUnauthenticated, sharedPort, options) => {
       key = presharedKey;
       const transport = await connectPeers({
         ...(await identity()),
@@ -289,6 +290,7 @@ export async function openMembership(
         announce: config.p2p_announce,
         admitUnauthenticated,
         sharedPort,
+        ...options,
         log: log.child({ module: "p2p" }),
         clock,
         random,
