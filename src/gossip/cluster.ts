@@ -202,6 +202,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     copied,
     attach(real) {
       held.suspend();
+      real.followLiveness?.((peer) => liveness.isUp(members.findNode(peer) ?? ""));
       transport.attach(real);
       updateTransport();
     },

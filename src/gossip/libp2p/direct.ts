@@ -1,7 +1,6 @@
 /**
  * Sends messages to all members, on a permanent stream to each. The connection identifies the
- * sender, so messages need no signature, and each member receives them once. This works while all
- * members are connected to each other. If a member can't be reached, gossipsub is used instead.
+ * sender, so messages need no signature, and each member receives them once.
  */
 import type { Stream } from "@libp2p/interface";
 import type { Clock } from "../../domain/index.ts";
@@ -34,8 +33,8 @@ export interface DirectDeps {
   readonly clock: Clock;
   /** Opens a new stream to the peer. @throws when that fails */
   readonly open: (peer: PeerId) => Promise<Stream>;
-  /** Called when a peer has no stream. The message must then be sent to all in another way. */
-  readonly onUnsent: (message: Message) => void;
+  /** Called for each peer that cannot be reached directly. */
+  readonly onUnsent: (message: Message, peer: PeerId) => void;
 }
 
 export class DirectStreams {
@@ -45,8 +44,6 @@ export class DirectStreams {
   readonly #opening = new Map<PeerId, Message[]>();
   /** Peers whose stream could not be opened recently. */
   readonly #refused = new Set<PeerId>();
-  /** Messages that were already passed to gossipsub, which reaches all peers at once. */
-  readonly #unsent = new WeakSet<Message>();
   /** Connected peers, with the monotonic time of their last message. */
   readonly #heard = new Map<PeerId, number>();
 
@@ -69,24 +66,20 @@ export class DirectStreams {
     else this.#heard.delete(peer);
   }
 
-  /**
-   * Sends the message to all peers. If one of them can't be reached, sends nothing and returns
-   * false.
-   */
-  publish(message: Message, peers: readonly PeerId[]): boolean {
-    const silentMs = Math.max(SILENT_MS.least, SILENT_MS.perPeer * peers.length);
-    const since = this.#deps.clock.monotonic() - silentMs;
-    const isInReach = (peer: PeerId) =>
-      (this.#heard.get(peer) ?? -Infinity) >= since && !this.#refused.has(peer);
-    if (!peers.every(isInReach)) return false;
+  isInReach(peer: PeerId): boolean {
+    const limitMs = Math.max(SILENT_MS.least, SILENT_MS.perPeer * this.#heard.size);
+    return this.silentMs(peer) <= limitMs && !this.#refused.has(peer);
+  }
+
+  publish(message: Message, peers: readonly PeerId[]): void {
     // The message is encoded once for all peers.
     const frame = encodeFrame(MESSAGE, TOPICS.indexOf(message.topic), message.body);
     for (const peer of peers) {
       const writer = this.#writers.get(peer);
-      if (writer?.isOpen === true) writer.offer(frame, MAX_QUEUED_BYTES);
+      if (!this.isInReach(peer)) this.#deps.onUnsent(message, peer);
+      else if (writer?.isOpen === true) writer.offer(frame, MAX_QUEUED_BYTES);
       else this.#wait(peer, message);
     }
-    return true;
   }
 
   /** Calls back with each message of a stream that a peer has opened. */
@@ -125,11 +118,7 @@ export class DirectStreams {
     } catch {
       this.#refused.add(peer);
       this.#deps.clock.after(RETRY_MS, () => this.#refused.delete(peer));
-      for (const message of waiting) {
-        if (this.#unsent.has(message)) continue;
-        this.#unsent.add(message);
-        this.#deps.onUnsent(message);
-      }
+      for (const message of waiting) this.#deps.onUnsent(message, peer);
     } finally {
       this.#opening.delete(peer);
     }

@@ -7,6 +7,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "probe",
   "register",
   "feed",
+  "relay",
   "swarm",
   "lane",
   "ask",

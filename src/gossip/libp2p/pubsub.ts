@@ -1,6 +1,6 @@
 /**
  * Configures gossipsub: few topics, signed messages, members only. It carries messages that
- * `DirectStreams` can't deliver to every member.
+ * neither `DirectStreams` nor `Relays` can deliver to a member that is up.
  */
 import { TopicValidatorResult, gossipsub, type GossipSub } from "@chainsafe/libp2p-gossipsub";
 import type { PeerId, Topic, Verdict } from "../ports/ports.ts";

@@ -31,6 +31,7 @@ import type { TransportOptions } from "./options.ts";
 import { Libp2pPipes } from "./pipes.ts";
 import { MESSAGES, PIPES, PROTOCOLS, protocolId } from "./protocols.ts";
 import { TOPIC_PREFIX, followTopics, forgetScores, pubsub } from "./pubsub.ts";
+import { Relays } from "./relays.ts";
 import { TrafficMeter } from "./traffic.ts";
 import { warmCipher } from "./warm-cipher.ts";
 
@@ -85,6 +86,10 @@ class Libp2pTransport implements Transport {
   #removed: ReadonlyMap<PeerId, string> = new Map();
   readonly #mayLog: (key: string) => boolean;
   readonly #direct: DirectStreams;
+  readonly #relays: Relays;
+  /** Messages that were passed to gossipsub, which sends them to all members at once. */
+  readonly #gossiped = new WeakSet<Message>();
+  #isUp: (peer: PeerId) => boolean = () => true;
   readonly pipes: Libp2pPipes;
   #node: Node | undefined;
   #closed = false;
@@ -101,7 +106,15 @@ class Libp2pTransport implements Transport {
     this.#direct = new DirectStreams({
       clock: options.clock,
       open: (peer) => this.#newStream(peer, protocolId(MESSAGES)),
-      onUnsent: (message) => void this.#gossip(message).catch(() => undefined),
+      onUnsent: (message, peer) => void this.#sendIndirectly(message, peer).catch(() => undefined),
+    });
+    this.#relays = new Relays({
+      clock: options.clock,
+      random: options.random,
+      transport: this,
+      listReachable: () =>
+        [...this.#members].filter((peer) => this.#direct.isInReach(peer) && this.#isUp(peer)),
+      onMessage: (from, message) => this.#hear(from, message),
     });
   }
 
@@ -162,7 +175,10 @@ class Libp2pTransport implements Transport {
       this.#direct.receive(
         stream,
         () => MESSAGE_BYTES,
-        (message) => this.#hear(from, message),
+        (message) => {
+          this.#direct.heard(from);
+          this.#hear(from, message);
+        },
         (reason) => this.#onStreamEnd(from, MESSAGES, reason),
       );
     });
@@ -196,8 +212,11 @@ class Libp2pTransport implements Transport {
     this.#counts.add(`${topic}:published`);
     this.#traffic.add(topic, "sent", body);
     const others = [...this.#members].filter((peer) => peer !== this.peerId);
-    const message = { topic, body };
-    if (!this.#direct.publish(message, others)) await this.#gossip(message);
+    this.#direct.publish({ topic, body }, others);
+  }
+
+  followLiveness(isUp: (peer: PeerId) => boolean): void {
+    this.#isUp = isUp;
   }
 
   subscribe(topic: Topic, handler: (from: PeerId, body: Uint8Array) => Verdict): void {
@@ -264,6 +283,7 @@ class Libp2pTransport implements Transport {
     const before = this.#members;
     this.#removed = removed;
     this.#members = this.#links.setMembers(members);
+    this.#relays.setMembers(this.#members);
     if (this.#node !== undefined) forgetScores(this.#node.services.pubsub);
     for (const peer of this.connections()) {
       // A joining node keeps the time that it got when it connected.
@@ -359,13 +379,16 @@ class Libp2pTransport implements Transport {
     return verdict;
   }
 
-  async #gossip({ topic, body }: Message): Promise<void> {
-    if (!this.#closed) await this.node.services.pubsub.publish(TOPIC_PREFIX + topic, body);
+  /** A dead member gets nothing, because it compares catalogs when it returns. */
+  async #sendIndirectly(message: Message, to: PeerId): Promise<void> {
+    if (!this.#isUp(to) || (await this.#relays.send(to, message))) return;
+    if (this.#closed || this.#gossiped.has(message)) return;
+    this.#gossiped.add(message);
+    await this.node.services.pubsub.publish(TOPIC_PREFIX + message.topic, message.body);
   }
 
-  /** Handles a message that came directly from a member. */
+  /** Handles a message that came directly from a member, or through a relay. */
   #hear(from: PeerId, { topic, body }: Message): void {
-    this.#direct.heard(from);
     try {
       this.#judge(topic, from, body);
     } catch (error) {

@@ -45,6 +45,8 @@ export type Protocol =
   | "register"
   /** Change feed and divergence. */
   | "feed"
+  /** Published messages that a third member takes across a broken link. */
+  | "relay"
   /** Swarm: have-maps, manifests and chunks. */
   | "swarm"
   /** Invitations to data channels, on which chunks travel. */
@@ -170,6 +172,8 @@ export interface Transport {
   addresses(): readonly string[];
   /** Sends to all members, best effort. Resolves when the network has taken the message. */
   publish(topic: Topic, body: Uint8Array): Promise<void>;
+  /** Lets `publish` seek no way to dead members. Absent where messages take no indirect way. */
+  followLiveness?(isUp: (peer: PeerId) => boolean): void;
   /**
    * One handler per topic. `from` published the message; another neighbour may have forwarded it.
    */

@@ -16,6 +16,7 @@ import { webhookProtocol } from "../../../src/daemon/control/webhooks/progress.t
 import * as terminal from "../../../src/daemon/http/page/terminal-socket.ts";
 import * as registry from "../../../src/daemon/images/source/auth.ts";
 import * as lanes from "../../../src/gossip/channels/connection-pool.ts";
+import * as relays from "../../../src/gossip/libp2p/relays.ts";
 import * as admission from "../../../src/gossip/members/admission.ts";
 import * as hello from "../../../src/gossip/members/hello.ts";
 import * as liveness from "../../../src/gossip/members/liveness.ts";
@@ -46,6 +47,7 @@ const MODULES = {
   admission,
   hello,
   liveness,
+  relays,
 };
 
 const rpcSchemas = ({ id, methods, requestSchema }: RpcProtocol<RpcMethods>) => [

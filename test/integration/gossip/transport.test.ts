@@ -61,22 +61,66 @@ test("with all members connected, each gets a message once, with its sender", as
   }
 });
 
-test("a message takes a detour while two members cannot reach each other", async () => {
-  const [one, two] = await world.cluster(2);
-  const away = await world.peer();
-  if (one === undefined || two === undefined) throw new Error("two were asked for");
-  const addresses = new Map([...addressBook([one, two]), [away.peerId, []]]);
-  for (const peer of [one, two]) peer.setMembers(addresses, new Map());
-  let count = 0;
-  two.subscribe("changes", () => {
-    count++;
-    return "accept";
+/** Four members. The first and the last lack each other's address, so their link is broken. */
+async function withBrokenLink() {
+  const peers = [await world.peer(), await world.peer(), await world.peer(), await world.peer()];
+  const [sender, , , far] = peers as [Transport, Transport, Transport, Transport];
+  const heard = peers.map((peer) => {
+    const addresses = addressBook(peers);
+    if (peer === sender) addresses.set(far.peerId, []);
+    if (peer === far) addresses.set(sender.peerId, []);
+    peer.setMembers(addresses, new Map());
+    const list: string[] = [];
+    peer.subscribe("changes", (from, body) => {
+      if (from === sender.peerId) list.push(text(body));
+      return "accept";
+    });
+    return list;
   });
+  await until(() => peers.map((peer) => peer.connections().length).join() === "2,3,3,2");
+  const countRelayed = () => peers.map((peer) => peer.counters()["request:relay"] ?? 0);
+  return { sender, far, heard, countRelayed };
+}
+
+const WORDS = Array.from({ length: 20 }, (_, at) => `change\n${at}`);
+
+test("one member takes messages across a broken link, and each member gets them once", async () => {
+  const { sender, heard, countRelayed } = await withBrokenLink();
+  for (const word of WORDS) await sender.publish("changes", bytes(word));
+  await until(() => heard.slice(1).every((list) => list.length >= WORDS.length));
+  expect(heard).toEqual([[], WORDS, WORDS, WORDS]);
+  expect(countRelayed().sort()).toEqual([0, 0, 20, 20]);
+});
+
+test("no way is sought to a dead member, until it is up again", async () => {
+  const { sender, far, heard, countRelayed } = await withBrokenLink();
+  let isDead = true;
+  sender.followLiveness?.((peer) => !isDead || peer !== far.peerId);
+  for (const word of WORDS) await sender.publish("changes", bytes(word));
+  await until(() => heard[1]?.length === WORDS.length);
+  expect(countRelayed()).toEqual([0, 0, 0, 0]);
+  isDead = false;
+  await sender.publish("changes", bytes("back"));
+  await until(() => heard.slice(1).every((list) => list.includes("back")));
+  expect(heard).toEqual([[], [...WORDS, "back"], [...WORDS, "back"], ["back"]]);
+});
+
+test("gossipsub crosses a broken link to a member that takes no relayed messages", async () => {
+  const { sender, far, heard } = await withBrokenLink();
+  far.handle("relay", () => Promise.reject(new AppError("not_found")));
   // Gossip is unreliable: a message sent before the other's subscription is known is lost.
   await until(async () => {
-    await one.publish("changes", bytes("a change"));
-    return count > 0;
+    await sender.publish("changes", bytes("a change"));
+    return heard[3]?.includes("a change") === true;
   });
+});
+
+test("a relay refuses a request without a header, or for a peer that it does not reach", async () => {
+  const [one, two] = await pair();
+  const relay = (request: string) => one.request(two.peerId, "relay", bytes(request), SOON);
+  await expect(relay("no header")).rejects.toMatchObject({ code: "wire_invalid" });
+  const header = JSON.stringify({ from: one.peerId, to: "nobody", topic: "changes" });
+  await expect(relay(`${header}\n`)).rejects.toMatchObject({ code: "peer_unreachable" });
 });
 
 test("publishing without any connection does not throw", async () => {

@@ -58,7 +58,7 @@ function setUp() {
           reject: () => reject(new Error("not known there")),
         }),
       ),
-    onUnsent: ({ body }) => void unsent.push(new TextDecoder().decode(body)),
+    onUnsent: ({ body }, peer) => void unsent.push(`${peer} ${new TextDecoder().decode(body)}`),
   });
   const connect = (...peers: string[]) => peers.forEach((peer) => direct.onPeer(peer, true));
   const openAll = async () => {
@@ -71,8 +71,8 @@ function setUp() {
 test("sends each message once to each peer, also after waiting for a stream", async () => {
   const { direct, sent, openAll, connect, openings } = setUp();
   connect("a", "b");
-  expect(direct.publish(change("one"), ["a", "b"])).toBe(true);
-  expect(direct.publish(change("two"), ["a", "b"])).toBe(true);
+  direct.publish(change("one"), ["a", "b"]);
+  direct.publish(change("two"), ["a", "b"]);
   expect(openings).toHaveLength(2);
   expect(sent).toEqual([]);
   await openAll();
@@ -83,61 +83,51 @@ test("sends each message once to each peer, also after waiting for a stream", as
   expect(openings).toHaveLength(0);
 });
 
-test("sends nothing directly while one member is not connected", async () => {
-  const { direct, openings, connect } = setUp();
+test("uses another way only for the member that is not connected", async () => {
+  const { direct, sent, unsent, openAll, connect } = setUp();
   connect("a");
-  expect(direct.publish(change("one"), ["a", "b"])).toBe(false);
+  direct.publish(change("one"), ["a", "b"]);
+  await openAll();
   connect("b");
-  expect(direct.publish(change("one"), ["a", "b"])).toBe(true);
-  direct.onPeer("b", false);
-  expect(direct.publish(change("two"), ["a", "b"])).toBe(false);
-  expect(openings).toHaveLength(2);
+  direct.onPeer("a", false);
+  direct.publish(change("two"), ["a", "b"]);
+  await openAll();
+  expect(sent).toEqual(["a one", "b two"]);
+  expect(unsent).toEqual(["b one", "a two"]);
 });
 
 test("uses another way for a peer that refuses the stream, and tries it again later", async () => {
   const { direct, unsent, openings, openAll, connect, move, sent } = setUp();
   connect("a");
-  expect(direct.publish(change("one"), ["a"])).toBe(true);
+  direct.publish(change("one"), ["a"]);
   openings.splice(0)[0]?.reject();
   await settle();
-  expect(unsent).toEqual(["one"]);
-  expect(direct.publish(change("two"), ["a"])).toBe(false);
+  direct.publish(change("two"), ["a"]);
   move(5_000);
-  expect(direct.publish(change("three"), ["a"])).toBe(true);
+  direct.publish(change("three"), ["a"]);
   await openAll();
+  expect(unsent).toEqual(["a one", "a two"]);
   expect(sent).toEqual(["a three"]);
-});
-
-test("a message that several peers refuse is sent another way only once", async () => {
-  const { direct, unsent, openings, connect } = setUp();
-  connect("a", "b", "c");
-  direct.publish(change("one"), ["a", "b", "c"]);
-  direct.publish(change("two"), ["a", "b", "c"]);
-  for (const { reject } of openings.splice(0)) reject();
-  await settle();
-  expect(unsent).toEqual(["one", "two"]);
 });
 
 test("does not rely on a peer that has been silent for long, until it is heard again", () => {
   const { direct, connect, move } = setUp();
   connect("a");
   move(30_001);
-  expect(direct.publish(change("one"), ["a"])).toBe(false);
+  expect(direct.isInReach("a")).toBe(false);
   direct.heard("a");
-  expect(direct.publish(change("two"), ["a"])).toBe(true);
+  expect(direct.isInReach("a")).toBe(true);
   // A late message from a connection that has ended does not count.
   direct.onPeer("a", false);
   direct.heard("a");
-  expect(direct.publish(change("three"), ["a"])).toBe(false);
+  expect(direct.isInReach("a")).toBe(false);
 });
 
-test("in a large cluster, peers may be silent until their next turn to be compared", async () => {
+test("in a large cluster, peers may be silent until their next turn to be compared", () => {
   const { direct, connect, move } = setUp();
-  const peers = Array.from({ length: 60 }, (_, index) => `p${index}`);
-  connect(...peers);
+  connect(...Array.from({ length: 60 }, (_, index) => `p${index}`));
   move(60_000);
-  expect(direct.publish(change("one"), ["p0", "p1"])).toBe(false);
-  expect(direct.publish(change("two"), peers)).toBe(true);
+  expect(direct.isInReach("p0")).toBe(true);
   move(61_000);
-  expect(direct.publish(change("three"), peers)).toBe(false);
+  expect(direct.isInReach("p0")).toBe(false);
 });
