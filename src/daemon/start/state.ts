@@ -53,6 +53,7 @@ import { createFindAudience } from "../control/records/event-owners.ts";
 import { createEventHub, publishEntries } from "../control/records/events.ts";
 import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
+import { FactBatches } from "../control/inventory/fact-batches.ts";
 import { Inventory } from "../control/inventory/inventory.ts";
 import { createLeases } from "../control/records/leases.ts";
 import { FormationState } from "../control/cluster/formation-state.ts";
@@ -359,7 +360,14 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const hub = createEventHub(clock, random, createFindAudience(catalog));
   const unsubscribe = publishEntries(catalog, hub);
   opened.push(async () => unsubscribe());
-  const facts = createFacts(catalog, clock, config.node_id);
+  const factBatches: FactBatches = new FactBatches({
+    clock,
+    queues,
+    facts: createFacts(catalog, clock, config.node_id),
+    hasOtherMembers: () => members.nodes().length > 1,
+    findQuota: (project) => records.get("project", project)?.project,
+  });
+  const { facts } = factBatches;
   const space = createSpace({
     nodeId: config.node_id,
     meter,
@@ -391,6 +399,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     publishHolding: (artifactId, holding) => facts.put("holding", artifactId, holding),
   });
   opened.push(() => cluster.stop());
+  opened.push(() => factBatches.stop());
   const { members, liveness, leadership } = cluster;
   const reach = { members, liveness, clock };
   const transport = withForwarding(withFailFast(cluster.transport, reach), reach);

@@ -23,6 +23,8 @@ export const LIMITS = {
   progressIntervalMs: 250,
   /** Least time between two broadcasts of a progress fact. */
   progressSpreadMs: 250,
+  /** Longest time for which a busy node collects the facts of unnamed sandboxes. */
+  factBatchMs: 1_000,
   /** How long the response to a change is kept for its Idempotency-Key. */
   idempotencyTtlMs: 24 * 60 * 60_000,
   /**

@@ -2,7 +2,7 @@
  * Publishes this node's changes at once. Changes during a message share the next one. Messages may
  * be lost, because this is only an optimisation of the change feed.
  */
-import { LIMITS, type Entry } from "../../domain/index.ts";
+import { LIMITS, isInventoryId, type Entry } from "../../domain/index.ts";
 import type { Deps } from "../ports/ports.ts";
 import { encode, toWire, type WireEntry } from "./messages.ts";
 
@@ -15,8 +15,8 @@ const MOMENT_MS = 2;
  * batch then notice.
  */
 const ECHO_MS = 1_000;
-/** Kinds that are written often, so that the next write publishes the hash anyway. */
-const RECURRING: ReadonlySet<string> = new Set(["session", "job-progress"]);
+/** Kinds that are written too often for echoes. The next write or probe brings the hash anyway. */
+const RECURRING: ReadonlySet<string> = new Set(["session", "job-progress", "refs"]);
 
 const entryKey = ({ owner, kind, id }: Entry): string => `${kind}\0${id}\0${owner}`;
 
@@ -42,16 +42,18 @@ export class Eager {
     else this.#pushNow(entry);
   }
 
-  stop(): void {
+  /** Sends the pending changes, which no member can fetch from a node that has stopped. */
+  async stop(): Promise<void> {
     this.#stopped = true;
     this.#timer?.cancel();
     this.#echo?.cancel();
     for (const { timer } of this.#heldBack.values()) timer.cancel();
-    this.#pending.clear();
+    await this.#publish();
   }
 
   #pushNow(entry: Entry): void {
-    const key = entryKey(entry);
+    // Each state of a sandbox becomes an event at the other nodes.
+    const key = entryKey(entry) + (isInventoryId(entry.id) ? `\0${entry.version}` : "");
     this.#pending.delete(key);
     this.#pending.set(key, toWire(entry, this.#deps.clock.now()));
     this.#schedule();
@@ -107,7 +109,7 @@ export class Eager {
     const { transport, catalog, log } = this.#deps;
     this.#publishing = true;
     try {
-      while (this.#pending.size > 0 && !this.#stopped) {
+      while (this.#pending.size > 0) {
         const entries: WireEntry[] = [];
         let characters = 0;
         for (const [key, entry] of this.#pending) {

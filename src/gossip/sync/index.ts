@@ -126,8 +126,8 @@ class Replicator implements Replication {
     this.#doubt?.timer.cancel();
     for (const timer of this.#planned.values()) timer.cancel();
     for (const off of this.#off) off();
-    this.#eager.stop();
     this.#purge.stop();
+    await this.#eager.stop();
   }
 
   peers(): readonly PeerSync[] {

@@ -71,6 +71,8 @@ export interface Records {
 interface PutOptions {
   readonly sync?: boolean;
   readonly local?: readonly LocalWrite[];
+  /** Values that the fact has had since its last write. Listeners get them, but the disk does not. */
+  readonly earlier?: readonly unknown[];
 }
 
 export interface Facts {
@@ -185,7 +187,10 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
     const key = `${kind}/${id}`;
     const gap = written.has(key) ? 0 : LOST_VERSIONS;
     const last = current === undefined ? time() : Math.max(current.version + gap, startedAt);
-    await catalog.merge([createEntry(nodeId, kind, id, last + 1, value)], options);
+    const entries = [...(options?.earlier ?? []), value].map((one, index) =>
+      createEntry(nodeId, kind, id, last + 1 + index, one),
+    );
+    await catalog.merge(entries, options);
     written.add(key);
   };
   return {

@@ -152,11 +152,13 @@ test("an entry that fits in no message is announced by the echo", async () => {
   expect(listIds(other, "template")).toEqual(["huge"]);
 });
 
-test("nothing is published after the stop", async () => {
+test("a stop sends the pending changes, and nothing is published afterwards", async () => {
   const { net, nodes } = await cluster(2, { rounds: false });
   const [writer] = nodes;
   await writer.write(templateEntry("a", 1));
   await writer.replication.stop();
+  expect(sizes(writer)).toEqual([1]);
+  await writer.write(templateEntry("b", 1));
   await net.line.run(5_000);
-  expect(writer.batches).toEqual([]);
+  expect(sizes(writer)).toEqual([1]);
 });
