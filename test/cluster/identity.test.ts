@@ -141,7 +141,8 @@ it("the sandboxes of a dead node keep their ids and names, and are listed as unr
   expect(stderr).toContain("no response from node-2");
   expect(await listWithSdk(0, { metadata: { team: "x" } })).toEqual(["one"]);
   expect(await page(0, "/ui/nodes/node-2")).toContain("Unreachable");
-  expect((await own.stop(0, "web")).body["detail"]).toContain("is on node-2, which does not");
+  const { body } = await own.node(0).request("POST", "/v1/sandboxes/web/pause", {});
+  expect(body["detail"]).toContain("is on node-2, which does not");
   await own.node(2).start();
   await own.cluster.inSync();
 });

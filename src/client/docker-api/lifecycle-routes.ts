@@ -211,6 +211,8 @@ async function wait(
   });
 }
 
+const COMPOSE_LABEL = "com.docker.compose.project";
+
 export const lifecycleRoutes: EngineRoutes = {
   "POST /containers/*/wait": wait,
   async "POST /containers/*/start"(engine, call, name) {
@@ -221,7 +223,10 @@ export const lifecycleRoutes: EngineRoutes = {
     return isMainRunning(container.sandbox) ? call.send(304) : start(engine, container);
   },
   async "POST /containers/*/stop"(engine, call, name) {
-    const container = await engine.containers.getAny(name);
+    const container = await engine.containers.getLastKnown(name);
+    // Compose removes a container only after a successful stop.
+    if (container.sandbox.unreachable === true && COMPOSE_LABEL in container.labels)
+      return call.send(304);
     return toContainerState(container, engine.io.clock.now()).Running
       ? stop(engine, container, readStop(call))
       : call.send(304);
@@ -257,9 +262,9 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "DELETE /containers/*"({ io, containers, watch }, call, name) {
     if (call.flag("link")) throw unsupported("a link");
-    const container = await containers.getAny(name);
+    const container = await containers.getLastKnown(name);
     const { Running, Status } = toContainerState(container, io.clock.now());
-    if (Running && !call.flag("force"))
+    if ((Running || container.sandbox.unreachable === true) && !call.flag("force"))
       throw new DockerError(
         409,
         `cannot remove container "/${container.name}": container is ${Status}: stop the container before removing or force remove`,

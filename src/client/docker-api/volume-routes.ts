@@ -69,11 +69,13 @@ export async function removeVolume(engine: Engine, name: string): Promise<void> 
 }
 
 async function remove(engine: Engine, name: string): Promise<void> {
-  const { users } = withUsers(await getVolume(engine.client, name));
+  const { users, unreachable } = withUsers(await getVolume(engine.client, name));
   // Clients test for docker's text.
   if (users.length > 0)
     throw new DockerError(409, `remove ${name}: volume is in use - [${users.join(", ")}]`);
-  await removeVolume(engine, name);
+  // Unlike pruning, a request that names the volume also deletes it on a node that is down.
+  if (unreachable) await engine.client.call("DELETE /v1/volumes/{name}", { params: { name } });
+  else await removeVolume(engine, name);
 }
 
 export const volumeRoutes: EngineRoutes = {

@@ -4,10 +4,12 @@ import { Durability } from "../control/ownership/copies/durability.ts";
 import type { Moves } from "../control/ownership/moves/moves.ts";
 import type { BucketWork } from "./bucket.ts";
 import { forModule } from "./deps.ts";
+import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
 export function createDurability(
   state: State,
+  { sandboxRpc, volumeService }: Runtime,
   { shared }: Moves,
   bucket: BucketWork | undefined,
 ): Durability {
@@ -15,6 +17,8 @@ export function createDurability(
     ...shared,
     moveDeps: shared,
     ...forModule(state, "durability"),
+    sandboxRpc,
+    volumeService,
     copiesDir: join(state.dataDir, "copies"),
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
     repairAfterMs: state.config.durable_repair_after_ms,

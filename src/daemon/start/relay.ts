@@ -12,7 +12,7 @@ import type { SandboxRelay } from "../http/kit/ports.ts";
 export type RelayDeps = LocateDeps & {
   readonly nodes: Pick<Nodes, "get">;
   readonly sandboxes: Pick<Sandboxes, "gate">;
-  readonly durability: Pick<Durability, "lostSandboxes" | "lostVolumes">;
+  readonly durability: Pick<Durability, "lostSandboxes" | "lostVolumes" | "absentDeletions">;
   readonly inventory: Pick<Inventory, "findSandboxes">;
   readonly clock: Clock;
   readonly transport: Transport;
@@ -37,6 +37,10 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
         if (isAppError(error, "sandbox_not_found")) return undefined;
         throw error;
       }
+    },
+    deletesHere(kind, reference) {
+      const { findSandbox, findVolume } = deps.durability.absentDeletions;
+      return (kind === "sandbox" ? findSandbox : findVolume)(reference) !== undefined;
     },
     findOwner: (sandboxId) => deps.inventory.findSandboxes(sandboxId)[0],
     findSigner: async (signed) => deps.sandboxRpc?.findSigner(signed),

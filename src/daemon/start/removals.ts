@@ -13,7 +13,7 @@ import type { State } from "./state.ts";
 
 export function createRemovalWork(
   state: State,
-  { secretKeys }: Pick<Runtime, "secretKeys">,
+  { secretKeys, replicas }: Pick<Runtime, "secretKeys" | "replicas">,
   { bucket, restart }: { bucket: BucketWork | undefined; restart: (reason: string) => void },
 ) {
   const { config, members, membership, auditTrail } = state;
@@ -40,7 +40,12 @@ export function createRemovalWork(
     removals.queue,
     createAbsentTimeouts({ ...deps, listSkewed }),
     createReturnedObjects(deps),
-    createOwnReturn({ ...deps, restart, wasEmptied: membership.wasEmptied }),
+    createOwnReturn({
+      ...deps,
+      restart,
+      wasEmptied: membership.wasEmptied,
+      listSnapshots: replicas.ofSandboxes,
+    }),
     ...(afterMs > 0
       ? [createAbsentMembers({ ...deps, removals, checkKeys, afterMs, acceptsSandboxLoss })]
       : []),

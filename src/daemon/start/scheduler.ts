@@ -3,6 +3,7 @@ import {
   assertMayRun,
   isAppError,
   qualifiedName,
+  toSandboxInfo,
   type NodeContents,
   type SandboxService,
   type TemplateService,
@@ -115,9 +116,18 @@ export function createScheduling(
     fetchLoad: rpc.load,
     findVolumeNode: (key) => durability.lostVolumes.findNode(runtime.volumeService, key, nodeId),
   });
-  const durability = createDurability(state, moves, bucket);
+  const durability = createDurability(state, runtime, moves, bucket);
+  const { absentDeletions } = durability;
   const sandboxes: SandboxService = {
     ...local,
+    get(id, options) {
+      const absent = options?.unreachable === true ? absentDeletions.findSandbox(id) : undefined;
+      return absent ? { ...toSandboxInfo(absent), unreachable: true } : local.get(id, options);
+    },
+    delete(id, ...rest) {
+      const absent = absentDeletions.findSandbox(id);
+      return absent ? absentDeletions.deleteSandbox(absent, ...rest) : local.delete(id, ...rest);
+    },
     async run(given, context, options = {}) {
       const { request, preferredNode } = given.networks
         ? await planNetworks(state, given, context)
@@ -145,6 +155,12 @@ export function createScheduling(
   };
   const volumes: VolumeService = {
     ...runtime.volumeService,
+    delete(name, context, options) {
+      const absent = absentDeletions.findVolume(name);
+      return absent
+        ? absentDeletions.deleteVolume(absent, options)
+        : runtime.volumeService.delete(name, context, options);
+    },
     recover: (name, request) =>
       durability.lostVolumes.recover(runtime.volumeService, name, request),
     move: (name, request, context) => moves.moveVolume(name, toOrder(request, context)),

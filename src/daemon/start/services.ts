@@ -258,6 +258,7 @@ export function createControl(
     sandboxes,
     sandboxRpc,
     sandboxService: scheduling.sandboxes,
+    findAbsent: scheduling.durability.absentDeletions.findSandbox,
     findNode: (id) =>
       scheduling.durability.lostSandboxes.findNode(id, () =>
         locateOnBusyNodes({ clock, liveness: state.liveness, nodes, sandboxes, sandboxRpc }, id),

@@ -88,6 +88,8 @@ export const LIMITS = {
   /** A tombstone is kept at least this long, and until no member holds an older version. */
   tombstoneAgeMs: 24 * 60 * 60_000,
   tombstoneRoundMs: 10 * 60_000,
+  /** Owner records wait this long for a node that was removed for its absence. */
+  deletionKeptMs: 7 * 24 * 60 * 60_000,
   /** How long a proposer may write again without a prepare phase; below a tombstone's age. */
   promiseKeptMs: 10_000,
   /** Released runtime refs that a node keeps for inspection. */

@@ -29,6 +29,7 @@ export const FEATURES = [
   "dropped_images",
   "shared_metadata",
   "live_voters",
+  "absent_deletions",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */

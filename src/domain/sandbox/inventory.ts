@@ -16,7 +16,7 @@ import { mainStateSchema } from "../guest/main-command.ts";
 import { mountSchema } from "../guest/mount.ts";
 import { volumeSnapshotSchema, type VolumeInfo } from "../guest/volume.ts";
 import { expirySchema, type Expiry } from "./expiry.ts";
-import { SANDBOX_STATUSES, type SandboxInfo } from "./sandbox.ts";
+import { SANDBOX_STATUSES, sandboxSchema, type SandboxInfo } from "./sandbox.ts";
 import { listNeededVolumes } from "./volume-needs.ts";
 
 /** Start of the ids of these facts. A number follows, which the node reuses for later objects. */
@@ -49,6 +49,7 @@ const sandboxFields = z.object({
   main: mainStateSchema.optional().catch(undefined),
   move_count: z.number().int().optional(),
   durable: z.boolean().optional(),
+  delete_when: sandboxSchema.shape.delete_when.catch(undefined),
   mounts: z.array(mountSchema).optional().catch(undefined),
   /** Absent if there are none, and in the facts of 0.3.0. */
   needed_volumes: z.array(z.object({ name: z.string(), shared: z.boolean() })).optional(),

@@ -1,6 +1,8 @@
 /**
  * The record that says which node owns a sandbox or volume that has begun to move, or has
- * copies (saved-checkpoint.ts). The owner opens a move in it. The move is then decided by one
+ * copies (saved-checkpoint.ts), or was deleted while a node that has it was absent.
+ *
+ * The owner opens a move in it. The move is then decided by one
  * compare-and-set: the target commits it, which raises the epoch, or either side aborts it. Both
  * sides act only on that decision.
  */
@@ -53,6 +55,8 @@ export const ownerRecordSchema = z.looseObject({
   saving: shortTextSchema.optional(),
   /** The latest checkpoint that holders have flushed. */
   saved: savedMarkSchema.optional(),
+  /** The node that has deleted the subject. Any node that still has the subject removes it. */
+  deleted_by: shortTextSchema.optional(),
 });
 export type OwnerRecord = z.infer<typeof ownerRecordSchema>;
 
@@ -91,8 +95,38 @@ export const moveTicketSchema = z.object({
 });
 export type MoveTicket = z.infer<typeof moveTicketSchema>;
 
+/** @throws AppError fenced */
+export function assertNotDeleted(record: OwnerRecord | undefined, label: string): void {
+  if (record?.deleted_by !== undefined) throw new AppError("fenced", `${label} was deleted`);
+}
+
+/**
+ * Deletes a subject without its owner, and aborts its move and its save. The epoch stays: the source
+ * of a move would take a higher epoch for a commit, and remove the sandbox's volumes as well.
+ * @param owner the subject's last known node and epoch
+ */
+export function markDeleted(
+  record: OwnerRecord | undefined,
+  { node_id, epoch }: Pick<MoveTicket, "epoch"> & { readonly node_id: string },
+  { by, at }: { readonly by: string; readonly at: string },
+): OwnerRecord {
+  const before: OwnerRecord = record ?? { node_id, epoch, stale: [] };
+  const { open: _open, saving: _saving, saved: _saved, superseded = [], ...rest } = before;
+  return {
+    ...rest,
+    stale: [...new Set([...before.stale, node_id])],
+    // By this entry, members of 0.4.0 also leave the subject out of their inventory.
+    superseded: [
+      ...superseded.filter((one) => one.node_id !== node_id),
+      { node_id, epoch, is_unchanged: false, taken_at: at, volumes: [] },
+    ],
+    deleted_by: by,
+  };
+}
+
 /** @throws AppError fenced if the source has only an outdated copy */
 export function openMove(record: OwnerRecord | undefined, move: MoveTicket): OwnerRecord {
+  assertNotDeleted(record, parseOwnerRecordId(move.record_id));
   if (record !== undefined && record.epoch > move.epoch) {
     const what = `${move.from} has an outdated copy: ${record.node_id} has taken over since`;
     throw new AppError("fenced", what);

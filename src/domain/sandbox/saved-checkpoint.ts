@@ -7,7 +7,12 @@
 import { AppError } from "../base/errors.ts";
 import { sandboxKeys, volumeKey } from "./identity.ts";
 import { isSandboxSummary, type InventoryItem } from "./inventory.ts";
-import type { MoveTicket, OwnerRecord, SavedMark } from "./owner-record.ts";
+import {
+  assertNotDeleted,
+  type MoveTicket,
+  type OwnerRecord,
+  type SavedMark,
+} from "./owner-record.ts";
 
 /** The `node_id` of a record whose owner has said that it no longer has the subject. */
 export const NO_OWNER = "";
@@ -45,6 +50,7 @@ export function beginChange(
   record: OwnerRecord | undefined,
   owner: OwnerClaim,
 ): OwnerRecord | undefined {
+  assertNotDeleted(record, owner.label);
   assertOwner(record, owner);
   if (record === undefined) return undefined;
   const { saving: _saving, saved, ...rest } = record;
@@ -58,6 +64,7 @@ export function beginSave(
   owner: OwnerClaim,
   checkpointId: string,
 ): OwnerRecord {
+  assertNotDeleted(record, owner.label);
   const { node_id, epoch } = owner;
   // A volume has moved under its sandbox's record, and may have changed.
   const before = record?.epoch === epoch ? record : beginChange(record, owner);
@@ -74,15 +81,21 @@ export function commitSave(
   return { ...rest, saved };
 }
 
-/** Forgets the checkpoint, so that a deleted subject stays deleted. @throws AppError fenced */
+/**
+ * Forgets the checkpoint, so that a deleted subject stays deleted.
+ * @param isDeletion former owners must then remove their versions, even those with later changes
+ * @throws AppError fenced
+ */
 export function dropSaved(
   record: OwnerRecord | undefined,
   owner: OwnerClaim,
+  isDeletion = false,
 ): OwnerRecord | undefined {
+  if (record?.deleted_by !== undefined) return undefined;
   const changed = beginChange(record, owner);
   if (changed === undefined) return undefined;
   const { saved: _saved, ...rest } = changed;
-  return rest;
+  return isDeletion && rest.superseded?.length ? { ...rest, deleted_by: owner.node_id } : rest;
 }
 
 /** Reports whether a holder must keep the checkpoint. Once false, it stays false. */

@@ -51,9 +51,10 @@ export interface SandboxService {
   /**
    * A sandbox of this node by its id or name.
    * @param options.all also one that was deleted within the last day
+   * @param options.unreachable also one that `delete` takes although its node is down
    * @throws AppError sandbox_not_found
    */
-  get(idOrName: string, options?: { all?: boolean }): SandboxInfo;
+  get(idOrName: string, options?: { all?: boolean; unreachable?: boolean }): SandboxInfo;
   /** Measures what the sandbox uses now. @throws AppError sandbox_not_found */
   stats(idOrName: string): Promise<SandboxStats>;
   /**
@@ -69,6 +70,7 @@ export interface SandboxService {
   /** Reports sandboxes that start on this node with `isMonitored`, whichever node was asked. */
   onMonitoredStart(listener: (sandbox: SandboxInfo) => void): void;
   /**
+   * Also deletes a sandbox whose node is down, which needs a quorum.
    * @param options.volumes whether its anonymous volumes are deleted as well
    * @throws AppError sandbox_not_found
    */

@@ -97,8 +97,11 @@ const SWITCHES: Readonly<Partial<Record<SandboxInfo["status"], readonly [string,
 function rowActions(box: SandboxInfo, nodes: readonly NodeFact[]): Html {
   const { sandbox_id: id, status } = box;
   const [action, text = ""] = SWITCHES[status] ?? [];
-  const isOffered = action !== undefined && findObstacle(action, box, nodes) === undefined;
-  return html`${isOffered ? confirmLink(sandboxPath(id, `/${action}`), text, "small") : nothing}
+  const isOffered =
+    action !== undefined &&
+    box.unreachable !== true &&
+    findObstacle(action, box, nodes) === undefined;
+  return html`${isOffered ? confirmLink(sandboxPath(id, `/${action}`), text, "small") : recoverLink(box)}
   ${confirmLink(sandboxPath(id, "/delete"), "Delete", "danger small")}`;
 }
 
@@ -112,7 +115,7 @@ function row(box: SandboxInfo, { getName, use, visit, nodes, now }: SandboxRows)
   const id = box.sandbox_id;
   const used = use.get(id);
   const template = getName(box.template_id) || box.template_id;
-  const isPresent = box.status !== "DELETED" && box.unreachable !== true;
+  const isPresent = box.status !== "DELETED";
   const compose = readCompose(box);
   const subtitle = compose?.service === undefined ? box.name && id : `service ${compose.service}`;
   return html`<tr id="sandbox-${id}" ${compose && html`class="member"`}>
@@ -144,7 +147,7 @@ function row(box: SandboxInfo, { getName, use, visit, nodes, now }: SandboxRows)
       ${timeAgo(box.created_at, now)}
       <div class="sub">${timeLeft(box, now)}</div>
     </td>
-    <td class="act">${isPresent ? rowActions(box, nodes) : recoverLink(box)}</td>
+    <td class="act">${isPresent ? rowActions(box, nodes) : nothing}</td>
   </tr>`;
 }
 

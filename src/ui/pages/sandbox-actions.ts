@@ -63,11 +63,19 @@ const remove = defineAction({
   notices: {},
   text: (box) => ({
     title: `Delete sandbox ${sandboxName(box)}?`,
-    effects: [
-      hasEnded(box) ? "Its disk is lost." : "It ends at once, and its memory and disk are lost.",
-      "Its template, snapshots and volumes stay. Its log is kept for a day.",
-      ...(box.status === "RUNNING" ? ["To keep its state, pause or stop it instead."] : []),
-    ],
+    effects:
+      box.unreachable === true
+        ? [
+            `Its memory and disk are lost, even if its node ${box.node_id} returns.`,
+            "Its template, snapshots and volumes stay.",
+          ]
+        : [
+            hasEnded(box)
+              ? "Its disk is lost."
+              : "It ends at once, and its memory and disk are lost.",
+            "Its template, snapshots and volumes stay. Its log is kept for a day.",
+            ...(box.status === "RUNNING" ? ["To keep its state, pause or stop it instead."] : []),
+          ],
     verb: "Delete sandbox",
     kind: "danger",
     command: commandLines.deleteSandbox(box.sandbox_id),

@@ -41,18 +41,18 @@ function snapshotRow(volume: VolumeInfo, snapshot: VolumeSnapshot, now: number):
 /** @param hasOthers whether the cluster has a node to which the volume could move */
 export function volumePage(volume: VolumeInfo, now: number, hasOthers: boolean): Html {
   const { name, node_id, project, snapshots = [], unreachable } = volume;
+  const remove = confirmLink(volumePath(volume, "/delete"), "Delete", "danger");
   const actions = html`<a class="btn primary" href="${volumePath(volume, "/snapshot")}"
       >Take snapshot</a
     >
     <a class="btn" href="${volumePath(volume, "/resize")}">Resize</a>
     <a class="btn" href="${volumePath(volume, "/copies")}">Copies</a>
-    ${hasOthers ? confirmLink(volumePath(volume, "/move"), "Move") : nothing}
-    ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger")}`;
+    ${hasOthers ? confirmLink(volumePath(volume, "/move"), "Move") : nothing} ${remove}`;
   return html`${pageHead({
       title: name,
       lead: statusMark(volumeStatus(volume)),
       crumb: { href: "/ui/volumes", text: "Volumes" },
-      actions: unreachable === true ? recoverLink(volume) : actions,
+      actions: unreachable === true ? html`${recoverLink(volume)} ${remove}` : actions,
     })}
     <section class="card">
       ${facts([

@@ -108,7 +108,8 @@ const row = (volume: VolumeInfo, now: number, hasOthers: boolean): Html =>
     </td>
     <td>${volumeUsers(volume, 3) ?? nothing}</td>
     <td class="act">
-      ${volume.unreachable === true ? recoverLink(volume, "small") : html`${hasOthers ? confirmLink(volumePath(volume, "/move"), "Move", "small") : nothing} ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}`}
+      ${volume.unreachable === true ? recoverLink(volume, "small") : hasOthers ? confirmLink(volumePath(volume, "/move"), "Move", "small") : nothing}
+      ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}
     </td>
   </tr>`;
 

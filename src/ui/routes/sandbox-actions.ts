@@ -6,7 +6,7 @@ import { sentence } from "../models/templates.ts";
 import { SANDBOX_ACTIONS, type SandboxAction } from "../pages/sandbox-actions.ts";
 import { actOrAgain, showConfirmation } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { fetchSandbox, callApi } from "./sandbox-calls.ts";
+import { fetchLastKnownSandbox, fetchSandbox, callApi } from "./sandbox-calls.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 
 export function registerSandboxActions(app: Hono<UiEnv>, ui: Ui): void {
@@ -21,9 +21,14 @@ function register(
   { name, text, run }: SandboxAction,
 ): void {
   const show = async (c: UiContext, problem?: string) => {
-    const box = await fetchSandbox(ui, c);
+    const box = await (name === "delete" ? fetchLastKnownSandbox : fetchSandbox)(ui, c);
     const path = sandboxPath(box.sandbox_id);
-    const what = { kind: "primary", action: `${path}/${name}`, back: path, problem } as const;
+    const what = {
+      kind: "primary",
+      action: `${path}/${name}`,
+      back: box.unreachable === true ? "/ui/sandboxes" : path,
+      problem,
+    } as const;
     const nodes = ui.services.nodes.list();
     const project = ui.services.projects.list().find((one) => one.name === box.project);
     const described = text(box, nodes, project ?? {});

@@ -1,5 +1,5 @@
 /** Calls the sandbox API on behalf of the page's visitor. */
-import { AppError, isErrorCode, mayWorkIn, reaches } from "../../domain/index.ts";
+import { AppError, isErrorCode, isAppError, mayWorkIn, reaches } from "../../domain/index.ts";
 import type { Caller, SandboxInfo } from "../../domain/index.ts";
 import { signInUrl } from "../frame/access.ts";
 import { html, type Html } from "../frame/html.ts";
@@ -41,6 +41,21 @@ export async function fetchSandbox(
 ): Promise<SandboxInfo> {
   const response = await callApi(ui, c, id, { path: "?all=true" });
   return (await response.json()) as SandboxInfo;
+}
+
+/** Like `fetchSandbox`, but also describes a sandbox that can be deleted without its node. */
+export async function fetchLastKnownSandbox(
+  ui: Ui,
+  c: UiContext,
+  id = c.req.param("id") ?? "",
+): Promise<SandboxInfo> {
+  try {
+    const box = ui.services.sandboxes.get(id, { unreachable: true });
+    if (box.unreachable === true) return box;
+  } catch (error) {
+    if (!isAppError(error, "sandbox_not_found")) throw error;
+  }
+  return fetchSandbox(ui, c, id);
 }
 
 /** The reason why the visitor may not work in the sandbox; undefined if that is allowed. */

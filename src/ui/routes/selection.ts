@@ -12,7 +12,7 @@ import { callContext, readForm, showConfirmation, withNotice, type FormBody } fr
 import { findListQuery, withListQuery } from "./addresses.ts";
 import { submissionKey } from "./cluster.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { callApi, fetchSandbox } from "./sandbox-calls.ts";
+import { callApi, fetchLastKnownSandbox } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
 import { inputFields } from "../fragments/inputs.ts";
 
@@ -82,7 +82,9 @@ async function findNames(ui: Ui, c: UiContext, list: ListName, ids: readonly str
   const names = new Map<string, string | undefined>();
   await forEach(list === "volumes" ? [] : ids, async (id) => {
     const name =
-      list === "sandboxes" ? (await fetchSandbox(ui, c, id)).name : nameOfTemplate(ui.services)(id);
+      list === "sandboxes"
+        ? (await fetchLastKnownSandbox(ui, c, id)).name
+        : nameOfTemplate(ui.services)(id);
     names.set(id, name);
   });
   return (id: string): string => (names.get(id) ? `${names.get(id) ?? ""} (${id})` : id);

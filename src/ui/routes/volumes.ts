@@ -112,7 +112,9 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
     return showConfirmation(ui, c, "volumes", {
       title: `Delete volume ${volumeKey(volume)}?`,
       effects: [
-        `Everything in it is lost: ${formatSize(volume.used_bytes)} on ${volume.node_id}.`,
+        volume.unreachable === true
+          ? `Everything in it is lost, even if its node ${volume.node_id} returns.`
+          : `Everything in it is lost: ${formatSize(volume.used_bytes)} on ${volume.node_id}.`,
         ...(volume.snapshots
           ? [`Also deleted: ${count(volume.snapshots.length, "snapshot", "snapshots")}.`]
           : []),

@@ -7,6 +7,7 @@
 import { isAppError, type Entry } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { noteKnownSnapshots } from "../snapshots/known-snapshots.ts";
 import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
 import type { ClusterFileStore } from "./cluster-file.ts";
 import type { FormationState } from "./formation-state.ts";
@@ -22,6 +23,8 @@ export interface OwnReturnDeps extends NodeDeps<"clock" | "log" | "catalog" | "q
   readonly wasEmptied: boolean;
   /** Runs work while this node neither joins nor leaves. */
   readonly withMembershipLock: (work: () => Promise<void>) => Promise<void>;
+  /** Lists the sandboxes' snapshots on this node's disk. */
+  readonly listSnapshots: () => Iterable<string>;
   readonly restart: (reason: string) => void;
 }
 
@@ -74,6 +77,7 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
     deps.withMembershipLock(async () => {
       const file = await clusterFile.read();
       if (file?.state !== "member") return;
+      await noteKnownSnapshots(catalog, deps.listSnapshots());
       await clusterFile.write({ ...file, state: "entering", admission: entry });
       deps.restart("this node was removed for its absence, and joins its cluster again");
     });

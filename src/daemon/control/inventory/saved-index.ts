@@ -1,4 +1,4 @@
-/** What the owner records in this node's catalog say about checkpoints. Asks no other node. */
+/** What the owner records in this node's catalog say about checkpoints and deletions. */
 import {
   isSandboxSummary,
   itemKeys,
@@ -37,7 +37,7 @@ export class SavedIndex {
   readonly #records = new Map<string, OwnerRecord>();
   /** Ids of the records that have a checkpoint, by kind and key of their subjects. */
   readonly #byKey = new Map<string, readonly string[]>();
-  /** Ids of the records that name such a copy. Mostly there are none. */
+  /** Ids of the records that name a deletion or an outdated copy. Mostly there are none. */
   readonly #superseding = new Set<string>();
   readonly #listeners = new Set<(recordId: string) => void>();
 
@@ -64,12 +64,20 @@ export class SavedIndex {
   find = (kind: SubjectKind, key: string): readonly string[] =>
     this.#byKey.get(`${kind} ${key}`) ?? [];
 
-  /** Reports whether the item is the copy of a node from which its subject was taken over. */
-  isSuperseded = (item: InventoryItem): boolean =>
-    this.#superseding.size > 0 &&
-    (this.get(itemRecordId(item))?.superseded ?? []).some(
-      ({ node_id, epoch }) => node_id === item.node_id && epoch >= (item.move_count ?? 0),
+  /** Reports whether the item's subject was deleted, or was taken over from the item's node. */
+  isSuperseded = (item: InventoryItem): boolean => {
+    if (this.#superseding.size === 0) return false;
+    const { deleted_by, superseded = [] } = this.get(itemRecordId(item)) ?? {};
+    return (
+      deleted_by !== undefined ||
+      superseded.some(
+        ({ node_id, epoch }) => node_id === item.node_id && epoch >= (item.move_count ?? 0),
+      )
     );
+  };
+
+  /** Lists the ids of the records for which `isSuperseded` may be true. */
+  listSuperseding = (): Iterable<string> => this.#superseding;
 
   /** Marks the items of a node whose present state another holder has. */
   markCopied<T extends InventoryItem>(
@@ -102,7 +110,7 @@ export class SavedIndex {
     this.#records.delete(id);
     this.#superseding.delete(id);
     if (record !== undefined) this.#records.set(id, record);
-    if (record?.superseded?.length) this.#superseding.add(id);
+    if (record?.superseded?.length || record?.deleted_by !== undefined) this.#superseding.add(id);
     for (const key of toKeys(record)) this.#byKey.set(key, [...(this.#byKey.get(key) ?? []), id]);
   }
 }

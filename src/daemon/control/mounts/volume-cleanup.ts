@@ -10,6 +10,7 @@ import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { CleanupPlan } from "../sandboxes/deletion-hooks.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
 
 const ROWS = "volume-cleanup/";
@@ -36,6 +37,7 @@ interface CleanupDeps extends NodeDeps<
   "catalog" | "queues" | "random" | "log" | "transport" | "members"
 > {
   readonly inventory: Pick<Inventory, "findVolumes">;
+  readonly volumes: Pick<Volumes, "hooks">;
   readonly volumeService: Pick<NodeVolumes, "find" | "delete">;
 }
 
@@ -99,7 +101,8 @@ export class VolumeCleanup {
   async #deleteUnlessNeeded({ key, created_at }: PlannedVolume): Promise<void> {
     try {
       const found = await this.#deps.volumeService.find(key);
-      if (created_at === undefined || found.created_at === created_at)
+      if (created_at !== undefined && found.created_at !== created_at) return;
+      if (!(await this.#deps.volumes.hooks.deleteIfAbsent?.(`${key}@${found.node_id}`)))
         await this.#client.call(found.node_id, "delete", { key });
     } catch (error) {
       if (!isAppError(error, "volume_not_found") && !isAppError(error, "volume_in_use"))

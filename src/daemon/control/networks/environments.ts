@@ -162,7 +162,7 @@ export class Environments {
   }
 
   /**
-   * Begins nothing unless every member can be reached.
+   * Begins nothing unless every member can be reached, or can be deleted without its node.
    * @param work as in `PendingOperations.whenIdle`
    */
   #run<T>(
@@ -185,6 +185,7 @@ export class Environments {
       const { found, failures } = await this.#requests.inspect(
         listMembers(networks),
         keeper.project,
+        { isDeletion: kind === "delete" },
       );
       if (failures[0] !== undefined) throw toError(kind, name, failures[0], UNCHANGED);
       return work({

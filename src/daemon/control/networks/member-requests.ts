@@ -11,6 +11,8 @@ import {
   isAppError,
   isErrorCode,
   toErrorCode,
+  toSandboxInfo,
+  type SandboxSummary,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
@@ -73,6 +75,8 @@ export interface MemberRequestDeps extends NodeDeps<
   readonly inventory: Pick<Inventory, "findSandboxes" | "isStarted">;
   /** Like any request for a sandbox, this gives a durable sandbox of a lost node another one. */
   readonly findNode: (sandboxId: string) => Promise<string>;
+  /** Finds a sandbox that `sandboxService` deletes although its node is down. */
+  readonly findAbsent: (sandboxId: string) => SandboxSummary | undefined;
 }
 
 export const toAppError = (error: unknown): AppError =>
@@ -127,7 +131,11 @@ export class MemberRequests {
   }
 
   /** Asks the members' nodes. A member that is gone is in neither list. */
-  async inspect(members: readonly Target[], project: string | undefined) {
+  async inspect(
+    members: readonly Target[],
+    project: string | undefined,
+    { isDeletion = false } = {},
+  ) {
     const { sandboxRpc, members: cluster } = this.#deps;
     const lists = new Map<string, Promise<readonly SandboxInfo[]>>();
     const list = async (node: string) =>
@@ -135,6 +143,8 @@ export class MemberRequests {
     const found: SandboxInfo[] = [];
     const failures = await listFailures(members, async (member) => {
       const { sandbox_id, created_at } = member;
+      const absent = isDeletion ? this.#findAbsent(member) : undefined;
+      if (absent !== undefined) return void found.push(toSandboxInfo(absent));
       const findIn = async (items: Promise<readonly SandboxInfo[]>) =>
         (await items).find((one) => one.sandbox_id === sandbox_id && one.created_at === created_at);
       const first = lists.get(member.node_id) ?? list(member.node_id);
@@ -153,6 +163,10 @@ export class MemberRequests {
 
   /** Follows a member that has moved, or has lost its node. One that is gone is no error. */
   async change(member: Target, order: MemberOrder): Promise<void> {
+    if (order.operation === "delete" && this.#findAbsent(member) !== undefined) {
+      const context = { requestId: member.sandbox_id, actor: order.actor ?? "network" };
+      return this.#deps.sandboxService.delete(member.sandbox_id, context);
+    }
     for (let hop = 0, { node_id } = member; ; hop++) {
       const { error } = await this.run({ ...member, node_id }, order);
       if (error === undefined) return;
@@ -185,6 +199,11 @@ export class MemberRequests {
     await this.#whileUp(node_id, (signal) =>
       this.#rpc.call(node_id, "discard", { sandbox_id, count, undoes }, { signal }),
     );
+  }
+
+  #findAbsent({ sandbox_id, created_at }: Target): SandboxSummary | undefined {
+    const absent = this.#deps.findAbsent(sandbox_id);
+    return absent?.created_at === created_at ? absent : undefined;
   }
 
   #findNode = (sandboxId: string): Promise<string | undefined> =>

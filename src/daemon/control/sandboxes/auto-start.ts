@@ -111,6 +111,7 @@ export function watchAutoStarts(
         const sandbox = registry.require(id);
         const delayMs = delayOf(sandbox) ?? 0;
         if (delayMs > 0) return queue.addAfter(delayMs, id);
+        if (await context.deletions.wasDeleted?.(sandbox.info)) return NOT_YET;
         const boot = (work?: Attempt) =>
           sandbox.lock("start", (signal) => tryOnce(sandbox, signal, work));
         return starts

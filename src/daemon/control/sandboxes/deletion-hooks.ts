@@ -1,4 +1,4 @@
-/** Work on volumes that belongs to a sandbox's deletion. `control/mounts` provides it. */
+/** The parts of a sandbox's deletion that `control/mounts` and `control/ownership` provide. */
 import { type SandboxInfo, qualifiedName } from "../../../domain/index.ts";
 
 /** Neither function rejects. */
@@ -12,6 +12,8 @@ export class DeletionHooks {
   /** Runs without the sandbox's lock, and may refuse the deletion. */
   prepare?: (sandboxId: string, withVolumes: boolean | undefined) => Promise<void>;
   planCleanup?: (keys: readonly string[]) => Promise<CleanupPlan>;
+  /** Reports whether the sandbox was deleted in this node's absence, and is about to be removed. */
+  wasDeleted?: (info: SandboxInfo) => Promise<boolean>;
   readonly #cleanups = new Map<string, Promise<void>>();
 
   /**

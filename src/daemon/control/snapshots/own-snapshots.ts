@@ -12,6 +12,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, RESYNC_MS, type WorkKind } from "../work/work-queue.ts";
+import { readKnownSnapshots } from "./known-snapshots.ts";
 import { changeStatus } from "./sandbox-jobs.ts";
 import type { KeptSnapshot } from "../replicas/made-replicas.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
@@ -91,6 +92,13 @@ export class OwnSnapshots implements WorkKind {
     // away.
     await records.read("template", id);
     if (catalog.get(CLUSTER, "template", id) !== undefined) return undefined;
+    const known = (await readKnownSnapshots(catalog))[id];
+    if (known !== undefined) {
+      // The purged tombstone had at least this version. With it, the files go as after any deletion.
+      await catalog.merge([{ owner: CLUSTER, kind: "template", id, version: known + 1 }]);
+      log.info("a snapshot was deleted in this node's absence", { snapshot_id: id });
+      return undefined;
+    }
     const sidecar = await replicas.sidecars.read(snapshot.dir);
     if (sidecar === undefined) {
       if (!this.#nameless.has(id)) {

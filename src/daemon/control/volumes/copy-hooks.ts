@@ -9,8 +9,8 @@ export interface VolumeCopyHooks {
   beforeChange(volume: StoredVolume): Promise<void>;
   /** Like `beforeChange`, and also for the checkpoint of a durable sandbox that has the volume. */
   beforeEdit(volume: StoredVolume): Promise<void>;
-  /** Removes the copies. @throws AppError fenced, no_quorum */
-  drop(volume: StoredVolume): Promise<void>;
+  /** Removes the copies, by default for a deletion. @throws AppError fenced, no_quorum */
+  drop(volume: StoredVolume, options?: { isDeletion?: boolean }): Promise<void>;
   /**
    * Resolves when another holder has the volume as it is now.
    * @param snapshot one that has just been taken, which saves copying a volume that is in use

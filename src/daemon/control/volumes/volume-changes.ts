@@ -174,7 +174,7 @@ export function createVolumeChanges(
         async (volume) => {
           volumes.copies.of({ copies })?.assertPossible();
           // The copies go first: a volume that says it has none would change behind their back.
-          if (copies === 1) await volumes.copies.of(volume)?.drop(volume);
+          if (copies === 1) await volumes.copies.of(volume)?.drop(volume, { isDeletion: false });
           await volumes.accept(withCopies(volume, copies));
         },
         (hooks, key) => hooks.save(key),

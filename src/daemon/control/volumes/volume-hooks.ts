@@ -19,6 +19,11 @@ export interface VolumeHooks {
    */
   bringHere?(key: string, signal?: AbortSignal): Promise<void>;
   /**
+   * Deletes a volume whose node is down. Returns false for any other volume.
+   * @throws AppError volume_in_use, peer_unreachable
+   */
+  deleteIfAbsent?(reference: string): Promise<boolean>;
+  /**
    * Runs a sandbox's rollback, during which its disks accept no new users.
    * @throws AppError volume_in_use if another sandbox needs one of the disks
    */

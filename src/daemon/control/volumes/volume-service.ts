@@ -56,6 +56,7 @@ export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsD
 
 export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
   readonly surveyNeeds: ClusterNeeds["survey"];
+  readonly assertUnneeded: ClusterNeeds["assertUnneeded"];
   /**
    * Those of this node, or only the one of that name.
    * @param user a sandbox that is about to use that volume
@@ -230,6 +231,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     own,
     find,
     surveyNeeds: (key) => needs.survey(key),
+    assertUnneeded: (volume, loss) => needs.assertUnneeded(volume, loss),
     async get(reference) {
       const { key } = parseReference(reference);
       return needs.withNeeds(...(await Promise.all([find(reference), needs.survey(key)])));

@@ -55,6 +55,7 @@ const remove: E2bRoute = {
   path: "/volumes/{name}",
   role: "write",
   target: "volume",
+  deletesTarget: true,
   ownership: "none",
   async handle({ services }, c) {
     const name = toVolumeName(param(c, "name"));

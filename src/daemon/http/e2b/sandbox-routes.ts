@@ -89,6 +89,7 @@ const kill: E2bRoute = {
   path: "/sandboxes/{id}",
   role: "use",
   target: "sandbox",
+  deletesTarget: true,
   ownership: "sandbox",
   async handle({ services }, c) {
     await services.sandboxes.delete(param(c), callContext(c));

@@ -70,6 +70,7 @@ const remove: E2bRoute = {
   path: "/volumes/{name}",
   role: "write",
   target: "volume",
+  deletesTarget: true,
   ownership: "none",
   async handle({ services }, c) {
     await services.volumes.delete(param(c, "name"), callContext(c));

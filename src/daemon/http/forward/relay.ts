@@ -10,6 +10,7 @@ import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
 import { findLocalSandbox } from "../kit/local-sandbox.ts";
 import { isChange, routePolicy, targetParam } from "../kit/route-table.ts";
+import { findObjectNode } from "./object-node.ts";
 import { findPageNode, toPageHeaders } from "./page-node.ts";
 import { forwardingContext } from "./context.ts";
 
@@ -22,7 +23,7 @@ async function findTargetNode(
   relay: SandboxRelay,
   c: AppContext,
 ): Promise<string | string[] | undefined> {
-  const { target, inside } = routePolicy(c);
+  const { target, inside, deletesTarget } = routePolicy(c);
   switch (target) {
     case "local":
       return undefined;
@@ -33,9 +34,9 @@ async function findTargetNode(
           assertMayAccessInside(c, auth);
       }
       // Also for a sandbox of this node, which may have a duplicate.
-      return relay.findNode(targetParam(c));
+      return findObjectNode(relay, target, targetParam(c), deletesTarget);
     case "volume":
-      return relay.findVolumeNode(targetParam(c));
+      return findObjectNode(relay, target, targetParam(c), deletesTarget);
     case "node":
       return targetParam(c) === services.nodeId ? undefined : targetParam(c);
     case "artifact":

@@ -103,6 +103,8 @@ export interface SandboxRelay {
    * @throws AppError name_ambiguous, peer_unreachable
    */
   findNode(sandboxId: string): Promise<string | undefined>;
+  /** Reports whether this node serves the deletion, because the object's own node is down. */
+  deletesHere?(kind: "sandbox" | "volume", reference: string): boolean;
   /** Finds the owner of any node's sandbox in memory, without asking that node. */
   findOwner?(sandboxId: string): Owned | undefined;
   /** Finds the sandbox of another node with whose token the request was signed. */

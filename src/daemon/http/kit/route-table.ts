@@ -66,6 +66,8 @@ interface Handling {
   readonly replayable?: false;
   /** The token of the volume `{name}` stands for an API key. */
   readonly takesVolumeToken?: true;
+  /** The route deletes its sandbox or volume. While the target's node is down, any node does that. */
+  readonly deletesTarget?: true;
 }
 
 export type RoutePolicy = Access & Handling;

@@ -30,7 +30,9 @@ export function namedInPath(c: AppContext): NamedInPath | undefined {
 function findId(services: Services, { noun, text }: NamedInPath): string | undefined {
   switch (noun) {
     case "sandboxes":
-      return isSandboxId(text) ? text : services.sandboxes.get(text, { all: true }).sandbox_id;
+      return isSandboxId(text)
+        ? text
+        : services.sandboxes.get(text, { all: true, unreachable: true }).sandbox_id;
     case "templates":
       return services.templates.get(text).template_id;
     case "snapshots":

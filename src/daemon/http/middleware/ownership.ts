@@ -15,12 +15,12 @@ export function checkOwnership(
   { servicesFor }: Pick<RouteDeps, "servicesFor">,
   c: AppContext,
 ): void {
-  const { target, ownership } = routePolicy(c);
+  const { target, ownership, deletesTarget = false } = routePolicy(c);
   const caller = c.get("caller");
   const needsOwner = caller.role === "use" && ownership === "sandbox";
   if (target !== "sandbox" || (!needsOwner && caller.project === undefined)) return;
   const { sandboxes } = servicesFor({ trusted: c.get("trusted"), caller });
-  const sandbox = sandboxes.get(targetParam(c), { all: true });
+  const sandbox = sandboxes.get(targetParam(c), { all: true, unreachable: deletesTarget });
   assertMayWorkIn(caller, sandbox);
   c.set("sandboxId", sandbox.sandbox_id);
 }

@@ -6,6 +6,7 @@ import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
 import { ownReference, type Caller, type Services } from "../../../domain/index.ts";
 import { memberHeaders, requestMember } from "../forward/client.ts";
+import { findObjectNode } from "../forward/object-node.ts";
 import type { Bindings, SandboxRelay } from "../kit/ports.ts";
 
 /** The page's visitor, whom the page has identified. */
@@ -49,9 +50,9 @@ export function createSandboxApi({ services, relay, fetch }: SandboxApiDeps): Sa
       const headers: Record<string, string> =
         body === undefined ? {} : { "content-type": call.contentType ?? JSON_TYPE };
       const reference = ownReference(caller.project, id);
-      const node = await (call.collection === "volumes"
-        ? relay?.findVolumeNode(reference)
-        : relay?.findNode(reference));
+      const kind = call.collection === "volumes" ? "volume" : "sandbox";
+      const isDeletion = method === "DELETE" && !call.path;
+      const node = relay && (await findObjectNode(relay, kind, reference, isDeletion));
       if (node !== undefined && relay !== undefined) {
         const remote = { method, path, headers, body: toNodeBody(body), onBehalfOf, signal };
         return toWebResponse(await requestMember(relay, node, remote));

@@ -32,7 +32,8 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     run: async (request, ...rest) => sandboxes.run(scopeRun(scope, request), ...rest),
     start: async (id, ...rest) => sandboxes.start(own(id), ...rest),
     stop: async (id, ...rest) => sandboxes.stop(own(id), ...rest),
-    delete: async (id, ...rest) => sandboxes.delete(own(id), ...rest),
+    delete: async (id, ...rest) =>
+      sandboxes.delete(scope.sandbox(id, { unreachable: true }).sandbox_id, ...rest),
     awaitCleanup: async (id) => sandboxes.awaitCleanup(scope.sandbox(id, { all: true }).sandbox_id),
     pause: async (id, ...rest) => sandboxes.pause(own(id), ...rest),
     resume: async (id, ...rest) => sandboxes.resume(own(id), ...rest),

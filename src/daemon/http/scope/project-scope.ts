@@ -113,7 +113,7 @@ export class ProjectScope {
   }
 
   /** Finds a sandbox of this node. @throws AppError sandbox_not_found */
-  sandbox(idOrName: string, options?: { all?: boolean }): SandboxInfo {
+  sandbox(idOrName: string, options?: { all?: boolean; unreachable?: boolean }): SandboxInfo {
     const find = () => this.services.sandboxes.get(this.reference(idOrName), options);
     const text = nameWithin(this.project, idOrName);
     return findVisible("sandbox_not_found", text, find, (found) => maySee(this, found));

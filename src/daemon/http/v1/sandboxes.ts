@@ -314,6 +314,7 @@ const remove = route(
     path: "/v1/sandboxes/{id}",
     role: "use",
     target: "sandbox",
+    deletesTarget: true,
     ownership: "sandbox",
     summary: "End a sandbox",
     tag,

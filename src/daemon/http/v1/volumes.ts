@@ -77,6 +77,7 @@ const remove = route(
     // Not `use`: a volume may contain another user's data.
     role: "write",
     target: "volume",
+    deletesTarget: true,
     ownership: "none",
     summary: "Delete a volume with everything in it, and its snapshots",
     tag,

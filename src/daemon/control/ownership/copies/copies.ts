@@ -119,13 +119,17 @@ export class Copies {
     await this.#deps.owners.update(identity.record_id, (now) => beginChange(now, owner), true);
   }
 
-  /** Call this before the subject is deleted. @throws AppError fenced, no_quorum */
-  async drop(identity: Identity): Promise<void> {
+  /** Removes the checkpoints. Call this before a deletion. @throws AppError fenced, no_quorum */
+  async drop(identity: Identity, { isDeletion = true } = {}): Promise<void> {
     const { owners, client, outages } = this.#deps;
     const { record_id } = identity;
     this.#abortSave(identity);
     const holders = (this.find(record_id)?.holders ?? []).filter(isNodeHolder);
-    await owners.update(record_id, (now) => dropSaved(now, this.#toClaim(identity)), true);
+    await owners.update(
+      record_id,
+      (now) => dropSaved(now, this.#toClaim(identity), isDeletion),
+      true,
+    );
     // The holders release their refs now, so that the caller can delete the template next.
     const collect = (id: string) => client.call(id, "collect", { record_id });
     await Promise.allSettled(holders.filter(outages.isUp).map(collect));

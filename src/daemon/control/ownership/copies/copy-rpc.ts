@@ -1,5 +1,6 @@
 /** Requests between the owner of a checkpoint, its holders, and a node that takes it over. */
 import { z } from "zod";
+import { sandboxSummarySchema, shortTextSchema } from "../../../../domain/index.ts";
 import { defineProtocol } from "../../rpc/protocol.ts";
 import type { RpcClient } from "../../rpc/rpc.ts";
 import { checkpointRefSchema, savedCheckpointSchema } from "./holder.ts";
@@ -19,10 +20,22 @@ const takeoverSchema = checkpointRefSchema.extend({
 });
 export type TakeoverOrder = z.infer<typeof takeoverSchema>;
 
+const deletionNoticeSchema = z.object({
+  record_id: shortTextSchema,
+  from: shortTextSchema,
+  /** Absent for a volume. */
+  ended: sandboxSummarySchema
+    .pick({ sandbox_id: true, node_id: true, project: true, end: true })
+    .optional(),
+});
+export type DeletionNotice = z.infer<typeof deletionNoticeSchema>;
+
 export const copyProtocol = defineProtocol({
   id: "copies",
   subject: "a request about a checkpoint",
   methods: {
+    /** The subject was deleted while its node is down. Needs the feature `absent_deletions`. */
+    deleted: { request: deletionNoticeSchema, response: z.looseObject({}), timeoutMs: 3_000 },
     /** The holder fetches the checkpoint from the owner. */
     hold: {
       request: z.object({ saved: savedCheckpointSchema, from: z.string().max(256) }),

@@ -1,5 +1,9 @@
 /** What the parts of this folder work with. */
 import type { Folders } from "../../../../domain/index.ts";
+import type { Cluster } from "../../../../gossip/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import type { SandboxRpc } from "../../sandboxes/sandbox-rpc.ts";
+import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { SideDeps } from "../moves/deps.ts";
 import type { Quotas } from "../../quotas/quotas.ts";
@@ -8,11 +12,15 @@ import type { CopyClient } from "./copy-rpc.ts";
 import type { CheckpointHolder } from "./holder.ts";
 import type { Outages } from "./outages.ts";
 
-export interface DurabilityDeps extends Omit<SideDeps, "client" | "inventory"> {
+export interface DurabilityDeps
+  extends Omit<SideDeps, "client" | "inventory" | "cluster">, NodeDeps<"hub" | "isUp" | "catchUp"> {
   /** The same objects as the moves have. A takeover is a move without a source. */
   readonly moveDeps: SideDeps;
 
-  readonly inventory: Pick<Inventory, "saved" | "updateVolume" | "findSandboxes" | "findVolumes">;
+  readonly cluster: Cluster;
+  readonly inventory: Inventory;
+  readonly sandboxRpc: Pick<SandboxRpc, "find">;
+  readonly volumeService: Pick<NodeVolumes, "find" | "assertUnneeded">;
   readonly folders: Pick<Folders, "names">;
   readonly queues: WorkQueues;
   readonly copiesDir: string;

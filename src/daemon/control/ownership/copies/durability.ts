@@ -11,8 +11,10 @@ import type { RpcHandlers } from "../../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
 import { NOT_YET, RETRY, type WorkKind, type WorkQueue } from "../../work/work-queue.ts";
 import { stopAll } from "../../work/work-queues.ts";
+import { AbsentDeletions } from "./absent-deletions.ts";
 import { Copies } from "./copies.ts";
 import { copyProtocol } from "./copy-rpc.ts";
+import { createDeletionCheck } from "./deletion-check.ts";
 import type { CopyDeps, DurabilityDeps } from "./deps.ts";
 import { DurableSandboxes } from "./durable-sandboxes.ts";
 import { DurableVolumes } from "./durable-volumes.ts";
@@ -20,6 +22,7 @@ import { HeldCopies } from "./held-copies.ts";
 import type { CheckpointRef, SavedCheckpoint } from "./holder.ts";
 import { LostSandboxes } from "./lost-sandboxes.ts";
 import { LostVolumes } from "./lost-volumes.ts";
+import { NameConflicts } from "./name-conflicts.ts";
 import { Outages } from "./outages.ts";
 import { findSubjectProject } from "./own-subjects.ts";
 import { Polls } from "../../transfer/polls.ts";
@@ -33,6 +36,7 @@ export class Durability {
   readonly takeovers: Takeovers;
   readonly lostSandboxes: LostSandboxes;
   readonly lostVolumes: LostVolumes;
+  readonly absentDeletions: AbsentDeletions;
   readonly #deps: CopyDeps;
   readonly #held: HeldCopies;
   readonly #polls: Polls;
@@ -49,6 +53,13 @@ export class Durability {
     this.takeovers = new Takeovers(deps);
     this.lostSandboxes = new LostSandboxes(deps, this.takeovers);
     this.lostVolumes = new LostVolumes(deps, this.takeovers);
+    this.absentDeletions = new AbsentDeletions(deps);
+    deps.sandboxes.deletions.wasDeleted = createDeletionCheck(deps);
+    deps.volumes.hooks.deleteIfAbsent = async (reference) => {
+      const volume = this.absentDeletions.findVolume(reference);
+      if (volume !== undefined) await this.absentDeletions.deleteVolume(volume);
+      return volume !== undefined;
+    };
     this.#held = new HeldCopies(deps);
     const hurry = (recordId: string) => {
       // A run causes events about its own subject. Those must not shorten the back-off after its
@@ -61,6 +72,7 @@ export class Durability {
     deps.volumes.copies.attach(volumes);
     const kinds = [new StaleCopies(deps), sandboxes, volumes, this.#held, this.takeovers];
     this.#queues = kinds.map((kind) => this.#createQueue(kind));
+    this.#queues.push(new NameConflicts(deps, this.copies).queue);
     hub.subscribe(({ type, data, node_id }) => {
       if (type !== "sandbox" || node_id !== undefined) return;
       volumes.follow(data as SandboxInfo);
@@ -132,6 +144,10 @@ export class Durability {
       ...serveChunks(deps, findSource),
       collect: async ({ record_id }) => {
         await this.#started().run(record_id);
+        return {};
+      },
+      deleted: async (notice) => {
+        await this.absentDeletions.hear(notice);
         return {};
       },
       takeOver: (order) =>

@@ -65,7 +65,8 @@ export class DurableVolumes implements WorkKind, VolumeCopyHooks {
     }
   }
 
-  drop = (volume: StoredVolume) => this.#copies.drop(identify(toSubject(volume)));
+  drop: VolumeCopyHooks["drop"] = (volume, options) =>
+    this.#copies.drop(identify(toSubject(volume)), options);
   saveSoon = (volume: StoredVolume): void => this.#hurry(volumeRecordId(volume));
 
   /** Call this when a sandbox has changed: it may have let go of its volumes. */

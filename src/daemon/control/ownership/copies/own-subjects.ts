@@ -1,5 +1,10 @@
 /** Finds this node's sandbox or volume, and the project of any, by the id of its owner record. */
-import { parseOwnerRecordId, splitName, type SandboxInfo } from "../../../../domain/index.ts";
+import {
+  listNeededKeys,
+  parseOwnerRecordId,
+  splitName,
+  type SandboxInfo,
+} from "../../../../domain/index.ts";
 import { sandboxRecordId, volumeRecordId } from "../moves/move-subject.ts";
 import type { StoredVolume } from "../../volumes/volume-store.ts";
 import type { DurabilityDeps } from "./deps.ts";
@@ -19,6 +24,13 @@ export function findOwnVolume(
   const volume = volumes.get(parseOwnerRecordId(recordId));
   return volume && volumeRecordId(volume) === recordId ? volume : undefined;
 }
+
+/** Lists this node's sandboxes that need the volume, also the stopped ones. */
+export const listOwnUsers = (
+  { sandboxes }: Pick<DurabilityDeps, "sandboxes">,
+  key: string,
+): SandboxInfo[] =>
+  sandboxes.listByVolume(key).filter((info) => listNeededKeys(info).includes(key));
 
 export function findSubjectProject(
   inventory: DurabilityDeps["inventory"],

@@ -2,31 +2,27 @@
  * Compares this node's sandboxes and volumes with their owner records. If another node has taken a
  * subject over, the local copy is removed when it equals the checkpoint. Otherwise its guest is
  * ended, and the copy is kept under another name. If this node has lost a subject that it owns, it
- * gives the subject up, so that another node takes it over.
+ * gives the subject up, so that another node takes it over. A subject that was deleted in this
+ * node's absence is removed.
  */
 import {
   NO_OWNER,
+  hasProcess,
   isSandboxSummary,
-  qualifiedName,
   sandboxKeys,
-  splitName,
   volumeKey,
   type OwnerRecord,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
 import { sandboxRecordId, volumeRecordId } from "../moves/move-subject.ts";
-import { imageNames, type StoredVolume } from "../../volumes/volume-record.ts";
+import type { StoredVolume } from "../../volumes/volume-record.ts";
 import { assertUnused, volumeUsers } from "../../volumes/volume-use.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
 import type { CopyDeps } from "./deps.ts";
 import { findOwnSandbox, findOwnVolume } from "./own-subjects.ts";
+import { isNeededHere, removeOwnVolume, setSandboxAside, setVolumeAside } from "./set-aside.ts";
 
-const MAX_NAME_CHARACTERS = 63;
-
-function toStaleName(name: string, epoch: number): string {
-  const suffix = `-stale-${epoch}`;
-  return name.slice(0, MAX_NAME_CHARACTERS - suffix.length) + suffix;
-}
+const toSuffix = ({ move_count = 0 }: SandboxInfo | StoredVolume): string => `-stale-${move_count}`;
 
 /** A node that was a cluster of its own for a while may have run a sandbox without the record. */
 function hasRunSince(own: SandboxInfo | StoredVolume, at: string): boolean {
@@ -47,6 +43,7 @@ export class StaleCopies implements WorkKind {
     const { sandboxes, volumes, inventory, nodes } = this.#deps;
     for (const info of sandboxes.list()) if (info.durable === true) yield sandboxRecordId(info);
     yield* volumes.list().map(volumeRecordId);
+    yield* inventory.saved.listSuperseding();
     for (const [id, { node_id }] of inventory.saved.list()) if (node_id === nodes.self) yield id;
   }
 
@@ -59,6 +56,7 @@ export class StaleCopies implements WorkKind {
     if (this.#judge(recordId, own) === undefined) return false;
     // A volume that a sandbox has is handled together with that sandbox.
     if ("sandbox_id" in own) return true;
+    if (record.deleted_by !== undefined) return !isNeededHere(this.#deps, own);
     const lasting = this.#deps.sandboxes.list().filter(({ purpose }) => purpose === undefined);
     return volumeUsers(lasting, volumeKey(own)).length === 0;
   }
@@ -101,7 +99,9 @@ export class StaleCopies implements WorkKind {
     const { inventory, nodes, owners } = this.#deps;
     // An epoch never falls, so no quorum has to confirm it.
     const record = inventory.saved.get(recordId);
-    if (record === undefined || record.epoch <= epoch || owners.isBusy(recordId)) return undefined;
+    if (record === undefined || owners.isBusy(recordId)) return undefined;
+    const isDeleted = record.deleted_by !== undefined;
+    if (record.epoch <= epoch && !isDeleted) return undefined;
     const entry = record.superseded?.find(
       (one) => one.node_id === nodes.self && one.epoch === epoch,
     );
@@ -109,7 +109,12 @@ export class StaleCopies implements WorkKind {
     // Until the new owner has made a copy, this node has the only other one.
     const isLast = record.saved?.is_current === true && record.saved.holders.length === 0;
     if (isUnchanged && isLast && nodes.isMember(record.node_id)) return undefined;
-    return { owner: record.node_id, isKept: !isUnchanged || isLast, volumes: entry?.volumes ?? [] };
+    return {
+      owner: record.deleted_by ?? record.node_id,
+      isDeleted,
+      isKept: !isUnchanged || isLast,
+      volumes: entry?.volumes ?? [],
+    };
   }
 
   async #endSandbox(recordId: string): Promise<void> {
@@ -125,84 +130,72 @@ export class StaleCopies implements WorkKind {
     const release = volumes.hold(taken.map(volumeKey));
     const gate = sandboxes.gate.close(sandboxKeys(info));
     try {
-      if (verdict.isKept) await this.#setAside(info, taken, verdict.owner);
+      if (verdict.isDeleted) await this.#removeDeleted(info, taken, verdict.isKept);
+      else if (verdict.isKept) await this.#setAside(info, taken, verdict.owner);
       else {
-        for (const volume of taken) await this.#removeVolume(volume);
+        for (const volume of taken) await removeOwnVolume(this.#deps, volume);
         // A folder without a row would come back as a sandbox that anybody can resume.
         await driver.remove(id);
         log.info("an outdated copy of a sandbox was removed", { sandbox_id: id });
       }
       await sandboxes.handOver.release(id, verdict.owner);
       sandboxes.handOver.settle(id);
-      gate.open(verdict.owner);
+      if (!verdict.isDeleted) gate.open(verdict.owner);
     } finally {
       gate.open();
       release();
     }
   }
 
+  /** @param taken volumes that another node has taken over with the sandbox, and that outlive it */
+  async #removeDeleted(
+    info: SandboxInfo,
+    taken: readonly StoredVolume[],
+    areChanged: boolean,
+  ): Promise<void> {
+    const { sandboxes, driver, closing, log } = this.#deps;
+    const { sandbox_id } = info;
+    // If the guest cannot be paused, its volumes are kept as after a power failure.
+    if (taken.length > 0 && hasProcess(info))
+      await sandboxes.handOver.suspend(sandbox_id, closing).catch(() => closing.throwIfAborted());
+    // Only the sandbox's row leads to these volumes, and a restart drops a row without files.
+    for (const volume of taken) {
+      if (areChanged) await setVolumeAside(this.#deps, volume, toSuffix(info));
+      else await removeOwnVolume(this.#deps, volume);
+    }
+    await driver.remove(sandbox_id);
+    log.info("a sandbox that was deleted in this node's absence was removed", { sandbox_id });
+  }
+
   async #setAside(info: SandboxInfo, taken: readonly StoredVolume[], owner: string): Promise<void> {
-    const { sandboxes, volumes, closing, log } = this.#deps;
-    const { sandbox_id, name, project, move_count: epoch = 0 } = info;
-    const mounts = info.volumes?.map((mount) => {
-      const key = qualifiedName(project, mount.name);
-      // An earlier attempt may have renamed the volume.
-      const isTaken = taken.some((one) => volumeKey(one) === key) || !volumes.has(key);
-      return isTaken ? { ...mount, name: toStaleName(mount.name, epoch) } : mount;
-    });
-    const drives = (mounts ?? []).map((mount) => ({
-      name: mount.name,
-      path: volumes.imagePath(qualifiedName(project, mount.name)),
-      mountPath: mount.path,
-      readOnly: mount.read_only === true,
-    }));
-    const names = {
-      sandbox_id: toStaleName(sandbox_id, epoch),
-      ...(name !== undefined && { name: toStaleName(name, epoch) }),
-      ...(mounts && { volumes: mounts }),
-    };
-    await sandboxes.handOver.setAside(sandbox_id, names, drives, closing);
-    for (const volume of taken) await this.#renameVolume(volume, epoch);
-    const fields = { sandbox_id, owner, kept_as: names.sandbox_id };
+    const { volumes, log } = this.#deps;
+    // An earlier attempt may have renamed the volume.
+    const isTaken = (key: string) =>
+      taken.some((one) => volumeKey(one) === key) || !volumes.has(key);
+    const kept_as = await setSandboxAside(this.#deps, info, toSuffix(info), isTaken);
+    for (const volume of taken) await setVolumeAside(this.#deps, volume, toSuffix(info));
+    const fields = { sandbox_id: info.sandbox_id, owner, kept_as };
     log.warn("another node has taken over a sandbox; its outdated copy was ended and kept", fields);
   }
 
   async #endVolume(recordId: string, volume: StoredVolume): Promise<void> {
     const { volumes, log } = this.#deps;
-    const { move_count: epoch = 0 } = volume;
     const verdict = this.#judge(recordId, volume);
     if (verdict === undefined || !this.isDue(recordId)) return;
     assertUnused(this.#deps.sandboxes.list(), volumeKey(volume), "the outdated copy waits");
     const release = volumes.hold([volumeKey(volume)]);
     try {
-      await (verdict.isKept ? this.#renameVolume(volume, epoch) : this.#removeVolume(volume));
+      if (verdict.isKept && !verdict.isDeleted)
+        await setVolumeAside(this.#deps, volume, toSuffix(volume));
+      else await removeOwnVolume(this.#deps, volume);
     } finally {
       release();
     }
+    if (verdict.isDeleted)
+      return log.info("a volume that was deleted in this node's absence was removed", {
+        volume: volumeKey(volume),
+      });
     const fields = { volume: volumeKey(volume), owner: verdict.owner, is_kept: verdict.isKept };
     log.warn("another node has taken over a volume", fields);
-  }
-
-  async #removeVolume(volume: StoredVolume): Promise<void> {
-    const { volumes, inventory } = this.#deps;
-    await inventory.updateVolume(await volumes.remove(volumeKey(volume)), false);
-  }
-
-  async #renameVolume(volume: StoredVolume, epoch: number): Promise<void> {
-    const { volumes, inventory } = this.#deps;
-    const { size_bytes, created_at, created_by, snapshots } = volume;
-    const key = qualifiedName(volume.project, toStaleName(volume.name, epoch));
-    const kept = { ...splitName(key), size_bytes, created_at, created_by, snapshots };
-    const known = volumes.get(key);
-    if (known !== undefined && known.created_at !== created_at) {
-      throw new Error(`the volume ${key} is in the way: delete it`);
-    }
-    const targets = imageNames(kept).map(volumes.imagePath);
-    for (const [at, name] of imageNames(volume).entries()) {
-      await volumes.images.link(volumes.imagePath(name), targets[at] ?? "");
-    }
-    await volumes.accept(kept);
-    await inventory.updateVolume(kept, true);
-    await this.#removeVolume(volume);
   }
 }

@@ -36,7 +36,7 @@ export interface TakeoverOptions {
   readonly isUnused?: boolean;
 }
 
-const toLabel = (item: InventoryItem): string =>
+export const toLabel = (item: InventoryItem): string =>
   isSandboxSummary(item)
     ? `sandbox ${item.name === undefined ? item.sandbox_id : qualifiedName(item.project, item.name)}`
     : `volume ${volumeKey(item)}`;

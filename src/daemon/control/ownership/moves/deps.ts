@@ -20,7 +20,15 @@ export interface MovesDeps
     NodeDeps<"random" | "transport" | "members" | "nodes"> {
   readonly sandboxes: Pick<
     Sandboxes,
-    "handOver" | "gate" | "list" | "listByVolume" | "recover" | "measureDisk" | "findDiskBytes"
+    | "handOver"
+    | "gate"
+    | "list"
+    | "listByVolume"
+    | "recover"
+    | "measureDisk"
+    | "findDiskBytes"
+    | "deletions"
+    | "changeSettings"
   >;
   readonly volumes: Volumes;
   readonly inventory: Pick<Inventory, "updateVolume" | "findVolumes" | "sandboxes">;

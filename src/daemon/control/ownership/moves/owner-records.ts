@@ -1,5 +1,6 @@
 /** Writes the records that decide moves, and removes those that are no longer needed. */
 import {
+  LIMITS,
   abortMove,
   backoffMs,
   commitMove,
@@ -11,14 +12,19 @@ import {
   type MoveTicket,
   type OwnerRecord,
 } from "../../../../domain/index.ts";
+import type { Cluster } from "../../../../gossip/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
+import { clockWarning } from "../../records/agreement.ts";
 
 export interface OwnerDeps extends NodeDeps<"clock" | "log" | "catalog" | "records" | "nodes"> {
+  readonly cluster: Pick<Cluster, "members" | "admission" | "warnings">;
   /** Aborts when the daemon stops. */
   readonly closing: AbortSignal;
 }
 
 const RETRY = { firstMs: 200, maxMs: 2_000 };
+/** A subject that outlives more nodes than this forgets those that will not return. */
+const MAX_FORMER_OWNERS = 16;
 
 /** Repeats a step that a move cannot end without. @throws the reason of `closing` */
 export async function untilDone<T>(
@@ -97,12 +103,51 @@ export class OwnerRecords {
     const own = listOwn();
     for (const id of ids) {
       try {
+        await this.#excludeOverdue(id, records.get("owner", id), own);
         if (this.#tidy(id, records.get("owner", id), own) === undefined) continue;
         await this.update(id, (record) => this.#tidy(id, record, listOwn()));
       } catch (error) {
         log.debug("an owner record could not be tidied yet", { id, reason: errorText(error) });
       }
     }
+  }
+
+  /** Returns when the node was removed, if it may still return by itself. */
+  #findAbsenceMs(nodeId: string): number | undefined {
+    const { absent = {}, removed = {} } = this.#deps.cluster.members.config() ?? {};
+    const removal = Object.keys(absent)
+      .map((peer) => removed[peer])
+      .find((one) => one?.node_id === nodeId);
+    return removal && Date.parse(removal.at);
+  }
+
+  /**
+   * Makes the removal of an absent node final when a record has waited long enough for that node.
+   * Without the record, the node's return would bring a deleted subject back.
+   */
+  async #excludeOverdue(
+    id: string,
+    record: OwnerRecord | undefined,
+    own: ReadonlySet<string>,
+  ): Promise<void> {
+    const { cluster, clock, log } = this.#deps;
+    if (record === undefined) return;
+    if (!this.#isUnused(id, record, own) && record.stale.length <= MAX_FORMER_OWNERS) return;
+    for (const node of record.stale) {
+      const absentMs = clock.now() - (this.#findAbsenceMs(node) ?? Infinity);
+      if (absentMs < LIMITS.deletionKeptMs || clockWarning(this.#deps) !== "") continue;
+      await cluster.admission.forgetAbsent(node);
+      log.warn("a node has been away for too long to join again by itself", { node });
+    }
+  }
+
+  /** Reports whether only former owners may still need the record. */
+  #isUnused(id: string, record: OwnerRecord, own: ReadonlySet<string>): boolean {
+    const { nodes } = this.#deps;
+    const { node_id, epoch, saved, saving } = record;
+    if (saved?.holders.some((one) => !isNodeHolder(one) || nodes.isMember(one))) return false;
+    if (node_id !== nodes.self) return !nodes.isMember(node_id);
+    return !own.has(id) || (epoch === 0 && saving === undefined && saved === undefined);
   }
 
   #tidy(
@@ -112,18 +157,21 @@ export class OwnerRecords {
   ): OwnerRecord | null | undefined {
     const { nodes } = this.#deps;
     if (record === undefined || this.isBusy(id)) return undefined;
-    const { saved, saving, superseded } = record;
-    // If the subject was taken over in this node's absence, `StaleCopies` still needs the record to
-    // end the local copy.
-    if (own.has(id) && superseded?.some(({ node_id }) => node_id === nodes.self)) return undefined;
-    const stale = record.stale.filter((nodeId) => nodeId !== nodes.self && nodes.isMember(nodeId));
+    const { superseded, deleted_by } = record;
+    // If the subject was taken over or deleted in this node's absence, `StaleCopies` still needs the
+    // record to end the local copy.
+    const isOutdated =
+      deleted_by !== undefined || superseded?.some(({ node_id }) => node_id === nodes.self);
+    if (own.has(id) && isOutdated) return undefined;
+    const stale = record.stale.filter(
+      (nodeId) =>
+        nodeId !== nodes.self &&
+        (nodes.isMember(nodeId) || this.#findAbsenceMs(nodeId) !== undefined),
+    );
     const isOwner = record.node_id === nodes.self;
-    const isHeld = saved?.holders.some((one) => !isNodeHolder(one) || nodes.isMember(one)) === true;
-    const isUnused = isOwner
-      ? !own.has(id) || (record.epoch === 0 && saving === undefined && saved === undefined)
-      : !nodes.isMember(record.node_id);
-    if (isUnused && !isHeld && stale.length === 0) return null;
-    if (record.stale.includes(nodes.self)) {
+    if (this.#isUnused(id, record, own) && stale.length === 0) return null;
+    const isTooLong = isOwner && record.stale.length > Math.max(MAX_FORMER_OWNERS, stale.length);
+    if (record.stale.includes(nodes.self) || isTooLong) {
       const left = superseded?.filter(({ node_id }) => stale.includes(node_id));
       return { ...record, stale, ...(left && { superseded: left }) };
     }

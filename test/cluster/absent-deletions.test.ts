@@ -1,0 +1,200 @@
+/** Owners delete what a dead node has, and the node obeys when it returns. */
+import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, it } from "vitest";
+import type { ClusterState } from "../support/cluster.ts";
+import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
+import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
+import { change, whole } from "../support/recovery.ts";
+import { scaled } from "../support/time-scale.ts";
+import { cli, startWebCluster } from "../support/web-cluster.ts";
+
+const user = new DockerUser();
+const { dir, docker } = user;
+const template_id = "web";
+let a: TestDaemon;
+let b: TestDaemon;
+let c: TestDaemon;
+let snapshot: string;
+
+const run = (node: TestDaemon, fields: Row) =>
+  change(node, "POST", "/v1/sandboxes", { template_id, node: "self", ...fields });
+const createVolume = (node: TestDaemon, name: string) =>
+  change(node, "POST", "/v1/volumes", { name, size_bytes: 2 ** 25, node: "self" });
+const listNames = async (node: TestDaemon, path: string) =>
+  (await node.items(path)).map(({ name, node_id }) => `${String(name)}@${String(node_id)}`).sort();
+
+/** Uses the daemons' sockets, which need no token. */
+async function killC(): Promise<void> {
+  const readStates = (nodes: TestDaemon[]) =>
+    Promise.all(
+      nodes.map(
+        async (node) =>
+          JSON.parse((await node.cli(["cluster", "status", "--json"])).stdout) as ClusterState,
+      ),
+    );
+  await waitFor(
+    "equal catalogs",
+    async () => new Set((await readStates([a, b, c])).map((one) => one.state_hash)).size === 1,
+  );
+  await c.kill();
+  await waitFor("c to be dead", async () =>
+    (await readStates([a, b])).every(({ members }) =>
+      members.some(({ liveness }) => liveness === "dead"),
+    ),
+  );
+}
+
+/** Opens a form of the page, and submits it. */
+async function confirm(path: string): Promise<void> {
+  const form = await a.fetch(a.url, path);
+  const text = await form.text();
+  expect(text).toContain("even if its node c returns");
+  const fields = [...text.matchAll(/type="hidden"\s+name="([^"]+)"\s+value="([^"]*)"/g)];
+  const cookie = form.headers
+    .getSetCookie()
+    .map((one) => one.split(";")[0])
+    .join("; ");
+  const body = new URLSearchParams(
+    fields.map(([, name, value]): [string, string] => [name!, value!]),
+  );
+  const done = await a.fetch(a.url, path, {
+    method: "POST",
+    body,
+    headers: { cookie },
+    redirect: "manual",
+  });
+  expect(done.headers.get("location"), await done.text()).toContain("-deleted");
+}
+
+beforeAll(async () => {
+  user.program = join(CURRENT_CLIENTS, "docker");
+  mkdirSync(join(dir, "cli-plugins"));
+  symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
+  [a, b, c] = await startWebCluster();
+  await whole([a, b, c]);
+  for (const node of [b, c])
+    await waitFor("the template", async () => (await node.request("POST", "/v1/sandboxes", { template_id, name: "first", node: "self" })).status === 201, scaled(120_000))
+      .then(() => change(node, "DELETE", "/v1/sandboxes/first"));
+  for (const name of ["v1", "e2b", "cubeapi", "ui", "data"]) await createVolume(c, name);
+  for (const name of ["v1", "e2b", "cubeapi", "ui", "kept"]) await run(c, { name });
+  await run(c, {
+    name: "user",
+    sandbox_id: "same",
+    volumes: [{ name: "data", path: "/data" }],
+  });
+  snapshot = String((await change(c, "POST", "/v1/sandboxes/kept/snapshots", {}))["snapshot_id"]);
+  await run(c, { name: "durable", durable: true, template_id: snapshot });
+  await change(c, "POST", "/v1/sandboxes/durable/pause", {});
+  await killC();
+}, scaled(180_000));
+afterAll(async () => {
+  await user.close();
+  await Promise.all([a, b, c].map((one) => one.remove()));
+});
+
+it.each(["v1", "e2b", "cubeapi", "ui"])(
+  "/%s frees the names of a sandbox and a volume",
+  async (name) => {
+    for (const path of [`/${name}/sandboxes/${name}`, `/${name}/volumes/${name}`]) {
+      if (name === "ui") await confirm(`${path}/delete`);
+      else await change(a, "DELETE", path);
+    }
+    expect((await b.request("DELETE", `/v1/sandboxes/${name}`)).status).toBe(404);
+    await run(b, { name });
+    await createVolume(b, name);
+  },
+);
+
+it("a deletion frees the sandbox's id, volume and snapshot at once", async () => {
+  expect((await a.request("DELETE", "/v1/volumes/data")).body["code"]).toBe("volume_in_use");
+  expect((await a.request("DELETE", `/v1/snapshots/${snapshot}`)).status).toBe(409);
+  for (const name of ["user", "durable"]) await change(a, "DELETE", `/v1/sandboxes/${name}`);
+  await change(b, "DELETE", `/v1/snapshots/${snapshot}`);
+  await run(b, { name: "user", sandbox_id: "same" });
+  const pruned = await b.request("DELETE", "/v1/volumes/data?if_unused=true");
+  expect(pruned.body["detail"]).toContain("its use is unknown");
+  await change(b, "DELETE", "/v1/volumes/data");
+});
+
+it("without a quorum, nothing is deleted", async () => {
+  await b.stop();
+  const { status, body } = await a.request("DELETE", "/v1/sandboxes/kept");
+  expect([status, body["detail"]]).toEqual([503, expect.stringContaining("needs a quorum")]);
+  await b.start();
+});
+
+it("the returning node removes what was deleted, and leaves the successors alone", async () => {
+  await c.start();
+  await whole([a, b, c]);
+  const successors = ["cubeapi@b", "e2b@b", "ui@b", "v1@b"];
+  const patience = { timeout: scaled(30_000) };
+  await expect
+    .poll(() => listNames(c, "/v1/sandboxes?cluster=true"), patience)
+    .toEqual([...successors, "kept@c", "user@b"].sort());
+  await expect.poll(() => listNames(c, "/v1/volumes"), patience).toEqual(successors);
+  expect(await c.names("sandboxes")).not.toContain("same");
+  expect(await c.get("/v1/sandboxes/same")).toMatchObject({ node_id: "b", status: "RUNNING" });
+});
+
+it("docker rm -f and compose down -v remove what prune leaves alone", async () => {
+  await user.open(a);
+  const service = { image: BOX, volumes: ["store:/data", "/anonymous"] };
+  writeFileSync(
+    join(dir, "compose.yaml"),
+    JSON.stringify({ name: "stack", services: { db: service }, volumes: { store: {} } }),
+  );
+  for (const node of ["a", "b"]) await cli(a, `cluster drain ${node}`);
+  await docker("compose up -d");
+  await docker(`run -d --rm --name job -v /scratch ${BOX}`);
+  await docker("volume create spare");
+  for (const node of ["a", "b"]) await cli(a, `cluster undrain ${node}`);
+  await killC();
+  await docker("volume prune -af");
+  await user.expectFailure("stop job", 1, "does not respond");
+  await user.expectFailure("rm job", 1, "force remove");
+  await docker("rm -f job");
+  await docker("compose down -v");
+  expect(await docker("ps -aq")).toBe("");
+  expect(await docker("volume ls -q")).toBe("spare");
+  expect(await docker("network ls")).not.toContain("stack");
+  await docker("compose up -d");
+  await c.start();
+  await expect
+    .poll(() => cli(c, "sandbox list --node c"), { timeout: scaled(30_000) })
+    .not.toMatch(/job|stack/);
+});
+
+it("only its owner deletes a project's sandbox, which frees the quota", async () => {
+  const admin = JSON.parse(await cli(a, "token create --role admin --json")) as Row;
+  const call = async ({ token }: Row, method: string, path: string, body?: Row): Promise<Row> => {
+    const headers = {
+      authorization: `Bearer ${String(token)}`,
+      "content-type": "application/json",
+    };
+    const response = await a.fetch(a.url, path, {
+      method,
+      headers,
+      body: body ? JSON.stringify(body) : null,
+    });
+    return { ...(JSON.parse((await response.text()) || "{}") as Row), status: response.status };
+  };
+  for (const name of ["shop", "other"])
+    await call(admin, "POST", "/v1/projects", { name, max_sandboxes: 1 });
+  const createToken = (name: string, role: string, project: string) =>
+    call(admin, "POST", "/v1/tokens", { name, role, project });
+  const owner = await createToken("owner", "use", "shop");
+  const colleague = await createToken("colleague", "use", "shop");
+  const stranger = await createToken("stranger", "write", "other");
+  const start = (node: string) =>
+    call(owner, "POST", "/v1/sandboxes", { template_id, name: `on-${node}`, node });
+  const started = await start("c");
+  expect(started).toMatchObject({ status: 201 });
+  await killC();
+  expect(await start("b")).toMatchObject({ code: "quota_exceeded" });
+  const path = `/v1/sandboxes/${String(started["sandbox_id"])}`;
+  expect(await call(stranger, "DELETE", path)).toMatchObject({ status: 404 });
+  expect(await call(colleague, "DELETE", path)).toMatchObject({ status: 403 });
+  expect(await call(owner, "DELETE", "/v1/sandboxes/on-c")).toMatchObject({ status: 204 });
+  expect(await start("b")).toMatchObject({ status: 201 });
+});
