@@ -29,6 +29,7 @@ import type { DataChannels } from "./channels/data-channels.ts";
 import { createSwarm, type Compressor, type SwarmDeps, type SwarmStore } from "./swarm/swarm.ts";
 import { createTransportSwitch, type TransportSwitch } from "./switch.ts";
 import { createVoterCandidates, type VoterCandidates } from "./members/voter-candidates.ts";
+import { createSuspensions } from "./members/suspensions.ts";
 import { createWarnings, type Warnings } from "./members/warnings.ts";
 import { createWelcome, type IdentityCheck } from "./members/welcome.ts";
 
@@ -93,7 +94,8 @@ const ALWAYS_VERIFIED: IdentityCheck = {
 
 export function createCluster(options: ClusterOptions): Cluster {
   const { nodeId, catalog, clock, random, log } = options;
-  const transport = createTransportSwitch();
+  const suspended = new Map<string, string>();
+  const transport = createTransportSwitch((peer) => suspended.has(peer));
   const members = createMembers(catalog, nodeId);
   const deps = { transport, members, catalog, clock, random, log };
   const liveness = createLiveness(deps);
@@ -139,6 +141,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     liveness,
     voterCandidates,
   });
+  const suspensions = createSuspensions({ ...deps, registers, liveness, voterCandidates });
   const warnings = createWarnings(deps);
   let onCopy: (error: AppError) => void = () => undefined;
   const copied = new Promise<AppError>((resolve) => (onCopy = resolve));
@@ -165,7 +168,15 @@ export function createCluster(options: ClusterOptions): Cluster {
     const removed = Object.entries(config?.removed ?? {}).map(
       ([peer, { node_id, at }]) => [peer, `${node_id} was removed at ${at}`] as const,
     );
-    transport.setMembers(new Map(peers), new Map(removed));
+    suspended.clear();
+    for (const { node_id, peer_id, suspended_at } of Object.values(config?.members ?? {})) {
+      if (suspended_at !== undefined && node_id !== nodeId)
+        suspended.set(peer_id, `${node_id} was suspended at ${suspended_at}`);
+    }
+    transport.setMembers(
+      new Map(peers.filter(([peer]) => !suspended.has(peer))),
+      new Map([...removed, ...suspended]),
+    );
   };
   const off = [
     members.onChange(updateTransport),
@@ -215,9 +226,11 @@ export function createCluster(options: ClusterOptions): Cluster {
       swarm.start();
       welcome.start();
       maintenance.start();
+      suspensions.start();
     },
     async stop() {
       maintenance.stop();
+      suspensions.stop();
       welcome.stop();
       await leadership.stop();
       await swarm.stop();

@@ -14,7 +14,10 @@ export interface TransportSwitch extends Transport {
 type MessageHandler = (from: PeerId, body: Uint8Array) => Verdict;
 type RequestHandler = (from: PeerId, body: Uint8Array) => Promise<Uint8Array>;
 
-export function createTransportSwitch(): TransportSwitch {
+/** @param isSuspended such a peer may be connected, to learn how it can return, but is asked nothing */
+export function createTransportSwitch(
+  isSuspended: (peer: PeerId) => boolean = () => false,
+): TransportSwitch {
   let real: Transport | undefined;
   let off: () => void = () => undefined;
   const topics = new Map<Topic, MessageHandler>();
@@ -65,6 +68,7 @@ export function createTransportSwitch(): TransportSwitch {
       real?.subscribe(topic, handler);
     },
     async request(to, protocol, body, options) {
+      if (isSuspended(to)) throw new AppError("peer_unreachable", `${to} is suspended`);
       if (real === undefined) throw notClustered();
       return real
         .request(to, protocol, body, options)

@@ -89,13 +89,12 @@ test("a fork that loses a member's node is undone there when that node returns",
   expect((await forking)["detail"]).toMatch(/not forked.*remaining copies are deleted/);
   expect(await a.items("/v1/sandboxes")).toMatchObject([{ name: "one" }]);
 
-  for (const { body } of [
-    await a.request("POST", "/v1/networks/shop/pause"),
-    await a.request("DELETE", "/v1/networks/shop?with_sandboxes=true"),
-  ]) {
-    expect(body).toMatchObject({ code: "peer_unreachable" });
-    expect(body["detail"]).toMatch(/: two: .*its members are as before$/);
-  }
+  const { body } = await a.request("POST", "/v1/networks/shop/pause");
+  expect(body).toMatchObject({ code: "peer_unreachable" });
+  expect(body["detail"]).toMatch(/: two: .*its members are as before$/);
+  await waitFor("b to be dead", async () => (await a.get("/v1/nodes/b"))["healthy"] === false);
+  const deletion = await a.request("DELETE", "/v1/networks/shop?with_sandboxes=true");
+  expect(deletion.body["detail"]).toContain("until the copies of an unfinished fork on b");
   expect(await a.items("/v1/sandboxes")).toMatchObject([{ status: "RUNNING" }]);
   await restart(b);
   await awaitStates(a, RUNNING);

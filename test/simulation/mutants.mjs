@@ -163,8 +163,8 @@ export const MUTANTS = [
     replace: "responses.length >= 0 || index < 0",
     also: [
       {
-        find: "return this.#request(peer, keys, { timeoutMs: 5_000 });",
-        replace: "return this.#request(peer, keys, { timeoutMs: 5_000 }).catch(() => []);",
+        find: "this.#confirm(nodeId, tombstones)",
+        replace: "this.#confirm(nodeId, tombstones).catch(() => [])",
       },
     ],
     scenario: "purge",
@@ -174,8 +174,8 @@ export const MUTANTS = [
   {
     name: "a tombstone is kept for no time",
     file: "src/gossip/sync/purge.ts",
-    find: "const before = clock.now() - this.#times.ageMs;",
-    replace: "const before = clock.now();",
+    find: "this.#ages.getMs(toHeader(one)) >= ageMs",
+    replace: "this.#ages.getMs(toHeader(one)) >= 0",
     scenario: "purge",
     seeds: 100,
   },

@@ -17,6 +17,7 @@ import { operations } from "./daemon/operations.ts";
 import { ondemand } from "./daemon/on-demand.ts";
 import { scheduling } from "./daemon/scheduling.ts";
 import { volumeCopies } from "./daemon/volume-copies.ts";
+import { returns } from "./fleet/returns.ts";
 import { createFleetScenario } from "./fleet/scenario.ts";
 import { formation, founding } from "./formation/scenario.ts";
 import type { SimNode, Incarnation } from "./node.ts";
@@ -505,6 +506,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   bases,
   disasters: { ...operations, start: disasters },
   identity,
+  returns,
   fleet3: createFleetScenario(3, 30),
   fleet4: createFleetScenario(4, 30),
   fleet5: createFleetScenario(5, 30),

@@ -41,6 +41,8 @@ export const AWHILE = 30_000;
 export class ReplicaNet extends Net {
   /** Names of the members, the same on every node. */
   readonly members: string[] = [];
+  /** Names of the members that all others take for dead. */
+  readonly knownDead = new Set<string>();
   readonly #listeners = new Set<() => void>();
   #uuids = 0;
 
@@ -116,7 +118,10 @@ export class Replica {
     const transport = this.#recording(deps.transport);
     const watched = { ...deps, transport };
     const carry = (load: ProbeLoad) => (this.#load = load);
-    const liveness = { isUp: () => rounds, carry } as unknown as Liveness;
+    const liveness = {
+      isUp: (name: string) => rounds && !net.knownDead.has(name),
+      carry,
+    } as unknown as Liveness;
     const registers = createRegisters({ ...watched, liveness });
     const own = purge === undefined ? {} : { purge };
     this.replication = createReplication({ ...watched, ...own, liveness, registers });

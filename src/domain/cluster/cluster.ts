@@ -19,6 +19,10 @@ export const memberSchema = z.looseObject({
   joined_at: timestampSchema,
   /** A drained node leads no template and gets no new replicas. */
   drained: z.boolean(),
+  down_since: timestampSchema.optional().describe("set after it has been down for a while"),
+  suspended_at: timestampSchema
+    .optional()
+    .describe("it has been down for a day, and takes part again only with an emptied catalog"),
 });
 export type Member = z.infer<typeof memberSchema>;
 

@@ -30,6 +30,7 @@ export const FEATURES = [
   "shared_metadata",
   "live_voters",
   "absent_deletions",
+  "suspensions",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */

@@ -55,6 +55,7 @@ import {
 } from "./known-records.ts";
 import type { PeerId, Registers, RequestOptions } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
+import { endSuspension, findSuspended, toProvisionalConfig } from "./suspensions.ts";
 import type { VoterCandidates } from "./voter-candidates.ts";
 
 const JOINED_BYTES = 4 * 1024 * 1024;
@@ -239,13 +240,20 @@ export function createAdmission(deps: AdmissionDeps): Admission {
   };
 
   const onReturn = async (from: PeerId, body: ReturnBody): Promise<Uint8Array> => {
-    const node = members.config()?.removed[from]?.node_id ?? members.findNode(from);
+    const known = members.config();
+    const node =
+      (known?.removed[from] ?? findSuspended(known, from))?.node_id ?? members.findNode(from);
     if (node === undefined) throw new AppError("not_a_member", `${from} has never been a member`);
     assertCompatible(body);
     const entry = await change((config) => {
-      const next = readmit(config, { peerId: from, addresses: body.addresses }, stamp());
+      const suspended = findSuspended(config, from);
+      const next = suspended
+        ? endSuspension(config, suspended, body.addresses)
+        : readmit(config, { peerId: from, addresses: body.addresses }, stamp());
       return body.is_emptied ? next : undefined;
     });
+    if (entry.value !== undefined && findSuspended(entry.value, from) !== undefined)
+      return encodeAdmission({ ...toProvisionalConfig(entry.value), now: clock.now() });
     if (body.is_emptied) log.info("an absent node has returned", { node, peer: from });
     return encodeAdmission({ version: entry.version, config: entry.value, now: clock.now() });
   };

@@ -10,6 +10,7 @@ import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
 import { requestPeer } from "../ports/request.ts";
 import type { Deps, PeerId, PeerRequestOptions, RequestOptions } from "../ports/ports.ts";
 import { createDuplicateCheck } from "./duplicate-identity.ts";
+import { findSuspended } from "./suspensions.ts";
 
 /** A daemon that is up responds at once. */
 const CHECK_TIMEOUT_MS = 2_000;
@@ -72,6 +73,7 @@ const REMOVALS = {
 } as const;
 
 function findRemoval(config: ClusterConfig | undefined, peer: PeerId): HelloResponse["removal"] {
+  if (findSuspended(config, peer) !== undefined) return "absent";
   const removed = config?.removed[peer];
   if (config === undefined || removed === undefined) return undefined;
   if (config.members[removed.node_id] !== undefined) return "replaced";
@@ -168,7 +170,7 @@ export function createHello(deps: HelloDeps): Hello {
       // The hello of a daemon that may have exited neither raises a warning nor clears one.
       const isCurrent = duplicate?.isConfirmed !== false;
       if (isJudged && isCurrent) hello.onHeard(from, findProblem(from, body, conflict));
-      const isRemoved = config?.removed[from] !== undefined;
+      const isRemoved = (config?.removed[from] ?? findSuspended(config, from)) !== undefined;
       return encodeAdmission({
         status: isKnown ? "member" : isRemoved ? "removed" : "unknown",
         removal: findRemoval(config, from),

@@ -12,7 +12,9 @@ export function createMembers(catalog: Catalog, self: string): Members & { stop(
     config = catalog.get(CLUSTER, "cluster", CONFIG_ID)?.value;
     const members = Object.values(config?.members ?? {});
     nodes = members.length === 0 ? [self] : members.map(({ node_id }) => node_id).sort();
-    byPeer = new Map(members.map(({ peer_id, node_id }) => [peer_id, node_id]));
+    // Nothing that a suspended member sends may count.
+    const heard = members.filter((one) => one.suspended_at === undefined || one.node_id === self);
+    byPeer = new Map(heard.map(({ peer_id, node_id }) => [peer_id, node_id]));
   };
   load();
   const unsubscribe = catalog.subscribe((entry) => {

@@ -33,7 +33,7 @@ export function createVoterCandidates(deps: VoterCandidateDeps): VoterCandidates
       // A member without a fact may never have learned of its admission.
       const canVote = config.voters.nodes.includes(nodeId)
         ? !restored.includes(nodeId)
-        : isSelf || fact !== undefined;
+        : (isSelf || fact !== undefined) && config.members[nodeId]?.suspended_at === undefined;
       return {
         nodeId,
         isUp: canVote && (isSelf || (liveness.isUp(nodeId) && reached.has(peer_id))),

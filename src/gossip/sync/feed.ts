@@ -27,6 +27,8 @@ import {
   toWire,
   valuesResponseSchema,
   type FeedRequest,
+  type SettledRequest,
+  type SettledResponse,
   type WireEntry,
   type WireHeader,
 } from "./messages.ts";
@@ -70,7 +72,7 @@ export interface FeedListener {
   /** Called when a peer has sent the hash of this catalog's present or recent state. */
   onAgreement(peer: PeerId): void;
   /** Returns those deletions that this node can't undo. */
-  settled(keys: readonly (readonly [string, string, string, number])[]): readonly boolean[];
+  settled(request: SettledRequest): Promise<SettledResponse>;
 }
 
 export interface FeedDeps extends Deps {
@@ -375,7 +377,7 @@ export class Feed {
       case "values":
         return { e: this.#values(request.keys) };
       case "settled":
-        return { ok: this.#listener.settled(request.keys) };
+        return this.#listener.settled(request);
       case "pull":
         this.#listener.onPoke(from);
         return {};

@@ -89,7 +89,7 @@ class Replicator implements Replication {
       {
         onPoke: (peer) => this.#plan(peer),
         onAgreement: (peer) => this.#agreed(peer),
-        settled: (keys) => this.#purge.settled(keys),
+        settled: (request) => this.#purge.respond(request),
       },
     );
     deps.transport.subscribe("changes", (from, body) => this.#receive(from, body));

@@ -49,6 +49,8 @@ export const feedRequestSchema = z.discriminatedUnion("q", [
     v: z.literal(1),
     q: z.literal("settled"),
     keys: z.array(z.tuple([name, z.string().max(64), name, version])).max(2_000),
+    /** The member to which the receiver passes the request on. */
+    target: name.optional(),
   }),
   /** Notifies the receiver that it lacks something and should fetch it. */
   z.looseObject({ v: z.literal(1), q: z.literal("pull") }),
@@ -69,7 +71,14 @@ export const headersResponseSchema = z.looseObject({
   seq: z.number().int().nonnegative(),
   more: z.boolean(),
 });
-export const settledResponseSchema = z.looseObject({ ok: z.array(z.boolean()) });
+export const settledResponseSchema = z.looseObject({
+  ok: z.array(z.boolean()),
+  /** For how many milliseconds each tombstone has existed, or null if the node lacks it. Not in 0.4.0. */
+  ages: z.array(z.number().nonnegative().nullable()).optional(),
+  target: name.optional(),
+});
+export type SettledResponse = z.infer<typeof settledResponseSchema>;
+export type SettledRequest = Pick<Extract<FeedRequest, { q: "settled" }>, "keys" | "target">;
 export const valuesResponseSchema = z.looseObject({ e: z.array(wireEntrySchema) });
 
 /** @throws AppError wire_invalid */

@@ -1,22 +1,34 @@
 /**
  * Deletes old tombstones. A node deletes one that it has had for long enough, after every member
- * has said that it has nothing older. A member that is away delays this until it returns or is
- * removed, so that no node can bring deleted data back. One request to each member is enough,
- * because the response stays true. A member would have to get an older version later, from a node
- * that has one. But all members have responded, and no message travels for as long as a tombstone
- * is kept.
+ * has said that it has nothing older. A member that has gone down without the tombstone delays this
+ * until it returns, is removed or is suspended, so that no node can bring deleted data back.
+ * docs/internals/consistency.md has the argument.
  */
 import {
+  AppError,
+  CLUSTER,
+  CONFIG_ID,
   LIMITS,
   errorText,
   isRecordKind,
+  slices,
+  slicesInTurns,
+  type Catalog,
   type Entry,
   type EntryKind,
   type LocalWrite,
 } from "../../domain/index.ts";
+import { pickOne } from "../ports/pick.ts";
 import { requestPeer } from "../ports/request.ts";
-import type { Deps, PeerId, RequestOptions } from "../ports/ports.ts";
-import { decode, encode, settledResponseSchema } from "./messages.ts";
+import type { Deps, Liveness } from "../ports/ports.ts";
+import {
+  decode,
+  encode,
+  settledResponseSchema,
+  type SettledRequest,
+  type SettledResponse,
+} from "./messages.ts";
+import { TombstoneAges, toHeader, toTombstoneKey } from "./tombstone-ages.ts";
 
 export interface PurgeTimes {
   /** Shortest time to keep a tombstone. */
@@ -36,35 +48,34 @@ export interface SettledRegisters {
 
 export interface PurgeDeps extends Deps {
   readonly registers: SettledRegisters;
+  readonly liveness: Pick<Liveness, "isUp">;
   readonly purge?: PurgeTimes;
 }
 
-/** The catalog's latest change at a given time. Earlier changes are at least as old. */
-interface Mark {
-  readonly at: number;
-  readonly sequence: number;
+/** Which of this node's tombstones another member has on its disk. */
+interface Receipt {
+  /** The member was asked about the tombstones that this node has found up to this round. */
+  readonly round: number;
+  readonly lacking: ReadonlySet<string>;
 }
 
-const MARKS_ROW = "@marks";
-/** Number of marks during the age of a tombstone. */
-const MARKS_AN_AGE = 12;
+const FLUSH_ROW = "@flushed";
+const REQUEST_MS = 5_000;
 /** Number of tombstones per request. */
 const AT_ONCE = 1_000;
 /** No proposal is in progress for this long, so older ballots may be forgotten. */
 const QUIET_MS = 60 * 60_000;
 
-const toKey = ({ owner, kind, id }: Entry): string => `${kind}\0${id}\0${owner}`;
+/** Reports whether the member's release refuses suspended members. */
+export const knowsSuspensions = (catalog: Pick<Catalog, "get">, nodeId: string): boolean =>
+  catalog.get(nodeId, "node", nodeId)?.value?.features?.includes("suspensions") === true;
 
 export class Purge {
   readonly #deps: PurgeDeps;
   readonly #times: PurgeTimes;
-  /**
-   * Tombstones about which another member has asked, and which are therefore old. If each new member
-   * counted their age from its join, it would pass them on to the next new member for ever.
-   */
-  readonly #oldElsewhere = new Map<string, Entry>();
-  #marks: Mark[] = [];
-  #loaded = false;
+  readonly #ages: TombstoneAges;
+  /** By `#identify`. */
+  #receipts = new Map<string, Receipt>();
   #purged = 0;
   #timer: { cancel(): void } | undefined;
   #stopped = false;
@@ -75,6 +86,7 @@ export class Purge {
       ageMs: LIMITS.tombstoneAgeMs,
       roundMs: LIMITS.tombstoneRoundMs,
     };
+    this.#ages = new TombstoneAges(deps, this.#times.ageMs);
   }
 
   start(): void {
@@ -102,75 +114,55 @@ export class Purge {
     return this.#purged;
   }
 
-  /** Returns those deletions of which this node can't bring back an older version. */
-  settled(keys: readonly (readonly [string, string, string, number])[]): boolean[] {
-    const { catalog, registers } = this.#deps;
-    return keys.map(([owner, kind, id, version]) => {
-      const held = catalog.get(owner, kind as EntryKind, id);
-      if (held?.version === version && held.value === undefined)
-        this.#oldElsewhere.set(toKey(held), held);
-      if (held !== undefined) return held.version >= version;
-      return !isRecordKind(kind) || registers.isSettled(kind, id, version);
+  /** Says of which deletions this node, or the member `target`, can't bring back an older version. */
+  async respond({ keys, target }: SettledRequest): Promise<SettledResponse> {
+    const { catalog, registers, clock } = this.#deps;
+    if (target !== undefined) return { ...(await this.#send(target, { keys })), target };
+    const held = keys.map(
+      ([owner, kind, id]) => catalog.get(owner, kind as EntryKind, id)?.version,
+    );
+    const ok = keys.map(([, kind, id, version], index) => {
+      const own = held[index];
+      return own !== undefined
+        ? own >= version
+        : !isRecordKind(kind) || registers.isSettled(kind, id, version);
     });
+    const ages = keys.map((key, index) =>
+      (held[index] ?? 0) >= key[3] ? this.#ages.getMs(key) : null,
+    );
+    // Entries of other nodes are written without a flush, and the response must outlast a crash.
+    await catalog.merge([], {
+      local: [{ table: "checkpoint", key: FLUSH_ROW, value: clock.now() }],
+      sync: true,
+    });
+    return { ok, ages };
   }
 
   /** @returns the number of deleted tombstones */
   async round(): Promise<number> {
-    const { catalog, log, registers } = this.#deps;
-    await this.#mark();
-    await this.#dropFormerCheckpoints();
-    const old = await this.#old();
+    const { catalog, clock, log, registers } = this.#deps;
     const { ageMs } = this.#times;
     const times = { ageMs, quietMs: Math.min(ageMs, QUIET_MS) };
+    await this.#dropFormerCheckpoints();
+    const tombstones = await this.#ages.update();
+    await this.#collectReceipts();
+    const old = [...registers.listCopiedDeletions(ageMs)];
+    for await (const some of slicesInTurns(clock, tombstones, AT_ONCE))
+      old.push(...some.filter((one) => this.#ages.getMs(toHeader(one)) >= ageMs));
     if (old.length === 0) return registers.purge([], times);
-    const agreed = await this.#agreed(old);
-    const facts = agreed.filter(({ kind }) => !isRecordKind(kind));
-    const records = agreed.filter(({ kind }) => isRecordKind(kind));
-    await catalog.purge(facts);
-    this.#purged += facts.length;
-    const goneRecords = await registers.purge(records, times);
-    this.#purged += goneRecords;
-    const gone = facts.length + goneRecords;
+    const before = this.#purged;
+    for (const some of slices(old, AT_ONCE)) {
+      const agreed = await this.#agreed(some);
+      const facts = agreed.filter(({ kind }) => !isRecordKind(kind));
+      const records = agreed.filter(({ kind }) => isRecordKind(kind));
+      await catalog.purge(facts);
+      this.#purged += facts.length;
+      const goneRecords = await registers.purge(records, times);
+      this.#purged += goneRecords;
+    }
+    const gone = this.#purged - before;
     if (gone > 0) log.debug("deleted old tombstones", { count: gone });
     return gone;
-  }
-
-  /** Regularly stores the catalog's latest change with the time, also for after a restart. */
-  async #mark(): Promise<void> {
-    const { catalog, clock } = this.#deps;
-    const table = catalog.table("checkpoint");
-    if (!this.#loaded) {
-      const known = await table.get(MARKS_ROW);
-      this.#marks = Array.isArray(known) ? (known as Mark[]) : [];
-      this.#loaded = true;
-    }
-    const now = clock.now();
-    // Ignores marks from the future, which appear when the clock was set back.
-    const marks = this.#marks.filter(({ at }) => at <= now);
-    const last = marks.at(-1);
-    if (last !== undefined && now - last.at < this.#times.ageMs / MARKS_AN_AGE) return;
-    marks.push({ at: now, sequence: catalog.sequence() });
-    this.#marks = marks.slice(-2 * MARKS_AN_AGE);
-    await catalog.merge([], {
-      local: [{ table: "checkpoint", key: MARKS_ROW, value: this.#marks }],
-      sync: false,
-    });
-  }
-
-  /** Returns tombstones that are old enough. */
-  async #old(): Promise<Entry[]> {
-    const { catalog, clock, registers } = this.#deps;
-    const before = clock.now() - this.#times.ageMs;
-    const mark = this.#marks.filter(({ at }) => at <= before).at(-1);
-    const own = mark === undefined ? [] : await catalog.tombstones(mark.sequence, AT_ONCE);
-    for (const [key, { owner, kind, id, version }] of this.#oldElsewhere) {
-      if (catalog.get(owner, kind, id)?.version !== version) this.#oldElsewhere.delete(key);
-    }
-    return [
-      ...this.#oldElsewhere.values(),
-      ...own.filter((entry) => !this.#oldElsewhere.has(toKey(entry))),
-      ...registers.listCopiedDeletions(this.#times.ageMs),
-    ].slice(0, AT_ONCE);
   }
 
   /** Deletes this node's positions in the change feeds of former members. */
@@ -184,30 +176,104 @@ export class Purge {
     if (local.length > 0) await catalog.merge([], { local, sync: false });
   }
 
+  /** Lists the other members, without the suspended ones if all the rest refuse those. */
+  #listAsked(): readonly string[] {
+    const { members, catalog } = this.#deps;
+    const { members: all = {} } = members.config() ?? {};
+    const active = members.others().filter((nodeId) => all[nodeId]?.suspended_at === undefined);
+    return active.every((nodeId) => knowsSuspensions(catalog, nodeId)) ? active : members.others();
+  }
+
+  /** A member that has joined again has a new catalog. */
+  #identify = (nodeId: string): string => {
+    const { members } = this.#deps;
+    const { members: all = {} } = members.config() ?? {};
+    return [members.findPeer(nodeId), all[nodeId]?.joined_at].join();
+  };
+
+  /**
+   * Asks about each tombstone while it is new, because in a large cluster some member is always down.
+   * The responses also give a new node the tombstones' ages. Otherwise hosts that replace each other
+   * would pass their tombstones on for ever.
+   */
+  async #collectReceipts(): Promise<void> {
+    const { liveness, clock, log } = this.#deps;
+    const receipts = new Map<string, Receipt>();
+    for (const nodeId of this.#listAsked()) {
+      const identity = this.#identify(nodeId);
+      const known = this.#receipts.get(identity) ?? { round: 0, lacking: new Set<string>() };
+      receipts.set(identity, known);
+      if (!liveness.isUp(nodeId) || this.#stopped) continue;
+      const lacking = new Set([...known.lacking].filter((key) => this.#ages.has(key)));
+      try {
+        for (const some of slices(this.#ages.listAfter(known.round), AT_ONCE)) {
+          const { ages = [] } = await this.#ask(nodeId, some);
+          for (const [index, tombstone] of some.entries()) {
+            const ageMs = ages[index];
+            if (typeof ageMs === "number") this.#ages.note(tombstone, clock.now() - ageMs);
+            else lacking.add(toTombstoneKey(tombstone));
+          }
+        }
+        receipts.set(identity, { round: this.#ages.round, lacking });
+      } catch (error) {
+        log.debug("a member has not confirmed the new tombstones", {
+          node: nodeId,
+          reason: errorText(error),
+        });
+      }
+    }
+    this.#receipts = receipts;
+  }
+
   /** Returns tombstones of which no member has an older version. */
   async #agreed(tombstones: readonly Entry[]): Promise<readonly Entry[]> {
-    const { members } = this.#deps;
-    const keys = tombstones.map(({ owner, kind, id, version }) => [owner, kind, id, version]);
-    const peers = members.others().map((nodeId) => members.findPeer(nodeId));
+    const asked = new Set(this.#listAsked().map(this.#identify));
     const responses = await Promise.all(
-      peers.map((peer) => {
-        if (peer === undefined) throw new Error("a member's peer id is not known");
-        return this.#request(peer, keys, { timeoutMs: 5_000 });
-      }),
+      this.#listAsked().map((nodeId) => this.#confirm(nodeId, tombstones)),
     );
     // A member that joined meanwhile got no request.
-    const requested = new Set(peers);
-    if (members.others().some((nodeId) => !requested.has(members.findPeer(nodeId)))) return [];
+    if (this.#listAsked().some((nodeId) => !asked.has(this.#identify(nodeId)))) return [];
     return tombstones.filter((_, index) => responses.every((response) => response[index] === true));
   }
 
-  async #request(
-    peer: PeerId,
-    keys: unknown,
-    options: RequestOptions,
-  ): Promise<readonly boolean[]> {
-    const body = encode({ v: 1, q: "settled", keys });
-    const read = (response: Uint8Array) => decode(settledResponseSchema, response).ok;
-    return requestPeer(this.#deps.transport, { to: peer, protocol: "feed", body, read }, options);
+  async #confirm(nodeId: string, tombstones: readonly Entry[]): Promise<readonly boolean[]> {
+    const { catalog, liveness } = this.#deps;
+    if (!liveness.isUp(nodeId)) {
+      const { round = 0, lacking } = this.#receipts.get(this.#identify(nodeId)) ?? {};
+      return tombstones
+        .map(toTombstoneKey)
+        .map((key) => this.#ages.getRound(key) <= round && lacking?.has(key) === false);
+    }
+    // A member with an older configuration may still listen to a suspended or removed node.
+    const config = catalog.get(CLUSTER, "cluster", CONFIG_ID);
+    const { ok } = await this.#ask(nodeId, config ? [...tombstones, config] : tombstones);
+    return ok[tombstones.length] === false ? [] : ok;
+  }
+
+  /** The link to the member may be broken, so a third member passes a failed request on. */
+  async #ask(target: string, entries: readonly Entry[]): Promise<SettledResponse> {
+    const { members, liveness, random } = this.#deps;
+    const keys = entries.map(toHeader);
+    try {
+      return await this.#send(target, { keys });
+    } catch (error) {
+      const third = pickOne(
+        random,
+        members.others().filter((one) => one !== target && liveness.isUp(one)),
+      );
+      const response = third === undefined ? undefined : await this.#send(third, { keys, target });
+      // 0.4.0 ignores the target, and responds for itself.
+      if (response?.target !== target) throw error;
+      return response;
+    }
+  }
+
+  async #send(nodeId: string, request: SettledRequest): Promise<SettledResponse> {
+    const { members, transport } = this.#deps;
+    const to = members.findPeer(nodeId);
+    if (to === undefined) throw new AppError("peer_unreachable", `${nodeId} is not a member`);
+    const body = encode({ v: 1, q: "settled", ...request });
+    const read = (response: Uint8Array) => decode(settledResponseSchema, response);
+    return requestPeer(transport, { to, protocol: "feed", body, read }, { timeoutMs: REQUEST_MS });
   }
 }

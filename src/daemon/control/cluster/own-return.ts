@@ -1,8 +1,8 @@
 /**
- * Brings this node back into its cluster after it was removed for its absence. The cluster may have
- * forgotten deletions meanwhile, which this node's catalog would undo. So the node first restarts
- * without its replicated data, as after a join, and is admitted only then. It keeps its identity,
- * its sandboxes and its files, and an interruption at any point only repeats a step.
+ * Brings this node back into its cluster after it was removed or suspended for its absence.
+ * The cluster may have forgotten deletions meanwhile, which this node's catalog would undo. So the
+ * node first restarts without its replicated data, as after a join, and is admitted only then. It
+ * keeps its identity, its sandboxes and its files, and an interruption only repeats a step.
  */
 import { isAppError, type Entry } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";

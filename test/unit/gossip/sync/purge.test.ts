@@ -64,6 +64,25 @@ describe("a tombstone", () => {
     }
   });
 
+  test("is kept for a dead member only if that member has not stored it", async () => {
+    const { net, a, c } = await deleted();
+    const later = templateEntry("later", 1);
+    await a.write(later);
+    await net.line.run(HOUR / 5);
+    await c.stop();
+    net.knownDead.add("c");
+    await a.write(tombstone(later));
+    await net.line.run(1.5 * HOUR);
+    expect(await a.catalog.tombstones(Infinity, 100)).toMatchObject([{ id: "later" }]);
+  });
+
+  test("is dropped at both ends of a broken link", async () => {
+    const { net, a, c } = await deleted();
+    net.cut.add("pa>pc").add("pc>pa");
+    await net.line.run(1.5 * HOUR);
+    for (const node of [a, c]) expect(await tombstones(node)).toEqual([]);
+  });
+
   test("is not kept for a member that was removed", async () => {
     const { net, a, b } = await deleted("c");
     await net.line.run(2 * HOUR);
