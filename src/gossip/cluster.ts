@@ -213,7 +213,10 @@ export function createCluster(options: ClusterOptions): Cluster {
     copied,
     attach(real) {
       held.suspend();
-      real.followLiveness?.((peer) => liveness.isUp(members.findNode(peer) ?? ""));
+      real.followLiveness?.({
+        isUp: (peer) => liveness.isUp(members.findNode(peer) ?? ""),
+        isLinkBroken: (peer) => liveness.isLinkBroken(members.findNode(peer) ?? ""),
+      });
       transport.attach(real);
       updateTransport();
     },

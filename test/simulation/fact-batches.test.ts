@@ -21,12 +21,13 @@ async function start(request?: Parameters<CountedCluster["run"]>[1], project?: s
   return sandbox_id;
 }
 
-/** Starts 20 sandboxes a second, and deletes each at once. @returns their ids */
-function startAndDelete(count: number): Promise<string[]> {
-  const all = Array.from({ length: count }, async (_, number) => {
-    await cluster.sleep(50 * number);
-    const { sandbox_id } = await cluster.run(0);
-    await cluster.delete(0, sandbox_id);
+/** Starts 20 sandboxes a second on each node, and deletes each at once. @returns their ids */
+function startAndDelete(count: number, nodes = [0]): Promise<string[]> {
+  const all = Array.from({ length: count * nodes.length }, async (_, number) => {
+    const node = nodes[number % nodes.length]!;
+    await cluster.sleep(50 * Math.floor(number / nodes.length));
+    const { sandbox_id } = await cluster.run(node);
+    await cluster.delete(node, sandbox_id);
     return sandbox_id;
   });
   return cluster.finish(Promise.all(all));
@@ -73,6 +74,23 @@ it("sends few messages, fetches nothing, and gives other nodes every start and d
   // Two receivers, for eleven seconds.
   expect(cluster.network.counts["changes"]).toBeLessThan(2 * 11 * 2);
   expect(cluster.network.counts["feed"]).toBeUndefined();
+});
+
+it("rarely compares catalogs while the batches of two nodes cross", async () => {
+  const onBoth = (count: number) => startAndDelete(count, [0, 2]);
+  await cluster.pass(20_000);
+  await onBoth(30);
+  cluster.network.counts = {};
+  await onBoth(200);
+  // Only a probe that arrives between two such batches causes a comparison.
+  expect(cluster.network.counts["feed"] ?? 0).toBeLessThan(8);
+});
+
+it("fetches a batch that was lost", async () => {
+  const id = await startWaiting();
+  cluster.network.cut("n0", "n1");
+  await cluster.pass(LIMITS.factBatchMs + 3_000);
+  expect(findRemote(id)?.status).toBe("RUNNING");
 });
 
 it.each([

@@ -33,6 +33,7 @@ export interface DirectDeps {
   readonly clock: Clock;
   /** Opens a new stream to the peer. @throws when that fails */
   readonly open: (peer: PeerId) => Promise<Stream>;
+  readonly isLinkBroken: (peer: PeerId) => boolean;
   /** Called for each peer that cannot be reached directly. */
   readonly onUnsent: (message: Message, peer: PeerId) => void;
 }
@@ -68,7 +69,9 @@ export class DirectStreams {
 
   isInReach(peer: PeerId): boolean {
     const limitMs = Math.max(SILENT_MS.least, SILENT_MS.perPeer * this.#heard.size);
-    return this.silentMs(peer) <= limitMs && !this.#refused.has(peer);
+    return (
+      this.silentMs(peer) <= limitMs && !this.#refused.has(peer) && !this.#deps.isLinkBroken(peer)
+    );
   }
 
   publish(message: Message, peers: readonly PeerId[]): void {

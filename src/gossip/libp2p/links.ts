@@ -32,6 +32,8 @@ const REDIAL_BACKOFF = { firstMs: 1_000, maxMs: 30_000 };
 const HEAD_START_MS = 3_000;
 /** A side that refuses the other closes the connection within this time. */
 const REFUSED_MS = 1_000;
+/** Pause between dials that requests to a dead member cause. Each change of a record asks all voters. */
+const DEAD_PAUSE_MS = 1_000;
 
 /** Order and limits for dialling the addresses of one peer. */
 export const DIALLING = {
@@ -93,6 +95,7 @@ export const listeners = (components: {
 
 export interface LinkDeps {
   readonly node: () => Libp2p;
+  readonly isUp: (peer: PeerId) => boolean;
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
@@ -101,6 +104,8 @@ export interface LinkDeps {
 interface Member {
   readonly id: Libp2pPeerId;
   readonly addresses: readonly string[];
+  /** Monotonic time at which a request has last failed to dial these addresses. */
+  failedAtMs?: number;
 }
 
 export class Links {
@@ -166,7 +171,7 @@ export class Links {
    * @throws AppError peer_unreachable without a known address, and errors of libp2p
    */
   async open(peer: PeerId, only?: string): Promise<Connection> {
-    if (only === undefined) return this.find(peer) ?? (await this.#dial(peer));
+    if (only === undefined) return this.find(peer) ?? (await this.#dialForRequest(peer));
     const connection = this.all(peer).find(({ id }) => id === only);
     if (connection !== undefined) return connection;
     throw new AppError("peer_unreachable", `that connection to peer ${peer} has ended`);
@@ -266,6 +271,20 @@ export class Links {
   stop(): void {
     this.#closed = true;
     for (const timer of this.#redials.values()) timer.cancel();
+  }
+
+  async #dialForRequest(peer: PeerId): Promise<Connection> {
+    const { clock, isUp } = this.#deps;
+    const member = this.#members.get(peer);
+    if (clock.monotonic() - (member?.failedAtMs ?? -Infinity) < DEAD_PAUSE_MS && !isUp(peer)) {
+      throw new AppError("peer_unreachable", `peer ${peer} cannot be reached`);
+    }
+    try {
+      return await this.#dial(peer);
+    } catch (error) {
+      if (member !== undefined) member.failedAtMs = clock.monotonic();
+      throw error;
+    }
   }
 
   async #dial(peer: PeerId): Promise<Connection> {

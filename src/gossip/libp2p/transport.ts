@@ -10,6 +10,7 @@ import { addressesToPublish } from "../members/addresses.ts";
 import { Counts } from "../ports/counts.ts";
 import type {
   PeerId,
+  PeerLiveness,
   PeerRequestOptions,
   Protocol,
   QuarantinedMessage,
@@ -89,7 +90,7 @@ class Libp2pTransport implements Transport {
   readonly #relays: Relays;
   /** Messages that were passed to gossipsub, which sends them to all members at once. */
   readonly #gossiped = new WeakSet<Message>();
-  #isUp: (peer: PeerId) => boolean = () => true;
+  #liveness: PeerLiveness = { isUp: () => true, isLinkBroken: () => false };
   readonly pipes: Libp2pPipes;
   #node: Node | undefined;
   #closed = false;
@@ -98,7 +99,8 @@ class Libp2pTransport implements Transport {
     this.#options = options;
     this.#mayLog = createThrottle(options.clock);
     this.#quarantine = new Quarantine(options);
-    this.#links = new Links({ ...options, node: () => this.node });
+    const isUp = (peer: PeerId) => this.#liveness.isUp(peer);
+    this.#links = new Links({ ...options, isUp, node: () => this.node });
     this.pipes = new Libp2pPipes({
       open: (peer) => this.#newStream(peer, protocolId(PIPES)),
       isMember: (peer) => this.#members.has(peer),
@@ -106,6 +108,7 @@ class Libp2pTransport implements Transport {
     this.#direct = new DirectStreams({
       clock: options.clock,
       open: (peer) => this.#newStream(peer, protocolId(MESSAGES)),
+      isLinkBroken: (peer) => this.#liveness.isLinkBroken(peer),
       onUnsent: (message, peer) => void this.#sendIndirectly(message, peer).catch(() => undefined),
     });
     this.#relays = new Relays({
@@ -113,7 +116,7 @@ class Libp2pTransport implements Transport {
       random: options.random,
       transport: this,
       listReachable: () =>
-        [...this.#members].filter((peer) => this.#direct.isInReach(peer) && this.#isUp(peer)),
+        [...this.#members].filter((peer) => this.#direct.isInReach(peer) && isUp(peer)),
       onMessage: (from, message) => this.#hear(from, message),
     });
   }
@@ -215,8 +218,8 @@ class Libp2pTransport implements Transport {
     this.#direct.publish({ topic, body }, others);
   }
 
-  followLiveness(isUp: (peer: PeerId) => boolean): void {
-    this.#isUp = isUp;
+  followLiveness(liveness: PeerLiveness): void {
+    this.#liveness = liveness;
   }
 
   subscribe(topic: Topic, handler: (from: PeerId, body: Uint8Array) => Verdict): void {
@@ -381,7 +384,7 @@ class Libp2pTransport implements Transport {
 
   /** A dead member gets nothing, because it compares catalogs when it returns. */
   async #sendIndirectly(message: Message, to: PeerId): Promise<void> {
-    if (!this.#isUp(to) || (await this.#relays.send(to, message))) return;
+    if (!this.#liveness.isUp(to) || (await this.#relays.send(to, message))) return;
     if (this.#closed || this.#gossiped.has(message)) return;
     this.#gossiped.add(message);
     await this.node.services.pubsub.publish(TOPIC_PREFIX + message.topic, message.body);

@@ -152,6 +152,12 @@ export interface SharedPort {
   accept(socket: Socket, passOn: (socket: Socket) => void): void;
 }
 
+/** What the failure detector knows, by peer id. */
+export interface PeerLiveness {
+  isUp(peer: PeerId): boolean;
+  isLinkBroken(peer: PeerId): boolean;
+}
+
 /** Connections that carry any bytes in both directions, with backpressure. */
 export interface Pipes {
   /** @throws AppError peer_unreachable, also when that member does not know pipes */
@@ -172,8 +178,8 @@ export interface Transport {
   addresses(): readonly string[];
   /** Sends to all members, best effort. Resolves when the network has taken the message. */
   publish(topic: Topic, body: Uint8Array): Promise<void>;
-  /** Lets `publish` seek no way to dead members. Absent where messages take no indirect way. */
-  followLiveness?(isUp: (peer: PeerId) => boolean): void;
+  /** Lets the transport spend little on dead members, and avoid broken links. Absent in the simulation. */
+  followLiveness?(liveness: PeerLiveness): void;
   /**
    * One handler per topic. `from` published the message; another neighbour may have forwarded it.
    */

@@ -198,7 +198,11 @@ class Replicator implements Replication {
       .merge(good)
       .then((merged) => {
         this.#noteLags(from, batch.e, merged);
-        this.#checkPeerState(from, batch.h);
+        // The facts of sandboxes often cross those of other nodes, so a different hash means little.
+        // The next probe shows whether something was lost.
+        if (batch.e.length > 0 && batch.e.every(({ k }) => k === "refs"))
+          this.#agrees(from, batch.h);
+        else this.#checkPeerState(from, batch.h);
       })
       .catch((error: unknown) => log.debug("a batch could not be merged", { err: error }));
     return bad ? "reject" : "accept";

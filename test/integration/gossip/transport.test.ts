@@ -95,7 +95,10 @@ test("one member takes messages across a broken link, and each member gets them 
 test("no way is sought to a dead member, until it is up again", async () => {
   const { sender, far, heard, countRelayed } = await withBrokenLink();
   let isDead = true;
-  sender.followLiveness?.((peer) => !isDead || peer !== far.peerId);
+  sender.followLiveness?.({
+    isUp: (peer) => !isDead || peer !== far.peerId,
+    isLinkBroken: () => false,
+  });
   for (const word of WORDS) await sender.publish("changes", bytes(word));
   await until(() => heard[1]?.length === WORDS.length);
   expect(countRelayed()).toEqual([0, 0, 0, 0]);

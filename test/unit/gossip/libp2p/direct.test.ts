@@ -58,6 +58,7 @@ function setUp() {
           reject: () => reject(new Error("not known there")),
         }),
       ),
+    isLinkBroken: (peer) => peer === "cut-off",
     onUnsent: ({ body }, peer) => void unsent.push(`${peer} ${new TextDecoder().decode(body)}`),
   });
   const connect = (...peers: string[]) => peers.forEach((peer) => direct.onPeer(peer, true));
@@ -94,6 +95,13 @@ test("uses another way only for the member that is not connected", async () => {
   await openAll();
   expect(sent).toEqual(["a one", "b two"]);
   expect(unsent).toEqual(["b one", "a two"]);
+});
+
+test("uses another way across a broken link whose connection looks open", () => {
+  const { direct, unsent, connect } = setUp();
+  connect("a", "cut-off");
+  direct.publish(change("one"), ["a", "cut-off"]);
+  expect(unsent).toEqual(["cut-off one"]);
 });
 
 test("uses another way for a peer that refuses the stream, and tries it again later", async () => {

@@ -1,7 +1,7 @@
 import { generateKeyPair } from "@libp2p/crypto/keys";
 import { peerIdFromPrivateKey } from "@libp2p/peer-id";
 import type { Multiaddr } from "@multiformats/multiaddr";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { Links, type LinkDeps } from "../../../../src/gossip/libp2p/links.ts";
 import { HostClock, Timeline } from "../../../support/fake-net-membership.ts";
 import { quietLog } from "../../../support/p2p.ts";
@@ -38,4 +38,27 @@ test("a member that was long unreachable is dialled at once at a new address", a
     `/ip4/10.0.0.2/tcp/7331/p2p/${other.toString()}`,
   );
   links.stop();
+});
+
+test.each([
+  ["a dead member once a second", false, 3],
+  ["a member that is up each time", true, 30],
+])("requests dial %s", async (_, isUp, expected) => {
+  const [self, other] = [await makeId(), await makeId()];
+  const line = new Timeline();
+  const dial = vi.fn(() => Promise.reject(new Error("nobody answers")));
+  const links = new Links({
+    node: () => ({ peerId: self, getConnections: () => [], dial }),
+    isUp: () => isUp,
+    clock: new HostClock(line),
+    log: quietLog,
+  } as unknown as LinkDeps);
+  // Leaves only the dials of requests.
+  links.stop();
+  links.setMembers(new Map([[other.toString(), ["/ip4/10.0.0.1/tcp/7331"]]]));
+  for (let request = 0; request < 30; request++) {
+    await expect(links.open(other.toString())).rejects.toThrow();
+    await line.run(100);
+  }
+  expect(dial).toHaveBeenCalledTimes(expected);
 });
