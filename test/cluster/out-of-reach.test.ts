@@ -58,7 +58,7 @@ describe("beside a broken link", () => {
   beforeAll(async () => {
     own.cluster.cut([0], [2]);
     for (const index of [0, 2]) await waitForReason(index, "is broken");
-    failedBefore = await countFailedRequests(own.node(0));
+    failedBefore = await countFailedRequests(operator);
   });
 
   it("a new name behind the link is taken at once, and other names are not found", async () => {
@@ -94,7 +94,7 @@ describe("beside a broken link", () => {
   });
 
   it("no request was sent over the link", async () => {
-    expect(await countFailedRequests(own.node(0))).toEqual(failedBefore);
+    expect(await countFailedRequests(operator)).toEqual(failedBefore);
   });
 });
 
@@ -117,6 +117,12 @@ describe("beside a member that is cut off", () => {
   it("an id that the member has generated is not found only if its deletion is known", async () => {
     expect(await find(unreported)).toBe("peer_unreachable");
     expect(await find(deletedId)).toBe("sandbox_not_found");
+  });
+
+  it("a template that the member holds is redone, and a new template is built and deleted", async () => {
+    expect(await own.redone(0, used)).toMatchObject({ status: "READY" });
+    const { template_id } = await own.build(0, "unused");
+    await operator.json("DELETE", `/v1/templates/${template_id}`);
   });
 
   it("a project is deleted although the member has started a sandbox for it since", async () => {

@@ -32,7 +32,7 @@ volumes: { data: {} }
 const user = new DockerUser();
 const { docker } = user;
 let a: TestDaemon, b: TestDaemon, c: TestDaemon;
-let operator: Customer;
+let operator: Customer, operatorAtB: Customer;
 let healthyOutcomes: Record<string, string>;
 
 const toUnknown = (text: string): string =>
@@ -77,7 +77,9 @@ async function walkRoutes(project: string): Promise<Record<string, string>> {
 
 const waitForHealth = (healthy: boolean) =>
   waitFor(`c to be ${healthy ? "up" : "down"}`, async () => {
-    const views = await Promise.all([a, b].map((node) => node.get("/v1/nodes/c")));
+    const views = await Promise.all(
+      [operator, operatorAtB].map((one) => one.json("GET", "/v1/nodes/c")),
+    );
     return views.every((view) => view["healthy"] === healthy);
   });
 
@@ -91,6 +93,7 @@ beforeAll(async () => {
   writeFileSync(join(user.dir, "compose.yaml"), STACK);
   [a, b, c] = await startWebCluster();
   operator = await Customer.operator(a);
+  operatorAtB = await operator.at(b);
   await user.open(a);
   await cli(a, "volume create lost --size 32MiB --node c");
   healthyOutcomes = await walkRoutes("healthy");
@@ -109,7 +112,7 @@ describe.each([
   { state: "killed", fail: () => c.kill(), recover: () => c.start() },
 ])("beside a $state member", ({ state, fail, recover }) => {
   let failedBefore: unknown;
-  const countFailed = () => Promise.all([a, b].map(countFailedRequests));
+  const countFailed = () => Promise.all([operator, operatorAtB].map(countFailedRequests));
 
   test("an unknown name is not found even before the member counts as dead", async () => {
     await fail();
@@ -142,7 +145,7 @@ describe.each([
 
   test("the command line and mcp say that a sandbox is not found", async () => {
     expect((await a.cli(["sandbox", "delete", "unknown"])).stderr).toContain("not found");
-    const mcp = await connectMcp(a, "--template", "web");
+    const mcp = await connectMcp(a);
     await expect(mcp.run({ sandbox_id: "unknown" }, "true")).rejects.toThrow("not found");
   });
 
@@ -159,7 +162,10 @@ describe.each([
     const failed = await countFailed();
     await recover();
     await waitForHealth(true);
-    await waitFor("c", async () => !("unanswered" in (await a.get("/v1/sandboxes?cluster=1"))));
+    await waitFor(
+      "c",
+      async () => !("unanswered" in (await operator.json("GET", "/v1/sandboxes?cluster=1"))),
+    );
     expect(failed).toEqual(failedBefore);
   });
 });

@@ -1262,7 +1262,7 @@ export interface Routes {
         name: string;
       };
       query?: {
-        /** also refuse for a stopped sandbox with `volumes`, and while any node is silent */
+        /** also refuse for a stopped sandbox with `volumes` */
         if_unused?: boolean | undefined;
       };
     };
