@@ -179,8 +179,9 @@ export class SwarmNet {
 
   /** Knows at once which nodes are up, as if failure detection took no time. */
   #liveness(): Liveness {
-    const liveness: Pick<Liveness, "onChange" | "isUp"> = {
+    const liveness: Pick<Liveness, "onChange" | "isUp" | "isLinkBroken"> = {
       onChange: () => () => undefined,
+      isLinkBroken: () => false,
       isUp: (nodeId) => this.nodes.has(nodeId),
     };
     return liveness as Liveness;

@@ -175,6 +175,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     nodes,
     inventory,
     ...cluster,
+    transport: state.transport,
     clock: state.clock,
     durability: core.durability,
   };

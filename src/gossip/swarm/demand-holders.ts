@@ -56,7 +56,7 @@ export class DemandHolders {
         const peerId = members.findPeer(nodeId);
         if (peerId === undefined || !liveness.isUp(nodeId)) return [];
         const { requests, demotedUntil } = this.#getLoad(nodeId);
-        const demoted = Number(demotedUntil > now);
+        const demoted = Number(demotedUntil > now || liveness.isLinkBroken(nodeId));
         return [{ nodeId, peerId, demoted, load: requests + this.#random() }];
       })
       .sort((a, b) => a.demoted - b.demoted || a.load - b.load);

@@ -49,7 +49,7 @@ export interface FetchDeps extends Deps {
   readonly sources?: readonly string[];
   readonly cache: ChunkCache | undefined;
   readonly bucket?: BucketChunks;
-  readonly liveness: Pick<Liveness, "isUp">;
+  readonly liveness: Pick<Liveness, "isUp" | "isLinkBroken">;
   readonly compress: Compressor | undefined;
   /** Absent: chunks travel over the transport. */
   readonly dataChannels?: Pick<DataChannels, "open">;

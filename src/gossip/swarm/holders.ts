@@ -19,7 +19,7 @@ export interface Candidate {
 }
 
 export interface HolderDeps extends Pick<Deps, "catalog" | "members" | "clock"> {
-  readonly liveness: Pick<Liveness, "isUp">;
+  readonly liveness: Pick<Liveness, "isUp" | "isLinkBroken">;
   readonly bucket?: BucketChunks;
 }
 
@@ -50,8 +50,10 @@ export class Holders {
     return this.#banned.has(nodeId);
   }
 
+  /** A node behind a broken link delivers as little as a dead node. */
   isUp(nodeId: string): boolean {
-    return this.#deps.liveness.isUp(nodeId);
+    const { liveness } = this.#deps;
+    return liveness.isUp(nodeId) && !liveness.isLinkBroken(nodeId);
   }
 
   /** Reports whether another node that is up says that it has the whole artifact. */
@@ -103,7 +105,7 @@ export class Holders {
     );
   }
 
-  /** Nodes to fetch from: live ones first, then complete ones; otherwise in random order. */
+  /** Live nodes to fetch from: complete holders first, otherwise in random order. */
   candidates(): Candidate[] {
     const { members } = this.#deps;
     const found = new Map(this.#facts());
@@ -112,12 +114,9 @@ export class Holders {
       .flatMap(([nodeId, complete]) => {
         const peerId = members.findPeer(nodeId);
         if (peerId === undefined || nodeId === members.self || this.#banned.has(nodeId)) return [];
-        return [{ nodeId, peerId, complete, tie: this.#random(), up: this.isUp(nodeId) }];
+        return this.isUp(nodeId) ? [{ nodeId, peerId, complete, tie: this.#random() }] : [];
       })
-      .sort(
-        (a, b) =>
-          Number(b.up) - Number(a.up) || Number(b.complete) - Number(a.complete) || a.tie - b.tie,
-      );
+      .sort((a, b) => Number(b.complete) - Number(a.complete) || a.tie - b.tie);
   }
 
   *#facts(): Iterable<[nodeId: string, complete: boolean]> {

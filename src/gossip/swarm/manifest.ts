@@ -57,8 +57,6 @@ export async function findManifest(
   for (let round = 1; ; round++) {
     holders.assertAny(() => [], bucketProblem);
     for (const { nodeId, peerId } of holders.candidates()) {
-      // A request to a node that is down may take until its timeout.
-      if (round === 1 && !holders.isUp(nodeId) && bucket?.has(artifact.digest) === true) continue;
       try {
         const manifest = await fetchManifest(requester, { peerId }, artifact);
         holders.saw();
