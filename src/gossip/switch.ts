@@ -24,6 +24,9 @@ export function createTransportSwitch(
   const protocols = new Map<Protocol, RequestHandler>();
   const listeners = new Set<(peer: PeerId, connected: boolean) => void>();
   let onPipe: Parameters<Pipes["accept"]>[0] | undefined;
+  const assertNotSuspended = (peer: PeerId): void => {
+    if (isSuspended(peer)) throw new AppError("peer_unreachable", `${peer} is suspended`);
+  };
   const notClustered = () => new AppError("peer_unreachable", "this node is not in a cluster");
   const failures: Record<string, number> = {};
   const countFailure = (channel: Protocol | "pipe", error: unknown): never => {
@@ -38,6 +41,7 @@ export function createTransportSwitch(
     },
     pipes: {
       async connect(to) {
+        assertNotSuspended(to);
         if (real?.pipes === undefined) throw notClustered();
         return real.pipes.connect(to).catch((error: unknown) => countFailure("pipe", error));
       },
@@ -68,7 +72,7 @@ export function createTransportSwitch(
       real?.subscribe(topic, handler);
     },
     async request(to, protocol, body, options) {
-      if (isSuspended(to)) throw new AppError("peer_unreachable", `${to} is suspended`);
+      assertNotSuspended(to);
       if (real === undefined) throw notClustered();
       return real
         .request(to, protocol, body, options)

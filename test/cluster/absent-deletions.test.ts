@@ -25,7 +25,7 @@ const listNames = async (node: TestDaemon, path: string) =>
   (await node.items(path)).map(({ name, node_id }) => `${String(name)}@${String(node_id)}`).sort();
 
 /** Uses the daemons' sockets, which need no token. */
-async function killC(): Promise<void> {
+async function killC(end: () => Promise<unknown> = () => c.kill()): Promise<void> {
   const readStates = (nodes: TestDaemon[]) =>
     Promise.all(
       nodes.map(
@@ -37,7 +37,7 @@ async function killC(): Promise<void> {
     "equal catalogs",
     async () => new Set((await readStates([a, b, c])).map((one) => one.state_hash)).size === 1,
   );
-  await c.kill();
+  await end();
   await waitFor("c to be dead", async () =>
     (await readStates([a, b])).every(({ members }) =>
       members.some(({ liveness }) => liveness === "dead"),
@@ -58,10 +58,11 @@ async function confirm(path: string): Promise<void> {
   const body = new URLSearchParams(
     fields.map(([, name, value]): [string, string] => [name!, value!]),
   );
-  const done = await a.fetch(a.url, path, {
+  const action = /action="([^"]+\/delete)"/.exec(text)![1]!;
+  const done = await a.fetch(a.url, action, {
     method: "POST",
     body,
-    headers: { cookie },
+    headers: { cookie, origin: new URL(a.url).origin },
     redirect: "manual",
   });
   expect(done.headers.get("location"), await done.text()).toContain("-deleted");
@@ -73,9 +74,7 @@ beforeAll(async () => {
   symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
   [a, b, c] = await startWebCluster();
   await whole([a, b, c]);
-  for (const node of [b, c])
-    await waitFor("the template", async () => (await node.request("POST", "/v1/sandboxes", { template_id, name: "first", node: "self" })).status === 201, scaled(120_000))
-      .then(() => change(node, "DELETE", "/v1/sandboxes/first"));
+  await cli(a, "tpl redo web --node b --node c --wait");
   for (const name of ["v1", "e2b", "cubeapi", "ui", "data"]) await createVolume(c, name);
   for (const name of ["v1", "e2b", "cubeapi", "ui", "kept"]) await run(c, { name });
   await run(c, {
@@ -86,6 +85,8 @@ beforeAll(async () => {
   snapshot = String((await change(c, "POST", "/v1/sandboxes/kept/snapshots", {}))["snapshot_id"]);
   await run(c, { name: "durable", durable: true, template_id: snapshot });
   await change(c, "POST", "/v1/sandboxes/durable/pause", {});
+  await change(c, "POST", "/v1/networks", { name: "lan" });
+  await run(c, { name: "member", networks: [{ name: "lan" }] });
   await killC();
 }, scaled(180_000));
 afterAll(async () => {
@@ -117,6 +118,11 @@ it("a deletion frees the sandbox's id, volume and snapshot at once", async () =>
   await change(b, "DELETE", "/v1/volumes/data");
 });
 
+it("a network is deleted with its sandbox", async () => {
+  await change(a, "DELETE", "/v1/networks/lan?with_sandboxes=true");
+  expect((await b.request("GET", "/v1/sandboxes/member")).status).toBe(404);
+});
+
 it("without a quorum, nothing is deleted", async () => {
   await b.stop();
   const { status, body } = await a.request("DELETE", "/v1/sandboxes/kept");
@@ -135,6 +141,22 @@ it("the returning node removes what was deleted, and leaves the successors alone
   await expect.poll(() => listNames(c, "/v1/volumes"), patience).toEqual(successors);
   expect(await c.names("sandboxes")).not.toContain("same");
   expect(await c.get("/v1/sandboxes/same")).toMatchObject({ node_id: "b", status: "RUNNING" });
+});
+
+it("after its shutdown, a node resumes only the sandboxes that were not deleted", async () => {
+  await run(c, { name: "doomed" });
+  await killC(() => cli(c, "daemon stop --pause"));
+  await change(a, "DELETE", "/v1/sandboxes/doomed");
+  await c.start();
+  const patience = { timeout: scaled(30_000) };
+  await expect
+    .poll(() => c.items("/v1/sandboxes"), patience)
+    .toMatchObject([{ name: "kept", status: "RUNNING" }]);
+  const listResumes = async () =>
+    JSON.stringify(await c.get("/e2b/events/sandboxes?limit=100")).match(
+      /"sandbox\.lifecycle\.resumed"/g,
+    );
+  await expect.poll(listResumes, patience).toHaveLength(1);
 });
 
 it("docker rm -f and compose down -v remove what prune leaves alone", async () => {
@@ -190,11 +212,25 @@ it("only its owner deletes a project's sandbox, which frees the quota", async ()
     call(owner, "POST", "/v1/sandboxes", { template_id, name: `on-${node}`, node });
   const started = await start("c");
   expect(started).toMatchObject({ status: 201 });
+  const writer = await createToken("writer", "write", "shop");
+  await call(writer, "POST", "/v1/volumes", { name: "files", size_bytes: 2 ** 25, node: "c" });
   await killC();
   expect(await start("b")).toMatchObject({ code: "quota_exceeded" });
   const path = `/v1/sandboxes/${String(started["sandbox_id"])}`;
-  expect(await call(stranger, "DELETE", path)).toMatchObject({ status: 404 });
-  expect(await call(colleague, "DELETE", path)).toMatchObject({ status: 403 });
+  for (const end of ["", "@c"]) {
+    for (const foreign of [
+      path,
+      "/v1/sandboxes/shop%2Fon-c",
+      "/v1/volumes/files",
+      "/v1/volumes/shop%2Ffiles",
+    ])
+      expect(await call(stranger, "DELETE", foreign + end), foreign + end).toMatchObject({
+        status: 404,
+      });
+    for (const own of [path, "/v1/volumes/files"])
+      expect(await call(colleague, "DELETE", own + end)).toMatchObject({ status: 403 });
+  }
+  expect(await call(writer, "DELETE", "/v1/volumes/files@c")).toMatchObject({ status: 204 });
   expect(await call(owner, "DELETE", "/v1/sandboxes/on-c")).toMatchObject({ status: 204 });
   expect(await start("b")).toMatchObject({ status: 201 });
 });
