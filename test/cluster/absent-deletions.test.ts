@@ -203,10 +203,10 @@ it("only its owner deletes a project's sandbox, which frees the quota", async ()
   };
   for (const name of ["shop", "other"])
     await call(admin, "POST", "/v1/projects", { name, max_sandboxes: 1 });
-  const createToken = (name: string, role: string, project: string) =>
+  const createToken = (name: string, role: string, project?: string) =>
     call(admin, "POST", "/v1/tokens", { name, role, project });
   const owner = await createToken("owner", "use", "shop");
-  const colleague = await createToken("colleague", "use", "shop");
+  const outsider = await createToken("outsider", "use");
   const stranger = await createToken("stranger", "write", "other");
   const start = (node: string) =>
     call(owner, "POST", "/v1/sandboxes", { template_id, name: `on-${node}`, node });
@@ -227,8 +227,10 @@ it("only its owner deletes a project's sandbox, which frees the quota", async ()
       expect(await call(stranger, "DELETE", foreign + end), foreign + end).toMatchObject({
         status: 404,
       });
-    for (const own of [path, "/v1/volumes/files"])
-      expect(await call(colleague, "DELETE", own + end)).toMatchObject({ status: 403 });
+    expect(await call(owner, "DELETE", `/v1/volumes/files${end}`)).toMatchObject({ status: 403 });
+    expect(await call(outsider, "DELETE", `/v1/sandboxes/kept${end}`)).toMatchObject({
+      status: 403,
+    });
   }
   expect(await call(writer, "DELETE", "/v1/volumes/files@c")).toMatchObject({ status: 204 });
   expect(await call(owner, "DELETE", "/v1/sandboxes/on-c")).toMatchObject({ status: 204 });

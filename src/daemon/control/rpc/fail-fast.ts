@@ -7,7 +7,7 @@ import { AppError, isAppError } from "../../../domain/index.ts";
 import type { Liveness, Members, Transport } from "../../../gossip/index.ts";
 
 export interface ReachDeps {
-  readonly members: Pick<Members, "findNode">;
+  readonly members: Pick<Members, "findNode" | "findPeer" | "others">;
   readonly liveness: Pick<Liveness, "isUp" | "isLinkBroken">;
 }
 
@@ -23,7 +23,9 @@ export const overrideTransport = (transport: Transport, parts: Partial<Transport
 
 export function withFailFast(transport: Transport, { members, liveness }: ReachDeps): Transport {
   const assertInReach = (peer: string): void => {
-    const nodeId = members.findNode(peer);
+    // `findNode` leaves out suspended members.
+    const nodeId =
+      members.findNode(peer) ?? members.others().find((one) => members.findPeer(one) === peer);
     if (nodeId === undefined) return;
     const isUp = liveness.isUp(nodeId);
     if (isUp && !liveness.isLinkBroken(nodeId)) return;
