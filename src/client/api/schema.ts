@@ -3435,6 +3435,10 @@ export type Cluster = {
     addresses: Array<string>;
     joined_at: string;
     drained: boolean;
+    /** set after it has been down for a while */
+    down_since?: string;
+    /** it has been down for a day, and takes part again only with an emptied catalog */
+    suspended_at?: string;
     self: boolean;
     voter: boolean;
     liveness: "alive" | "suspect" | "dead";
