@@ -1,6 +1,7 @@
 import { createHash } from "node:crypto";
 import { expect, test } from "vitest";
 import { createAdmission } from "../../../../src/gossip/members/admission.ts";
+import { decodeJoinToken } from "../../../../src/gossip/members/join-token.ts";
 import { hostDeps, Net, sharedRegisters } from "../../../support/fake-net-membership.ts";
 
 const sha256Hex = (text: string) => createHash("sha256").update(text).digest("hex");
@@ -91,4 +92,22 @@ test("a removed node learns of it at its next hello, and can rejoin with a token
   expect((await run(b.admission.hello("pa"))).error?.code).toBe("node_removed");
   await run(b.admission.join(token, b.self));
   expect(config()?.removed).toEqual({});
+});
+
+test("compares records only for a valid token, and remembers the last 1,000 that were equal", async () => {
+  const { host, first, token, token_id, config, run } = await setUp();
+  const { admission } = host("b");
+  const content = decodeJoinToken(token, sha256Hex);
+  const compare = (records: string[], as = content) => run(admission.compareRecords(as, records));
+  const many = Array.from({ length: 1_200 }, (_, index) => `r${index}`);
+  first.admission.provideFingerprints(() => many);
+  expect((await compare([...many, "own"])).value).toEqual({ current: many, former: [] });
+  expect(config()?.known_records).toEqual(many.slice(200));
+  first.admission.provideFingerprints(() => []);
+  expect((await compare(["r0", "r200", "own"])).value).toEqual({ current: [], former: ["r200"] });
+
+  const mistyped = { ...content, secret: "another" };
+  expect((await compare(["r200"], mistyped)).error?.code).toBe("join_token_invalid");
+  await first.admission.revokeToken(token_id);
+  expect((await compare(["r200"])).error?.code).toBe("join_token_revoked");
 });
