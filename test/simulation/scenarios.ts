@@ -507,6 +507,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   disasters: { ...operations, start: disasters },
   identity,
   returns,
+  fleet: createFleetScenario(3, 4),
   fleet3: createFleetScenario(3, 30),
   fleet4: createFleetScenario(4, 30),
   fleet5: createFleetScenario(5, 30),

@@ -121,7 +121,7 @@ export class Client {
     for (const [name, volume] of [...this.#volumes]) {
       if (!isDue(volume)) continue;
       await this.#requests.send(`delete the volume ${name}`, async ({ route, context }) =>
-        (await route("volume", name)).volumes.delete(name, context, { ifUnused: true }),
+        (await route("volume", name, true)).volumes.delete(name, context, { ifUnused: true }),
       );
       this.#volumes.delete(name);
     }
@@ -263,7 +263,8 @@ export class Client {
     const { id, host, project } = sandbox;
     const result = await this.#requests.attempt(
       `delete ${id}`,
-      async ({ route, context }) => (await route("sandbox", id)).sandboxes.delete(id, context),
+      async ({ route, context }) =>
+        (await route("sandbox", id, true)).sandboxes.delete(id, context),
       { project, allowed: this.#mayBeLost(sandbox) ? ["sandbox_not_found"] : [] },
     );
     if (isAppError(result)) return this.#noteLost(sandbox);
@@ -328,7 +329,7 @@ export class Client {
     for (const id of ids.filter((listed) => !known.some((one) => one.id === listed))) {
       if (this.deleted.has(id)) throw new Error(`a list has ${id}, which was deleted`);
       await this.#requests.send(`delete ${id}, which was lost`, async ({ route, context }) =>
-        (await route("sandbox", id)).sandboxes.delete(id, context),
+        (await route("sandbox", id, true)).sandboxes.delete(id, context),
       );
       this.deleted.set(id, this.#fleet.world.now);
       this.#fleet.world.count("lost sandboxes that returned");

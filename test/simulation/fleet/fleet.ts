@@ -84,8 +84,13 @@ export class Fleet {
       node.name in this.config.members ? "returns of members" : "returns after a removal",
     );
     this.working = [...this.working, node];
-    if (!this.network.isolated.delete(node.host)) this.#sim.boot(node);
+    this.reconnect(node);
     await this.awaitAgreement();
+  }
+
+  /** Ends the host's outage, without counting on the host. */
+  reconnect(node: FleetNode): void {
+    if (!this.network.isolated.delete(node.host)) this.#sim.boot(node);
   }
 
   /** Waits until each working host is a member, and knows which hosts work. */

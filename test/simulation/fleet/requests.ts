@@ -1,4 +1,5 @@
 /** Sends requests to working hosts, routes them as the API does, and judges their outcome and duration. */
+import { findObjectNode } from "../../../src/daemon/http/forward/object-node.ts";
 import { createRelay } from "../../../src/daemon/start/relay.ts";
 import {
   AppError,
@@ -19,7 +20,11 @@ interface Entrance {
   readonly services: Services;
   readonly context: CallContext;
   /** Returns the services of the node to which the API forwards a request for that object. */
-  readonly route: (kind: "sandbox" | "volume", key: string) => Promise<Services>;
+  readonly route: (
+    kind: "sandbox" | "volume",
+    key: string,
+    isDeletion?: boolean,
+  ) => Promise<Services>;
 }
 
 interface Options {
@@ -64,8 +69,8 @@ export class Requests {
       actor,
       ...(project !== undefined && { caller: { actor, role: "write", project } }),
     };
-    const route: Entrance["route"] = async (kind, key) =>
-      (await this.#route(node, kind, key)).running.core.services;
+    const route: Entrance["route"] = async (kind, key, isDeletion) =>
+      (await this.#route(node, kind, key, isDeletion)).running.core.services;
     const began = world.now;
     const title = `"${what}" at ${node.name}`;
     const result = await new Promise<T>((resolve, reject) => {
@@ -90,10 +95,15 @@ export class Requests {
     return result;
   }
 
-  async #route(node: FleetNode, kind: "sandbox" | "volume", key: string): Promise<FleetNode> {
+  async #route(
+    node: FleetNode,
+    kind: "sandbox" | "volume",
+    key: string,
+    isDeletion?: boolean,
+  ): Promise<FleetNode> {
     const { state, runtime, core } = node.running;
     const relay = createRelay({ ...state, ...runtime, durability: core.durability });
-    const name = await (kind === "sandbox" ? relay.findNode(key) : relay.findVolumeNode(key));
+    const name = await findObjectNode(relay, kind, key, isDeletion);
     const target = this.#fleet.findWorking(name ?? node.name);
     if (target !== undefined) return target;
     await this.#fleet.sleep(CONNECT_MS);

@@ -89,7 +89,7 @@ class Replacements {
     await fleet.sleep(SPREAD_MS);
     await fleet.waitFor(120_000, () => this.#findMissingCopy());
     const returns = !staysDead && chance.happens(0.3);
-    if (returns) this.#returns.set(victim, day + chance.pick([0, 1, 3, 9]));
+    if (returns) this.#returns.set(victim, day + chance.pick([0, 1, 3, 5, 9]));
     fleet.lose(victim, returns && chance.happens(0.5) ? "isolated" : "switched off");
     client.noteLoss(victim);
     this.#requests.isLossUnnoticed = true;
@@ -174,12 +174,43 @@ class Replacements {
     for (const [node, due] of this.#returns) {
       if (due > day) continue;
       this.#returns.delete(node);
+      if (this.#isExcluded(node)) {
+        await this.#checkStaysOut(node);
+        continue;
+      }
       await fleet.bringBack(node);
       await fleet.waitFor(60_000, () => client.findUndeleted());
       await client.awaitReplicas();
       await client.check();
       await this.#awaitRepairs();
     }
+  }
+
+  /** The cluster remembers deletions for a removed host only for a limited time. */
+  #isExcluded({ name }: FleetNode): boolean {
+    const { config, world, lostAt } = this.#fleet;
+    const isInvited = Object.keys(config.absent ?? {}).some(
+      (peer) => config.removed[peer]?.node_id === name,
+    );
+    return (
+      world.now - lostAt.get(name)! > LIMITS.deletionKeptMs &&
+      !(name in config.members) &&
+      !isInvited
+    );
+  }
+
+  async #checkStaysOut(node: FleetNode): Promise<void> {
+    const fleet = this.#fleet;
+    fleet.reconnect(node);
+    await fleet.waitFor(120_000, () =>
+      node.daemon?.state.cluster.warnings.list().some(({ code }) => code === "node_removed")
+        ? undefined
+        : `${node.name} does not learn of its removal`,
+    );
+    await fleet.sleep(SPREAD_MS);
+    await this.#client.check();
+    fleet.world.count("returns that came too late");
+    node.crash();
   }
 
   /** The link stays broken until one of its hosts is lost. */

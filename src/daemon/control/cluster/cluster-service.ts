@@ -202,7 +202,12 @@ export function createClusterService(
 
   /** Reports whether a member says that this node was removed. */
   const wasRemoved = async (): Promise<boolean> => {
-    const checks = cluster.members.others().map(async (other) => {
+    // To a removed node, all members soon look dead.
+    const { available } = deps.view().quorum;
+    const asked = cluster.members
+      .others()
+      .filter((one) => !available || cluster.liveness.isUp(one));
+    const checks = asked.map(async (other) => {
       const peer = cluster.members.findPeer(other);
       if (peer === undefined) return false;
       try {

@@ -117,3 +117,24 @@ test("a written value is kept for as long as a promise is valid, and no longer",
   expect(written.map((value) => value.deref())).toEqual([undefined, undefined]);
   expect(later.deref()).toEqual({ name: "template/three" });
 });
+
+test("an update that one voter has refused is repeated without waiting for a dead voter", async () => {
+  const net = new Net();
+  const { clock, random } = hostDeps(net, "n0", voters.nodes);
+  const refusals = [outbid];
+  const proposer = new Proposer({
+    isUp: (voter) => voter !== "n2",
+    nodeId: "n0",
+    clock,
+    random,
+    voters: () => voters,
+    votersIn: () => undefined,
+    learn: async () => undefined,
+    request: (voter, ...rest) =>
+      (voter === "n2" ? never : (refusals.pop() ?? agrees))(voter, ...rest),
+  });
+  const untilMs = clock.monotonic() + TIMEOUT_MS;
+  const outcome = proposer.update("template/one", () => ({}), { untilMs }).catch(String);
+  await net.line.run(2 * TIMEOUT_MS);
+  expect(await outcome).toMatchObject({ changed: true });
+});
