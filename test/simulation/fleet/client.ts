@@ -37,8 +37,8 @@ interface Volume {
 }
 
 export class Client {
-  /** Ids of deleted sandboxes and templates, with the time of the deletion. */
-  readonly deleted = new Map<string, number>();
+  /** Ids of deleted sandboxes and templates. */
+  readonly #deleted = new Set<string>();
   readonly #fleet: Fleet;
   readonly #requests: Requests;
   readonly #sandboxes = new Set<Sandbox>();
@@ -135,7 +135,7 @@ export class Client {
         services.templates.delete(id, {}, context),
       );
       this.#templates = this.#templates.filter((one) => one !== id);
-      this.deleted.set(id, world.now);
+      this.#deleted.add(id);
       world.count("templates deleted");
     }
   }
@@ -178,7 +178,7 @@ export class Client {
     for (const { name, machine, running } of this.#fleet.working) {
       const templates = [...running.state.records.list("template")].map((one) => one.template_id);
       const id = [...machine.vms.keys(), ...machine.paused.keys(), ...templates].find((one) =>
-        this.deleted.has(one),
+        this.#deleted.has(one),
       );
       if (id !== undefined) return `${name} has ${id}, which was deleted`;
     }
@@ -274,7 +274,7 @@ export class Client {
 
   #noteDeletion(sandbox: Sandbox): void {
     this.#sandboxes.delete(sandbox);
-    this.deleted.set(sandbox.id, this.#fleet.world.now);
+    this.#deleted.add(sandbox.id);
   }
 
   /** The name is free again, but the sandbox may return with its host. */
@@ -327,11 +327,11 @@ export class Client {
     const missing = known.find((one) => !ids.includes(one.id) && !this.#mayBeLost(one));
     if (missing !== undefined) throw new Error(`a list misses ${missing.id}`);
     for (const id of ids.filter((listed) => !known.some((one) => one.id === listed))) {
-      if (this.deleted.has(id)) throw new Error(`a list has ${id}, which was deleted`);
+      if (this.#deleted.has(id)) throw new Error(`a list has ${id}, which was deleted`);
       await this.#requests.send(`delete ${id}, which was lost`, async ({ route, context }) =>
         (await route("sandbox", id, true)).sandboxes.delete(id, context),
       );
-      this.deleted.set(id, this.#fleet.world.now);
+      this.#deleted.add(id);
       this.#fleet.world.count("lost sandboxes that returned");
     }
   }
@@ -357,11 +357,7 @@ export class Client {
   }
 
   async #checkMissing(): Promise<void> {
-    for (const key of [
-      "unknown",
-      ...this.#listFreeNames(),
-      ...[...this.deleted.keys()].slice(-2),
-    ]) {
+    for (const key of ["unknown", ...this.#listFreeNames(), ...[...this.#deleted].slice(-2)]) {
       const found = await this.#requests.attempt(
         `get the missing sandbox ${key}`,
         async ({ route }) => (await route("sandbox", key)).sandboxes.get(key),

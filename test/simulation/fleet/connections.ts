@@ -168,7 +168,7 @@ class FleetTransport implements Transport {
     return () => this.#listeners.delete(listener);
   }
 
-  /** A third member forwards the message over a broken link, as gossipsub does. */
+  /** A third member forwards the message over a broken link. */
   async publish(topic: Topic, body: Uint8Array): Promise<void> {
     const network = this.#network;
     for (const peer of this.#members.keys()) {

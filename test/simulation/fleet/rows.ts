@@ -1,76 +1,90 @@
 /**
- * Checks that nothing piles up on the disks. The fleet has a bounded number of hosts and objects at
- * any time, so rows are bounded if tombstones and the rows about former hosts and objects expire.
+ * Checks that nothing piles up on the disks. The client does as much on one day as on another, and
+ * keeps no object for long. So the number of rows is bounded if their age is.
  */
+import { LIMITS } from "../../../src/domain/index.ts";
 import { DAY_MS, type Fleet } from "./fleet.ts";
 import type { FleetNode } from "./node.ts";
 
-/** A night for the mark of a tombstone, one for its age, and the same for a host that joins meanwhile. */
-const TOMBSTONE_MS = 6 * DAY_MS;
-/** Deletions wait a week for a host that may return, and then become tombstones. */
-const LEFTOVER_MS = 8 * DAY_MS + TOMBSTONE_MS;
-const SUBJECT = /host-?\d{3}|(?:sb|tpl)-[0-9a-f]{24}/g;
+/** Its age, the wait for members that have died meanwhile, and the few rounds of a night. */
+const TOMBSTONE_MS = LIMITS.tombstoneAgeMs + 4 * DAY_MS;
+/** The life of an object, the wait for a host that may bring it back, and its tombstone. */
+const ROW_MS = 4 * DAY_MS + LIMITS.deletionKeptMs + TOMBSTONE_MS;
+
+/** Rows that may stay for ever. */
+const LASTING = [
+  // These exist once.
+  /^(register\/)?(cluster\/(config|project)|leader\/@)/,
+  /^(register|checkpoint)\/@/,
+  /^setting\/[a-z.-]+$/,
+  // Slots that are used again.
+  /^refs\/inventory\/\d\d? /,
+  // A month does not reach the limits of these histories: `audit_rows` and `releasedRefsKept`.
+  /^(audit|runtime-ref)\//,
+];
 
 interface Row {
   readonly key: string;
-  readonly isTombstone: boolean;
+  readonly owner?: string;
+  /** Undefined for a tombstone. */
+  readonly value: unknown;
 }
 
 function* listRows({ disk }: FleetNode): Generator<Row> {
   for (const { entry } of disk.rows.entries.values()) {
-    const key = `${entry.kind}/${entry.id} of ${entry.owner}`;
-    const isTombstone = entry.value === undefined;
-    yield { key: isTombstone ? `${key} in version ${entry.version}` : key, isTombstone };
+    const { kind, id, owner, version, value } = entry;
+    yield {
+      key: value === undefined ? `tombstone ${version} of ${kind}/${id}` : `${kind}/${id}`,
+      owner,
+      value,
+    };
   }
-  for (const key of disk.rows.local.keys())
-    yield { key: key.replaceAll("\0", "/"), isTombstone: false };
+  for (const [key, value] of disk.rows.local) yield { key: key.replaceAll("\0", "/"), value };
 }
+
+/** Also finds the names in peer ids, which have no dash. */
+const findHosts = (text: string): string[] =>
+  [...text.matchAll(/host-?(\d{3})/g)].map(([, number]) => `host-${number!}`);
 
 export class RowCheck {
   readonly #fleet: Fleet;
-  readonly #deleted: ReadonlyMap<string, number>;
-  /** When each tombstone was first seen on any host. */
-  readonly #tombstones = new Map<string, number>();
+  /** Since when each row has been on any host. Hosts pass rows on to their successors. */
+  #since = new Map<string, number>();
 
-  /** @param deleted the time of the deletion of each sandbox and template */
-  constructor(fleet: Fleet, deleted: ReadonlyMap<string, number>) {
+  constructor(fleet: Fleet) {
     this.#fleet = fleet;
-    this.#deleted = deleted;
   }
 
   /** Call this once a day. */
   check(): void {
     const { world, working } = this.#fleet;
-    const counts = new Map<string, number>();
-    for (const { key, isTombstone } of listRows(working[0]!)) {
-      const kind =
-        (isTombstone ? "deleted " : "") + /^[a-z-]+(?:\/[@a-z.]+(?=[-/:]))?/.exec(key)![0];
-      counts.set(kind, (counts.get(kind) ?? 0) + 1);
+    const before = this.#since;
+    this.#since = new Map();
+    const old: string[] = [];
+    for (const node of working) {
+      for (const row of listRows(node)) {
+        const name = row.owner === undefined ? row.key : `${row.key} (${row.owner})`;
+        const isTombstone = row.value === undefined;
+        if (!isTombstone && (LASTING.some((one) => one.test(name)) || this.#servesMember(row)))
+          continue;
+        const since = before.get(name) ?? world.now;
+        this.#since.set(name, since);
+        if (world.now - since > (isTombstone ? TOMBSTONE_MS : ROW_MS))
+          old.push(`${name} on ${node.name}`);
+      }
     }
-    world.note(`rows of ${working[0]!.name}: ${[...counts].sort().join(" ")}`);
-    const [stale] = working.flatMap((node) =>
-      [...listRows(node)]
-        .filter((row) => this.#isStale(row))
-        .map(
-          ({ key, isTombstone }) =>
-            `${node.name} keeps the ${isTombstone ? "tombstone" : "row"} ${key}`,
-        ),
-    );
-    if (stale !== undefined) throw new Error(stale);
+    if (old.length > 0)
+      throw new Error(`${old.length} rows do not expire: ${old.slice(0, 5).join(", ")}`);
   }
 
-  #isStale({ key, isTombstone }: Row): boolean {
-    const { world, config, lostAt } = this.#fleet;
-    if (isTombstone) {
-      const since = this.#tombstones.get(key) ?? world.now;
-      this.#tombstones.set(key, since);
-      return world.now - since > TOMBSTONE_MS;
-    }
-    const subjects = (key.match(SUBJECT) ?? []).map((one) => one.replace(/^host-?/, "host-"));
-    return subjects.some(
-      (one) =>
-        !(one in config.members) &&
-        world.now - (lostAt.get(one) ?? this.#deleted.get(one) ?? Infinity) > LEFTOVER_MS,
+  /** A dead member's facts stay as they were, and so do the records of what that member has. */
+  #servesMember({ key, owner = "", value }: Row): boolean {
+    const fleet = this.#fleet;
+    const isMember = (name: string) => name in fleet.config.members;
+    const named = [owner, ...findHosts(JSON.stringify(value))];
+    return (
+      findHosts(key).some(isMember) ||
+      named.some((name) => isMember(name) && !fleet.findWorking(name))
     );
   }
 }

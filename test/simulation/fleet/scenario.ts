@@ -35,7 +35,7 @@ class Replacements {
     this.#keepsDeadMember = sim.seed % 4 >= 2;
     this.#requests = new Requests(this.#fleet);
     this.#client = new Client(this.#fleet, this.#requests);
-    this.#rows = new RowCheck(this.#fleet, this.#client.deleted);
+    this.#rows = new RowCheck(this.#fleet);
     this.#size = size;
   }
 
