@@ -75,6 +75,8 @@ export const settledResponseSchema = z.looseObject({
   ok: z.array(z.boolean()),
   /** For how many milliseconds each tombstone has existed, or null if the node lacks it. Not in 0.4.0. */
   ages: z.array(z.number().nonnegative().nullable()).optional(),
+  /** Whether all members are known to have confirmed each deletion. Not in 0.4.0. */
+  final: z.array(z.boolean()).optional(),
   target: name.optional(),
 });
 export type SettledResponse = z.infer<typeof settledResponseSchema>;

@@ -60,6 +60,8 @@ interface Receipt {
 }
 
 const FLUSH_ROW = "@flushed";
+/** In ages of a tombstone. A member that is away for longer is suspended. */
+const FINAL_KEPT = 2;
 const REQUEST_MS = 5_000;
 /** Number of tombstones per request. */
 const AT_ONCE = 1_000;
@@ -76,6 +78,12 @@ export class Purge {
   readonly #ages: TombstoneAges;
   /** By `#identify`. */
   #receipts = new Map<string, Receipt>();
+  /**
+   * Deletions that all members have confirmed, with the monotonic time of that news. A node that is
+   * late gets no receipts for a tombstone which the others have purged, and would otherwise keep it
+   * for as long as some member is down.
+   */
+  readonly #final = new Map<string, number>();
   #purged = 0;
   #timer: { cancel(): void } | undefined;
   #stopped = false;
@@ -135,7 +143,7 @@ export class Purge {
       local: [{ table: "checkpoint", key: FLUSH_ROW, value: clock.now() }],
       sync: true,
     });
-    return { ok, ages };
+    return { ok, ages, final: keys.map((key) => this.#final.has(key.join())) };
   }
 
   /** @returns the number of deleted tombstones */
@@ -143,6 +151,8 @@ export class Purge {
     const { catalog, clock, log, registers } = this.#deps;
     const { ageMs } = this.#times;
     const times = { ageMs, quietMs: Math.min(ageMs, QUIET_MS) };
+    for (const [key, atMs] of this.#final)
+      if (clock.monotonic() - atMs > FINAL_KEPT * ageMs) this.#final.delete(key);
     await this.#dropFormerCheckpoints();
     const tombstones = await this.#ages.update();
     await this.#collectReceipts();
@@ -233,7 +243,20 @@ export class Purge {
     );
     // A member that joined meanwhile got no request.
     if (this.#listAsked().some((nodeId) => !asked.has(this.#identify(nodeId)))) return [];
-    return tombstones.filter((_, index) => responses.every((response) => response[index] === true));
+    this.#noteFinal(
+      tombstones.filter((_, index) => responses.every((response) => response[index] === true)),
+    );
+    // No member accepts the facts of a former member, so none of them can return.
+    const isOfFormerMember = ({ kind, owner }: Entry) =>
+      !isRecordKind(kind) && !this.#deps.members.has(owner);
+    return tombstones.filter(
+      (one) => this.#final.has(toTombstoneKey(one)) || isOfFormerMember(one),
+    );
+  }
+
+  #noteFinal(tombstones: readonly Entry[]): void {
+    for (const one of tombstones)
+      this.#final.set(toTombstoneKey(one), this.#deps.clock.monotonic());
   }
 
   async #confirm(nodeId: string, tombstones: readonly Entry[]): Promise<readonly boolean[]> {
@@ -246,7 +269,11 @@ export class Purge {
     }
     // A member with an older configuration may still listen to a suspended or removed node.
     const config = catalog.get(CLUSTER, "cluster", CONFIG_ID);
-    const { ok } = await this.#ask(nodeId, config ? [...tombstones, config] : tombstones);
+    const { ok, final = [] } = await this.#ask(
+      nodeId,
+      config ? [...tombstones, config] : tombstones,
+    );
+    this.#noteFinal(tombstones.filter((_, index) => final[index]));
     return ok[tombstones.length] === false ? [] : ok;
   }
 
