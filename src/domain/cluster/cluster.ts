@@ -136,6 +136,8 @@ export const refsSchema = z.looseObject({
   count,
   /** The first few of them. */
   sandboxes: z.array(shortTextSchema).max(5),
+  /** How many of the refs belong to checkpoints that the node holds for other nodes. */
+  copies: count.optional(),
   /** When a sandbox there last started or stopped using the template. */
   last_used_at: timestampSchema.optional(),
 });

@@ -166,3 +166,6 @@ export function refreshRows(
 /** One more than any earlier generation of the sandbox, and at least 1. */
 export const nextGeneration = (generations: readonly number[]): number =>
   Math.max(0, ...generations) + 1;
+
+/** Binding that protects the snapshot of another node's sandbox whose checkpoint is here. */
+export const CHECKPOINT_COPY = "checkpoint_copy";

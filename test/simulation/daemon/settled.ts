@@ -1,12 +1,12 @@
 /** Conditions that simulated daemons must meet some time after all faults have ended. */
 import {
+  CHECKPOINT_COPY,
   CLUSTER,
   ENTRY_SCHEMAS,
   isActiveJob,
   type DriverSnapshot,
   type EntryKind,
 } from "../../../src/domain/index.ts";
-import { CHECKPOINT_COPY } from "../../../src/daemon/control/sandboxes/hand-over.ts";
 import type { DaemonNode } from "./daemon-node.ts";
 import type { Truth } from "./truth.ts";
 

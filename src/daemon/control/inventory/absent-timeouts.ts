@@ -9,7 +9,7 @@ import {
   type SandboxSummary,
   type VolumeSummary,
 } from "../../../domain/index.ts";
-import type { Liveness } from "../../../gossip/index.ts";
+import type { Liveness, Transport } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
 import type { Inventory } from "./inventory.ts";
@@ -21,6 +21,7 @@ const MIN_CHECK_MS = 1_000;
 
 export interface AbsentTimeoutDeps extends NodeDeps<"clock" | "queues" | "members"> {
   readonly liveness: Pick<Liveness, "isUp" | "onChange">;
+  readonly transport: Pick<Transport, "connections" | "onConnection">;
   readonly inventory: Inventory;
   /** Lists the members whose clocks differ from this node's clock. */
   readonly listSkewed: () => readonly string[];
@@ -43,7 +44,7 @@ function findExpiredVolumes(
 }
 
 export function createAbsentTimeouts(deps: AbsentTimeoutDeps): WorkQueue {
-  const { clock, members, liveness, inventory } = deps;
+  const { clock, members, liveness, transport, inventory } = deps;
   /** Monotonic times, by node. */
   const downSince = new Map<string, number>();
 
@@ -53,13 +54,32 @@ export function createAbsentTimeouts(deps: AbsentTimeoutDeps): WorkQueue {
     return 2 * voters.filter((voter) => liveness.isUp(voter)).length < voters.length;
   };
 
+  /**
+   * Returns the length of an outage that the cluster has recorded. A node that has just started takes
+   * every member for alive, and would otherwise revive sandboxes whose names are in use again.
+   */
+  const findRecordedMs = (nodeId: string): number | undefined => {
+    const { down_since, peer_id = "" } = members.config()?.members[nodeId] ?? {};
+    if (down_since === undefined) return undefined;
+    if (liveness.isUp(nodeId) && transport.connections().includes(peer_id)) return undefined;
+    return Math.max(MIN_DOWN_MS, hasSkew(nodeId) ? 0 : clock.now() - Date.parse(down_since));
+  };
+
+  const hasSkew = (nodeId: string): boolean =>
+    deps.listSkewed().some((other) => other === nodeId || liveness.isUp(other));
+
   const follow = (): void => {
-    const down = new Set(members.others().filter((nodeId) => !liveness.isUp(nodeId)));
+    const down = new Set(
+      members
+        .others()
+        .filter((nodeId) => !liveness.isUp(nodeId) || findRecordedMs(nodeId) !== undefined),
+    );
     for (const nodeId of members.others()) if (!down.has(nodeId)) inventory.clearExpired(nodeId);
     // The nodes that a minority cannot reach are probably in use.
     if (isCutOff()) down.clear();
     for (const nodeId of downSince.keys()) if (!down.has(nodeId)) downSince.delete(nodeId);
     for (const nodeId of down) {
+      if (findRecordedMs(nodeId) !== undefined) queue.hurry(nodeId);
       if (downSince.has(nodeId)) continue;
       downSince.set(nodeId, clock.monotonic());
       queue.addAfter(MIN_DOWN_MS, nodeId);
@@ -71,17 +91,16 @@ export function createAbsentTimeouts(deps: AbsentTimeoutDeps): WorkQueue {
     resyncMs: RESYNC_MS,
     watch() {
       follow();
-      return [liveness.onChange(follow), members.onChange(follow)];
+      return [liveness.onChange(follow), members.onChange(follow), transport.onConnection(follow)];
     },
     list: () => [...downSince.keys()],
     run(nodeId) {
       const since = downSince.get(nodeId);
       if (since === undefined) return;
-      const downMs = clock.monotonic() - since;
+      const downMs = Math.max(clock.monotonic() - since, findRecordedMs(nodeId) ?? 0);
       if (downMs < MIN_DOWN_MS)
         return queue.addAfter(Math.max(MIN_CHECK_MS, MIN_DOWN_MS - downMs), nodeId);
-      const isSkewed = deps.listSkewed().some((other) => other === nodeId || liveness.isUp(other));
-      const nowMs = isSkewed ? undefined : clock.now();
+      const nowMs = hasSkew(nodeId) ? undefined : clock.now();
       let nextMs = Infinity;
       for (const sandbox of inventory.sandboxes(nodeId)) {
         const leftMs = timeToExpiryMs(sandbox.expiry ?? {}, downMs, nowMs);
@@ -91,6 +110,10 @@ export function createAbsentTimeouts(deps: AbsentTimeoutDeps): WorkQueue {
       for (const volume of findExpiredVolumes(deps, nodeId)) inventory.markExpired(volume);
       if (nextMs < RESYNC_MS) queue.addAfter(Math.max(MIN_CHECK_MS, nextMs), nodeId);
     },
+  });
+  // A new member gets the facts of a dead member after the configuration.
+  inventory.onRemoteChange(({ node_id }) => {
+    if (downSince.has(node_id)) queue.add(node_id);
   });
   return queue;
 }

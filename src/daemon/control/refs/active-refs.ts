@@ -3,7 +3,7 @@
  * have no limit in number, and are packed into slots. Refs of the daemon's own sandboxes, and any
  * of an unusual form, stay objects and use their slots only for the links.
  */
-import type { RuntimeRef } from "../../../domain/index.ts";
+import { CHECKPOINT_COPY, type RuntimeRef } from "../../../domain/index.ts";
 import { Numbered, hashRange, type Shared } from "./numbered.ts";
 import { FIELD, RefSlots, SANDBOX_BYTES, parseDigits } from "./ref-slots.ts";
 
@@ -80,6 +80,8 @@ export class ActiveRefs {
   readonly #slots: RefSlots;
   readonly #buckets: Int32Array;
   readonly #objects = new Map<number, RuntimeRef>();
+  /** The number of refs of held checkpoints, by snapshot. */
+  readonly #copies = new Map<string, number>();
   readonly #snapshots = new Numbered<SnapshotHead>(() => ({
     first: 0,
     named: undefined,
@@ -153,6 +155,7 @@ export class ActiveRefs {
     const snapshot = this.#snapshots.use(ref.snapshot_id);
     const slot = this.#link(snapshot, bucketIndex(ref.sandbox_id));
     this.#objects.set(slot, ref);
+    this.#countCopy(ref, 1);
     this.#name(snapshot.value, slot);
   }
 
@@ -180,6 +183,7 @@ export class ActiveRefs {
     if (snapshot.named?.includes(sandbox_id) === true) snapshot.named = undefined;
     this.#snapshots.release(number);
 
+    this.#countCopy(this.#objects.get(slot), -1);
     if (!this.#objects.delete(slot)) this.#common.release(slots.get(slot, FIELD.common));
     slots.free(slot);
   }
@@ -223,6 +227,10 @@ export class ActiveRefs {
     return this.#snapshots.byKey.get(snapshotId)?.count ?? 0;
   }
 
+  countCopies(snapshotId: string): number {
+    return this.#copies.get(snapshotId) ?? 0;
+  }
+
   /** Ids of the snapshots that have a ref. */
   snapshots(): Iterable<string> {
     return this.#snapshots.byKey.keys();
@@ -238,6 +246,13 @@ export class ActiveRefs {
     for (const slot of slots) keepFirst(named, this.#sandboxAt(slot));
     if (slots.length > MAX_SEARCHED) snapshot.named = [...named];
     return named;
+  }
+
+  #countCopy(ref: RuntimeRef | undefined, change: 1 | -1): void {
+    if (ref?.source !== "driver" || ref.binding_type !== CHECKPOINT_COPY) return;
+    const count = this.countCopies(ref.snapshot_id) + change;
+    if (count === 0) this.#copies.delete(ref.snapshot_id);
+    else this.#copies.set(ref.snapshot_id, count);
   }
 
   /** Allocates a slot at the head of its bucket and of its snapshot's list. */

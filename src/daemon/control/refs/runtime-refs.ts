@@ -425,11 +425,13 @@ class NodeRefs implements RuntimeRefs {
     const { facts, records } = this.#deps;
     const count = this.count(templateId);
     if (count === 0 && records.get("template", templateId) === undefined) return undefined;
+    const copies = this.#active.countCopies(templateId);
     const published = facts.get("refs", templateId)?.last_used_at;
     return {
       template_id: templateId,
       count,
       sandboxes: this.#active.firstSandboxes(templateId),
+      ...(copies > 0 && { copies }),
       last_used_at: this.#lastUsed.get(templateId) ?? published ?? this.#now(),
     };
   }

@@ -1,5 +1,6 @@
 /** The steps by which a sandbox leaves this node or arrives here. control/ownership calls them. */
 import {
+  CHECKPOINT_COPY,
   AppError,
   SANDBOX_STATES,
   originSnapshotId,
@@ -30,9 +31,6 @@ type MovableRow = SandboxRow & { readonly spec: SandboxRequest };
 
 /** Binding that protects the snapshot of a sandbox that is moving to this node. */
 const MOVE_TARGET = "move_target";
-
-/** Binding that protects the snapshot of another node's sandbox whose checkpoint is here. */
-export const CHECKPOINT_COPY = "checkpoint_copy";
 
 /** What is kept of a sandbox that another node has taken over. The copy has no timeout. */
 const STALE_COPY_FIELDS = [

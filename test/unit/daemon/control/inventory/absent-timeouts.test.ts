@@ -22,7 +22,11 @@ async function open(names = ["a", "b", "c"]) {
     clock,
     queues,
     inventory: a.inventory,
-    members: { ...a.members, voters: () => ({ number: 1, nodes: names, previous: [] }) },
+    members: {
+      ...a.members,
+      config: () => undefined,
+      voters: () => ({ number: 1, nodes: names, previous: [] }),
+    },
     liveness: {
       isUp: (nodeId) => !down.includes(nodeId),
       onChange(listener) {
@@ -30,6 +34,7 @@ async function open(names = ["a", "b", "c"]) {
         return () => listeners.delete(listener);
       },
     },
+    transport: { connections: () => [], onConnection: () => () => undefined },
     listSkewed: () => skewed,
   }).start();
   const setDown = async (...nodeIds: string[]) => {
