@@ -37,8 +37,8 @@ interface Volume {
 }
 
 export class Client {
-  /** Ids of deleted sandboxes and templates. */
-  readonly #deleted = new Set<string>();
+  /** Ids of deleted sandboxes and templates, with the host that has generated the id. */
+  readonly #deleted = new Map<string, string | undefined>();
   readonly #fleet: Fleet;
   readonly #requests: Requests;
   readonly #sandboxes = new Set<Sandbox>();
@@ -135,7 +135,7 @@ export class Client {
         services.templates.delete(id, {}, context),
       );
       this.#templates = this.#templates.filter((one) => one !== id);
-      this.#deleted.add(id);
+      this.#deleted.set(id, undefined);
       world.count("templates deleted");
     }
   }
@@ -274,7 +274,7 @@ export class Client {
 
   #noteDeletion(sandbox: Sandbox): void {
     this.#sandboxes.delete(sandbox);
-    this.#deleted.add(sandbox.id);
+    this.#deleted.set(sandbox.id, sandbox.host);
   }
 
   /** The name is free again, but the sandbox may return with its host. */
@@ -331,7 +331,7 @@ export class Client {
       await this.#requests.send(`delete ${id}, which was lost`, async ({ route, context }) =>
         (await route("sandbox", id, true)).sandboxes.delete(id, context),
       );
-      this.#deleted.add(id);
+      this.#deleted.set(id, undefined);
       this.#fleet.world.count("lost sandboxes that returned");
     }
   }
@@ -357,11 +357,20 @@ export class Client {
   }
 
   async #checkMissing(): Promise<void> {
-    for (const key of ["unknown", ...this.#listFreeNames(), ...[...this.#deleted].slice(-2)]) {
+    for (const key of [
+      "unknown",
+      ...this.#listFreeNames(),
+      ...[...this.#deleted.keys()].slice(-2),
+    ]) {
+      // A new member cannot tell the id from one that the dead host has not published yet.
+      const home = this.#deleted.get(key) ?? "";
+      const isUnknowable = home in this.#fleet.config.members && !this.#fleet.findWorking(home);
       const found = await this.#requests.attempt(
         `get the missing sandbox ${key}`,
         async ({ route }) => (await route("sandbox", key)).sandboxes.get(key),
-        { allowed: ["sandbox_not_found"] },
+        {
+          allowed: isUnknowable ? ["sandbox_not_found", "peer_unreachable"] : ["sandbox_not_found"],
+        },
       );
       if (!isAppError(found)) throw new Error(`the sandbox ${key} is back on ${found.node_id}`);
     }

@@ -81,7 +81,10 @@ export class RowCheck {
   #servesMember({ key, owner = "", value }: Row): boolean {
     const fleet = this.#fleet;
     const isMember = (name: string) => name in fleet.config.members;
-    const named = [owner, ...findHosts(JSON.stringify(value))];
+    const artifact = /artifact\/(.+)/.exec(key)?.[1];
+    const { catalog } = fleet.working[0]!.running.state;
+    const holdings = artifact === undefined ? [] : [...catalog.list("holding", { id: artifact })];
+    const named = [owner, ...holdings.map((one) => one.owner), ...findHosts(JSON.stringify(value))];
     return (
       findHosts(key).some(isMember) ||
       named.some((name) => isMember(name) && !fleet.findWorking(name))

@@ -159,9 +159,23 @@ class Replacements {
     return undefined;
   }
 
+  /** Skipped time does not count as an outage, so the night begins when the cluster has noted each. */
+  #findUnrecordedOutage(): string | undefined {
+    const fleet = this.#fleet;
+    const now = fleet.working[0]!.host.clock().now();
+    for (const { node_id, down_since, suspended_at } of Object.values(fleet.config.members)) {
+      if (fleet.findWorking(node_id) || suspended_at !== undefined) continue;
+      if (down_since === undefined) return `the outage of ${node_id} is not recorded`;
+      if (now - Date.parse(down_since) > LIMITS.tombstoneAgeMs)
+        return `${node_id} is not suspended`;
+    }
+    return undefined;
+  }
+
   async #passNight(day: number): Promise<void> {
     const fleet = this.#fleet;
     await fleet.sleep(SPREAD_MS);
+    await fleet.waitFor(120_000, () => this.#findUnrecordedOutage());
     for (let left = SKIPS_PER_NIGHT; left > 0; left--) {
       fleet.world.skip((day * DAY_MS - fleet.world.now) / left);
       await fleet.sleep(LATE_TIMER_MS + SPREAD_MS);
