@@ -36,7 +36,9 @@ import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 
 export interface DeletionDeps
-  extends RefFactDeps, NodeDeps<"clock" | "random" | "log" | "catalog" | "records" | "isUp"> {
+  extends
+    Omit<RefFactDeps, "isUp">,
+    NodeDeps<"clock" | "random" | "log" | "catalog" | "records" | "isUp"> {
   readonly nodes: Pick<Nodes, "self" | "isMember" | "all">;
   readonly templates: Pick<TemplateService, "get">;
   readonly clusterRefs: Pick<ClusterRefs, "find" | "fence" | "unfence">;
