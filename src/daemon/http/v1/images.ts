@@ -36,7 +36,7 @@ const inspect = route(
     summary: "Read the configuration of an image, without its layers",
     tag: "templates",
     headers,
-    query: z.object({
+    query: z.strictObject({
       as_parent: flag
         .optional()
         .describe("as for FROM: a local image or template of that name comes first"),
