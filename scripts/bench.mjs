@@ -35,6 +35,7 @@ const parts = {
   copy: async () => (await import("./bench/copy.mjs")).benchCopy(false),
   "copy-guest": async () => (await import("./bench/copy.mjs")).benchCopy(true),
   cluster: async () => (await import("./bench/cluster.mjs")).benchCluster(),
+  uninvolved: async () => (await import("./bench/uninvolved.mjs")).benchUninvolved(),
   takeover: async () => (await import("./bench/takeover.mjs")).benchTakeover(),
   records: async () => (await import("./bench/records.mjs")).benchRecords(),
   swarm: async () => (await import("./bench/swarm.mjs")).benchSwarm(),

@@ -74,8 +74,9 @@ async function untilInSync(daemons, timeoutMs) {
  * @param {string[]} flags of each daemon
  * @param {{name: string, address: string}[]} [hosts] network namespaces to run in; loopback by
  * default
+ * @param {string} [main] another build
  */
-export async function startCluster(count, flags = [], hosts = undefined) {
+export async function startCluster(count, flags = [], hosts = undefined, main = undefined) {
   const daemons = [];
   const stop = () => Promise.all(daemons.map((daemon) => daemon?.stop()));
   const start = async (index) => {
@@ -83,7 +84,7 @@ export async function startCluster(count, flags = [], hosts = undefined) {
       hosts === undefined ? "/ip4/127.0.0.1/tcp/0" : `/ip4/${hosts[index].address}/tcp/7331`;
     const own = ["--node-id", `n${index}`, "--p2p-listen", listen, "--driver", "rootfs"];
     const all = [...own, "--log-level", "error", ...flags];
-    daemons[index] = await startDaemon(all, hosts?.[index].name);
+    daemons[index] = await startDaemon(all, hosts?.[index].name, [], main);
   };
   /** Grows the cluster to `size` daemons. */
   const grow = async (size) => {

@@ -1,5 +1,6 @@
 /** Counts the messages of 100 nodes for 20 sandboxes a second. figures.md has the printed counts. */
 import { beforeAll, expect, it } from "vitest";
+import { RESYNC_MS } from "../../src/daemon/control/work/work-queue.ts";
 import { scaled } from "../support/time-scale.ts";
 import { CountedCluster } from "./counted-cluster.ts";
 
@@ -7,7 +8,7 @@ const NODES = 100;
 const PER_SECOND = 20;
 const LIFETIME_MS = 500;
 const COUNTED_S = 2;
-const LIMIT = { timeout: scaled(180_000) };
+const LIMIT = { timeout: scaled(240_000) };
 
 interface Load {
   /** The sandboxes go to this many nodes in turn. */
@@ -19,11 +20,15 @@ interface Load {
 let cluster: CountedCluster;
 let unnamed: Awaited<ReturnType<typeof count>>;
 
-/** Returns the messages for one start and deletion, including those that idle nodes send too. */
+/** Returns the messages for one start and deletion, including the probes. */
 async function count(title: string, { starters = NODES - 1, isNamed = false, project }: Load = {}) {
   const { network } = cluster;
   // A node begins to collect its facts after about 20 sandboxes.
   const warmS = starters === 1 ? 2 : 0.75;
+  // All nodes have started together, so their periodic work would fall into one count as a whole.
+  // That work withdraws the facts of deleted sandboxes, with one message from each node.
+  const untilResyncMs = RESYNC_MS - (cluster.world.now % RESYNC_MS);
+  if (untilResyncMs < 1_000 * (warmS + COUNTED_S)) await cluster.pass(untilResyncMs + 500);
   const load = Promise.all(
     Array.from({ length: (warmS + COUNTED_S) * PER_SECOND }, async (_, number) => {
       await cluster.sleep((1_000 * number) / PER_SECOND);

@@ -20,7 +20,7 @@ declare module "vitest" {
 }
 
 export type Version = "released" | "present";
-type Driver = "exec" | "qemu";
+type Driver = "exec" | "qemu" | "rootfs";
 
 /** Returns the body of a successful response. @throws Error for any other response */
 export async function must(node: TestDaemon, method: string, path: string, body?: unknown) {
@@ -68,7 +68,7 @@ export class Fleet {
     const address = `/ip4/127.0.0.1/tcp/${await freePort()}`;
     const flags = ["--node-id", name, "--p2p-listen", address, "--swarm-port", "0", ...moreFlags];
     if (driver === "exec") flags.push("--exec-driver", this.#execDriver);
-    else flags.push("--guest-dir", join(this.dir, `${name}-guest`));
+    if (driver === "qemu") flags.push("--guest-dir", join(this.dir, `${name}-guest`));
     const node = await TestDaemon.make(driver, flags, { main: join(this.dir, `${name}.js`) });
     this.nodes.push(node);
     if (driver === "qemu") await this.installGuest(node, version);
