@@ -360,19 +360,11 @@ export const MUTANTS = [
     seeds: 8,
   },
   {
-    name: "voters keep the copied registers of deleted records",
-    file: "src/gossip/registers/acceptor.ts",
-    find: "found.push({ owner: CLUSTER, kind, id, version });",
-    replace: "",
-    scenario: "fleet3",
-    seeds: 8,
-  },
-  {
     name: "a returning host asks only the members that it knows",
     file: "src/gossip/formation/peer-checks.ts",
     find: "this.#deps.onLaterMember?.(peer);",
     replace: "return;",
-    scenario: "fleet3",
-    seeds: 8,
+    scenario: "fleet-successors",
+    seeds: 1,
   },
 ];

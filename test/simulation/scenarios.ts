@@ -19,6 +19,7 @@ import { scheduling } from "./daemon/scheduling.ts";
 import { volumeCopies } from "./daemon/volume-copies.ts";
 import { returns } from "./fleet/returns.ts";
 import { createFleetScenario } from "./fleet/scenario.ts";
+import { successors } from "./fleet/successors.ts";
 import { formation, founding } from "./formation/scenario.ts";
 import type { SimNode, Incarnation } from "./node.ts";
 import {
@@ -508,6 +509,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   identity,
   returns,
   fleet: createFleetScenario(3, 4),
+  "fleet-successors": successors,
   fleet3: createFleetScenario(3, 30),
   fleet4: createFleetScenario(4, 30),
   fleet5: createFleetScenario(5, 30),
