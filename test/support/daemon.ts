@@ -62,6 +62,8 @@ export async function processesBelow(dir: string): Promise<number[]> {
 export const isActive = (job: Job): boolean => !["READY", "FAILED"].includes(job.status);
 
 export interface Surroundings {
+  /** The test's requests use the socket, where they need no token. */
+  readonly usesSocket?: boolean;
   readonly namespace?: string;
   readonly env?: Readonly<Record<string, string>>;
   /** PEM of the certificate that the daemon shows, if it speaks HTTPS. */
@@ -190,7 +192,7 @@ export class TestDaemon {
     await this.#agent?.destroy();
     const socketPath = join(this.dataDir, "templatecenter.sock");
     this.#agent =
-      this.#namespace === undefined
+      this.#namespace === undefined && this.#around.usesSocket !== true
         ? new Agent({ connect: { ca: this.#around.ca } })
         : new Agent({ connect: { socketPath } });
     child.stderr.on("data", (bytes: Buffer) => (this.#output += bytes.toString()));
