@@ -1,7 +1,7 @@
 /** Three hosts vanish with their guests and are replaced, twice, while a client runs compose. */
-import { mkdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, renameSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import type { ClusterView, SwarmView } from "../../src/domain/index.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
@@ -34,8 +34,14 @@ const started: TestDaemon[] = [];
 const hosts = new Map<string, TestDaemon>();
 /** The host to which the client is connected. */
 let entry: TestDaemon;
+let clusterId: string;
 let round = 0;
 
+beforeAll(async () => {
+  while (hosts.size < SIZE) await addHost();
+  clusterId = await formed(started);
+  entry = started[0]!;
+}, scaled(180_000));
 afterAll(async () => {
   await user.close();
   await Promise.all([site.remove(), ...started.map((host) => host.remove())]);
@@ -80,6 +86,16 @@ async function untilRepaired(): Promise<void> {
   });
 }
 
+const untilKeptFor = (reason: RegExp) =>
+  waitFor(
+    "the reason for which a lost host stays a member",
+    async () => {
+      const { warnings } = (await entry.get("/v1/cluster")) as ClusterView;
+      return warnings.some(({ detail }) => reason.test(detail));
+    },
+    90_000,
+  );
+
 async function runRoundsDuring(work: Promise<void>): Promise<void> {
   let isDone = false;
   void Promise.allSettled([work]).then(() => (isDone = true));
@@ -111,16 +127,7 @@ async function loseHost(old: readonly string[]): Promise<string> {
   if (name !== node_id) await readAndDown();
   else {
     expect((await user.attempt(READ)).exitCode).not.toBe(0);
-    await waitFor(
-      "the volume to keep its host a member",
-      async () => {
-        const { warnings } = (await entry.get("/v1/cluster")) as ClusterView;
-        return warnings.some(({ detail }) =>
-          detail.endsWith("has: volume shop_notes of project acme"),
-        );
-      },
-      90_000,
-    );
+    await untilKeptFor(/has: volume shop_notes of project acme$/);
     await docker(DOWN);
   }
   return name;
@@ -131,9 +138,7 @@ test("compose fails only for what ran on a lost host", { timeout: scaled(900_000
   mkdirSync(join(dir, "cli-plugins"));
   symlinkSync(join(CURRENT_CLIENTS, "docker-compose"), join(dir, "cli-plugins/docker-compose"));
   writeFileSync(join(dir, "compose.yaml"), STACK);
-  while (hosts.size < SIZE) await addHost();
-  const clusterId = await formed(started);
-  await user.open((entry = started[0]!));
+  await user.open(entry);
   await untilRepaired();
 
   const lost: string[] = [];
@@ -155,7 +160,7 @@ test("compose fails only for what ran on a lost host", { timeout: scaled(900_000
 });
 
 test(
-  "a pulled image keeps no host, and is pulled again",
+  "a pulled image keeps its host only while its registry lacks it",
   { timeout: scaled(300_000) },
   async () => {
     const source_image_ref = `${site.registry.host}/image:demo`;
@@ -176,10 +181,15 @@ test(
       },
       90_000,
     );
+    const [served, withdrawn] = [join(site.dir, "image"), join(site.dir, "withdrawn")];
+    renameSync(served, withdrawn);
     await hosts.get(name)!.killAll();
     hosts.delete(name);
     const left = [...hosts.values()];
-    await formed(left, 90_000);
-    await runs(left[0]!, template_id);
+    entry = left[0]!;
+    await untilKeptFor(/cannot be pulled again/);
+    renameSync(withdrawn, served);
+    await formed(left, 150_000);
+    await runs(entry, template_id);
   },
 );

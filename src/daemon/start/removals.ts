@@ -7,6 +7,7 @@ import { createReturnedObjects } from "../control/cluster/returned-objects.ts";
 import { createAbsentTimeouts } from "../control/inventory/absent-timeouts.ts";
 import { onlyCopies, type OnlyCopyOptions } from "../control/replicas/only-copies.ts";
 import type { BucketWork } from "./bucket.ts";
+import type { Work } from "./builds.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
@@ -14,6 +15,7 @@ import type { State } from "./state.ts";
 export function createRemovalWork(
   state: State,
   { secretKeys, replicas }: Pick<Runtime, "secretKeys" | "replicas">,
+  { origins }: Pick<Work, "origins">,
   { bucket, restart }: { bucket: BucketWork | undefined; restart: (reason: string) => void },
 ) {
   const { config, members, membership, auditTrail } = state;
@@ -47,7 +49,16 @@ export function createRemovalWork(
       listSnapshots: replicas.ofSandboxes,
     }),
     ...(afterMs > 0
-      ? [createAbsentMembers({ ...deps, removals, checkKeys, afterMs, acceptsSandboxLoss })]
+      ? [
+          createAbsentMembers({
+            ...deps,
+            removals,
+            origins,
+            checkKeys,
+            afterMs,
+            acceptsSandboxLoss,
+          }),
+        ]
       : []),
   ];
   return { ...shared, removals, removalQueues: queues };

@@ -269,7 +269,10 @@ export function createControl(
     nodes: nodeService,
     sandboxes: scheduling.sandboxes,
   });
-  const { removalQueues, ...removalWork } = createRemovalWork(state, runtime, { bucket, restart });
+  const { removalQueues, ...removalWork } = createRemovalWork(state, runtime, work, {
+    bucket,
+    restart,
+  });
   const { membershipActions, ...clusterService } = createClusterService({
     ...forModule(state, "cluster"),
     ...removalWork,

@@ -46,10 +46,14 @@ export const isPulled = (template: TemplateRecord, artifact: ArtifactRecord): bo
   isFromImage(template, artifact) &&
   isRegistryImage(artifact.source_image_ref);
 
-/** Reports whether the template needs no copy, because its next use would pull its image again. */
-export function canPullAgain(deps: ImageUseDeps, template: TemplateRecord): boolean {
+/** Returns the template's artifact, if that needs no copy while its registry has the image. */
+export function findDroppableArtifact(
+  deps: ImageUseDeps,
+  template: TemplateRecord,
+): ArtifactRecord | undefined {
   const artifact = deps.records.get("artifact", template.artifact_id ?? "");
-  return artifact?.parts !== undefined && isPulled(template, artifact) && !isPinned(deps, template);
+  if (artifact?.parts === undefined || isPinned(deps, template)) return undefined;
+  return isPulled(template, artifact) ? artifact : undefined;
 }
 
 /**

@@ -7,12 +7,15 @@ import {
   AppError,
   countLost,
   isAppError,
+  lostItemText,
   lostNames,
+  type ArtifactRecord,
   type LostItem,
   type SecretKeyStatus,
 } from "../../../domain/index.ts";
 import type { Cluster } from "../../../gossip/index.ts";
-import { canPullAgain } from "../artifacts/pulled-images.ts";
+import { PullChecks, type PullCheckDeps } from "../artifacts/pull-checks.ts";
+import { findDroppableArtifact } from "../artifacts/pulled-images.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
 import type { MemberRemovals } from "./member-removals.ts";
@@ -21,7 +24,8 @@ import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losse
 const CHECK_MS = 5_000;
 const MAX_NAMED = 5;
 
-export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues" | "catalog"> {
+export interface AbsentMemberDeps
+  extends NodeLossDeps, PullCheckDeps, NodeDeps<"queues" | "catalog"> {
   readonly cluster: Pick<Cluster, "members" | "liveness" | "replication" | "downMs" | "warnings">;
   readonly removals: Pick<MemberRemovals, "removeAbsent">;
   readonly checkKeys: () => Promise<readonly SecretKeyStatus[]>;
@@ -30,22 +34,39 @@ export interface AbsentMemberDeps extends NodeLossDeps, NodeDeps<"queues" | "cat
   readonly acceptsSandboxLoss: boolean;
 }
 
+const toRefusal = (names: readonly string[]): AppError =>
+  new AppError(
+    "data_would_be_lost",
+    `it stays a member, because no node that is up has what it has: ${names.join(", ")}`,
+  );
+
 export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
   const { cluster, removals, afterMs } = deps;
   const { members, liveness, warnings } = cluster;
+  const pullChecks = new PullChecks(deps);
   /** By member: why it stays. */
   const reasons = new Map<string, string>();
 
-  const isInRegistry = ({ kind, id }: LostItem): boolean => {
+  const findPulled = ({ kind, id }: LostItem): ArtifactRecord | undefined => {
     const template = kind === "template" ? deps.records.get("template", id) : undefined;
-    return template !== undefined && canPullAgain(deps, template);
+    return template && findDroppableArtifact(deps, template);
+  };
+
+  /** An image may have been withdrawn, or pulled with a password that no node has saved. */
+  const assertInRegistries = async (items: readonly LostItem[], signal: AbortSignal) => {
+    for (const item of items) {
+      const artifact = findPulled(item);
+      const failure = artifact && (await pullChecks.findFailure(artifact, signal));
+      if (failure !== undefined)
+        throw toRefusal([`${lostItemText(item)}, which cannot be pulled again: ${failure}`]);
+    }
   };
 
   /** Returns what the removal gives up. @throws AppError data_would_be_lost */
-  const acceptLosses = async (nodeId: string): Promise<NodeLosses> => {
+  const acceptLosses = async (nodeId: string, signal: AbortSignal): Promise<NodeLosses> => {
     const keys = (await deps.checkKeys()).filter(({ state }) => state === "unknown");
     const losses = findNodeLosses(deps, nodeId, (other) => liveness.isUp(other));
-    const items = losses.items.filter((item) => !isInRegistry(item));
+    const items = losses.items.filter((item) => findPulled(item) === undefined);
     const accepted = new Set(
       losses.sandboxes
         .filter(({ durable }) => deps.acceptsSandboxLoss && durable !== true)
@@ -56,9 +77,9 @@ export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
       ...keys.map(({ keyId }) => `perhaps secret-keys/${keyId}`),
       ...lostNames({ items: needed, counts: countLost(needed) }, MAX_NAMED),
     ];
-    if (names.length === 0) return { ...losses, items };
-    const why = `it stays a member, because no node that is up has what it has: ${names.join(", ")}`;
-    throw new AppError("data_would_be_lost", why);
+    if (names.length > 0) throw toRefusal(names);
+    await assertInRegistries(losses.items, signal);
+    return { ...losses, items };
   };
 
   const explain = (nodeId: string, detail: string | undefined): void => {
@@ -86,14 +107,14 @@ export function createAbsentMembers(deps: AbsentMemberDeps): WorkQueue {
     watch: () => [liveness.onChange(forgetReturned), members.onChange(forgetReturned)],
     list: () => members.others(),
     isDue: (nodeId) => cluster.downMs(nodeId) >= afterMs,
-    async run(nodeId) {
+    async run(nodeId, signal) {
       // Records that this node cannot read may name the member.
       if (cluster.replication.refused().length > 0) return NOT_YET;
       try {
         // A member that has to stay costs the others no requests.
-        await acceptLosses(nodeId);
+        await acceptLosses(nodeId, signal);
         explain(nodeId, undefined);
-        return await removals.removeAbsent(nodeId, () => acceptLosses(nodeId));
+        return await removals.removeAbsent(nodeId, () => acceptLosses(nodeId, signal));
       } catch (error) {
         if (isAppError(error, "data_would_be_lost")) explain(nodeId, error.message);
         else if (!isAppError(error, "node_name_taken")) throw error;
