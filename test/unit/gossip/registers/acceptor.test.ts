@@ -67,3 +67,22 @@ test("a voter that took over only some registers does not serve, and continues a
   );
   await catalog.close();
 });
+
+test("a new voter lists only the old deletions among the registers that it has copied", async () => {
+  const ageMs = 3_600_000;
+  const catalog = await openMemoryCatalog();
+  const acceptor = new Acceptor(catalog, realClock, { isOpen: true }, incarnations);
+  await acceptor.load();
+  await acceptor.install({ number: 2, nodes: ["a", "b"], previous: ["b"] });
+  const toRow = (agoMs: number, content = {}) => {
+    const ballot = { counter: (realClock.now() - agoMs) * 1_000, node: "b" };
+    return { promised: ballot, accepted: { ballot, version: 2, ...content }, isBare: false };
+  };
+  const rows = {
+    "job/old": toRow(2 * ageMs),
+    "job/recent": toRow(0),
+    "job/existing": toRow(2 * ageMs, { value: {} }),
+  };
+  await acceptor.activate(2, [new Map(Object.entries(rows))]);
+  expect(acceptor.listCopiedDeletions(ageMs)).toMatchObject([{ id: "old", version: 2 }]);
+});

@@ -76,6 +76,21 @@ describe("a tombstone", () => {
     expect(await a.catalog.tombstones(Infinity, 100)).toMatchObject([{ id: "later" }]);
   });
 
+  test("that the others have purged is dropped by a late node beside a dead member", async () => {
+    const { net, a, b, c } = await deleted();
+    await net.line.run(HOUR / 5);
+    await b.stop();
+    net.knownDead.add("b");
+    await net.line.run(1.2 * HOUR);
+    expect(await tombstones(a)).toEqual([]);
+    await c.stop();
+    net.knownDead.add("c").delete("b");
+    const late = await net.open("b", { database: b.database, purge });
+    expect(await tombstones(late)).toHaveLength(2);
+    await net.line.run(HOUR / 2);
+    expect(await tombstones(late)).toEqual([]);
+  });
+
   test("is dropped at both ends of a broken link", async () => {
     const { net, a, c } = await deleted();
     net.cut.add("pa>pc").add("pc>pa");
