@@ -110,7 +110,7 @@ export class FleetNetwork {
       this.send(from, to, () => {
         respond(to).then(
           (response) => this.send(to, from, () => finish(() => resolve(response))),
-          (error: unknown) => this.send(to, from, () => finish(() => reject(error as Error))),
+          (error: unknown) => this.send(to, from, () => finish(() => reject(error))),
         );
       });
     });
