@@ -110,7 +110,10 @@ export class FleetNetwork {
       this.send(from, to, () => {
         respond(to).then(
           (response) => this.send(to, from, () => finish(() => resolve(response))),
-          (error: unknown) => this.send(to, from, () => finish(() => reject(error))),
+          (error: unknown) => {
+            const failure = error as Error;
+            this.send(to, from, () => finish(() => reject(failure)));
+          },
         );
       });
     });
