@@ -11,6 +11,8 @@ import { isAlive } from "../../../host/process-id.ts";
 
 /** A hypervisor that takes longer is busy, stopped or hung. The next check tries again. */
 export const RESPONSE_MS = 2_000;
+/** An operation has no next try, and must not fail only because the host is busy. */
+export const OPERATION_RESPONSE_MS = 10_000;
 
 const MIN_INTERVAL_MS = 15_000;
 /** Longer than the period of the clock checks, whose responses then replace these checks. */
@@ -41,8 +43,9 @@ async function checkHealth(
   vm: Vm,
   hypervisor: string,
   { ports, mayBeInterrupted }: { readonly ports: PortMap; readonly mayBeInterrupted: boolean },
+  responseMs: number,
 ): Promise<Health> {
-  const { state, detail } = await vm.status(RESPONSE_MS);
+  const { state, detail } = await vm.status(responseMs);
   if (state === "running") return { note: undefined };
   if (state === "disk_full") {
     await vm.retryWrites(RESPONSE_MS);
@@ -173,10 +176,15 @@ export class HealthChecks {
     this.record(sandboxId, health);
   }
 
-  async examine({ sandbox }: VmRecord, vm: Vm): Promise<Health> {
+  async examine({ sandbox }: VmRecord, vm: Vm, responseMs = RESPONSE_MS): Promise<Health> {
     const { sandboxId, ports } = sandbox;
     const mayBeInterrupted = !this.#settledIds.has(sandboxId);
-    const health = await checkHealth(vm, this.#deps.hypervisor.label, { ports, mayBeInterrupted });
+    const health = await checkHealth(
+      vm,
+      this.#deps.hypervisor.label,
+      { ports, mayBeInterrupted },
+      responseMs,
+    );
     const { repaired } = health;
     if (repaired !== undefined) {
       this.#deps.log.warn("a paused sandbox was resumed", { sandbox_id: sandboxId, why: repaired });

@@ -15,7 +15,7 @@ import { unavailable } from "../folders/sandbox-folders.ts";
 import { SandboxIndex } from "../folders/sandbox-index.ts";
 import { requireVmRecord, type VmRecord } from "../folders/vm-folder.ts";
 import type { Hypervisor, OwnVm, Vm } from "../hypervisor.ts";
-import { HealthChecks, RESPONSE_MS } from "./health.ts";
+import { HealthChecks, OPERATION_RESPONSE_MS, RESPONSE_MS } from "./health.ts";
 
 interface Running {
   readonly pid: number;
@@ -215,7 +215,7 @@ export class RunningSandboxes {
     let hasResponded = false;
     try {
       return await this.withVm(sandboxId, async (vm) => {
-        const { note } = thaw ? {} : await this.health.examine(record, vm);
+        const { note } = thaw ? {} : await this.health.examine(record, vm, OPERATION_RESPONSE_MS);
         hasResponded = true;
         if (note !== undefined) throw unavailable(sandboxId, note);
         this.health.beginOperation(sandboxId);
