@@ -54,12 +54,15 @@ it("gc --now frees what it reports, and keeps used and undeleted artifacts", asy
   expect(left).toEqual([used, undeleted].sort());
 });
 
-it("gc --now removes the manifest of an abandoned download into packs", async () => {
-  const dir = join(daemon.dataDir, "artifacts/partial", "0".repeat(64));
-  await mkdir(dir);
-  await writeFile(join(dir, "chunks.bin"), "");
+it("gc --now removes abandoned downloads, except a file that can be continued", async () => {
+  const downloads = [[], ["rootfs.ext4"], ["rootfs.ext4", "have.bin"]];
+  for (const [index, files] of downloads.entries()) {
+    const dir = join(daemon.dataDir, "artifacts/partial", String(index).repeat(64));
+    await mkdir(dir);
+    for (const name of ["chunks.bin", ...files]) await writeFile(join(dir, name), "");
+  }
   await pruneNow();
-  expect(await daemon.names("artifacts/partial")).toEqual([]);
+  expect(await daemon.names("artifacts/partial")).toEqual(["2".repeat(64)]);
 });
 
 it("a template is deleted while the catalog is read-only for lack of space", async () => {

@@ -92,9 +92,10 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
     held.has(hex(name)) ||
     existsSync(join(deps.dataDir, "artifacts/sha256", name)) ||
     isWanted(hex(name));
-  const isPackedDownload = (name: string): boolean => {
+  /** A download into packs has no list of its chunks, nor has a download that received nothing. */
+  const isBareManifest = (name: string): boolean => {
     const has = (file: string) => existsSync(join(deps.dataDir, "artifacts/partial", name, file));
-    return has("chunks.bin") && !has("rootfs.ext4");
+    return has("chunks.bin") && !has("have.bin");
   };
   const FOLDERS = new Set(["sha256", "staging", "partial", "damaged", CHUNK_STORE_FOLDER]);
 
@@ -136,7 +137,7 @@ export function createDataLayout(deps: DataLayoutDeps): DataLayout {
         folder: "artifacts/partial",
         isKnown: (name) => store.isPartialOpen(hex(name)) || isWanted(hex(name)),
         // The manifest keeps all its chunks, also those that it shares with dropped images.
-        isDueAtOnce: isPackedDownload,
+        isDueAtOnce: isBareManifest,
       },
       ...["templates", "snapshots"].map((folder) => ({
         folder,
