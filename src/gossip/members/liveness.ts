@@ -2,8 +2,8 @@
  * Failure detector based on SWIM (Das, Gupta, Motivala 2002) with improvements of Lifeguard. Each
  * period it probes the next member of a shuffled ring, uses indirect probes if there is no
  * response, and then suspects the member, which can refute this. The cost per node does not depend
- * on the number of nodes. Members begin as alive. One that was never heard is not suspected during
- * GRACE_MS.
+ * on the number of nodes. A member begins as alive, unless the cluster has recorded its outage. A
+ * member that was never heard is not suspected during GRACE_MS.
  */
 import { z } from "zod";
 import {
@@ -126,6 +126,8 @@ interface Peer {
   /** A new member with the name of a former one inherits nothing from it. */
   readonly peerId: PeerId | undefined;
   state: LivenessState;
+  /** True while the state rests only on the outage in the cluster's configuration. */
+  isDeadByRecord: boolean;
   incarnation: number;
   since: number;
   knownAt: number;
@@ -318,10 +320,17 @@ class Detector implements Liveness, Downtimes, Reachability {
       this.#links.forget(node);
     }
     for (const node of others) {
-      if (this.#peers.has(node)) continue;
+      const hasOutage = members.config()?.members[node]?.down_since !== undefined;
+      const known = this.#peers.get(node);
+      if (known !== undefined) {
+        // The configuration with which this node has started was outdated.
+        if (known.isDeadByRecord && !hasOutage) this.#set(node, known, "alive");
+        continue;
+      }
       this.#peers.set(node, {
         peerId: members.findPeer(node),
-        state: "alive",
+        state: hasOutage ? "dead" : "alive",
+        isDeadByRecord: hasOutage,
         incarnation: 0,
         since: clock.now(),
         knownAt: clock.monotonic(),
@@ -577,6 +586,7 @@ class Detector implements Liveness, Downtimes, Reachability {
   #set(node: string, peer: Peer, state: LivenessState): void {
     peer.timer?.cancel();
     peer.timer = undefined;
+    peer.isDeadByRecord = false;
     if (peer.state === state) return;
     peer.state = state;
     peer.since = this.#deps.clock.now();

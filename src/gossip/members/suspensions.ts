@@ -79,7 +79,7 @@ export function createSuspensions(deps: SuspensionDeps): { start(): void; stop()
   const planChange = (member: Member, { voters }: ClusterConfig): Member | undefined => {
     const { node_id, peer_id, down_since, suspended_at } = member;
     if (suspended_at !== undefined) return voters.nodes.includes(node_id) ? member : undefined;
-    // After a start all members count as up.
+    // A member may count as up although this node has never heard it.
     const isPresent =
       node_id === members.self ||
       (liveness.isUp(node_id) && transport.connections().includes(peer_id));

@@ -47,7 +47,7 @@ function findMissingMembership({ formation, cluster }: ReadinessDeps): string | 
   return isRemoved ? "this node was removed from its cluster" : undefined;
 }
 
-/** After a start all members count as up, so only a connection shows that one is there. */
+/** After a start, members count as up unheard, so only a connection shows that a member is there. */
 function createIsReached({ members, liveness, transport }: ReadinessDeps["cluster"]) {
   const connected = new Set<string | undefined>(transport.connections());
   return (nodeId: string): boolean =>

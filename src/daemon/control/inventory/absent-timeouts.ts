@@ -55,8 +55,8 @@ export function createAbsentTimeouts(deps: AbsentTimeoutDeps): WorkQueue {
   };
 
   /**
-   * Returns the length of an outage that the cluster has recorded. A node that has just started takes
-   * every member for alive, and would otherwise revive sandboxes whose names are in use again.
+   * Returns the length of an outage that the cluster has recorded. A node that has just started has
+   * measured no outage, and would otherwise revive sandboxes whose names are in use again.
    */
   const findRecordedMs = (nodeId: string): number | undefined => {
     const { down_since, peer_id = "" } = members.config()?.members[nodeId] ?? {};
