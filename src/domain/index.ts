@@ -265,7 +265,7 @@ export * from "./webhook/webhook-events.ts";
 export * from "./webhook/webhook-outbox.ts";
 export * from "./webhook/webhook.ts";
 export * from "./catalog/chunk-store.ts";
-export * from "./base/until-aborted.ts";
+export * from "./base/time-limit.ts";
 export * from "./base/all-ended.ts";
 export * from "./catalog/volume-images.ts";
 export * from "./base/transfer-file.ts";

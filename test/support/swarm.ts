@@ -2,9 +2,9 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { join } from "node:path";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
-import { withTimeLimit } from "../../src/daemon/runtime/agent/time-limit.ts";
 import {
   AppError,
+  withTimeLimit,
   type ArtifactRecord,
   type Catalog,
   type Clock,
@@ -137,15 +137,11 @@ export class SwarmNet {
       },
       request: async (to, protocol, body, { timeoutMs, signal }) => {
         const target = to.slice("peer-".length);
-        const response = await this.#deliver(
-          id,
-          target,
-          protocol,
-          body,
-          this.timeouts
-            ? withTimeLimit(signal ?? new AbortController().signal, timeoutMs)
-            : (signal ?? new AbortController().signal),
-        );
+        const deliver = (ended: AbortSignal) => this.#deliver(id, target, protocol, body, ended);
+        const toError = () => new DOMException("the time is over", "TimeoutError");
+        const response = await (this.timeouts
+          ? withTimeLimit(deliver, { clock: realClock, ms: timeoutMs, signal, toError })
+          : deliver(signal ?? new AbortController().signal));
         const node = this.nodes.get(target);
         if (node !== undefined) node.sentBytes += response.length;
         return response;

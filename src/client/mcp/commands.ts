@@ -1,5 +1,5 @@
 /** Runs an agent's commands, with bounded time and output, and remembers those in the background. */
-import { AppError, type Clock, isAppError } from "../../domain/index.ts";
+import { AppError, type Clock, isAppError, withTimeLimit } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { signalNumber } from "../sandboxes/signal-number.ts";
 import { GuestProcess } from "./guest-process.ts";
@@ -199,9 +199,8 @@ export class AgentCommands {
     ms: number,
     signal?: AbortSignal,
   ): Promise<void> {
-    const over = new AbortController();
-    const signals = AbortSignal.any([over.signal, signal ?? []].flat());
-    await Promise.race([ended, this.#clock.sleep(ms, { signal: signals }).catch(() => undefined)]);
-    over.abort();
+    await withTimeLimit(ended, { clock: this.#clock, ms, signal }).catch((error: unknown) => {
+      if (signal?.aborted !== true) throw error;
+    });
   }
 }

@@ -2,7 +2,7 @@
  * Collects the files of a debug bundle. A file that fails or hangs is noted, and the others are
  * still collected.
  */
-import { errorText, type Clock } from "../../domain/index.ts";
+import { errorText, withTimeLimit, type Clock } from "../../domain/index.ts";
 import type { LoadedConfig } from "../host/config.ts";
 import { jsonText } from "./fields.ts";
 import { folderFacts, hostFacts } from "./host-facts.ts";
@@ -37,17 +37,12 @@ export class DebugFiles {
 
   /** @param read gives text, or a value for JSON, from which it has removed the secrets */
   async add(name: string, read: () => unknown): Promise<void> {
-    let timer: { cancel(): void } | undefined;
-    const late = new Promise((_, reject) => {
-      timer = this.#clock.after(FILE_MS, () => reject(new Error("it took too long")));
-    });
+    const limit = { clock: this.#clock, ms: FILE_MS, toError: () => new Error("it took too long") };
     try {
-      const content = await Promise.race([read(), late]);
+      const content = await withTimeLimit(Promise.resolve(read()), limit);
       this.files[name] = typeof content === "string" ? content : jsonText(content);
     } catch (error) {
       this.note(name, error);
-    } finally {
-      timer?.cancel();
     }
   }
 

@@ -1,5 +1,5 @@
 /** Handles signals and programming errors, and limits how long a shutdown may take. */
-import { AppError, type Clock, type Log } from "../../domain/index.ts";
+import { type Log } from "../../domain/index.ts";
 
 const EXIT_BUG = 70;
 const EXIT_IMPATIENT = 1;
@@ -47,22 +47,4 @@ export function watchProcess(
     }
   });
   return { stopped };
-}
-
-/**
- * Waits for `work` up to a limit, so that hanging work cannot keep the host from shutting down.
- * @throws AppError internal after the limit, or the error of `work`
- */
-export async function within<T>(work: Promise<T>, milliseconds: number, clock: Clock): Promise<T> {
-  let timer: { cancel(): void } | undefined;
-  const overdue = new Promise<never>((_, reject) => {
-    timer = clock.after(milliseconds, () =>
-      reject(new AppError("internal", `not everything stopped within ${milliseconds} ms`)),
-    );
-  });
-  try {
-    return await Promise.race([work, overdue]);
-  } finally {
-    timer?.cancel();
-  }
 }

@@ -13,6 +13,7 @@ import {
   type NodeNetwork,
   type NodeNetworkSource,
   DEFAULT_GUEST_SUBNET,
+  withTimeLimit,
 } from "../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
@@ -117,13 +118,7 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
       });
     };
     schedule();
-    await new Promise<void>((resolve) => {
-      const limit = clock.after(FIRST_LOOKUP_MS, resolve);
-      void this.#refresh().then(() => {
-        limit.cancel();
-        resolve();
-      });
-    });
+    await withTimeLimit(this.#refresh(), { clock, ms: FIRST_LOOKUP_MS });
   }
 
   stop(): void {

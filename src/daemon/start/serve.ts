@@ -5,6 +5,7 @@ import {
   errorText,
   isAppError,
   LIMITS,
+  withTimeLimit,
   type Clock,
   type ErrorCode,
   type Log,
@@ -14,7 +15,7 @@ import { createBulk } from "../host/bulk/bulk.ts";
 import { skipHoles } from "../host/bulk/skip-holes.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { createDataFolder } from "../host/create-data-folder.ts";
-import { watchProcess, within, HOST_SHUTDOWN } from "../host/lifecycle.ts";
+import { watchProcess, HOST_SHUTDOWN } from "../host/lifecycle.ts";
 import { chooseFormat, createLog, type LevelledLog } from "../host/log.ts";
 import { createLogOutput, standardSink } from "../host/log-output.ts";
 import { createMetrics } from "../host/metrics.ts";
@@ -144,7 +145,10 @@ export async function serve(
 
 async function end(daemon: Daemon, log: LevelledLog, clock: Clock): Promise<void> {
   try {
-    await within(daemon.stop(), LIMITS.shutdownGraceMs, clock);
+    // Work that hangs must not keep the host from shutting down.
+    const ms = LIMITS.shutdownGraceMs;
+    const toError = () => new AppError("internal", `not everything stopped within ${ms} ms`);
+    await withTimeLimit(daemon.stop(), { clock, ms, toError });
     log.info("stopped");
   } catch (error) {
     const level = isAppError(error, "catalog_degraded") ? "warn" : "error";

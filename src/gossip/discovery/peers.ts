@@ -1,6 +1,6 @@
 /** Looks up the addresses of the configured peers. */
 import { isIPv6 } from "node:net";
-import type { Clock } from "../../domain/index.ts";
+import { withTimeLimit, type Clock } from "../../domain/index.ts";
 import { parseMemberAddress } from "../../system/member-address.ts";
 import { lookUpAddresses } from "../../system/tcp.ts";
 import type { ResolvedPeers } from "../formation/ports.ts";
@@ -24,12 +24,9 @@ export function createPeerResolver(deps: PeerResolverDeps): () => Promise<Resolv
   const lookUpInTime = (host: string): Promise<readonly string[]> => {
     const lookup = running.get(host) ?? lookUp(host).finally(() => running.delete(host));
     running.set(host, lookup);
-    return new Promise((resolve, reject) => {
-      const timer = clock.after(LOOKUP_MS, () =>
-        reject(Object.assign(new Error("the lookup took too long"), { code: "EAI_AGAIN" })),
-      );
-      void lookup.then(resolve, reject).finally(() => timer.cancel());
-    });
+    const toError = () =>
+      Object.assign(new Error("the lookup took too long"), { code: "EAI_AGAIN" });
+    return withTimeLimit(lookup, { clock, ms: LOOKUP_MS, toError });
   };
 
   const resolvePeer = async (peer: string): Promise<string[]> => {

@@ -5,7 +5,7 @@ import { identify } from "@libp2p/identify";
 import type { Connection, Stream } from "@libp2p/interface";
 import { multiaddr } from "@multiformats/multiaddr";
 import { createLibp2p, type Libp2p } from "libp2p";
-import { AppError, isAppError } from "../../domain/index.ts";
+import { AppError, isAppError, withTimeLimit } from "../../domain/index.ts";
 import { addressesToPublish } from "../members/addresses.ts";
 import { Counts } from "../ports/counts.ts";
 import type {
@@ -242,7 +242,9 @@ class Libp2pTransport implements Transport {
     const { clock } = this.#options;
     const began = clock.monotonic();
     const opening = this.#caller(to, protocol, connection);
-    const caller = await this.#within(opening, to, timeoutMs, signal);
+    const toError = () =>
+      new AppError("peer_unreachable", `no connection to ${to} in ${timeoutMs} ms`);
+    const caller = await withTimeLimit(opening, { clock, ms: timeoutMs, signal, toError });
     const leftMs = Math.max(1, timeoutMs - (clock.monotonic() - began));
     this.#counts.add(`request:${protocol}`);
     this.#traffic.add(protocol, "sent", body);
@@ -250,33 +252,6 @@ class Libp2pTransport implements Transport {
     this.#direct.heard(to);
     this.#traffic.add(protocol, "received", response);
     return response;
-  }
-
-  /** Waits for a shared opening, each caller with its own time limit. */
-  #within<T>(
-    opening: Promise<T>,
-    to: PeerId,
-    timeoutMs: number,
-    signal: AbortSignal | undefined,
-  ): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const onAbort = () => finish(() => reject(asError(signal?.reason)));
-      const timer = this.#options.clock.after(timeoutMs, () =>
-        finish(() =>
-          reject(new AppError("peer_unreachable", `no connection to ${to} in ${timeoutMs} ms`)),
-        ),
-      );
-      const finish = (settle: () => void) => {
-        timer.cancel();
-        signal?.removeEventListener("abort", onAbort);
-        settle();
-      };
-      signal?.addEventListener("abort", onAbort);
-      opening.then(
-        (value) => finish(() => resolve(value)),
-        (error: unknown) => finish(() => reject(asError(error))),
-      );
-    });
   }
 
   setMembers(
@@ -352,6 +327,7 @@ class Libp2pTransport implements Transport {
     this.#closed = true;
     this.#links.stop();
     const stopped = Promise.resolve(this.#node?.stop());
+    // Unlike the timer of `withTimeLimit`, a sleep keeps the process alive for the rest of its stop.
     await Promise.race([stopped, this.#options.clock.sleep(2_000)]).catch(() => undefined);
     this.#options.sharedPort?.reclaim();
   }

@@ -6,6 +6,7 @@ import {
   errorText,
   isAppError,
   snapshotCopiesSchema,
+  withTimeLimit,
 } from "../../domain/index.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import { act, showConfirmation, protectionBlock, withNotice } from "./actions.ts";
@@ -58,16 +59,8 @@ async function redirectWhenDone<T>(
   done: (result: T) => string,
   meanwhile: string,
 ): Promise<string> {
-  let timer: { cancel(): void } | undefined;
-  const late = new Promise<undefined>((resolve) => {
-    timer = clock.after(WAIT_MS, () => resolve(undefined));
-  });
-  try {
-    const ended = await Promise.race([operation, late]);
-    if (ended !== undefined) return done(ended);
-  } finally {
-    timer?.cancel();
-  }
+  const ended = await withTimeLimit(operation, { clock, ms: WAIT_MS });
+  if (ended !== undefined) return done(ended);
   operation.catch((error: unknown) =>
     log.warn("a snapshot operation failed after the response was sent", {
       error: errorText(error),

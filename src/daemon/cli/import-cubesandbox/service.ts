@@ -2,9 +2,9 @@
 import { unescape } from "node:querystring";
 import { Agent, fetch as fetchWith, type Response } from "undici";
 import { z } from "zod";
-import { AppError, errorText } from "../../../domain/index.ts";
+import { AppError, errorText, withTimeLimit } from "../../../domain/index.ts";
+import { realClock } from "../../../system/clock.ts";
 import { createConnector } from "../../images/source/connector.ts";
-import { withTimeLimit } from "../../runtime/agent/time-limit.ts";
 
 /** CubeMaster's usual port. */
 const PORT = 8089;
@@ -168,15 +168,15 @@ export function openCubeService(
 
   /** Every response has status 200 and says in its body whether it is an error. */
   const request = async (path: string, query: Record<string, string> = {}) => {
-    const signal = withTimeLimit(interrupted, RESPONSE_TIMEOUT_MS);
-    const body = await send(path, query, { signal })
-      .then((response) => response.text())
-      .catch((cause: unknown) => {
-        interrupted.throwIfAborted();
-        throw new AppError("daemon_unreachable", `${name} does not respond: ${errorText(cause)}`, {
-          meta: { hint: "check the address, and that CubeMaster runs there" },
-        });
+    const receive = async (signal: AbortSignal) => (await send(path, query, { signal })).text();
+    const toError = () => new Error("the time is over");
+    const limit = { clock: realClock, ms: RESPONSE_TIMEOUT_MS, signal: interrupted, toError };
+    const body = await withTimeLimit(receive, limit).catch((cause: unknown) => {
+      interrupted.throwIfAborted();
+      throw new AppError("daemon_unreachable", `${name} does not respond: ${errorText(cause)}`, {
+        meta: { hint: "check the address, and that CubeMaster runs there" },
       });
+    });
     const envelope = envelopeSchema.safeParse(parsed(body));
     if (!envelope.success) throw wrongServiceError(envelope.error);
     return envelope.data;

@@ -8,6 +8,7 @@ import {
   errorText,
   isAppError,
   isInService,
+  withTimeLimit,
   type KeyedLock,
   type TemplateRecord,
 } from "../../../domain/index.ts";
@@ -99,18 +100,14 @@ export class ImageDrops {
 
   async #checkSource({ artifacts, templates }: PulledImage): Promise<void> {
     const { origins, clock } = this.#deps;
-    const limit = new AbortController();
-    const timer = clock.after(CHECK_MS, () =>
-      limit.abort(new AppError("registry_unavailable", "its registry responds too slowly")),
-    );
-    try {
+    const check = async (signal: AbortSignal) => {
       for (const artifact of artifacts) {
         if (templates.some(({ artifact_id }) => artifact_id === artifact.artifact_id))
-          await origins.check(artifact, limit.signal);
+          await origins.check(artifact, signal);
       }
-    } finally {
-      timer.cancel();
-    }
+    };
+    const toError = () => new AppError("registry_unavailable", "its registry responds too slowly");
+    await withTimeLimit(check, { clock, ms: CHECK_MS, toError });
   }
 
   async #remove(digest: string): Promise<boolean> {

@@ -3,6 +3,7 @@ import {
   AppError,
   FairSlots,
   listDataChunks,
+  withTimeLimit,
   type ChunkFetcher,
   type MissRun,
   type PreparedImage,
@@ -114,12 +115,7 @@ export class OpenImages {
   async loadInTurn(load: () => Promise<PreparedImage>, signal: AbortSignal) {
     const release = await this.#loads.acquire(undefined, signal);
     const loading = load();
-    let timer: { cancel(): void } | undefined;
-    const slow = new Promise<void>((end) => (timer = this.#deps.clock.after(LOADS.slowMs, end)));
-    await Promise.race([loading, slow]).finally(() => {
-      timer?.cancel();
-      release();
-    });
+    await withTimeLimit(loading, { clock: this.#deps.clock, ms: LOADS.slowMs }).finally(release);
     return loading;
   }
 

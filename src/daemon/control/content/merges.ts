@@ -4,6 +4,7 @@ import {
   SMALL_MERGE_BYTES,
   isAppError,
   isDiskFull,
+  withTimeLimit,
   type DriverLayers,
   type FreeingEffort,
   type Quota,
@@ -94,10 +95,7 @@ export class Merges {
           this.queue.hurry(key);
         }),
     );
-    await new Promise<void>((resolve) => {
-      const timer = clock.after(FREE_ALL_MS, resolve);
-      void Promise.all(runs).then(() => resolve(timer.cancel()));
-    });
+    await withTimeLimit(Promise.all(runs), { clock, ms: FREE_ALL_MS });
     return this.#trimmedBytes - before;
   }
 

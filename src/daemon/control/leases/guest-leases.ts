@@ -2,7 +2,13 @@
  * Temporary guests. A lease keeps a guest that runs no command: the guest of a stopped sandbox, or
  * a sandbox with a `purpose`. The end of the last lease stops or deletes that guest.
  */
-import { KeyedLock, type SandboxInfo, isAppError, wantsRestart } from "../../../domain/index.ts";
+import {
+  KeyedLock,
+  type SandboxInfo,
+  isAppError,
+  wantsRestart,
+  withTimeLimit,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
@@ -84,12 +90,7 @@ export class GuestLeases {
       await Promise.all([...(this.#open.get(id) ?? [])]);
       if (this.#lock.currentName(id) !== "start") await this.#lock.released(id);
     };
-    await new Promise<void>((resolve) => {
-      const timer = this.#deps.clock.after(ms, resolve);
-      void wait()
-        .then(resolve)
-        .finally(() => timer.cancel());
-    });
+    await withTimeLimit(wait(), { clock: this.#deps.clock, ms });
   }
 
   /** Ends a guest that runs no command, unless the guest is leased or is starting its command. */

@@ -23,6 +23,7 @@ import {
   usesNameServer,
   withoutUndefined,
   SUBNET_VERSION,
+  withTimeLimit,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { type RpcHandlers, defineProtocol } from "../rpc/protocol.ts";
@@ -125,10 +126,8 @@ export class NetworkMembers {
     const handlers: RpcHandlers<typeof networkProtocol.methods> = {
       async refresh({ key }) {
         await records.read("network", key);
-        await Promise.race([
-          Promise.allSettled(packets.follow(key).map((id) => packets.connect(id))),
-          clock.sleep(REFRESH_MS),
-        ]);
+        const connections = packets.follow(key).map((id) => packets.connect(id));
+        await withTimeLimit(Promise.allSettled(connections), { clock, ms: REFRESH_MS });
         return {};
       },
       hold: async ({ hold_id, network_ids, ms }) => ({
@@ -208,7 +207,7 @@ export class NetworkMembers {
           await this.announce(network);
         }),
     ];
-    if (steps.length > 0) await Promise.race([Promise.allSettled(steps), clock.sleep(REFRESH_MS)]);
+    if (steps.length > 0) await withTimeLimit(Promise.allSettled(steps), { clock, ms: REFRESH_MS });
   };
 
   join: NetworkService["join"] = async (idOrName, name, request, context) => {

@@ -2,7 +2,7 @@
  * Fetches what the other members know now. A node acknowledges a change before gossip has spread
  * it, so the next request of the same client may arrive at another node before the change does.
  */
-import { type Clock, type ErrorCode, isAppError } from "../../../domain/index.ts";
+import { type Clock, type ErrorCode, isAppError, withTimeLimit } from "../../../domain/index.ts";
 import type { Liveness, Members, Replication, Transport } from "../../../gossip/index.ts";
 
 /** Only a member that hangs, and still counts as up, takes this long. */
@@ -39,13 +39,7 @@ export function createCatchUp(cluster: CatchUpDeps, clock: Clock): () => Promise
       .filter((nodeId) => liveness.isUp(nodeId) && !liveness.isLinkBroken(nodeId))
       .filter((nodeId) => connected.has(members.findPeer(nodeId)));
     if (reachable.length === 0) return;
-    await new Promise<void>((resolve) => {
-      const limit = clock.after(MAX_WAIT_MS, resolve);
-      void Promise.all(reachable.map(syncWith)).then(() => {
-        limit.cancel();
-        resolve();
-      });
-    });
+    await withTimeLimit(Promise.all(reachable.map(syncWith)), { clock, ms: MAX_WAIT_MS });
   };
 }
 

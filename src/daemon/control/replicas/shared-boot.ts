@@ -29,6 +29,7 @@ import {
   misfit,
   nodeCapabilities,
   wantedGeneration,
+  withTimeLimit,
 } from "../../../domain/index.ts";
 import { publishFile, type PublisherDeps } from "../artifacts/publish-file.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -228,7 +229,7 @@ export class SharedBoots {
       throw new AppError("snapshot_incompatible", what);
     }
     const { work } = this.#findPublication(replica.snapshot, { template_id, generation });
-    return Promise.race([work, clock.sleep(RESPONSE_MS).then(() => undefined)]);
+    return withTimeLimit(work, { clock, ms: RESPONSE_MS });
   }
 
   /** Begins to publish the snapshot, unless that is under way or its artifacts still exist. */

@@ -6,6 +6,7 @@
 import {
   CLUSTER,
   shareEqual,
+  withTimeLimit,
   type Clock,
   type NodeFact,
   type TemplateRecord,
@@ -41,17 +42,12 @@ export interface Tracked<T> {
 const MAX_WAIT_MS = 5_000;
 
 /** Waits until all have caught up, or for too long. */
-export const allCaughtUp = (
+export async function allCaughtUp(
   clock: Pick<Clock, "after">,
   all: readonly Pick<Tracked<unknown>, "caughtUp">[],
-): Promise<void> =>
-  new Promise((resolve) => {
-    const timer = clock.after(MAX_WAIT_MS, resolve);
-    void Promise.all(all.map((one) => one.caughtUp())).then(() => {
-      timer.cancel();
-      resolve();
-    });
-  });
+): Promise<void> {
+  await withTimeLimit(Promise.all(all.map((one) => one.caughtUp())), { clock, ms: MAX_WAIT_MS });
+}
 
 /** @returns the results by template */
 export function trackTemplates<T>(

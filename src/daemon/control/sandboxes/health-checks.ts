@@ -7,6 +7,7 @@ import {
   isMainRunning,
   timestampNow,
   untilAborted,
+  withTimeLimit,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { WorkQueue } from "../work/work-queue.ts";
@@ -123,23 +124,19 @@ export class HealthChecks {
   async #run(id: string, { command, timeout_ms }: { command: string[]; timeout_ms: number }) {
     const process = await this.#deps.guests.start(id, { command });
     const reader = process.output({ untilPause: true });
-    const late = new AbortController();
-    const timer = this.#deps.clock.after(timeout_ms, () => {
-      process.signal(SIGKILL, { group: true });
-      late.abort(new Error(`Health check exceeded timeout (${timeout_ms / 1_000}s)`));
-    });
-    try {
+    const read = async (late: AbortSignal) => {
+      late.addEventListener("abort", () => process.signal(SIGKILL, { group: true }));
       for (let output = ""; ;) {
-        const { done, value } = await untilAborted(reader.next(), late.signal);
+        const { done, value } = await untilAborted(reader.next(), late);
         if (done === true)
           return { exit_code: value.signal === 0 ? value.code : 128 + value.signal, output };
         output += Buffer.from(
           value.bytes.subarray(0, MAX_OUTPUT_LENGTH - output.length),
         ).toString();
       }
-    } finally {
-      timer.cancel();
-      reader.leave();
-    }
+    };
+    const toError = () => new Error(`Health check exceeded timeout (${timeout_ms / 1_000}s)`);
+    const limit = { clock: this.#deps.clock, ms: timeout_ms, toError };
+    return withTimeLimit(read, limit).finally(() => reader.leave());
   }
 }

@@ -12,12 +12,12 @@ import {
   limitsWarning,
   networkWarning,
   toGuestSpec,
-  untilAborted,
   withOwnRules,
   findRemovedEgress,
   findSuspendedRules,
   hasProcess,
   isAppError,
+  withTimeLimit,
 } from "../../../domain/index.ts";
 import { toNodeGuest } from "../deps/node-guest.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
@@ -99,15 +99,11 @@ export async function installGuestTrust(
   { trust }: GuestSpec,
 ): Promise<void> {
   if (trust === undefined) return;
-  const limit = new AbortController();
-  const timer = clock.after(TRUST_MS, () => limit.abort());
-  await untilAborted(
-    driver.guest(id).then((guest) => guest.installTrust(trust, { onDisk: true })),
-    limit.signal,
-  ).catch((err: unknown) =>
+  const installing = driver.guest(id).then((guest) => guest.installTrust(trust, { onDisk: true }));
+  const toError = () => new Error("the guest does not respond");
+  await withTimeLimit(installing, { clock, ms: TRUST_MS, toError }).catch((err: unknown) =>
     log.warn("a guest did not take its certificate authority", { sandbox_id: id, err }),
   );
-  timer.cancel();
 }
 
 /** Like `changeNetwork`, for HTTP rules and the upstream proxy. */

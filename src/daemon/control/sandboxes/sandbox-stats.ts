@@ -2,6 +2,7 @@
 import {
   timestampNow,
   isAsleep,
+  withTimeLimit,
   type DriverUse,
   type GuestUse,
   type SandboxInfo,
@@ -64,19 +65,8 @@ async function measureInside(
   { sandbox_id: id, status }: SandboxInfo,
 ): Promise<GuestUse | undefined> {
   if (status !== "RUNNING" || !driver.capabilities.guestAccess) return undefined;
-  const enough = new AbortController();
-  const late = clock.sleep(GUEST_TIMEOUT_MS, { signal: enough.signal }).then(
-    () => undefined,
-    () => undefined,
-  );
-  try {
-    const guest = driver.guest(id).then((access) => access.measure());
-    return await Promise.race([guest, late]);
-  } catch {
-    return undefined;
-  } finally {
-    enough.abort();
-  }
+  const measure = async () => (await driver.guest(id)).measure();
+  return withTimeLimit(measure(), { clock, ms: GUEST_TIMEOUT_MS }).catch(() => undefined);
 }
 
 const guestFields = (guest: GuestUse) => ({

@@ -2,9 +2,9 @@
  * Long work that another node asks for again and again until it is done. So each request is short,
  * and either side soon notices that the other one is gone.
  */
-import { AppError } from "../../../domain/index.ts";
+import { AppError, withTimeLimit } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { POLL_TIMEOUT_MS, withinPoll, type Progress, type Transfer } from "./transfer-rpc.ts";
+import { POLL_TIMEOUT_MS, POLL_MS, type Progress, type Transfer } from "./transfer-rpc.ts";
 
 type PolledWork = (options: Omit<Transfer, "source">) => Promise<unknown>;
 
@@ -44,7 +44,7 @@ export class Polls {
     });
     let isOver = true;
     try {
-      isOver = (await withinPoll(clock, entry.done)) === true;
+      isOver = (await withTimeLimit(entry.done, { clock, ms: POLL_MS })) === true;
       return { is_done: isOver, progress: state.progress };
     } finally {
       if (isOver) forget();

@@ -87,15 +87,6 @@ export function toRemoteSource(
 export const pollSchema = z.object({ is_done: z.boolean(), progress: count });
 export type Progress = z.infer<typeof pollSchema>;
 
-/** Returns the work's result, or undefined when the poll has to be answered. */
-export function withinPoll<T>(clock: Clock, work: Promise<T>): Promise<T | undefined> {
-  let timer: { cancel(): void } | undefined;
-  const late = new Promise<undefined>((resolve) => {
-    timer = clock.after(POLL_MS, () => resolve(undefined));
-  });
-  return Promise.race([work, late]).finally(() => timer?.cancel());
-}
-
 /** Repeats the request until the work is done. @throws if it makes no progress for `stalledMs` */
 export async function pollUntilDone<T extends Progress>(
   clock: Clock,

@@ -21,8 +21,13 @@ import {
   BatchSpanProcessor,
   type SpanExporter,
 } from "@opentelemetry/sdk-trace-base";
-import type { Clock, Log, SpanAttributes, Tracer } from "../../../domain/index.ts";
-import { within } from "../lifecycle.ts";
+import {
+  withTimeLimit,
+  type Clock,
+  type Log,
+  type SpanAttributes,
+  type Tracer,
+} from "../../../domain/index.ts";
 import type { NamedProxy } from "../outgoing/proxies.ts";
 import { createProxyAgent } from "../outgoing/proxy-clients.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../../system/tls-failures.ts";
@@ -170,6 +175,7 @@ export function openOtlpTracer(target: TraceTarget, deps: OtlpDeps): OpenTracer 
       }
     },
     current: () => current.getStore()?.span,
-    close: () => within(provider.shutdown(), LAST_EXPORT_MS, clock).catch(() => undefined),
+    close: () =>
+      withTimeLimit(provider.shutdown(), { clock, ms: LAST_EXPORT_MS }).catch(() => undefined),
   };
 }

@@ -2,6 +2,7 @@
 import { posix } from "node:path";
 import {
   isAppError,
+  withTimeLimit,
   type GuestCommand,
   type GuestProcess,
   type OutputReader,
@@ -66,15 +67,7 @@ async function follow(known: KnownProcess, { stream, clock }: StreamCall, waitMs
   const output = process.output({ untilPause: true });
   stream.gone.addEventListener("abort", () => output.leave(), { once: true });
   let first = waitMs > 0 ? output.next() : undefined;
-  await new Promise<void>((resolve) => {
-    if (first === undefined) return resolve();
-    const timer = clock.after(waitMs, resolve);
-    const done = () => {
-      timer.cancel();
-      resolve();
-    };
-    first.then(done, done);
-  });
+  if (first !== undefined) await withTimeLimit(Promise.allSettled([first]), { clock, ms: waitMs });
   await stream.send({ event: { start: { pid: process.pid } } });
   try {
     for (let parts = 0; end === undefined && !stream.gone.aborted; parts++) {

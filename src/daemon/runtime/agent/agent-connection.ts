@@ -9,6 +9,7 @@ import {
   type Clock,
   type GuestTraffic,
   LOG_SOURCES,
+  withTimeLimit,
   type LogOrigin,
   type Random,
 } from "../../../domain/index.ts";
@@ -353,16 +354,12 @@ export class AgentConnection implements Sender {
     this.renew(identity);
   }
 
-  #succeedsInTime(awaited: Promise<unknown>): Promise<boolean> {
-    return new Promise((resolve) => {
-      const timer = this.#deps.clock.after(HOLD_MS, () => resolve(false));
-      awaited
-        .finally(() => timer.cancel())
-        .then(
-          () => resolve(true),
-          () => resolve(false),
-        );
-    });
+  async #succeedsInTime(awaited: Promise<unknown>): Promise<boolean> {
+    const succeeds = awaited.then(
+      () => true,
+      () => false,
+    );
+    return (await withTimeLimit(succeeds, { clock: this.#deps.clock, ms: HOLD_MS })) ?? false;
   }
 
   /** Bytes that wait for the guest. */

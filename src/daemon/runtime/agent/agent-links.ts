@@ -6,7 +6,7 @@ import {
   type GuestLinks,
   type GuestMessages,
   type GuestNetworks,
-  untilAborted,
+  withTimeLimit,
 } from "../../../domain/index.ts";
 import { AgentConnection, lostConnectionError } from "./agent-connection.ts";
 import { describeErrno } from "./errors.ts";
@@ -62,7 +62,7 @@ export class AgentLinks implements GuestLinks {
     void link.closed.then(toSwitch.close);
     const check = async (response: Promise<Buffer>): Promise<void> => {
       try {
-        const error = numberAt(await this.#within(response, "the guest does not respond"), 0);
+        const error = numberAt(await this.#awaitGuest(response, "the guest does not respond"), 0);
         if (error !== 0)
           throw new AppError(
             "driver_unsupported",
@@ -113,7 +113,7 @@ export class AgentLinks implements GuestLinks {
     for (const { path } of folders) {
       assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
       const late = `no client serves ${path}: start its docker-api, or \`templatecenter sandbox mount\``;
-      const error = await this.#within(this.#getMount(path).result, late);
+      const error = await this.#awaitGuest(this.#getMount(path).result, late);
       if (error === undefined) throw lostConnectionError();
       if (error !== 0)
         throw new AppError("file_failed", `${path} cannot be mounted: ${describeErrno(error)}`);
@@ -132,12 +132,9 @@ export class AgentLinks implements GuestLinks {
     return mount;
   }
 
-  #within<T>(awaited: Promise<T>, message: string): Promise<T> {
-    const late = new AbortController();
-    const timer = this.#connection.clock.after(WAIT_MS, () =>
-      late.abort(new AppError("sandbox_unavailable", message)),
-    );
-    return untilAborted(awaited, late.signal).finally(() => timer.cancel());
+  #awaitGuest<T>(awaited: Promise<T>, message: string): Promise<T> {
+    const toError = () => new AppError("sandbox_unavailable", message);
+    return withTimeLimit(awaited, { clock: this.#connection.clock, ms: WAIT_MS, toError });
   }
 
   #toMessages(stream: GuestStream, onMessage: (message: Uint8Array) => void): GuestMessages {

@@ -1,5 +1,5 @@
 /** Starts a program beside a template's idle main process, and polls until it is ready. */
-import { AppError, type Clock, type GuestSpec } from "../../../domain/index.ts";
+import { AppError, untilAborted, type Clock, type GuestSpec } from "../../../domain/index.ts";
 import { startCommand } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import type { GuestStream } from "./guest-stream.ts";
@@ -61,10 +61,7 @@ export async function startBeside(
     let output = "";
     const stream = await run(start.ready);
     const note = (bytes: Buffer) => (output = (output + bytes.toString()).slice(-SAID_CHARACTERS));
-    const aborted = new Promise<never>((_, reject) =>
-      signal.addEventListener("abort", () => reject(signal.reason as Error), { once: true }),
-    );
-    const how = await Promise.race([read(stream, note), aborted]);
+    const how = await untilAborted(read(stream, note), signal);
     if (how === "with code 0") return leave;
     if (clock.monotonic() + PERIOD_MS > until) {
       const last = output.trim() === "" ? "" : `: ${output.trim()}`;

@@ -2,7 +2,7 @@
  * Fetches the output that a sandbox's command has written, but that is still in the guest. This
  * needs no request of its own, so it works with the agents of earlier releases.
  */
-import { untilAborted } from "../../../domain/index.ts";
+import { withTimeLimit } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import type { CommandLog } from "./command-log.ts";
 import { REQUEST } from "./frames.ts";
@@ -44,8 +44,6 @@ async function fetchOutput(connection: AgentConnection, log: CommandLog, signal:
 
 /** Never rejects: a guest that ends or is paused meanwhile has a log all the same. */
 export async function flushLog(connection: AgentConnection, log: CommandLog): Promise<void> {
-  const late = new AbortController();
-  const timer = connection.clock.after(MAX_FLUSH_MS, () => late.abort());
-  await untilAborted(fetchOutput(connection, log, late.signal), late.signal).catch(() => undefined);
-  timer.cancel();
+  const fetch = (late: AbortSignal) => fetchOutput(connection, log, late);
+  await withTimeLimit(fetch, { clock: connection.clock, ms: MAX_FLUSH_MS }).catch(() => undefined);
 }

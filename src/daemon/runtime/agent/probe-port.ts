@@ -1,9 +1,9 @@
 /** Probes a guest's port from inside, where an open port differs from a closed one. */
+import { withTimeLimit } from "../../../domain/index.ts";
 import { OPEN_PORT_MS, type ProbeResult, type Probe } from "./readiness.ts";
 import { REQUEST } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { LOCAL_ADDRESSES } from "./port-connection.ts";
-import { withTimeLimit } from "./time-limit.ts";
 
 const HTTP_REQUEST = "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
@@ -34,22 +34,22 @@ async function probeOnce(
 /** Ready as soon as there is any response, or a connection that stays open without one. */
 export const probeGuestPort =
   (connection: AgentConnection, port: number): Probe =>
-  async ({ timeoutMs, signal }) => {
-    const limit = withTimeLimit(signal, Math.min(OPEN_PORT_MS, timeoutMs));
+  async (limit) => {
     // A busy guest may not even have tried to connect when the time is over.
     let whenLate: ProbeResult = { isReady: false, said: "no response from the guest" };
     const onOpen = () => (whenLate = { isReady: true, said: "an open port" });
-    const late = new Promise<ProbeResult>((resolve) => {
-      const onAbort = () => resolve({ ...whenLate, isReady: whenLate.isReady && !signal.aborted });
-      limit.addEventListener("abort", onAbort, { once: true });
-    });
-    try {
-      for (const address of LOCAL_ADDRESSES) {
-        const found = await Promise.race([probeOnce(connection, port, address, onOpen), late]);
-        if (found !== undefined) return found;
+    const probeAll = async (late: AbortSignal): Promise<ProbeResult> => {
+      try {
+        for (const address of LOCAL_ADDRESSES) {
+          late.throwIfAborted();
+          const found = await probeOnce(connection, port, address, onOpen);
+          if (found !== undefined) return found;
+        }
+        return { isReady: false, said: "nothing listens there" };
+      } catch {
+        return { isReady: false, said: "no connection to the guest" };
       }
-      return { isReady: false, said: "nothing listens there" };
-    } catch {
-      return { isReady: false, said: "no connection to the guest" };
-    }
+    };
+    const ms = Math.min(OPEN_PORT_MS, limit.ms);
+    return (await withTimeLimit(probeAll, { ...limit, ms })) ?? whenLate;
   };

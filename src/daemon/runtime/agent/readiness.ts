@@ -4,8 +4,14 @@
  */
 import { request } from "node:http";
 import { connect } from "node:net";
-import { AppError, LIMITS, type Clock, type GuestProbe } from "../../../domain/index.ts";
-import { withTimeLimit } from "./time-limit.ts";
+import {
+  AppError,
+  LIMITS,
+  withTimeLimit,
+  type Clock,
+  type GuestProbe,
+  type TimeLimit,
+} from "../../../domain/index.ts";
 
 /** Longer than a usual period, because under emulation the first response may take seconds. */
 const PROBE_TIMEOUT_MS = 5_000;
@@ -23,17 +29,17 @@ export interface ProbeResult {
   readonly said: string;
 }
 
-/** Probes once. Never throws. */
-export type Probe = (options: { timeoutMs: number; signal: AbortSignal }) => Promise<ProbeResult>;
+/** Probes once. @throws only the signal's reason */
+export type Probe = (limit: TimeLimit) => Promise<ProbeResult>;
+
+const NO_HTTP_RESPONSE: ProbeResult = { isReady: false, said: "no HTTP response" };
 
 /** Requests the probe's path. A status from 200 to 399 is a success. */
-export const probeHttp =
-  ({ host, port }: ProbeTarget, path: string): Probe =>
-  ({ timeoutMs, signal }) =>
-    new Promise((resolve) => {
-      const limit = withTimeLimit(signal, timeoutMs);
+export function probeHttp({ host, port }: ProbeTarget, path: string): Probe {
+  const send = (signal: AbortSignal) =>
+    new Promise<ProbeResult>((resolve) => {
       // A guest's server may end its lines with LF only, which other clients accept.
-      const lenient = { agent: false, insecureHTTPParser: true, signal: limit } as const;
+      const lenient = { agent: false, insecureHTTPParser: true, signal } as const;
       // The probe accepts every response that the gateway would pass on.
       const options = { host, port, path, maxHeaderSize: 2 * LIMITS.headerBytes, ...lenient };
       const requested = request(options, (response) => {
@@ -41,27 +47,24 @@ export const probeHttp =
         resolve({ isReady: status >= 200 && status < 400, said: `status ${status}` });
         response.destroy();
       });
-      requested.on("error", () => resolve({ isReady: false, said: "no HTTP response" }));
+      requested.on("error", () => resolve(NO_HTTP_RESPONSE));
       requested.end();
     });
+  return async (limit) => (await withTimeLimit(send, limit)) ?? NO_HTTP_RESPONSE;
+}
 
 /** Finds out whether something listens. The address must lead straight to the guest's port. */
 export const probePort =
   ({ host, port }: ProbeTarget): Probe =>
-  ({ timeoutMs, signal }) =>
-    new Promise((resolve) => {
-      const socket = connect({ host, port });
-      const limit = withTimeLimit(signal, timeoutMs);
-      const end = (response: ProbeResult) => {
-        limit.removeEventListener("abort", onAbort);
-        socket.destroy();
-        resolve(response);
-      };
-      const onAbort = () => end({ isReady: false, said: "no connection" });
-      limit.addEventListener("abort", onAbort);
-      socket.once("connect", () => end({ isReady: true, said: "an open port" }));
-      socket.once("error", () => end({ isReady: false, said: "nothing listens there" }));
+  async (limit) => {
+    const socket = connect({ host, port });
+    const connecting = new Promise<ProbeResult>((resolve) => {
+      socket.once("connect", () => resolve({ isReady: true, said: "an open port" }));
+      socket.once("error", () => resolve({ isReady: false, said: "nothing listens there" }));
     });
+    const result = await withTimeLimit(connecting, limit).finally(() => socket.destroy());
+    return result ?? { isReady: false, said: "no connection" };
+  };
 
 /**
  * Probes every `periodMs` until `successThreshold` responses in a row are good.
@@ -80,8 +83,8 @@ export async function awaitReady(
   for (;;) {
     signal.throwIfAborted();
     const left = Math.max(1, until - clock.monotonic());
-    const timeoutMs = Math.ceil(Math.min(PROBE_TIMEOUT_MS, left));
-    const { isReady, said: output } = await check({ timeoutMs, signal });
+    const ms = Math.ceil(Math.min(PROBE_TIMEOUT_MS, left));
+    const { isReady, said: output } = await check({ clock, ms, signal });
     good = isReady ? good + 1 : 0;
     bad = isReady ? 0 : bad + 1;
     signal.throwIfAborted();

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { watchProcess, within } from "../../../../src/daemon/host/lifecycle.ts";
-import type { Clock, Log } from "../../../../src/domain/index.ts";
+import { watchProcess } from "../../../../src/daemon/host/lifecycle.ts";
+import type { Log } from "../../../../src/domain/index.ts";
 
 function watched(reload: () => Promise<void> = () => Promise.resolve()) {
   const listeners = new Map<string, (reason: unknown) => void>();
@@ -59,28 +59,5 @@ describe("programming errors", () => {
     emit(event, bug);
     expect(errors).toEqual([["the daemon exits because of a programming error", { err: bug }]]);
     expect(exits).toEqual([70]);
-  });
-});
-
-describe("the final step", () => {
-  const timers: { callback: () => void; isCancelled: boolean }[] = [];
-  const clock = {
-    after(_: number, callback: () => void) {
-      const timer = { callback, isCancelled: false };
-      timers.push(timer);
-      return { cancel: () => (timer.isCancelled = true) };
-    },
-  } as unknown as Clock;
-
-  test("is awaited, and its timer cancelled", async () => {
-    expect(await within(Promise.resolve("done"), 5, clock)).toBe("done");
-    await expect(within(Promise.reject(new Error("x")), 5, clock)).rejects.toThrow("x");
-    expect(timers.map(({ isCancelled }) => isCancelled)).toEqual([true, true]);
-  });
-
-  test("is awaited no longer than its timeout", async () => {
-    const waiting = within(new Promise(() => undefined), 20_000, clock);
-    timers.at(-1)?.callback();
-    await expect(waiting).rejects.toThrow("not everything stopped within 20000 ms");
   });
 });

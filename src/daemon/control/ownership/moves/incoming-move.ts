@@ -11,6 +11,7 @@ import {
   misfit,
   hasProcess,
   originSnapshotId,
+  withTimeLimit,
   type Checkpoint,
   type DriverMoves,
   type SandboxInfo,
@@ -24,7 +25,7 @@ import { CheckpointCopy } from "./checkpoint-copy.ts";
 import type { SideDeps } from "./deps.ts";
 import { writeRow } from "./move-rows.ts";
 import type { Round, RoundProgress } from "./move-rpc.ts";
-import { toRemoteSource, withinPoll, POLL_MS } from "../../transfer/transfer-rpc.ts";
+import { toRemoteSource, POLL_MS } from "../../transfer/transfer-rpc.ts";
 
 /**
  * The source may need long between two rounds, to save and hash a large guest. It may also have
@@ -90,7 +91,7 @@ export class IncomingMove {
       this.#current = { round: round.round, outcome };
       outcome.catch(() => this.#end(() => this.#arrival.settle()));
     }
-    const result = await withinPoll(clock, this.#current.outcome);
+    const result = await withTimeLimit(this.#current.outcome, { clock, ms: POLL_MS });
     const { sandbox, runningSince } = result ?? {};
     const running_ms = runningSince === undefined ? undefined : clock.monotonic() - runningSince;
     return { is_done: result !== undefined, progress: this.#progress, sandbox, running_ms };

@@ -7,6 +7,7 @@ import {
   AppError,
   explainFailure,
   isAppError,
+  withTimeLimit,
   type GuestTraffic,
   type Log,
   type LogPart,
@@ -173,7 +174,11 @@ export class AgentConnections {
       if (isWanted()) this.#agents.delete(sandboxId);
     });
     const agent = await opening;
-    await this.#within(agent.connection.ready, sandboxId);
+    await withTimeLimit(agent.connection.ready, {
+      clock: this.#deps.clock,
+      ms: RESPONSE_MS,
+      toError: () => unavailable(sandboxId, this.note(sandboxId) ?? "its agent does not respond"),
+    });
     return agent;
   }
 
@@ -188,16 +193,6 @@ export class AgentConnections {
     const agent = await getting;
     await this.#watchdog.awaitHandshake(sandboxId, agent.connection);
     return agent;
-  }
-
-  /** @throws AppError sandbox_unavailable when the agent has not responded in time */
-  #within(ready: Promise<unknown>, sandboxId: string): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      const onLate = () =>
-        reject(unavailable(sandboxId, this.note(sandboxId) ?? "its agent does not respond"));
-      const timer = this.#deps.clock.after(RESPONSE_MS, onLate);
-      ready.finally(() => timer.cancel()).then(resolve, reject);
-    });
   }
 
   /**

@@ -8,6 +8,7 @@ import {
   AppError,
   errorText,
   isAppError,
+  withTimeLimit,
   type GuestFiles,
   type GuestSpec,
   type Random,
@@ -23,7 +24,7 @@ import { limitToRootDisk } from "./root-disk-files.ts";
 import { retryBoot, type BootAttempt } from "./boot-retry.ts";
 import { readConsole } from "./console.ts";
 import type { BootedVm, VmDeps } from "../hypervisor.ts";
-import { within } from "../within.ts";
+import { toGuestLimit } from "../guest-limit.ts";
 
 /** For each worker. Bounds the memory of these guests, which the admission of sandboxes does not reserve. */
 const MAX_READERS = 4;
@@ -207,8 +208,8 @@ export class DiskReaders {
         vm.process,
         Promise.race([awaitAgent(connection, vm.subnet, this.#deps), lost]),
       );
-      const limit = { clock, signal, limitMs: START_MS, what: "start" };
-      await within(Promise.race([startGuest(connection, guest), lost]), limit);
+      const limit = toGuestLimit("start", { clock, signal, ms: START_MS });
+      await withTimeLimit(Promise.race([startGuest(connection, guest), lost]), limit);
       return { vm, client: await AgentClient.of(connection) };
     } catch (cause) {
       await vm.kill();

@@ -3,7 +3,7 @@
  * only in its memory, and would be missing from a copy of the disk alone.
  */
 import type { Duplex } from "node:stream";
-import { errorText, type Clock, type Random } from "../../../../domain/index.ts";
+import { errorText, withTimeLimit, type Clock, type Random } from "../../../../domain/index.ts";
 import { SYNC_WORD_BYTES, syncMessage } from "../../agent/legacy-agent.ts";
 import { canSync } from "../../guest/guest-agent.ts";
 import { describeErrno } from "../../agent/errors.ts";
@@ -60,14 +60,12 @@ export async function syncGuest({
 }: Pick<GuestSync, "clock" | "signal"> & {
   readonly connect: () => Promise<AgentConnection>;
 }): Promise<string> {
-  const late = clock.sleep(SYNC_TIMEOUT_MS, { signal }).then(() => LATE);
-  late.catch(() => undefined);
   const flush = async () => {
     const { error } = await workOn(await connect(), "s", "/");
     return error === 0 ? "" : `the guest could not flush: ${describeErrno(error)}`;
   };
   try {
-    return await Promise.race([flush(), late]);
+    return (await withTimeLimit(flush(), { clock, ms: SYNC_TIMEOUT_MS, signal })) ?? LATE;
   } catch (error) {
     signal.throwIfAborted();
     return `the guest's agent could not be reached: ${errorText(error)}`;

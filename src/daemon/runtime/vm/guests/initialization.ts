@@ -1,5 +1,11 @@
 /** Initializes a guest after a restore: gives it its own time, randomness and names. */
-import type { Clock, GuestSpec, Log, Random } from "../../../../domain/index.ts";
+import {
+  withTimeLimit,
+  type Clock,
+  type GuestSpec,
+  type Log,
+  type Random,
+} from "../../../../domain/index.ts";
 import { awaitLegacyDone, restoreMessage } from "../../agent/legacy-agent.ts";
 import { ENTROPY_BYTES, supportsConnections } from "../../guest/guest-agent.ts";
 import { CommandLog } from "../../agent/command-log.ts";
@@ -118,18 +124,9 @@ function toInitialization(
   clock: Clock,
 ): Initialization {
   configureLog(agent, guest);
-  const { connection } = agent;
-  const confirmed = new Promise<boolean>((resolve) => {
-    const timer = clock.after(CONFIRM_TIMEOUT_MS, () => resolve(false));
-    void connection.closed.then(() => {
-      timer.cancel();
-      resolve(false);
-    });
-    void connection.renewed.then(() => {
-      timer.cancel();
-      resolve(true);
-    });
-  });
+  const { closed, renewed } = agent.connection;
+  const isRenewed = Promise.race([closed.then(() => false), renewed.then(() => true)]);
+  const confirmed = withTimeLimit(isRenewed, { clock, ms: CONFIRM_TIMEOUT_MS }).then(Boolean);
   return { confirmed, agent };
 }
 
@@ -142,7 +139,7 @@ export function warnUnlessInitialized(
   void confirmed.then(async (isConfirmed) => {
     if (isConfirmed) return;
     // The channel of a sandbox that is deleted closes shortly before its process has ended.
-    await Promise.race([vm.process.exited, clock.sleep(EXIT_MS)]);
+    await withTimeLimit(vm.process.exited, { clock, ms: EXIT_MS });
     if (!vm.process.alive()) return;
     const what = "a restored guest did not accept the new time and entropy";
     log.warn(what, { sandbox_id: sandboxId });

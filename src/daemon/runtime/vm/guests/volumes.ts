@@ -3,6 +3,7 @@ import {
   AppError,
   errorText,
   explainFailure,
+  withTimeLimit,
   type Clock,
   type DriverSandbox,
   type DriverSnapshot,
@@ -16,6 +17,7 @@ import { volumesFrom } from "../folders/data-paths.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
 import type { Hypervisor, WrittenDisk } from "../hypervisor.ts";
 import { isAlive } from "../../../host/process-id.ts";
+import { toGuestLimit } from "../guest-limit.ts";
 
 /** A guest that writes back much data to a slow disk may need this long. */
 const CLOSE_MS = 60_000;
@@ -62,11 +64,6 @@ export async function detachVolumes(
   const { sandboxId, volumes = [] } = sandbox ?? {};
   if (volumes.every(({ readOnly }) => readOnly)) return;
   if (process === undefined || !(await isAlive(process))) return;
-  const enough = new AbortController();
-  const late = clock.sleep(CLOSE_MS, { signal: enough.signal }).then(() => {
-    throw new Error(`the guest did not write everything within ${CLOSE_MS / 1_000} s`);
-  });
-  late.catch(() => undefined);
   const close = async () => {
     try {
       await closeVolumes(await guest.connect(), volumes);
@@ -76,12 +73,10 @@ export async function detachVolumes(
     }
   };
   try {
-    await Promise.race([close(), late]);
+    await withTimeLimit(close(), toGuestLimit("write everything", { clock, ms: CLOSE_MS }));
   } catch (error) {
     const fields = { sandbox_id: sandboxId, reason: errorText(error) };
     log.warn("a sandbox's volumes may lack its last writes", fields);
-  } finally {
-    enough.abort();
   }
 }
 

@@ -1,5 +1,10 @@
 /** Copies and grows the volumes of running sandboxes. */
-import { AppError, errorText, type DriverVolumes } from "../../../../domain/index.ts";
+import {
+  AppError,
+  errorText,
+  withTimeLimit,
+  type DriverVolumes,
+} from "../../../../domain/index.ts";
 import { growFileSystem } from "../../agent/guest-volumes.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";
 import { readSuperblock } from "../../disk/superblock.ts";
@@ -10,7 +15,7 @@ import { listWrittenVolumes } from "../guests/volumes.ts";
 import type { WrittenDisk } from "../hypervisor.ts";
 import { settleDisks } from "../snapshots/live-snapshot.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
-import { within } from "../within.ts";
+import { toGuestLimit } from "../guest-limit.ts";
 
 const BLOCK_BYTES = 4_096;
 /** Under emulation on a busy host, 200 GiB take many seconds. */
@@ -39,7 +44,7 @@ async function growVolumes({
     const blocks = Math.floor(bytes / BLOCK_BYTES);
     const growing = connect().then((agent) => growFileSystem(agent, volume, blocks));
     const what = `grow the volume ${volume.name}`;
-    await within(growing, { clock, signal, limitMs: GROW_MS, what });
+    await withTimeLimit(growing, toGuestLimit(what, { clock, signal, ms: GROW_MS }));
   }
 }
 

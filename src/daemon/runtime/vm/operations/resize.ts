@@ -4,6 +4,7 @@ import {
   fitsSize,
   formatGuestSize,
   toGuestSize,
+  withTimeLimit,
   type GuestSize,
   type GuestSpec,
 } from "../../../../domain/index.ts";
@@ -20,7 +21,7 @@ import {
 } from "../guests/machine-size.ts";
 import type { MachineConfig } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
-import { within } from "../within.ts";
+import { toGuestLimit } from "../guest-limit.ts";
 
 /** Under emulation on a busy host, 64 GiB take many seconds. */
 const RESIZE_MS = 120_000;
@@ -57,7 +58,10 @@ export async function resizeGuest(
     const { cpus, memoryMib } = onlineSize(origin);
     const blocks = changesMemory ? countBlocks(memoryMib) : 0;
     const setting = connect().then((connection) => setGuestSize(connection, cpus, blocks));
-    return within(setting, { clock, signal, limitMs: RESIZE_MS, what: "change its size" });
+    return withTimeLimit(
+      setting,
+      toGuestLimit("change its size", { clock, signal, ms: RESIZE_MS }),
+    );
   };
   // A guest that has not responded may still grow, so the larger limits then stay.
   const why = await apply(after, guest.cpuMillis);
@@ -76,7 +80,10 @@ export async function resizeWithLimits(
   if (guest.options?.container === undefined) return;
   const { connect, clock, signal } = live;
   const limiting = connect().then((connection) => limitContainer(connection, guest.options));
-  await within(limiting, { clock, signal, limitMs: RESIZE_MS, what: "change its limits" });
+  await withTimeLimit(
+    limiting,
+    toGuestLimit("change its limits", { clock, signal, ms: RESIZE_MS }),
+  );
 }
 
 /**

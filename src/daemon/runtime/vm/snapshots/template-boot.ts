@@ -2,7 +2,6 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
-import { within } from "../within.ts";
 import {
   AppError,
   type DriverSnapshot,
@@ -13,7 +12,9 @@ import {
   explainFailure,
   isAppError,
   untilAborted,
+  withTimeLimit,
 } from "../../../../domain/index.ts";
+import { toGuestLimit } from "../guest-limit.ts";
 import { freeZeros } from "../../../host/effects/file-holes.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
 import { startBeside } from "../../agent/guest-background.ts";
@@ -123,11 +124,11 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     // The probe may be for what runs beside the command.
     const leave = await untilAborted(following.startBeside(), following.signal);
     await awaitProbe(boot, following, ports);
-    const limit = { clock: boot.clock, signal: following.signal, limitMs: STEP_MS };
-    const volumeDrives = await within(following.park(), {
-      ...limit,
-      what: "release the drives for volumes",
-    });
+    const limit = { clock: boot.clock, signal: following.signal, ms: STEP_MS };
+    const volumeDrives = await withTimeLimit(
+      following.park(),
+      toGuestLimit("release the drives for volumes", limit),
+    );
     const ready = boot.clock.monotonic();
     boot.onStep(`ready ${Math.round(ready - began)} ms after the boot; taking the snapshot`);
     await awaitIdle(vm.process.id.pid, boot.clock, following.signal);
@@ -137,11 +138,10 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     const connect = () => Promise.resolve(following.connection);
     const hold = new ProgramHold({ ...boot, connect }, isBase === true ? "none" : "required");
     await hold.prepare(versions.agent_version);
-    await within(vm.saveInPlace(hold, following.signal), {
-      ...limit,
-      signal: boot.signal,
-      what: "get saved",
-    });
+    await withTimeLimit(
+      vm.saveInPlace(hold, following.signal),
+      toGuestLimit("get saved", { ...limit, signal: boot.signal }),
+    );
     const saved = boot.clock.monotonic();
     following.stop();
     await vm.kill();

@@ -1,7 +1,12 @@
 /** Restores a sandbox from a snapshot, with a new VM or with a VM from the warm pool. */
 import { link, mkdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import type { DriverSnapshot, PoolKind, RuntimeDriver } from "../../../../domain/index.ts";
+import {
+  withTimeLimit,
+  type DriverSnapshot,
+  type PoolKind,
+  type RuntimeDriver,
+} from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
 import { warmUp } from "../../agent/warm-up.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
@@ -18,7 +23,7 @@ import {
 } from "../guests/initialization.ts";
 import type { PreparedVm, RestoreConfig, RestoreDeps } from "../hypervisor.ts";
 import { listStateFiles, readIntactSnapshot } from "../folders/snapshot-record.ts";
-import { within } from "../within.ts";
+import { toGuestLimit } from "../guest-limit.ts";
 import { assignImage } from "./warm-bases.ts";
 import type { WarmPool, WarmVm } from "./warm-pool.ts";
 
@@ -103,8 +108,12 @@ export async function startWarmVm(
     const { awaitsImage = false } = config.record;
     const warm = { vm, backing, awaitsImage, ports: await vm.forwardedPorts(config.guestPorts) };
     if (!mayRunAhead(config.snapshot)) return warm;
-    const limit = { clock: deps.clock, signal, limitMs: WARM_UP_MS, what: "run its first steps" };
-    return { ...warm, agent: await within(runAhead(deps, warm), limit) };
+    const limit = toGuestLimit("run its first steps", {
+      clock: deps.clock,
+      signal,
+      ms: WARM_UP_MS,
+    });
+    return { ...warm, agent: await withTimeLimit(runAhead(deps, warm), limit) };
   } catch (error) {
     await vm?.kill();
     await rm(dir, { recursive: true, force: true });

@@ -2,7 +2,7 @@
  * Finds out why sandboxes exit: from what the guest's agent reports about its command, from the
  * hypervisor's shutdown event, and from the last messages of the guest's kernel.
  */
-import type { Clock, DriverExit } from "../../../../domain/index.ts";
+import { withTimeLimit, type Clock, type DriverExit } from "../../../../domain/index.ts";
 import { readCommandLog } from "../../agent/log-files.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import type { StreamEnd } from "../../agent/guest-stream.ts";
@@ -165,8 +165,7 @@ export class SandboxExits {
     const listening = this.#listening.get(sandboxId);
     let main: StreamEnd | undefined;
     if (listening !== undefined) {
-      const late = this.#clock.sleep(LAST_MESSAGES_MS).then(() => undefined);
-      main = await Promise.race([listening.main, late]);
+      main = await withTimeLimit(listening.main, { clock: this.#clock, ms: LAST_MESSAGES_MS });
       await (await listening.agent.log.catch(() => undefined))?.close();
     }
     const { bytes } = await readCommandLog(this.#folder(sandboxId));

@@ -3,6 +3,7 @@ import { realpath } from "node:fs/promises";
 import {
   ChangeSource,
   untilAborted,
+  withTimeLimit,
   type AppError,
   type DriverDisks,
   type DriverExit,
@@ -198,7 +199,7 @@ export class GuestDisks implements DriverDisks {
       const vm = running.connectedVm(sandboxId);
       if (vm !== undefined && running.get(sandboxId)?.pid === id.pid) {
         // A suspension makes the hypervisor write the disk's tables, which a kill would lose.
-        await untilAborted(vm.suspend(), AbortSignal.timeout(RESPONSE_MS)).catch(ignore);
+        await withTimeLimit(vm.suspend(), { clock, ms: RESPONSE_MS }).catch(ignore);
       }
       await endProcess(id, clock);
     } finally {

@@ -3,7 +3,7 @@
  * at all. Resumes a suspended guest if the cause can be repaired here.
  */
 import PQueue from "p-queue";
-import { errorText, findFileProblem } from "../../../../domain/index.ts";
+import { errorText, findFileProblem, withTimeLimit } from "../../../../domain/index.ts";
 import type { Living } from "../folders/sandbox-index.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
 import { DISK_FULL_NOTE, type PortMap, type Vm, type VmDeps } from "../hypervisor.ts";
@@ -152,10 +152,8 @@ export class HealthChecks {
         .finally(() => this.#checking.delete(sandboxId));
       this.#checking.set(sandboxId, checking);
     }
-    const enough = new AbortController();
-    const late = this.#deps.clock.sleep(LIST_MS, { signal: enough.signal }).catch(() => undefined);
-    await Promise.race([Promise.all(this.#checking.values()), late]);
-    enough.abort();
+    const checks = Promise.all(this.#checking.values());
+    await withTimeLimit(checks, { clock: this.#deps.clock, ms: LIST_MS });
   }
 
   async #check(record: VmRecord): Promise<void> {
