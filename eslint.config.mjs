@@ -47,7 +47,7 @@ const sandboxRowWrites = [
   "CallExpression[callee.name='toSandboxWrites']",
 ].map((selector) => ({
   selector,
-  message: "only control/sandboxes/sandbox.ts writes a sandbox's row",
+  message: "only control/sandboxes/state/sandbox.ts writes a sandbox's row",
 }));
 
 const TEST_CALL =
@@ -122,7 +122,7 @@ export default tseslint.config(
   },
   {
     files: ["src/daemon/**"],
-    ignores: ["src/daemon/control/sandboxes/{sandbox,sandbox-row}.ts"],
+    ignores: ["src/daemon/control/sandboxes/state/{sandbox,sandbox-row}.ts"],
     rules: { "no-restricted-syntax": ["error", ...sourceSyntax, ...sandboxRowWrites] },
   },
   refuseFiles("name the file after its job, in lower case with dashes", [

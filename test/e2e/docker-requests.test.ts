@@ -4,7 +4,7 @@ import { type IncomingMessage, createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
-import { fromDockerId } from "../../src/client/docker-api/ids.ts";
+import { fromDockerId } from "../../src/client/docker-api/protocol/ids.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
 import { scaled } from "../support/time-scale.ts";
 import { daemon, useDockerNode } from "./setup/docker-node.ts";

@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished } from "vitest";
 import { trimJobs } from "../../src/daemon/control/jobs/job-list.ts";
 import { createEventHub } from "../../src/daemon/control/records/events.ts";
-import { EndedSandboxes } from "../../src/daemon/control/sandboxes/ended.ts";
+import { EndedSandboxes } from "../../src/daemon/control/sandboxes/state/ended.ts";
 import { SandboxHistory } from "../../src/daemon/control/webhooks/sandbox-history.ts";
 import { UploadPermits } from "../../src/daemon/http/e2b/upload-permits.ts";
 import { createServicesFor } from "../../src/daemon/http/scope/views.ts";

@@ -337,7 +337,7 @@ export const MUTANTS = [
   },
   {
     name: "a dead member may have any sandbox",
-    file: "src/daemon/control/sandboxes/cluster-find.ts",
+    file: "src/daemon/control/sandboxes/cluster/cluster-find.ts",
     find: "unanswered.filter(mayHave)",
     replace: "unanswered",
     scenario: "fleet",

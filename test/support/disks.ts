@@ -19,7 +19,7 @@ import { readLayerManifest, type DiskIo } from "../../src/daemon/runtime/disk/la
 import { LayeredDisks } from "../../src/daemon/runtime/disk/layered-disks.ts";
 import { NodeLocks } from "../../src/daemon/runtime/disk/shared-locks.ts";
 import { createVolumeImages } from "../../src/daemon/runtime/disk/volume-images.ts";
-import { toReadOnlyNode } from "../../src/daemon/runtime/qemu/block-nodes.ts";
+import { toReadOnlyNode } from "../../src/daemon/runtime/qemu/drives/block-nodes.ts";
 import { listExtents } from "../../src/daemon/host/effects/file-extents.ts";
 import { snapshotDisk } from "../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { FileContentStore } from "../../src/storage/index.ts";

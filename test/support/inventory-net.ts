@@ -5,8 +5,8 @@
 import { Inventory } from "../../src/daemon/control/inventory/inventory.ts";
 import { createEventHub } from "../../src/daemon/control/records/events.ts";
 import { createFacts } from "../../src/daemon/control/records/records.ts";
-import { RequestGate } from "../../src/daemon/control/sandboxes/request-gate.ts";
-import { createSandboxRpc } from "../../src/daemon/control/sandboxes/sandbox-rpc.ts";
+import { RequestGate } from "../../src/daemon/control/sandboxes/access/request-gate.ts";
+import { createSandboxRpc } from "../../src/daemon/control/sandboxes/cluster/sandbox-rpc.ts";
 import {
   findSandbox,
   AppError,

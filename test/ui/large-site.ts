@@ -8,7 +8,7 @@ import { afterAll, beforeAll, onTestFinished } from "vitest";
 import {
   type ClusterListDeps,
   listCluster,
-} from "../../src/daemon/control/sandboxes/cluster-list.ts";
+} from "../../src/daemon/control/sandboxes/cluster/cluster-list.ts";
 import {
   CLUSTER,
   type Entry,

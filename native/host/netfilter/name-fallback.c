@@ -14,7 +14,7 @@ enum { WAIT_MS = 1000, SILENT_WAIT_MS = 250, TTL_SECONDS = 10 };
 enum { FLAGS_AT = 2, ANSWERS_AT = 6, OPCODE = 0x7800, RECURSES = 0x80, ERROR = 15, SUCCESS = 0x8180 };
 enum { FRAME_BYTES = 14 + 40 + UDP_BYTES + HEAD_BYTES + NAME_BYTES + 5 + RECORD_BYTES };
 
-/* These two are also in src/domain/guest/proxied-names.ts. */
+/* These two are also in src/domain/guest/network/proxied-names.ts. */
 const uint8_t fallback_address[16] = {[10] = 0xff, 0xff, 198, 19, 255, 254};
 static const char *const local_domains[] = {
   "arpa", "corp", "home", "internal", "intranet", "invalid", "lan", "local", "localdomain",

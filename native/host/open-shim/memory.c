@@ -21,7 +21,7 @@
 /* Has a byte other than 0 for each page that the balloon has given back. */
 #define DROPPED_FILE "scratch/dropped"
 
-/* One entry of the plan that qemu/layer-plan.ts writes. Positions and lengths are in pages. */
+/* An entry of the plan of qemu/memory/layer-plan.ts. Positions and lengths are in pages. */
 struct step { uint32_t page, count, pack, pack_page, is_mapped; };
 
 static struct stat memory_file;

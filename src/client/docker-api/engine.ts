@@ -2,14 +2,14 @@
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import type { SandboxPolicy } from "../sandboxes/policy.ts";
-import type { Attachment } from "./attachments.ts";
-import { ContainerWatch } from "./container-watch.ts";
-import { Containers } from "./containers.ts";
-import type { EngineEvents } from "./engine-events.ts";
-import { Exchange } from "./exchange.ts";
-import { PublishedPorts } from "./published-ports.ts";
-import { ServedFolders } from "./served-folders.ts";
-import type { Signatures } from "./signatures.ts";
+import type { Attachment } from "./containers/attachments.ts";
+import { ContainerWatch } from "./containers/container-watch.ts";
+import { Containers } from "./containers/containers.ts";
+import type { EngineEvents } from "./containers/engine-events.ts";
+import { Exchange } from "./protocol/exchange.ts";
+import { PublishedPorts } from "./containers/published-ports.ts";
+import { ServedFolders } from "./containers/served-folders.ts";
+import type { Signatures } from "./containers/signatures.ts";
 
 export interface Engine {
   readonly io: CliIo;

@@ -25,10 +25,10 @@ import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
 import type { DiskServer } from "./nbd/disk-server.ts";
 import type { ProxyAddress } from "./network/node-rules.ts";
-import { tryFindQemu } from "./qemu/hosts.ts";
+import { tryFindQemu } from "./qemu/host/hosts.ts";
 import { openQemuDriver, type QemuDriverDeps } from "./qemu/driver.ts";
-import { TRIAL_FILE } from "./qemu/trial.ts";
-import { findVms } from "./qemu/vm-process.ts";
+import { TRIAL_FILE } from "./qemu/host/trial.ts";
+import { findVms } from "./qemu/process/vm-process.ts";
 import { createRootfsDriver } from "./rootfs/driver.ts";
 import type { CgroupMode } from "./vm/cgroups/cgroup-tree.ts";
 import { findDriver, foldersIn } from "./vm/folders/sandbox-folders.ts";
@@ -203,4 +203,4 @@ export function createForeignSandboxes(deps: {
   };
 }
 
-export { VM_MARK, findVms } from "./qemu/vm-process.ts";
+export { VM_MARK, findVms } from "./qemu/process/vm-process.ts";

@@ -12,7 +12,7 @@ import {
   type Catalog,
   type Services,
 } from "../../domain/index.ts";
-import { HealthChecks } from "../control/sandboxes/health-checks.ts";
+import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
 import { realHistoryFiles } from "../host/effects/history-files.ts";
 import { availableMemory, describeMemoryLimit, usableMemory } from "../host/effects/memory.ts";
 import { createProcessorMeter } from "../host/effects/processors.ts";
@@ -21,7 +21,7 @@ import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { createReadiness } from "../control/cluster/readiness.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
-import { AutoDelete } from "../control/sandboxes/auto-delete.ts";
+import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";

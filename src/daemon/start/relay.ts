@@ -4,7 +4,7 @@ import type { Liveness, Members, Transport } from "../../gossip/index.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Inventory } from "../control/inventory/inventory.ts";
 import type { Nodes } from "../control/records/nodes.ts";
-import { locateOnBusyNodes, type LocateDeps } from "../control/sandboxes/locate.ts";
+import { locateOnBusyNodes, type LocateDeps } from "../control/sandboxes/cluster/locate.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import type { NodeVolumes } from "../control/volumes/volume-service.ts";
 import type { SandboxRelay } from "../http/kit/ports.ts";

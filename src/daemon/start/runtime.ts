@@ -36,9 +36,9 @@ import {
   type SelectedDriver,
 } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
-import { MemoryAdmission } from "../control/sandboxes/memory-admission.ts";
-import { EndedSandboxes } from "../control/sandboxes/ended.ts";
-import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/sandbox-rpc.ts";
+import { MemoryAdmission } from "../control/sandboxes/admission/memory-admission.ts";
+import { EndedSandboxes } from "../control/sandboxes/state/ended.ts";
+import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/cluster/sandbox-rpc.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
 import { type Egress, createEgress } from "./egress.ts";

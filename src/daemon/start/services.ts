@@ -36,7 +36,7 @@ import { createCompat } from "../control/replicas/compat.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
 import { createGuests } from "../control/sandboxes/guests.ts";
-import { locateOnBusyNodes } from "../control/sandboxes/locate.ts";
+import { locateOnBusyNodes } from "../control/sandboxes/cluster/locate.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSecretService } from "../control/secrets/secret-service.ts";

@@ -13,7 +13,7 @@ import { RESYNC_MS, RETRY, type WorkQueue } from "../control/work/work-queue.ts"
 import { startRemovedNodes } from "../control/cluster/removed-nodes.ts";
 import { trimJobs } from "../control/jobs/job-list.ts";
 import { lostImageWork } from "../control/templates/lost-images.ts";
-import { keepRestartBases } from "../control/sandboxes/restart-bases.ts";
+import { keepRestartBases } from "../control/sandboxes/pools/restart-bases.ts";
 import { dropForgottenTags } from "../control/templates/tags.ts";
 import { announceCluster } from "./announce.ts";
 import type { Work } from "./builds.ts";

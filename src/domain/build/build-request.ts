@@ -10,14 +10,14 @@ import {
   type BuildTemplateRequest,
   type CopyStep,
 } from "./build-steps.ts";
-import { httpProbeSchema } from "../guest/container.ts";
-import { secretUsesSchema } from "../guest/egress.ts";
-import { httpRuleProblems } from "../guest/http-rule-checks.ts";
-import { networkProblems } from "../guest/network-rules.ts";
+import { httpProbeSchema } from "../guest/commands/container.ts";
+import { secretUsesSchema } from "../guest/egress/egress.ts";
+import { httpRuleProblems } from "../guest/egress/http-rule-checks.ts";
+import { networkProblems } from "../guest/egress/network-rules.ts";
 import { pickFields, withoutFields } from "../base/fields.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
-import type { DriverCapability } from "../guest/capabilities.ts";
+import type { DriverCapability } from "../guest/driver/capabilities.ts";
 import { copiesProblems, parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { BARE_MEMORY_DETAIL, CPU_DETAIL, MIN_GUEST_MEMORY_MIB } from "../base/request-rules.ts";
 import type { JobRecord } from "../records/job-schema.ts";

@@ -6,12 +6,12 @@ import { z } from "zod";
 import { LIMITS } from "../base/limits.ts";
 import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { egressRulesSchema, secretUsesSchema } from "../guest/egress.ts";
-import { healthCheckSchema } from "../guest/health-check.ts";
+import { egressRulesSchema, secretUsesSchema } from "../guest/egress/egress.ts";
+import { healthCheckSchema } from "../guest/commands/health-check.ts";
 import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
-import { httpProbeSchema } from "../guest/container.ts";
-import { networkConfigSchema } from "../guest/network-rules.ts";
+import { httpProbeSchema } from "../guest/commands/container.ts";
+import { networkConfigSchema } from "../guest/egress/network-rules.ts";
 import { storageRequestSchema } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
 

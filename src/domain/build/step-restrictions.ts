@@ -4,8 +4,8 @@
  */
 import { z } from "zod";
 import { withoutFields } from "../base/fields.ts";
-import { networkConfigSchema } from "../guest/network-rules.ts";
-import { encryptedSchema } from "../guest/secret.ts";
+import { networkConfigSchema } from "../guest/egress/network-rules.ts";
+import { encryptedSchema } from "../guest/egress/secret.ts";
 import { type StoredBuild, mapStages } from "./build-request.ts";
 import type { BuildStep } from "./build-steps.ts";
 

@@ -3,13 +3,13 @@
  * rule is: the higher version wins. A record's owner is the cluster and its version
  * comes from a quorum; a fact's owner is the only node that writes it.
  */
-import { type NetworkRecord, networkRecordSchema } from "../guest/private-network.ts";
+import { type NetworkRecord, networkRecordSchema } from "../guest/network/private-network.ts";
 import {
   type AuthorityRecord,
   type SecretRecord,
   authorityRecordSchema,
   secretRecordSchema,
-} from "../guest/secret.ts";
+} from "../guest/egress/secret.ts";
 import { nodeFactSchema, type NodeFact } from "../node/node-fact.ts";
 import {
   replicaSchema,

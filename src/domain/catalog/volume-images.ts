@@ -1,6 +1,6 @@
 /** The port through which the disks of volumes and of their snapshots are stored. */
 import type { StoredFile } from "../base/content-store.ts";
-import type { ExportOptions, SandboxExport, SandboxFile } from "../guest/driver-moves.ts";
+import type { ExportOptions, SandboxExport, SandboxFile } from "../guest/driver/driver-moves.ts";
 
 /**
  * An image is known by the path at which earlier releases had its raw file. With this suffix, the

@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { healthCheckSchema } from "../guest/health-check.ts";
+import { healthCheckSchema } from "../guest/commands/health-check.ts";
 
 export const inspectImageSchema = z.strictObject({
   image: z

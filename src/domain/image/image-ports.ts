@@ -5,7 +5,7 @@ import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { ImageExtras } from "./image-inspection.ts";
 import type { PackageList } from "./packages.ts";
 import type { RegistryWait } from "./registry-wait.ts";
-import type { GuestStart } from "../guest/runtime-driver.ts";
+import type { GuestStart } from "../guest/driver/runtime-driver.ts";
 
 /** Registry credentials are used and then dropped: never stored, never logged. */
 export interface RegistryCredentials {

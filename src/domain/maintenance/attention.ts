@@ -1,5 +1,5 @@
 /** Problems that need an operator: each with its cause and the next step. */
-import { nodeCapabilities } from "../guest/capabilities.ts";
+import { nodeCapabilities } from "../guest/driver/capabilities.ts";
 import type { ClusterView, Divergence, MemberView } from "../cluster/cluster.ts";
 import type { TemplateCompatMatrix } from "./compat-matrix.ts";
 import { lossAdvice, lossSummary } from "./loss-reports.ts";

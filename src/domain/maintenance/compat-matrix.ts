@@ -10,7 +10,7 @@ import {
   scanCompat,
   versionDeltas,
   type CompatStatus,
-} from "../guest/compat.ts";
+} from "../guest/compat/compat.ts";
 import { mayHoldTemplate } from "../template/resolve.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";

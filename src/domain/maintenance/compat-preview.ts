@@ -1,6 +1,10 @@
 /** Predicts which replicas an upgrade of guest image, agent or kernel would make stale. */
 import { z } from "zod";
-import { evaluateCompat, type CompatPolicy, type PublishedVersions } from "../guest/compat.ts";
+import {
+  evaluateCompat,
+  type CompatPolicy,
+  type PublishedVersions,
+} from "../guest/compat/compat.ts";
 import { byText, readyReplicas, type CompatInput } from "./compat-matrix.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus } from "../records/template-schema.ts";

@@ -1,5 +1,5 @@
 /** Explains why an artifact still exists, and why a template is not ready on a node. */
-import { effectiveCompat } from "../guest/compat.ts";
+import { effectiveCompat } from "../guest/compat/compat.ts";
 import { IMAGE_IS_LOST } from "../template/holders.ts";
 import { wantedGeneration } from "../template/replica.ts";
 import { startsOnDemand } from "../template/resolve.ts";

@@ -2,7 +2,7 @@
 import type { AppError } from "../base/errors.ts";
 import { shellWord } from "../base/text.ts";
 import type { ClusterView } from "../cluster/cluster.ts";
-import { nodeCapabilities } from "../guest/capabilities.ts";
+import { nodeCapabilities } from "../guest/driver/capabilities.ts";
 import { describeRegistryWait } from "../image/registry-wait.ts";
 import { adviseOnAccelerator } from "../node/accelerator-report.ts";
 import { waitsForKvm } from "../node/accelerator.ts";

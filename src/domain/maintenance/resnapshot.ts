@@ -6,7 +6,7 @@
  */
 import { z } from "zod";
 import { timestampSchema, shortTextSchema } from "../base/schema-fields.ts";
-import { scanCompat } from "../guest/compat.ts";
+import { scanCompat } from "../guest/compat/compat.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";

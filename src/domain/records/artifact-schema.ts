@@ -2,7 +2,7 @@
 import { z } from "zod";
 import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { ARTIFACT_STATUSES } from "./artifact.ts";
-import { guestStartSchema } from "../guest/container.ts";
+import { guestStartSchema } from "../guest/commands/container.ts";
 import { PROVENANCE_STATUSES, provenanceSchema } from "./provenance.ts";
 import {
   textSchema,

@@ -1,13 +1,17 @@
 /** Schemas of the requests that create templates. Records store these requests. */
 import { z } from "zod";
 import { platformSchema } from "../base/platform-schema.ts";
-import { containerOverridesSchema, guestStartSchema, httpProbeSchema } from "../guest/container.ts";
-import { storedEgressSchema } from "../guest/egress.ts";
-import { guestOptionsSchema } from "../guest/guest-options.ts";
-import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/network-rules.ts";
-import { mainCommandSchema } from "../guest/main-command.ts";
-import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
-import { savedVolumesSchema } from "../guest/saved-volumes.ts";
+import {
+  containerOverridesSchema,
+  guestStartSchema,
+  httpProbeSchema,
+} from "../guest/commands/container.ts";
+import { storedEgressSchema } from "../guest/egress/egress.ts";
+import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
+import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/egress/network-rules.ts";
+import { mainCommandSchema } from "../guest/commands/main-command.ts";
+import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
+import { savedVolumesSchema } from "../guest/volumes/mount.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
 

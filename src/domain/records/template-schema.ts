@@ -3,8 +3,8 @@ import { z } from "zod";
 import { checkpointEveryS, durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS, sleepAfterS } from "../base/sleep-setting.ts";
 import { ownerSchema } from "../access/project.ts";
-import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat.ts";
-import { frozenSchema } from "../guest/frozen.ts";
+import { COMPAT_POLICIES, COMPAT_STATUSES } from "../guest/compat/compat.ts";
+import { frozenSchema } from "../guest/compat/frozen.ts";
 import { retentionNoticeSchema } from "./retention-notice.ts";
 import { TEMPLATE_STATUSES } from "./template.ts";
 import {

@@ -5,7 +5,7 @@
 import { z } from "zod";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { transferFileSchema } from "../base/transfer-file.ts";
-import { MAX_SANDBOX_VOLUMES, MAX_VOLUME_SNAPSHOTS } from "../guest/volume.ts";
+import { MAX_SANDBOX_VOLUMES, MAX_VOLUME_SNAPSHOTS } from "../guest/volumes/volume.ts";
 
 /** Merges keep a disk far below this, unless they fail. */
 const MAX_DISK_LAYERS = 224;

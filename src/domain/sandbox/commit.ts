@@ -12,7 +12,7 @@ import { copiesProblems } from "../template/normalize.ts";
 import { containerProblems } from "../template/prepared.ts";
 import type { JobRecord } from "../records/job-schema.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
-import { templateEgressProblems } from "../guest/egress.ts";
+import { templateEgressProblems } from "../guest/egress/egress.ts";
 import {
   STORAGE_FIELDS,
   createFromImageSchema,

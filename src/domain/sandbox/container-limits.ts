@@ -1,7 +1,7 @@
 /** Derives the size of a sandbox from the limits of its container. */
 import { AppError } from "../base/errors.ts";
 import { MIN_GUEST_MEMORY_MIB } from "../base/request-rules.ts";
-import type { ContainerLimits } from "../guest/guest-options.ts";
+import type { ContainerLimits } from "../guest/agent/guest-options.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import {

@@ -1,6 +1,6 @@
 /** Turns the volumes of a container into the `volumes` or `mounts` of its start request. */
 import { AppError } from "../base/errors.ts";
-import type { MountRequest } from "../guest/mount.ts";
+import type { MountRequest } from "../guest/volumes/mount.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 
 export interface ContainerVolume extends Omit<MountRequest, "fill"> {

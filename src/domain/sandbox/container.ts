@@ -1,9 +1,9 @@
 /** Turns an image and its options into a start request, for `run`, docker-api, MCP and the page. */
 import { AppError } from "../base/errors.ts";
-import { fromDockerHealthCheck } from "../guest/docker-health.ts";
-import type { DockerHealthCheck } from "../guest/health-check.ts";
-import type { MainRequest } from "../guest/main-command.ts";
-import { findSignalNumber } from "../guest/signal-names.ts";
+import { fromDockerHealthCheck } from "../guest/commands/docker-health.ts";
+import type { DockerHealthCheck } from "../guest/commands/health-check.ts";
+import type { MainRequest } from "../guest/commands/main-command.ts";
+import { findSignalNumber } from "../guest/commands/signal-names.ts";
 import type { ImageExtras } from "../image/image-inspection.ts";
 import type { ImageTemplate } from "../template/image-template.ts";
 import { type ContainerVolume, toVolumeFields } from "./container-volumes.ts";

@@ -4,11 +4,11 @@
  * Pure.
  */
 import { findSavedArchitecture, runsArchitecture } from "../base/architectures.ts";
-import { assertNodeCapability, nodeCapabilities } from "../guest/capabilities.ts";
+import { assertNodeCapability, nodeCapabilities } from "../guest/driver/capabilities.ts";
 import { z } from "zod";
-import { hasVersions } from "../guest/compat.ts";
+import { hasVersions } from "../guest/compat/compat.ts";
 import { AppError } from "../base/errors.ts";
-import { misfit } from "../guest/frozen.ts";
+import { misfit } from "../guest/compat/frozen.ts";
 import { ALL_NODES } from "../base/ids.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { NodeFact } from "../node/node-fact.ts";

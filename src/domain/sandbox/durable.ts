@@ -4,7 +4,7 @@ import { qualifiedName } from "../access/ownership.ts";
 import { getArchitecture, runsArchitecture } from "../base/architectures.ts";
 import { durableFields, type DurableSetting } from "../base/durable-setting.ts";
 import { AppError } from "../base/errors.ts";
-import { listVolumeNames } from "../guest/mount.ts";
+import { listVolumeNames } from "../guest/volumes/mount.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
 import type { SandboxInfo } from "./sandbox.ts";

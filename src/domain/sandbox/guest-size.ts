@@ -2,8 +2,8 @@
 import { z } from "zod";
 import { formatMebibytes } from "../base/bytes.ts";
 import type { NodeFact } from "../node/node-fact.ts";
-import { containerLimitsSchema } from "../guest/guest-options.ts";
-import type { GuestSize, GuestSpec } from "../guest/runtime-driver.ts";
+import { containerLimitsSchema } from "../guest/agent/guest-options.ts";
+import type { GuestSize, GuestSpec } from "../guest/driver/runtime-driver.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import { parseCpuMillis, parseMemoryMib } from "../template/normalize.ts";
 import { assertNoProblems } from "../base/field-problems.ts";

@@ -1,5 +1,5 @@
 /** Decides from regular readings of a guest how long it has been idle. */
-import type { GuestActivity } from "../guest/sleep.ts";
+import type { GuestActivity } from "../guest/resources/sleep.ts";
 
 /** Share of one processor that an idle guest may use. Under emulation its timers take about 1 %. */
 const IDLE_CPU_SHARE = 0.03;

@@ -6,13 +6,13 @@
 import type { Caller } from "../access/roles.ts";
 import { AppError } from "../base/errors.ts";
 import { isWithin, isWithinAny, parseNetwork, parseNetworks } from "../base/networks.ts";
-import { isDomain } from "../guest/host-pattern.ts";
+import { isDomain } from "../guest/network/host-pattern.ts";
 import {
   ALL_TRAFFIC,
   MAX_INHERITED_NETWORKS,
   toGuestNetwork,
   type NetworkConfig,
-} from "../guest/network-rules.ts";
+} from "../guest/egress/network-rules.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 
 const deniesAnything = (config: NetworkConfig | undefined): config is NetworkConfig =>

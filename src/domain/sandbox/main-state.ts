@@ -1,5 +1,5 @@
 /** Reads the state of a sandbox's main command. The sandbox may run while the command does not. */
-import type { SandboxEnd } from "../guest/end-reason.ts";
+import type { SandboxEnd } from "../guest/commands/end-reason.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 type WithMain = Pick<SandboxInfo, "status" | "main" | "end">;

@@ -2,9 +2,9 @@
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
 import { isTooOld, tooOldText } from "../cluster/releases.ts";
-import { capabilityAction, nodeCapabilities } from "../guest/capabilities.ts";
-import type { PublishedVersions } from "../guest/compat.ts";
-import { misfit } from "../guest/frozen.ts";
+import { capabilityAction, nodeCapabilities } from "../guest/driver/capabilities.ts";
+import type { PublishedVersions } from "../guest/compat/compat.ts";
+import { misfit } from "../guest/compat/frozen.ts";
 import { waitsForKvm } from "../node/accelerator.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";

@@ -1,6 +1,6 @@
 /** Requests and results of moves between nodes, and the rule for seeing a moved object once. */
 import { z } from "zod";
-import { volumeSchema } from "../guest/volume.ts";
+import { volumeSchema } from "../guest/volumes/volume.ts";
 import { sandboxSchema } from "./sandbox.ts";
 
 export const moveRequestSchema = z.strictObject({

@@ -7,7 +7,7 @@ import { z } from "zod";
 import { readOwner } from "../access/owner-labels.ts";
 import type { Caller } from "../access/roles.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
-import { type NetworkConfig, toGuestNetwork } from "../guest/network-rules.ts";
+import { type NetworkConfig, toGuestNetwork } from "../guest/egress/network-rules.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import { withChangedNetwork, withStartNetwork } from "./inherited-network.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";

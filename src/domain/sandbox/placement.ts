@@ -12,7 +12,7 @@ import {
   capabilityAction,
   type DriverCapabilities,
   type DriverCapability,
-} from "../guest/capabilities.ts";
+} from "../guest/driver/capabilities.ts";
 import { bootHint } from "../template/resolve.ts";
 
 type Labels = Readonly<Record<string, string>>;

@@ -5,8 +5,8 @@
 import { z } from "zod";
 import { readOwner } from "../access/owner-labels.ts";
 import { withoutUndefined } from "../base/fields.ts";
-import type { GuestOptions } from "../guest/guest-options.ts";
-import { type SandboxMount, mountSchema } from "../guest/mount.ts";
+import type { GuestOptions } from "../guest/agent/guest-options.ts";
+import { type SandboxMount, mountSchema } from "../guest/volumes/mount.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 type Container = Pick<

@@ -1,5 +1,5 @@
 /** Describes for users why a sandbox ended. */
-import type { SandboxEnd } from "../guest/end-reason.ts";
+import type { SandboxEnd } from "../guest/commands/end-reason.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 const END_TEXTS = {

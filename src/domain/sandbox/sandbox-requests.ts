@@ -1,14 +1,14 @@
 /** Requests and responses about pausing, resuming and copying sandboxes. */
 import { z } from "zod";
 import { managingClientSchema } from "../access/managing-client.ts";
-import { mountRequestsSchema } from "../guest/mount.ts";
+import { mountRequestsSchema } from "../guest/volumes/mount.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import { platformSchema } from "../base/platform-schema.ts";
-import { egressSchema } from "../guest/egress.ts";
-import { guestOptionsSchema } from "../guest/guest-options.ts";
-import { healthLogSchema } from "../guest/health-check.ts";
-import { graceSchema, mainRequestSchema, toMainCommand } from "../guest/main-command.ts";
-import { membershipSchema, startNetworksSchema } from "../guest/private-network.ts";
+import { egressSchema } from "../guest/egress/egress.ts";
+import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
+import { healthLogSchema } from "../guest/commands/health-check.ts";
+import { graceSchema, mainRequestSchema, toMainCommand } from "../guest/commands/main-command.ts";
+import { membershipSchema, startNetworksSchema } from "../guest/network/private-network.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
 import {
   sandboxSchema,
@@ -19,10 +19,10 @@ import {
   sandboxLifecycleFields,
 } from "./sandbox.ts";
 import { sizeFields } from "./guest-size.ts";
-import { environmentSchema } from "../guest/process-requests.ts";
-import { networkConfigSchema } from "../guest/network-rules.ts";
-import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
-import { volumeMountsSchema, volumeNameSchema } from "../guest/volume.ts";
+import { environmentSchema } from "../guest/commands/process-requests.ts";
+import { networkConfigSchema } from "../guest/egress/network-rules.ts";
+import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
+import { volumeMountsSchema, volumeNameSchema } from "../guest/volumes/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
 

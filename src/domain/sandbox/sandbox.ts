@@ -1,18 +1,18 @@
 /** A sandbox as its own node describes it, and the requests about its lifecycle. */
 import { z } from "zod";
 import { managingClientSchema } from "../access/managing-client.ts";
-import { mountSchema } from "../guest/mount.ts";
+import { mountSchema } from "../guest/volumes/mount.ts";
 import { ownerSchema } from "../access/project.ts";
 import { checkpointEveryS } from "../base/durable-setting.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
-import { egressSchema } from "../guest/egress.ts";
-import { sandboxEndSchema } from "../guest/end-reason.ts";
-import { mainStateSchema } from "../guest/main-command.ts";
-import { networkConfigSchema } from "../guest/network-rules.ts";
+import { egressSchema } from "../guest/egress/egress.ts";
+import { sandboxEndSchema } from "../guest/commands/end-reason.ts";
+import { mainStateSchema } from "../guest/commands/main-command.ts";
+import { networkConfigSchema } from "../guest/egress/network-rules.ts";
 import { traceIdSchema } from "../base/tracing.ts";
-import { sandboxLimitsSchema } from "../guest/sandbox-limits.ts";
+import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { sleepAfterS } from "../base/sleep-setting.ts";
-import { volumeMountSchema } from "../guest/volume.ts";
+import { volumeMountSchema } from "../guest/volumes/volume.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;

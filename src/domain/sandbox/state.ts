@@ -5,8 +5,8 @@
 import type { Quota } from "../access/quota.ts";
 import { AppError } from "../base/errors.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
-import type { SandboxEnd } from "../guest/end-reason.ts";
-import type { DriverSandbox } from "../guest/runtime-driver.ts";
+import type { SandboxEnd } from "../guest/commands/end-reason.ts";
+import type { DriverSandbox } from "../guest/driver/runtime-driver.ts";
 import { endRun, withNewDeadline, withTimeLimits, withoutTimeLimits } from "./lifetime.ts";
 import type { PauseMode, SandboxInfo } from "./sandbox.ts";
 

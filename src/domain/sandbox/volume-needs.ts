@@ -1,7 +1,7 @@
 /** Which volumes a sandbox needs, and which of those needs keep a volume from being changed. */
 import { qualifiedName } from "../access/ownership.ts";
-import { listVolumeNames } from "../guest/mount.ts";
-import type { VolumeNeed } from "../guest/volume.ts";
+import { listVolumeNames } from "../guest/volumes/mount.ts";
+import type { VolumeNeed } from "../guest/volumes/volume.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 

@@ -4,7 +4,7 @@ import type {
   CreateNetworkRequest,
   JoinNetworkRequest,
   NetworkRecord,
-} from "../guest/private-network.ts";
+} from "../guest/network/private-network.ts";
 
 export interface NetworkService {
   /** By name. */

@@ -1,12 +1,12 @@
 /** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
-import type { EgressChange } from "../guest/egress-change.ts";
-import type { EgressRules, LoggedRequest } from "../guest/egress.ts";
-import type { CheckedRequest, RequestCheck } from "../guest/request-check.ts";
+import type { EgressChange } from "../guest/egress/egress-change.ts";
+import type { EgressRules, LoggedRequest } from "../guest/egress/egress.ts";
+import type { CheckedRequest, RequestCheck } from "../guest/egress/egress-proxy.ts";
 import type { RecoveredSandbox, RecoverRequest } from "../sandbox/durable.ts";
 import type { CallContext } from "../access/call-context.ts";
-import type { DriverCapability } from "../guest/capabilities.ts";
-import type { NetworkConfig } from "../guest/network-rules.ts";
-import type { SandboxStats } from "../guest/sandbox-stats.ts";
+import type { DriverCapability } from "../guest/driver/capabilities.ts";
+import type { NetworkConfig } from "../guest/egress/network-rules.ts";
+import type { SandboxStats } from "../guest/resources/sandbox-stats.ts";
 import type { ResizeSandboxRequest } from "../sandbox/guest-size.ts";
 import type { MovedSandbox, MoveRequest } from "../sandbox/move.ts";
 import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";

@@ -5,7 +5,7 @@ import type {
   SecretInfo,
   SecretUsers,
   UpdateSecretRequest,
-} from "../guest/secret.ts";
+} from "../guest/egress/secret.ts";
 
 export interface SecretService {
   list(): readonly SecretInfo[];

@@ -9,7 +9,7 @@ import type {
   VolumeInfo,
   VolumeList,
   VolumeSnapshot,
-} from "../guest/volume.ts";
+} from "../guest/volumes/volume.ts";
 import type { RecoverRequest } from "../sandbox/durable.ts";
 import type { MovedVolume, MoveRequest } from "../sandbox/move.ts";
 

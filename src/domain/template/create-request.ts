@@ -3,12 +3,12 @@
  * client's request, and the guest that it describes.
  */
 import { architectureField } from "../base/architectures.ts";
-import { toGuestEgress } from "../guest/guest-trust.ts";
+import { toGuestEgress } from "../guest/egress/guest-trust.ts";
 import { parseSizeBytes, sizeInGib } from "../records/artifact.ts";
-import { toGuestNetwork } from "../guest/network-rules.ts";
+import { toGuestNetwork } from "../guest/egress/network-rules.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
 import type { ImageConfig } from "../image/image-ports.ts";
-import type { GuestSpec } from "../guest/runtime-driver.ts";
+import type { GuestSpec } from "../guest/driver/runtime-driver.ts";
 import type {
   ContainerSpec,
   CreateFromImageRequest,

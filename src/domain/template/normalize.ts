@@ -6,7 +6,7 @@ import { parseSizeBytes, storedSize } from "../records/artifact.ts";
 import { labelProblems } from "../base/labels.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, environmentProblems } from "../base/request-rules.ts";
 import { DEFAULT_COPIES, type CreateFromImageRequest } from "../records/request-schema.ts";
-import { networkProblems } from "../guest/network-rules.ts";
+import { networkProblems } from "../guest/egress/network-rules.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
 
 /**

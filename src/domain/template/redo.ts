@@ -5,7 +5,7 @@
 import { z } from "zod";
 import { AppError } from "../base/errors.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
-import { frozenFor } from "../guest/frozen.ts";
+import { frozenFor } from "../guest/compat/frozen.ts";
 import type { JobPhase } from "../records/job.ts";
 import { isFailedReplica, latestGeneration, wantedGeneration } from "./replica.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";

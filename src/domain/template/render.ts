@@ -1,10 +1,10 @@
 /** Shows the request that a sandbox of a template would be started with, without starting one. */
 import { z } from "zod";
 import { toGuestSpec } from "./create-request.ts";
-import { networkWarning } from "../guest/network-rules.ts";
-import type { GuestNetworkMode } from "../guest/node-network.ts";
+import { networkWarning } from "../guest/egress/network-rules.ts";
+import type { GuestNetworkMode } from "../guest/network/node-network.ts";
 import { mergeRequest } from "./resolve.ts";
-import type { RuntimeDriver } from "../guest/runtime-driver.ts";
+import type { RuntimeDriver } from "../guest/driver/runtime-driver.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { sandboxRequestSchema, type SandboxRequest } from "../records/request-schema.ts";
 

@@ -7,10 +7,10 @@ import {
   getArchitecture,
   runsArchitecture,
 } from "../base/architectures.ts";
-import { nodeCapabilities } from "../guest/capabilities.ts";
-import { effectiveCompat } from "../guest/compat.ts";
+import { nodeCapabilities } from "../guest/driver/capabilities.ts";
+import { effectiveCompat } from "../guest/compat/compat.ts";
 import { AppError } from "../base/errors.ts";
-import { misfit } from "../guest/frozen.ts";
+import { misfit } from "../guest/compat/frozen.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 import { isInService } from "../records/template.ts";

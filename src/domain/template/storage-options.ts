@@ -1,5 +1,5 @@
 /** The options of a template that say where it is stored, and for how long. */
-import type { GuestSpec } from "../guest/runtime-driver.ts";
+import type { GuestSpec } from "../guest/driver/runtime-driver.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { toGuestSpec } from "./create-request.ts";
 

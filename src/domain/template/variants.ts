@@ -11,7 +11,7 @@ import {
   getPreferredArchitecture,
 } from "../base/architectures.ts";
 import { AppError } from "../base/errors.ts";
-import { nodeCapabilities } from "../guest/capabilities.ts";
+import { nodeCapabilities } from "../guest/driver/capabilities.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { TemplateInfo, TemplateRecord } from "../records/template-schema.ts";
 import { isInService } from "../records/template.ts";

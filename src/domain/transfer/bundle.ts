@@ -5,7 +5,7 @@
  * container format.
  */
 import { z } from "zod";
-import { MAX_SANDBOX_VOLUMES } from "../guest/volume.ts";
+import { MAX_SANDBOX_VOLUMES } from "../guest/volumes/volume.ts";
 import { AppError } from "../base/errors.ts";
 import { toArtifactId, isSafeId } from "../base/ids.ts";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";

@@ -10,7 +10,7 @@ import { refProtocol } from "../../../src/daemon/control/refs/ref-rpc.ts";
 import { compatProtocol } from "../../../src/daemon/control/replicas/compat.ts";
 import { forwardProtocol } from "../../../src/daemon/control/rpc/forwarding.ts";
 import type { RpcMethods, RpcProtocol } from "../../../src/daemon/control/rpc/protocol.ts";
-import { sandboxProtocol } from "../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
+import { sandboxProtocol } from "../../../src/daemon/control/sandboxes/cluster/sandbox-rpc.ts";
 import { secretUserProtocol } from "../../../src/daemon/control/secrets/secret-users.ts";
 import { webhookProtocol } from "../../../src/daemon/control/webhooks/progress.ts";
 import * as terminal from "../../../src/daemon/http/page/terminal-socket.ts";

@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
 import { realClock } from "../../../src/system/clock.ts";
 import { TIMER_MARK } from "../../../src/daemon/runtime/guest/guest-init.ts";
 import { MICROVM } from "../../../src/daemon/runtime/qemu/machines/microvm.ts";
-import { measureTscKhz } from "../../../src/daemon/runtime/qemu/tsc-frequency.ts";
+import { measureTscKhz } from "../../../src/daemon/runtime/qemu/host/tsc-frequency.ts";
 import { MAX_BOOTS, STALL_MS } from "../../../src/daemon/runtime/vm/guests/boot-retry.ts";
 import type { Clock, GuestSpec, RuntimeDriver } from "../../../src/domain/index.ts";
 import { processesBelow, waitFor } from "../../support/daemon.ts";

@@ -15,12 +15,12 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vit
 import { NETFILTER } from "../../../scripts/lib/native.mjs";
 import { realClock } from "../../../src/system/clock.ts";
 import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rules.ts";
-import { toAccess } from "../../../src/daemon/runtime/qemu/access.ts";
+import { toAccess } from "../../../src/daemon/runtime/qemu/process/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
-import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/launcher.ts";
+import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/process/launcher.ts";
 import { MICROVM } from "../../../src/daemon/runtime/qemu/machines/microvm.ts";
-import { withFilter } from "../../../src/daemon/runtime/qemu/network.ts";
-import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
+import { withFilter } from "../../../src/daemon/runtime/qemu/network/network.ts";
+import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
 import { scaled } from "../../support/time-scale.ts";

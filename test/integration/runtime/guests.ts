@@ -6,7 +6,7 @@ import { afterAll, afterEach, beforeAll, expect, onTestFinished } from "vitest";
 import { linkOrCopy } from "../../../src/daemon/host/effects/file-copy.ts";
 import type { DiskServer } from "../../../src/daemon/runtime/nbd/disk-server.ts";
 import { QEMU_FORMAT } from "../../../src/daemon/runtime/qemu/format.ts";
-import { findVms } from "../../../src/daemon/runtime/qemu/vm-process.ts";
+import { findVms } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
 import { FLAT_DISK } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import type {
   ContentStore,

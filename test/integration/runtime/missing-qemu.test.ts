@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { adviseOnBusybox, adviseOnQemu } from "../../../src/daemon/host/package-advice.ts";
-import { findQemu } from "../../../src/daemon/runtime/qemu/host.ts";
+import { findQemu } from "../../../src/daemon/runtime/qemu/host/host.ts";
 import { type NodeFact, driverAttention, driverFinding } from "../../../src/domain/index.ts";
 import { REDUCED_QEMU, WITHOUT_QEMU_PACKAGE } from "../../support/distributions.ts";
 

@@ -6,10 +6,13 @@ import { expect, test } from "vitest";
 import { inBatches } from "../../../src/daemon/runtime/memory/page-reader.ts";
 import { PAGE_BYTES, readSavedMemory } from "../../../src/daemon/runtime/memory/saved-memory.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ProcessMemory, type MemoryReader } from "../../../src/daemon/runtime/qemu/guest-memory.ts";
-import { MonitorMemory } from "../../../src/daemon/runtime/qemu/monitor-memory.ts";
+import {
+  ProcessMemory,
+  type MemoryReader,
+} from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
+import { MonitorMemory } from "../../../src/daemon/runtime/qemu/memory/monitor-memory.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { WrittenPages } from "../../../src/daemon/runtime/qemu/written-pages.ts";
+import { WrittenPages } from "../../../src/daemon/runtime/qemu/memory/written-pages.ts";
 import { backingFile } from "../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { fetchGuest, webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";

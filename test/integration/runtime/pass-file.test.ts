@@ -8,9 +8,9 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { VM_FDS, VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { passConnection, passFile } from "../../../src/daemon/runtime/qemu/pass-file.ts";
+import { passConnection, passFile } from "../../../src/daemon/runtime/qemu/process/pass-file.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
-import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
+import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
 import { realClock } from "../../support/real-clock.ts";
 
 const QEMU = process.arch === "arm64" ? "qemu-system-aarch64" : "qemu-system-x86_64";

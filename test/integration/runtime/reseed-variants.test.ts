@@ -5,7 +5,7 @@ import { Readable } from "node:stream";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { linkOrCopy } from "../../../src/daemon/host/effects/file-copy.ts";
 import { AgentConnection } from "../../../src/daemon/runtime/agent/agent-connection.ts";
-import { ProcessMemory } from "../../../src/daemon/runtime/qemu/guest-memory.ts";
+import { ProcessMemory } from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
 import { ProgramHold } from "../../../src/daemon/runtime/vm/guests/program-hold.ts";
 import type { SandboxExport } from "../../../src/domain/index.ts";
 import { fetchState } from "../../support/guest.ts";

@@ -17,15 +17,15 @@ import {
   type SavedMemory,
 } from "../../../src/daemon/runtime/memory/saved-memory.ts";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ProcessMemory } from "../../../src/daemon/runtime/qemu/guest-memory.ts";
+import { ProcessMemory } from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
 import {
   assertLayerMapped,
   readDroppedPages,
   writePlan,
-} from "../../../src/daemon/runtime/qemu/layer-plan.ts";
-import { assertReadOnly } from "../../../src/daemon/runtime/qemu/shared-files.ts";
-import { spawnVm } from "../../../src/daemon/runtime/qemu/vm-process.ts";
-import { WrittenPages } from "../../../src/daemon/runtime/qemu/written-pages.ts";
+} from "../../../src/daemon/runtime/qemu/memory/layer-plan.ts";
+import { assertReadOnly } from "../../../src/daemon/runtime/qemu/process/shared-files.ts";
+import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
+import { WrittenPages } from "../../../src/daemon/runtime/qemu/memory/written-pages.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-shared-"));

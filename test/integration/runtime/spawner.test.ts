@@ -11,9 +11,9 @@ import {
   SpawnerProcess,
   type Child,
   type SpawnRequest,
-} from "../../../src/daemon/runtime/qemu/spawner-process.ts";
-import { startSpawner as startProgram } from "../../../src/daemon/runtime/qemu/spawner-start.ts";
-import { spawnDetached } from "../../../src/daemon/runtime/qemu/spawner.ts";
+} from "../../../src/daemon/runtime/qemu/process/spawner-process.ts";
+import { startSpawner as startProgram } from "../../../src/daemon/runtime/qemu/process/spawner-start.ts";
+import { spawnDetached } from "../../../src/daemon/runtime/qemu/process/spawner.ts";
 import type { Clock } from "../../../src/domain/index.ts";
 import { underTest } from "../../support/native.ts";
 import { realClock } from "../../support/real-clock.ts";

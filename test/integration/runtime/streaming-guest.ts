@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { expect, onTestFinished, vi } from "vitest";
 import { VM_FILES } from "../../../src/daemon/runtime/qemu/command.ts";
-import { ProcessMemory } from "../../../src/daemon/runtime/qemu/guest-memory.ts";
+import { ProcessMemory } from "../../../src/daemon/runtime/qemu/memory/guest-memory.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { OwnQemuVm } from "../../../src/daemon/runtime/qemu/vm.ts";
 import { ProgramHold } from "../../../src/daemon/runtime/vm/guests/program-hold.ts";

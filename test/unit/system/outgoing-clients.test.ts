@@ -48,7 +48,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
     "daemon/runtime/agent/unix-socket.ts",
     "daemon/runtime/exec/check/context.ts",
     "daemon/runtime/nbd/guest-disk.ts",
-    "daemon/runtime/qemu/spawner-process.ts",
+    "daemon/runtime/qemu/process/spawner-process.ts",
     "daemon/runtime/vm/operations/held-ports.ts",
   ],
 };

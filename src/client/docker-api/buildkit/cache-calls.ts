@@ -6,7 +6,7 @@ import {
   listCachedSteps,
   pruneCachedSteps,
   type CacheFilter,
-} from "../build-cache.ts";
+} from "../images/build-cache.ts";
 import type { Engine } from "../engine.ts";
 import type { GrpcCall } from "./grpc.ts";
 import { toTimestamp, type Fields, type Message } from "./protobuf.ts";

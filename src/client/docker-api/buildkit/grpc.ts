@@ -8,7 +8,7 @@ import {
   createServer,
 } from "node:http2";
 import type { Duplex } from "node:stream";
-import { DockerError, toDockerError } from "../errors.ts";
+import { DockerError, toDockerError } from "../protocol/errors.ts";
 import { type Fields, Message, encode } from "./protobuf.ts";
 
 const HEAD_BYTES = 5;

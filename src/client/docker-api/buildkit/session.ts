@@ -1,8 +1,8 @@
 /** What a build fetches from its client: folders, an archive, and logins. */
 import { type FileHandle, chmod, link, lutimes, mkdir, open, symlink } from "node:fs/promises";
 import { posix } from "node:path";
-import { DockerError } from "../errors.ts";
-import { loginSchema } from "../logins.ts";
+import { DockerError } from "../protocol/errors.ts";
+import { loginSchema } from "../images/logins.ts";
 import type { GrpcClient } from "./grpc.ts";
 import type { Message } from "./protobuf.ts";
 

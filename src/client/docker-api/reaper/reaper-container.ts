@@ -2,11 +2,11 @@
 import { randomBytes } from "node:crypto";
 import { parseDurationMs } from "../../../domain/index.ts";
 import { plain } from "../../api/plain-text.ts";
-import type { ContainerConfig } from "../container-config.ts";
+import type { ContainerConfig } from "../options/container-config.ts";
 import type { Engine } from "../engine.ts";
-import { DockerError } from "../errors.ts";
-import { toDockerId, toImageId } from "../ids.ts";
-import { toEnvironment } from "../sandbox-request.ts";
+import { DockerError } from "../protocol/errors.ts";
+import { toDockerId, toImageId } from "../protocol/ids.ts";
+import { toEnvironment } from "../options/sandbox-request.ts";
 import { REAPER_HOST, Reaper } from "./reaper.ts";
 import { listRemovables } from "./removables.ts";
 

@@ -1,9 +1,9 @@
 /** The objects that a reaper can remove. */
 import type { Engine } from "../engine.ts";
-import { ignoreErrors } from "../errors.ts";
-import { listImages, removeImage } from "../images.ts";
-import { isDockers, listNetworks, removeNetwork } from "../network-routes.ts";
-import { listVolumes, removeVolume } from "../volume-routes.ts";
+import { ignoreErrors } from "../protocol/errors.ts";
+import { listImages, removeImage } from "../images/images.ts";
+import { isDockers, listNetworks, removeNetwork } from "../routes/network-routes.ts";
+import { listVolumes, removeVolume } from "../routes/volume-routes.ts";
 
 export interface Removable {
   /** Its kind and its id. */

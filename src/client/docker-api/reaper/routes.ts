@@ -6,11 +6,11 @@ import { once } from "node:events";
 import { z } from "zod";
 import { labelFilter } from "../../../domain/index.ts";
 import { fetchFirstArchitecture } from "../../api/node-architectures.ts";
-import { containerConfigSchema, unsupported } from "../container-config.ts";
+import { containerConfigSchema, unsupported } from "../options/container-config.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
-import { DockerError } from "../errors.ts";
-import { type Exchange, RAW_STREAM } from "../exchange.ts";
-import { compileFilters, readFilters } from "../filters.ts";
+import { DockerError } from "../protocol/errors.ts";
+import { type Exchange, RAW_STREAM } from "../protocol/exchange.ts";
+import { compileFilters, readFilters } from "../protocol/filters.ts";
 import { REAPER_IMAGE_ID, ReaperContainer } from "./reaper-container.ts";
 
 const IMAGE = /(^|\/)testcontainers(official)?\/ryuk([:@][^/]*)?$/;

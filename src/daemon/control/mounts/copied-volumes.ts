@@ -16,7 +16,7 @@ import {
   withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { RunInput } from "../sandboxes/start.ts";
+import type { RunInput } from "../sandboxes/operations/start.ts";
 import { findAnonymousDisk } from "../volumes/anonymous-disks.ts";
 import type { VolumeHooks } from "../volumes/volume-hooks.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";

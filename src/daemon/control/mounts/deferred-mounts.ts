@@ -18,7 +18,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { type CreatedVolumes, assertMayCreateVolume } from "./created-volumes.ts";
 import type { FolderVolumes } from "./folder-volumes.ts";

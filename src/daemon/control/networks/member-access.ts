@@ -8,7 +8,7 @@ import {
   withWayOut,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { LockedAccess } from "../sandboxes/sandbox-network.ts";
+import type { LockedAccess } from "../sandboxes/operations/sandbox-network.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
 import type { PacketSwitch } from "./packet-switch.ts";

@@ -18,7 +18,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { listCopyIds } from "./fork-records.ts";
 import { describeMember } from "./network-members.ts";

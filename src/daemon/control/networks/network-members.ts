@@ -28,7 +28,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { type RpcHandlers, defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { NOT_YET, WorkQueue } from "../work/work-queue.ts";
 import { type AccessDeps, MemberAccess } from "./member-access.ts";

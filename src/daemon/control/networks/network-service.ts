@@ -17,7 +17,7 @@ import {
   completeOwner,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { Environment, Environments } from "./environments.ts";
 import {
   NetworkMembers,

@@ -11,12 +11,12 @@ import type { Space } from "../disk/space.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
 import type { DeletionHooks } from "./deletion-hooks.ts";
 import type { SandboxDurability } from "./durability-hooks.ts";
-import type { MemoryAdmission } from "./memory-admission.ts";
-import type { PoolDemand } from "./pool-demand.ts";
-import type { SandboxRegistry } from "./registry.ts";
-import type { SandboxAdmission } from "./sandbox-admission.ts";
-import type { SandboxDeps } from "./sandbox.ts";
-import { StartSlots } from "./start-slots.ts";
+import type { MemoryAdmission } from "./admission/memory-admission.ts";
+import type { PoolDemand } from "./pools/pool-demand.ts";
+import type { SandboxRegistry } from "./state/registry.ts";
+import type { SandboxAdmission } from "./admission/sandbox-admission.ts";
+import type { SandboxDeps } from "./state/sandbox.ts";
+import { StartSlots } from "./admission/start-slots.ts";
 
 export interface SandboxesDeps
   extends

@@ -32,10 +32,10 @@ import {
   withoutUndefined,
 } from "../../../domain/index.ts";
 import { type NodeTrustDeps, listNodeCertificates } from "../deps/node-guest.ts";
-import type { AutoDelete } from "./auto-delete.ts";
+import type { AutoDelete } from "./background/auto-delete.ts";
 import type { Sandboxes } from "./sandboxes.ts";
-import type { HeldTokens, TokenRecipient } from "./sandbox-tokens.ts";
-import type { SignedFile } from "./signed-files.ts";
+import type { HeldTokens, TokenRecipient } from "./access/sandbox-tokens.ts";
+import type { SignedFile } from "./access/signed-files.ts";
 import type { StartHooks } from "./start-hooks.ts";
 import type { TemporaryGuests } from "./temporary-guests.ts";
 

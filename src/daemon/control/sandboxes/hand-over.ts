@@ -21,11 +21,11 @@ import {
   type SandboxRequest,
 } from "../../../domain/index.ts";
 import type { SandboxContext } from "./context.ts";
-import { explainSighting, giveUpMissing, noteExit, surveyHost } from "./monitor.ts";
-import { withSaveSpace } from "./pause.ts";
-import { networkFacts } from "./sandbox-network.ts";
-import type { SandboxRow } from "./sandbox-row.ts";
-import { notFoundError, type Sandbox } from "./sandbox.ts";
+import { explainSighting, giveUpMissing, noteExit, surveyHost } from "./background/monitor.ts";
+import { withSaveSpace } from "./operations/pause.ts";
+import { networkFacts } from "./operations/sandbox-network.ts";
+import type { SandboxRow } from "./state/sandbox-row.ts";
+import { notFoundError, type Sandbox } from "./state/sandbox.ts";
 
 type MovableRow = SandboxRow & { readonly spec: SandboxRequest };
 

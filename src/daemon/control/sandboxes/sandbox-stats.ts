@@ -8,7 +8,7 @@ import {
   type SandboxInfo,
   type SandboxStats,
 } from "../../../domain/index.ts";
-import type { Sandbox, SandboxDeps } from "./sandbox.ts";
+import type { Sandbox, SandboxDeps } from "./state/sandbox.ts";
 
 /** Time between two readings of the processor time, if there is no recent one. */
 const WINDOW_MS = 250;

@@ -22,40 +22,40 @@ import {
   type OwnedHolding,
 } from "../quotas/holdings.ts";
 import type { WorkQueue } from "../work/work-queue.ts";
-import { watchAutoStarts, type AutoStarts } from "./auto-start.ts";
+import { watchAutoStarts, type AutoStarts } from "./background/auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { DeletionHooks } from "./deletion-hooks.ts";
-import { deleteSandbox } from "./deletion.ts";
-import { measureDisks } from "./disk-sizes.ts";
+import { deleteSandbox } from "./operations/deletion.ts";
+import { measureDisks } from "./background/disk-sizes.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
-import { pauseForShutdown } from "./host-shutdown.ts";
-import { MemoryGuard } from "./memory-guard.ts";
-import { noteExit, recoverSandboxes, refreshSandboxes } from "./monitor.ts";
-import { pauseSandbox } from "./pause.ts";
-import { PoolDemand } from "./pool-demand.ts";
-import { SandboxRegistry } from "./registry.ts";
-import { RequestGate } from "./request-gate.ts";
-import { resizeSandbox } from "./resize.ts";
-import { bootStopped, restartSandbox, resumeSandbox, wakeSandbox } from "./resume.ts";
-import { SandboxAdmission } from "./sandbox-admission.ts";
+import { pauseForShutdown } from "./operations/host-shutdown.ts";
+import { MemoryGuard } from "./background/memory-guard.ts";
+import { noteExit, recoverSandboxes, refreshSandboxes } from "./background/monitor.ts";
+import { pauseSandbox } from "./operations/pause.ts";
+import { PoolDemand } from "./pools/pool-demand.ts";
+import { SandboxRegistry } from "./state/registry.ts";
+import { RequestGate } from "./access/request-gate.ts";
+import { resizeSandbox } from "./operations/resize.ts";
+import { bootStopped, restartSandbox, resumeSandbox, wakeSandbox } from "./operations/resume.ts";
+import { SandboxAdmission } from "./admission/sandbox-admission.ts";
 import {
   changeEgress,
   changeNetwork,
   watchFilters,
   toLockedAccess,
   type LockedAccess,
-} from "./sandbox-network.ts";
-import { SandboxSleep } from "./sandbox-sleep.ts";
-import { planSnapshot, rollBackSandbox, snapshotSandbox } from "./sandbox-snapshots.ts";
+} from "./operations/sandbox-network.ts";
+import { SandboxSleep } from "./background/sandbox-sleep.ts";
+import { planSnapshot, rollBackSandbox, snapshotSandbox } from "./operations/sandbox-snapshots.ts";
 import { measureSandbox } from "./sandbox-stats.ts";
-import type { TokenRecipient } from "./sandbox-tokens.ts";
-import type { Operation, Sandbox } from "./sandbox.ts";
-import { isSignedWith, type SignedFile } from "./signed-files.ts";
-import { keepStandby } from "./standby.ts";
-import { StartSlots } from "./start-slots.ts";
-import { forkSandbox, startSandbox, type RunInput } from "./start.ts";
-import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./timeouts.ts";
+import type { TokenRecipient } from "./access/sandbox-tokens.ts";
+import type { Operation, Sandbox } from "./state/sandbox.ts";
+import { isSignedWith, type SignedFile } from "./access/signed-files.ts";
+import { keepStandby } from "./pools/standby.ts";
+import { StartSlots } from "./admission/start-slots.ts";
+import { forkSandbox, startSandbox, type RunInput } from "./operations/start.ts";
+import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./background/timeouts.ts";
 import type { StartHooks } from "./start-hooks.ts";
 
 type Work<R, T> = (

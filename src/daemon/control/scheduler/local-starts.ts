@@ -11,7 +11,7 @@ import {
   type VolumeService,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { MemoryAdmission } from "../sandboxes/memory-admission.ts";
+import type { MemoryAdmission } from "../sandboxes/admission/memory-admission.ts";
 import type { LocalSandboxService } from "../sandboxes/sandbox-service.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 

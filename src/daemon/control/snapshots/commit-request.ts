@@ -22,7 +22,7 @@ import {
 } from "../../../domain/index.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
-import { nodeOfSandbox } from "../sandboxes/locate.ts";
+import { nodeOfSandbox } from "../sandboxes/cluster/locate.ts";
 import type { SnapshotDeps } from "./snapshots.ts";
 
 export type CommitDeps = Omit<SnapshotDeps, "catalog" | "deletions" | "nodes"> & {

@@ -14,7 +14,7 @@ import { ensureCopies, setCopies } from "./snapshot-copies.ts";
 import { renewSnapshot } from "./snapshot-expiry.ts";
 import { idOfSnapshot } from "./snapshot-names.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
-import { idOfSandbox } from "../sandboxes/locate.ts";
+import { idOfSandbox } from "../sandboxes/cluster/locate.ts";
 import { createSnapshots } from "./snapshots.ts";
 import type { Deletions } from "../templates/deletions.ts";
 

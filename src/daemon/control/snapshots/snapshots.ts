@@ -36,8 +36,8 @@ import type { Deletions } from "../templates/deletions.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { failJob } from "../jobs/job-record.ts";
 import { listReplicas } from "../records/records.ts";
-import { nodeOfSandbox } from "../sandboxes/locate.ts";
-import type { SandboxRpc } from "../sandboxes/sandbox-rpc.ts";
+import { nodeOfSandbox } from "../sandboxes/cluster/locate.ts";
+import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-reads.ts";
 

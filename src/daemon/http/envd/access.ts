@@ -4,8 +4,8 @@
 import type { IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../../domain/index.ts";
 import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
-import type { TokenRecipient } from "../../control/sandboxes/sandbox-tokens.ts";
-import { isSignedWith } from "../../control/sandboxes/signed-files.ts";
+import type { TokenRecipient } from "../../control/sandboxes/access/sandbox-tokens.ts";
+import { isSignedWith } from "../../control/sandboxes/access/signed-files.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import { parseSignedFile } from "../gateway/signed-request.ts";

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
 import { isAppError, type Random } from "../../../domain/index.ts";
-import type { TokenRecipient } from "../../control/sandboxes/sandbox-tokens.ts";
+import type { TokenRecipient } from "../../control/sandboxes/access/sandbox-tokens.ts";
 import type { WriteAudit } from "../middleware/audit-writer.ts";
 import { toHttpStatus, toRpcError } from "./errors.ts";
 

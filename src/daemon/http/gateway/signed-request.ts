@@ -3,7 +3,7 @@
  * address name no sandbox: the signature identifies it.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
-import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
+import type { SignedFile } from "../../control/sandboxes/access/signed-files.ts";
 
 /** @returns undefined for any other request */
 export function parseSignedFile({

@@ -11,7 +11,7 @@ import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
 import { SecretKeys } from "../../control/secrets/secret-keys.ts";
 import type { SandboxHistory } from "../../control/webhooks/sandbox-history.ts";
 import type { Uploads } from "../../control/builds/uploads.ts";
-import type { SignedFile } from "../../control/sandboxes/signed-files.ts";
+import type { SignedFile } from "../../control/sandboxes/access/signed-files.ts";
 import type {
   AccessToken,
   Backups,

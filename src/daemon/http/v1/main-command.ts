@@ -1,7 +1,7 @@
 /** Routes that signal a sandbox's main command, and wait for its end. */
 import { z } from "@hono/zod-openapi";
 import { type SandboxInfo, findMainEnd, signalSandboxSchema } from "../../../domain/index.ts";
-import { awaitSandbox } from "../../control/sandboxes/await-sandbox.ts";
+import { awaitSandbox } from "../../control/sandboxes/operations/await-sandbox.ts";
 import { toLine } from "../../host/process-events.ts";
 import { json } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";

@@ -13,11 +13,11 @@ import { MEMORY_FILES } from "../memory/saved-memory.ts";
 import { countDrives } from "../vm/guests/drive-count.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
-import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./block-nodes.ts";
+import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./drives/block-nodes.ts";
 import type { Accelerator, BootFiles, MachineType } from "./machines/machine-type.ts";
-import { networkArguments, type VmNetwork } from "./network.ts";
-import { toRootfsNode, type RootfsFile } from "./rootfs-node.ts";
-import { driveArguments } from "./volume-drives.ts";
+import { networkArguments, type VmNetwork } from "./network/network.ts";
+import { toRootfsNode, type RootfsFile } from "./drives/rootfs-node.ts";
+import { driveArguments } from "./drives/volume-drives.ts";
 
 /** Files in a VM's folder. */
 export const VM_FILES = {

@@ -20,10 +20,10 @@ import type { StartWorker, WorkerThread } from "../vm/workers/vm-worker.ts";
 import { WorkerPool, type WorkerPoolDeps } from "../vm/workers/worker-pool.ts";
 import { QEMU_FORMAT } from "./format.ts";
 import { createHostServices, type HostListener, type HostServiceDeps } from "./host-services.ts";
-import type { FoundQemu } from "./host.ts";
-import { QemuHosts, type HostsDeps } from "./hosts.ts";
-import { probeKernel } from "./launcher.ts";
-import { findVms } from "./vm-process.ts";
+import type { FoundQemu } from "./host/host.ts";
+import { QemuHosts, type HostsDeps } from "./host/hosts.ts";
+import { probeKernel } from "./process/launcher.ts";
+import { findVms } from "./process/vm-process.ts";
 import type { QemuWorkerSetup } from "./worker.ts";
 
 /** Undefined when this file runs as TypeScript (under vitest), where a thread could not load it. */

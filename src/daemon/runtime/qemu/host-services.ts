@@ -6,9 +6,9 @@ import type { DiskNotes, DiskServer } from "../nbd/disk-server.ts";
 import type { ProxyAddress } from "../network/node-rules.ts";
 import type { VmResources } from "../vm/cgroups/cgroup-settings.ts";
 import type { VmCgroups } from "../vm/cgroups/cgroups.ts";
-import type { QemuHosts } from "./hosts.ts";
-import { startSpawner } from "./spawner-start.ts";
-import type { TrialSource } from "./tried-qemus.ts";
+import type { QemuHosts } from "./host/hosts.ts";
+import { startSpawner } from "./process/spawner-start.ts";
+import type { TrialSource } from "./host/tried-qemus.ts";
 
 /** What the main thread reports to a worker. */
 export interface HostListener {

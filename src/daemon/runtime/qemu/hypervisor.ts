@@ -37,25 +37,25 @@ import type {
   VmLauncher,
   VmProcess,
 } from "../vm/hypervisor.ts";
-import { toResources } from "./access.ts";
-import { toRootDrive, type Drive } from "./block-nodes.ts";
+import { toResources } from "./process/access.ts";
+import { toRootDrive, type Drive } from "./drives/block-nodes.ts";
 import { toMachineConfig, VM_FILES } from "./command.ts";
-import { VmFilter } from "./filter.ts";
-import { flattenChanges, flattenDisk } from "./flatten.ts";
+import { VmFilter } from "./network/filter.ts";
+import { flattenChanges, flattenDisk } from "./drives/flatten.ts";
 import { QEMU_FORMAT } from "./format.ts";
-import { assertLayerMapped, writePlan } from "./layer-plan.ts";
+import { assertLayerMapped, writePlan } from "./memory/layer-plan.ts";
 import { killMachine, startMachine, withQemuLog, type MachineOptions } from "./machine.ts";
 import { toBootFiles } from "./machines/machine-type.ts";
-import { toVmNetwork } from "./network.ts";
-import { offlineParameters } from "./offline-memory.ts";
+import { toVmNetwork } from "./network/network.ts";
+import { offlineParameters } from "./memory/offline-memory.ts";
 import { Qmp } from "./qmp.ts";
-import { repairImage, type ReplayDeps } from "./replay.ts";
-import { toRootfsFile } from "./rootfs-node.ts";
-import { measureSave } from "./save-size.ts";
-import type { TriedQemus, UsableQemu } from "./tried-qemus.ts";
-import { findVms } from "./vm-process.ts";
+import { repairImage, type ReplayDeps } from "./drives/replay.ts";
+import { toRootfsFile } from "./drives/rootfs-node.ts";
+import { measureSave } from "./memory/save-size.ts";
+import type { TriedQemus, UsableQemu } from "./host/tried-qemus.ts";
+import { findVms } from "./process/vm-process.ts";
 import { OwnQemuVm, QemuVm } from "./vm.ts";
-import { withVolumeDrives } from "./volume-drives.ts";
+import { withVolumeDrives } from "./drives/volume-drives.ts";
 
 export interface QemuDeps {
   readonly clock: Clock;

@@ -18,16 +18,16 @@ import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
 import type { PortMap, SaveHold, VmProcess } from "../vm/hypervisor.ts";
 import { endProcess } from "../../host/process-id.ts";
-import { toAccess } from "./access.ts";
+import { toAccess } from "./process/access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
-import { limitDisks } from "./disk-limits.ts";
+import { limitDisks } from "./drives/disk-limits.ts";
 import { writeFirmware } from "./firmware.ts";
-import { withFilter } from "./network.ts";
-import { passConnection } from "./pass-file.ts";
+import { withFilter } from "./network/network.ts";
+import { passConnection } from "./process/pass-file.ts";
 import { Qmp } from "./qmp.ts";
-import { assertReadOnly } from "./shared-files.ts";
+import { assertReadOnly } from "./process/shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
-import { spawnVm, type Spawned } from "./vm-process.ts";
+import { spawnVm, type Spawned } from "./process/vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
 const MIGRATE_TIMEOUT_MS = 60_000;

@@ -23,9 +23,9 @@ import type {
 } from "../vm/hypervisor.ts";
 import { connectAgent, isAgentListening, unblockOutput } from "./agent-channel.ts";
 import { VM_FILES } from "./command.ts";
-import type { VmFilter } from "./filter.ts";
-import { freeze } from "./freeze.ts";
-import { LiveDrives } from "./live-drives.ts";
+import type { VmFilter } from "./network/filter.ts";
+import { freeze } from "./memory/freeze.ts";
+import { LiveDrives } from "./drives/live-drives.ts";
 import {
   addForwards,
   claimForwards,
@@ -38,10 +38,10 @@ import {
   type Machine,
 } from "./machine.ts";
 import { BOOT_FILES } from "./machines/machine-type.ts";
-import { CONTROL_SOCKET } from "./network.ts";
+import { CONTROL_SOCKET } from "./network/network.ts";
 import type { Qmp } from "./qmp.ts";
-import { type RootDriveDeps, createRootDrive } from "./root-drive.ts";
-import { driveName } from "./volume-drives.ts";
+import { type RootDriveDeps, createRootDrive } from "./drives/root-drive.ts";
+import { driveName } from "./drives/volume-drives.ts";
 
 /** If the disk is still full, a resumed guest stops again within this time. */
 const RELAPSE_MS = 250;

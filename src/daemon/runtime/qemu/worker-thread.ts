@@ -7,7 +7,7 @@ import { skipHoles } from "../../host/bulk/skip-holes.ts";
 import { realRandom as random } from "../../host/effects/random.ts";
 import type { HostServices } from "./host-services.ts";
 import { listExtents } from "../../host/effects/file-extents.ts";
-import { delegateSpawnerStart } from "./spawner.ts";
+import { delegateSpawnerStart } from "./process/spawner.ts";
 import { serveWorker, type QemuWorkerSetup } from "./worker.ts";
 
 // The driver's signal has a listener for each operation under way.

@@ -10,7 +10,7 @@ import { ServedDriver, type WorkerEffects, type WorkerSetup } from "../vm/worker
 import { createRemoteLog } from "../vm/workers/service-clients.ts";
 import type { HostListener, HostServices } from "./host-services.ts";
 import { QemuHypervisor, type QemuDeps } from "./hypervisor.ts";
-import { TriedQemus } from "./tried-qemus.ts";
+import { TriedQemus } from "./host/tried-qemus.ts";
 
 export interface QemuWorkerSetup {
   readonly vms: WorkerSetup;

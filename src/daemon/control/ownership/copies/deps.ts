@@ -2,7 +2,7 @@
 import type { Folders } from "../../../../domain/index.ts";
 import type { Cluster } from "../../../../gossip/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import type { SandboxRpc } from "../../sandboxes/sandbox-rpc.ts";
+import type { SandboxRpc } from "../../sandboxes/cluster/sandbox-rpc.ts";
 import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { SideDeps } from "../moves/deps.ts";

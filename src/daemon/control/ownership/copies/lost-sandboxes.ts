@@ -7,7 +7,7 @@ import {
   type RecoveredSandbox,
   type RecoverRequest,
 } from "../../../../domain/index.ts";
-import type { SandboxLocation } from "../../sandboxes/cluster-find.ts";
+import type { SandboxLocation } from "../../sandboxes/cluster/cluster-find.ts";
 import type { CopyDeps } from "./deps.ts";
 import type { Takeovers } from "./takeovers.ts";
 

@@ -6,7 +6,7 @@ import {
   type DriverSandbox,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
-import type { ClosedGate } from "../../sandboxes/request-gate.ts";
+import type { ClosedGate } from "../../sandboxes/access/request-gate.ts";
 import type { SideDeps } from "./deps.ts";
 import { deletedRow, deleteRow, type MoveRow } from "./move-rows.ts";
 import { afterMove } from "./move-subject.ts";

@@ -1,6 +1,6 @@
 /** Ends a move on its source, also after a crash: keeps the subject, or removes the stale copy. */
 import { volumeKey } from "../../../../domain/index.ts";
-import type { ClosedGate } from "../../sandboxes/request-gate.ts";
+import type { ClosedGate } from "../../sandboxes/access/request-gate.ts";
 import type { SideDeps } from "./deps.ts";
 import { deleteRow, type MoveRow } from "./move-rows.ts";
 import { untilDone } from "./owner-records.ts";

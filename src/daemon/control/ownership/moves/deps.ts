@@ -4,7 +4,7 @@ import { ContentCollector } from "../../content/collector.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { ReplicasWorker } from "../../replicas/replicas.ts";
-import type { MemoryAdmission } from "../../sandboxes/memory-admission.ts";
+import type { MemoryAdmission } from "../../sandboxes/admission/memory-admission.ts";
 import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
 import type { LocalStarts } from "../../scheduler/local-starts.ts";
 import type { TransferDeps } from "../../transfer/deps.ts";

@@ -17,7 +17,7 @@ import {
   type SandboxInfo,
 } from "../../../../domain/index.ts";
 import { toReplicaVersions } from "../../replicas/publish-replica.ts";
-import type { MemoryReservation } from "../../sandboxes/memory-admission.ts";
+import type { MemoryReservation } from "../../sandboxes/admission/memory-admission.ts";
 import type { ReceivedFile } from "../../transfer/receiver.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
 import { Arrival } from "./arrival.ts";

@@ -1,6 +1,6 @@
 /** Guests of builds count in the memory that the node has for guests. */
 import { expect, test } from "vitest";
-import { MemoryAdmission } from "../../../../../src/daemon/control/sandboxes/memory-admission.ts";
+import { MemoryAdmission } from "../../../../../src/daemon/control/sandboxes/admission/memory-admission.ts";
 import { BuildDisks } from "../../../../../src/daemon/control/builds/build-disks.ts";
 import {
   BuildGuest,

@@ -9,7 +9,7 @@ import { createDiskRpc } from "../../../../../src/daemon/control/disk/disk-rpc.t
 import { serveJobRpc, createJobRpc } from "../../../../../src/daemon/control/jobs/job-rpc.ts";
 import { createClusterRefs } from "../../../../../src/daemon/control/refs/ref-rpc.ts";
 import { createCompat } from "../../../../../src/daemon/control/replicas/compat.ts";
-import { createSandboxRpc } from "../../../../../src/daemon/control/sandboxes/sandbox-rpc.ts";
+import { createSandboxRpc } from "../../../../../src/daemon/control/sandboxes/cluster/sandbox-rpc.ts";
 import { shareProgress } from "../../../../../src/daemon/control/webhooks/progress.ts";
 import { AppError, runtimeRefSchema, storageSchema } from "../../../../../src/domain/index.ts";
 import { generateExamples } from "../../../../fuzz/examples.ts";

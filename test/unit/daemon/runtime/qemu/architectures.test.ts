@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { assertPageSize } from "../../../../../src/daemon/runtime/qemu/host.ts";
+import { assertPageSize } from "../../../../../src/daemon/runtime/qemu/host/host.ts";
 import { makeVirtFirmware } from "../../../../../src/daemon/runtime/qemu/machines/virt-firmware.ts";
 import { VIRT } from "../../../../../src/daemon/runtime/qemu/machines/virt.ts";
 import { MAX_GUEST_SIZE, parseArchitecture } from "../../../../../src/domain/index.ts";

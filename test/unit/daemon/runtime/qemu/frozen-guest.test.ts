@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
-import { joinStates } from "../../../../../src/daemon/runtime/qemu/device-state.ts";
-import { groupRuns } from "../../../../../src/daemon/runtime/qemu/monitor-memory.ts";
-import { parseMaps } from "../../../../../src/daemon/runtime/qemu/process-maps.ts";
-import { locateMemory } from "../../../../../src/daemon/runtime/qemu/written-pages.ts";
+import { joinStates } from "../../../../../src/daemon/runtime/qemu/memory/device-state.ts";
+import { groupRuns } from "../../../../../src/daemon/runtime/qemu/memory/monitor-memory.ts";
+import { parseMaps } from "../../../../../src/daemon/runtime/qemu/process/process-maps.ts";
+import { locateMemory } from "../../../../../src/daemon/runtime/qemu/memory/written-pages.ts";
 
 const number = (value: number, bytes: 1 | 4 | 8): Buffer => {
   const out = Buffer.alloc(bytes);

@@ -2,9 +2,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { toResources } from "../../../../../../src/daemon/runtime/qemu/access.ts";
+import { toResources } from "../../../../../../src/daemon/runtime/qemu/process/access.ts";
 import { MICROVM } from "../../../../../../src/daemon/runtime/qemu/machines/microvm.ts";
-import { offlineParameters } from "../../../../../../src/daemon/runtime/qemu/offline-memory.ts";
+import { offlineParameters } from "../../../../../../src/daemon/runtime/qemu/memory/offline-memory.ts";
 import { findTemplateClass } from "../../../../../../src/daemon/runtime/vm/starts/base-snapshots.ts";
 import {
   toCgroupName,

@@ -1,0 +1,193 @@
+/** The options of `POST /containers/create`: which are honoured, reported or refused. */
+import { z } from "zod";
+import { dockerHealthCheckSchema } from "../../../domain/index.ts";
+import { deviceSchema, findRefusedDevice } from "./devices.ts";
+import { parseLink } from "../../sandboxes/link.ts";
+import { DockerError } from "../protocol/errors.ts";
+import { fromDockerId } from "../protocol/ids.ts";
+import { checkLogOptions } from "./log-options.ts";
+
+const text = z.string();
+const texts = z.array(text);
+const words = z.union([texts, text.transform((word) => [word])]);
+const pairs = z.record(text, text);
+const keys = z.record(text, z.unknown());
+
+const volumeOptionsSchema = z.looseObject({ Labels: pairs, NoCopy: z.boolean() }).partial();
+const tmpfsOptionsSchema = z.looseObject({ SizeBytes: z.number(), Mode: z.number() }).partial();
+const bindOptionsSchema = z
+  .looseObject({ CreateMountpoint: z.boolean(), Propagation: z.enum(["", "private", "rprivate"]) })
+  .partial();
+const addressSchema = z.looseObject({ IPv4Address: text }).partial();
+export const endpointSchema = z
+  .looseObject({
+    Aliases: texts,
+    Links: texts,
+    IPAMConfig: addressSchema,
+    IPAddress: text,
+    NetworkID: text,
+    DriverOpts: z.unknown(),
+    MacAddress: z.unknown(),
+  })
+  .partial();
+const mountSchema = z.looseObject({
+  Type: text,
+  Source: text.default(""),
+  Target: text,
+  ReadOnly: z.boolean().optional(),
+  VolumeOptions: volumeOptionsSchema.optional(),
+  TmpfsOptions: tmpfsOptionsSchema.optional(),
+  BindOptions: bindOptionsSchema.optional(),
+  Consistency: text.optional(),
+});
+
+export const portBindingsSchema = z.record(
+  text,
+  z.array(z.object({ HostIp: text.default(""), HostPort: text.default("") })),
+);
+
+const hostSchema = z
+  .looseObject({
+    AutoRemove: z.boolean(),
+    Binds: texts,
+    Mounts: z.array(mountSchema),
+    VolumesFrom: texts,
+    NetworkMode: text,
+    Links: texts,
+    PortBindings: portBindingsSchema,
+    PublishAllPorts: z.boolean(),
+    RestartPolicy: z.object({ Name: text.default("no"), MaximumRetryCount: z.number().default(0) }),
+    Memory: z.number(),
+    NanoCpus: z.number(),
+    CpuQuota: z.number(),
+    CpuPeriod: z.number(),
+    PidsLimit: z.number(),
+    ShmSize: z.number(),
+    Ulimits: z.array(z.object({ Name: text, Soft: z.number(), Hard: z.number() })),
+    Tmpfs: pairs,
+    Sysctls: pairs,
+    ReadonlyRootfs: z.boolean(),
+    ExtraHosts: texts,
+    Dns: texts,
+    DnsSearch: texts,
+    DnsOptions: texts,
+    GroupAdd: texts,
+    ConsoleSize: z.array(z.number()),
+    LogConfig: z.object({ Type: text.default(""), Config: pairs.default({}) }),
+    Init: z.boolean(),
+    Devices: z.array(deviceSchema),
+    // A guest's root has all capabilities.
+    Privileged: z.boolean(),
+    CapAdd: words,
+    // The client writes this file.
+    ContainerIDFile: text,
+  })
+  .partial();
+
+export const containerConfigSchema = z
+  .looseObject({
+    Cmd: words,
+    Entrypoint: words,
+    Env: texts,
+    User: text,
+    WorkingDir: text,
+    Hostname: text,
+    Domainname: text,
+    Labels: pairs,
+    Tty: z.boolean(),
+    OpenStdin: z.boolean(),
+    StdinOnce: z.boolean(),
+    AttachStdin: z.boolean(),
+    AttachStdout: z.boolean(),
+    AttachStderr: z.boolean(),
+    ExposedPorts: keys,
+    Volumes: keys,
+    NetworkDisabled: z.boolean(),
+    NetworkingConfig: z.object({ EndpointsConfig: z.record(text, endpointSchema).default({}) }),
+    StopSignal: text,
+    StopTimeout: z.number(),
+    Healthcheck: dockerHealthCheckSchema,
+    // dockerode repeats the query in the body.
+    name: text,
+    platform: text,
+  })
+  .partial()
+  .extend({ Image: text.min(1), HostConfig: hostSchema.default({}) });
+export type ContainerConfig = z.infer<typeof containerConfigSchema>;
+
+/** They protect or divide the host's kernel, which a guest does not share. */
+export const MEANINGLESS =
+  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/i;
+
+/** Clients send most fields, with values that mean nothing. */
+export const isSet = (value: unknown): boolean =>
+  typeof value === "object" && value !== null
+    ? Object.values(value).some(isSet)
+    : Boolean(value) && value !== -1;
+
+export const unsupported = (what: string): DockerError =>
+  new DockerError(400, `${what} is not supported by templatecenter`);
+
+const listOthers = (given: object, known: object) =>
+  Object.entries(given).filter(([name, value]) => !(name in known) && isSet(value));
+
+/** @throws DockerError for the first option that is set, and that the schema lacks */
+export function refuseOthers(
+  given: object | undefined,
+  { shape }: { shape: object },
+  owner: string,
+): void {
+  for (const [name] of listOthers(given ?? {}, shape))
+    throw unsupported(`the option ${name} of ${owner}`);
+}
+
+/** Returns the request for a sandbox's place in a network. @throws DockerError */
+export function toJoinRequest({
+  DriverOpts: _driver,
+  MacAddress: _mac,
+  ...endpoint
+}: z.infer<typeof endpointSchema> = {}) {
+  refuseOthers(endpoint, endpointSchema, "an endpoint");
+  refuseOthers(endpoint.IPAMConfig, addressSchema, "an endpoint");
+  const links = endpoint.Links?.map(parseLink).map(({ name, alias }) => ({
+    name: fromDockerId("sb", name),
+    alias,
+  }));
+  return {
+    aliases: endpoint.Aliases,
+    links: links?.length ? links : undefined,
+    address: endpoint.IPAMConfig?.IPv4Address || undefined,
+  };
+}
+
+/** @returns warnings @throws DockerError for the first option that can't be honoured */
+export function checkOptions(config: ContainerConfig): string[] {
+  const { HostConfig: host } = config;
+  const warnings = [
+    ...listOthers(config, containerConfigSchema.shape),
+    ...listOthers(host, hostSchema.shape),
+  ].map(([name, value]) => {
+    if (!MEANINGLESS.test(name) || String(value).startsWith("container:"))
+      throw unsupported(`the option ${name}`);
+    return `${name} has no effect: the container is a VM with its own kernel`;
+  });
+  const device = findRefusedDevice(host.Devices);
+  if (device !== undefined) throw unsupported(device);
+  if (/^(host$|container:)/.test(host.NetworkMode ?? ""))
+    throw unsupported(`the network ${host.NetworkMode}`);
+  for (const mount of host.Mounts ?? []) {
+    if (!/^(volume|tmpfs|bind)$/.test(mount.Type))
+      throw unsupported(`a mount of type ${mount.Type}`);
+    refuseOthers(mount, mountSchema, "a mount");
+    refuseOthers(mount.VolumeOptions, volumeOptionsSchema, "a mount");
+    refuseOthers(mount.TmpfsOptions, tmpfsOptionsSchema, "a mount");
+    refuseOthers(mount.BindOptions, bindOptionsSchema, "a mount");
+  }
+  for (const endpoint of Object.values(config.NetworkingConfig?.EndpointsConfig ?? {})) {
+    for (const name of ["DriverOpts", "MacAddress"])
+      if (isSet(endpoint[name]))
+        warnings.push(`${name} has no effect: a network passes only IP packets`);
+  }
+  warnings.push(...checkLogOptions(host.LogConfig));
+  return warnings;
+}

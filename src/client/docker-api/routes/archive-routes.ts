@@ -1,0 +1,129 @@
+/** Routes of `docker cp`. */
+import { posix } from "node:path";
+import { Readable } from "node:stream";
+import { type ArchiveChange, isAppError } from "../../../domain/index.ts";
+import { changeArchive } from "../../../formats/archives.ts";
+import { joinChunks } from "../../../formats/join-chunks.ts";
+import { unsupported } from "../options/container-config.ts";
+import type { Container } from "../containers/containers.ts";
+import type { Engine, EngineRoutes } from "../engine.ts";
+import { DockerError, replaceError } from "../protocol/errors.ts";
+import { Exchange } from "../protocol/exchange.ts";
+
+/** Bits of Go's FileMode. */
+const MODE = { folder: 2 ** 31, link: 2 ** 27 };
+
+/** docker's client sends each header and each small file as a chunk of its own. */
+const CHUNK_BYTES = 65_536;
+
+function findContainer({ containers }: Engine, call: Exchange, name: string): Promise<Container> {
+  if (call.text("path") === "") throw new DockerError(400, "bad parameter: path cannot be empty");
+  return containers.get(name);
+}
+
+async function findFile(
+  { client, signatures }: Engine,
+  call: Exchange,
+  container: Container,
+  name: string,
+) {
+  const path = posix.resolve("/", call.text("path"));
+  const isInside = (inner: string, outer: string) => `${inner}/`.startsWith(posix.join(outer, "/"));
+  const needsBind = container.binds.some(
+    (bind) =>
+      isInside(path, bind.path) || (call.request.method === "GET" && isInside(bind.path, path)),
+  );
+  if (needsBind && container.sandbox.status === "STOPPED") signatures.assertServable(container);
+  const missing = replaceError(
+    "file_not_found",
+    404,
+    `Could not find the file ${call.text("path")} in container ${name}`,
+  );
+  const file = await client
+    .call("GET /v1/sandboxes/{id}/files/info", {
+      params: container.params,
+      query: { path },
+      silenceMs: 0,
+    })
+    .catch(missing);
+  const type = file.target !== undefined ? MODE.link : file.type === "folder" ? MODE.folder : 0;
+  const linkTarget = file.target === undefined ? "" : posix.resolve(path, "..", file.target);
+  const described = {
+    name: file.name,
+    size: file.size_bytes,
+    mode: type + (file.mode & 0o777),
+    mtime: file.modified_at,
+    linkTarget,
+  };
+  return {
+    path,
+    headers: {
+      "X-Docker-Container-Path-Stat": Buffer.from(JSON.stringify(described)).toString("base64"),
+    },
+  };
+}
+
+/** For `FOLDER/.`, clients expect names that begin with a dot. */
+const withoutFolder: ArchiveChange = (entry) => {
+  const rename = (name: string) => name.replace(/^[^/]+/, ".");
+  return {
+    ...entry,
+    name: rename(entry.name),
+    linkName: entry.kind === "hardlink" ? rename(entry.linkName) : entry.linkName,
+  };
+};
+
+/** The folder that receives an archive keeps its owner and mode. */
+const withoutTarget: ArchiveChange = (entry) =>
+  entry.kind === "directory" && posix.resolve("/", entry.name) === "/" ? undefined : entry;
+
+async function unpack(
+  engine: Engine,
+  call: Exchange,
+  container: Container,
+  name: string,
+): Promise<void> {
+  const { path } = await findFile(engine, call, container, name);
+  // This decompresses the archive, and leaves only the numbers of its owners.
+  const stream = Readable.from(changeArchive(joinChunks(call.request, CHUNK_BYTES), withoutTarget));
+  await engine.client
+    .call("PUT /v1/sandboxes/{id}/files", {
+      params: container.params,
+      query: { path, archive: true, owners: true },
+      stream,
+      headers: { "content-type": "application/octet-stream" },
+      silenceMs: 0,
+    })
+    .catch((error: unknown) => {
+      throw isAppError(stream.errored) ? stream.errored : error;
+    });
+}
+
+export const archiveRoutes: EngineRoutes = {
+  async "HEAD /containers/*/archive"(engine, call, name) {
+    const container = await findContainer(engine, call, name);
+    call.begin("application/x-tar", (await findFile(engine, call, container, name)).headers);
+  },
+  async "GET /containers/*/archive"(engine, call, name) {
+    const container = await findContainer(engine, call, name);
+    const { path, headers } = await findFile(engine, call, container, name);
+    const archive = await engine.client.stream("GET /v1/sandboxes/{id}/files", {
+      params: container.params,
+      query: { path, archive: true },
+      signal: call.signal,
+      silenceMs: 0,
+    });
+    call.begin("application/x-tar", headers);
+    for await (const bytes of call.text("path").endsWith("/.")
+      ? changeArchive(archive, withoutFolder)
+      : archive)
+      await call.write(bytes as Uint8Array);
+  },
+  async "PUT /containers/*/archive"(engine, call, name) {
+    const container = await findContainer(engine, call, name);
+    if (call.flag("copyUIDGID") && container.config.User)
+      throw unsupported("copyUIDGID for a container with a user");
+    await engine.containers.withGuest(container, () => unpack(engine, call, container, name));
+    call.send(200);
+  },
+};

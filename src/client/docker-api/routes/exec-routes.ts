@@ -1,0 +1,170 @@
+/** Routes of `docker exec`. As with dockerd, the ids of these commands end with this process. */
+import { randomBytes } from "node:crypto";
+import { z } from "zod";
+import { toErrorCode, toExitCode } from "../../../domain/index.ts";
+import type { Client } from "../../api/client.ts";
+import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
+import { type Attachment, relayProcess, resizeTerminal } from "../containers/attachments.ts";
+import type { Container } from "../containers/containers.ts";
+import type { EngineRoutes } from "../engine.ts";
+import { DockerError, describeStartError, toDockerError } from "../protocol/errors.ts";
+import { RAW_STREAM } from "../protocol/exchange.ts";
+import { toEnvironment, toTerminal } from "../options/sandbox-request.ts";
+
+const MAX_EXECS_KEPT = 10_000;
+/** dockerd's exit code for any command of `exec` that cannot start. */
+const CANNOT_START = 126;
+const option = z.boolean().default(false);
+const ConsoleSize = z.array(z.number()).optional();
+
+const execSchema = z.object({
+  Cmd: z.array(z.string()).min(1, "No exec command specified"),
+  Env: z.array(z.string()).optional(),
+  User: z.string().default(""),
+  WorkingDir: z.string().default(""),
+  DetachKeys: z.string().optional(),
+  AttachStdin: option,
+  AttachStdout: option,
+  AttachStderr: option,
+  Tty: option,
+  ConsoleSize,
+});
+const startSchema = z.object({ Detach: option, Tty: option, ConsoleSize });
+
+interface Exec {
+  readonly container: Pick<Container, "id" | "params">;
+  readonly config: z.infer<typeof execSchema>;
+  /** The container is of an earlier release, whose exit codes of `exec` were those of `run`. */
+  readonly hasCodesOfRun: boolean;
+  /** Present from its start on. Resolves when it has a `pid`, or has failed. */
+  started?: Promise<void>;
+  pid?: number;
+  exitCode?: number;
+}
+
+async function runExec(
+  client: Client,
+  exec: Exec,
+  attachments: readonly Attachment[],
+  size = exec.config.ConsoleSize,
+): Promise<void> {
+  const {
+    config,
+    container: { params },
+  } = exec;
+  const body = {
+    command: config.Cmd,
+    env: toEnvironment(config.Env),
+    user: config.User || undefined,
+    working_dir: config.WorkingDir || undefined,
+    stdin: attachments.some(({ stdin }) => stdin),
+    terminal: config.Tty ? toTerminal(size) : undefined,
+  };
+  let settle = (): void => undefined;
+  exec.started = new Promise((resolve) => (settle = resolve));
+  const onStarted = (pid: number): void => {
+    exec.pid = pid;
+    settle();
+  };
+  try {
+    const response = await client.stream("POST /v1/sandboxes/{id}/processes", {
+      params,
+      body,
+      silenceMs: 0,
+    });
+    exec.exitCode =
+      (await relayProcess(client, { params, response, onStarted }, attachments)) ??
+      toExitCode(undefined);
+  } catch (error) {
+    const { exitCode, text } = describeStartError(
+      toErrorCode(error),
+      toDockerError(error).message,
+      config.Cmd[0],
+    );
+    exec.exitCode = exec.hasCodesOfRun || exec.pid !== undefined ? exitCode : CANNOT_START;
+    for (const { call, isTerminal } of attachments)
+      await call.output("stdout", Buffer.from(`OCI runtime exec failed: ${text}\r\n`), isTerminal);
+  }
+  settle();
+}
+
+const isRunning = ({ started, exitCode }: Exec): boolean =>
+  started !== undefined && exitCode === undefined;
+
+export function createExecRoutes(): EngineRoutes {
+  const execs = new Map<string, Exec>();
+  const get = (id: string): Exec => {
+    const exec = execs.get(id);
+    if (exec === undefined) throw new DockerError(404, `No such exec instance: ${id}`);
+    return exec;
+  };
+  return {
+    async "POST /containers/*/exec"({ containers }, call, name) {
+      const config = await call.json(execSchema);
+      const { id, params, stored } = await containers.getRunning(name);
+      const Id = randomBytes(32).toString("hex");
+      const hasCodesOfRun = stored.guest?.container === undefined;
+      execs.set(Id, { container: { id, params }, config, hasCodesOfRun });
+      for (const [oldest, exec] of execs) {
+        if (execs.size <= MAX_EXECS_KEPT) break;
+        if (!isRunning(exec)) execs.delete(oldest);
+      }
+      call.send(201, { Id });
+    },
+    async "POST /exec/*/start"({ client }, call, id) {
+      const { Detach, Tty, ConsoleSize: size } = await call.json(startSchema);
+      const exec = get(id);
+      if (exec.started !== undefined)
+        throw new DockerError(409, `exec command ${id} has already run`);
+      if (Detach) {
+        void runExec(client, exec, [], size);
+        await get(id).started;
+        if (exec.pid === undefined)
+          throw new DockerError(400, `OCI runtime exec failed with exit code ${exec.exitCode}`);
+        return call.send(200);
+      }
+      const {
+        AttachStdin: stdin,
+        AttachStdout: stdout,
+        AttachStderr: stderr,
+        DetachKeys,
+      } = exec.config;
+      const detachKeys = parseDetachKeys(DetachKeys);
+      call.begin(RAW_STREAM);
+      await runExec(
+        client,
+        exec,
+        [{ call, stdin, stdout, stderr, isTerminal: Tty, endsInput: true, detachKeys }],
+        size,
+      );
+    },
+    async "POST /exec/*/resize"({ client }, call, id) {
+      const exec = get(id);
+      await exec.started;
+      if (exec.pid === undefined) throw new DockerError(409, "exec process is not started");
+      await resizeTerminal(client, { ...exec.container.params, pid: exec.pid }, call);
+    },
+    "GET /exec/*/json"(_engine, _call, ID) {
+      const exec = get(ID);
+      const {
+        Cmd: [entrypoint, ...args],
+        Tty,
+        User,
+        AttachStdin,
+        AttachStdout,
+        AttachStderr,
+      } = exec.config;
+      return {
+        ID,
+        ContainerID: exec.container.id,
+        Running: isRunning(exec),
+        ExitCode: exec.exitCode ?? null,
+        Pid: exec.pid ?? 0,
+        OpenStdin: AttachStdin,
+        OpenStdout: AttachStdout,
+        OpenStderr: AttachStderr,
+        ProcessConfig: { entrypoint, arguments: args, tty: Tty, user: User },
+      };
+    },
+  };
+}

@@ -1,0 +1,96 @@
+/** Routes for the log and the streams of a container's main command. */
+import { once } from "node:events";
+import { z } from "zod";
+import { isMainRunning } from "../../../domain/index.ts";
+import type { Client } from "../../api/client.ts";
+import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
+import { type Attachment, relayProcess, resizeTerminal } from "../containers/attachments.ts";
+import { sendLog } from "../containers/container-log.ts";
+import type { Container } from "../containers/containers.ts";
+import type { Engine, EngineRoutes } from "../engine.ts";
+import { DockerError } from "../protocol/errors.ts";
+import { Exchange, RAW_STREAM } from "../protocol/exchange.ts";
+
+/** Undefined if the command has ended. */
+async function findMainProcess(client: Client, { params }: Container) {
+  const { items } = await client.call("GET /v1/sandboxes/{id}/processes", { params });
+  const main = items.find((one) => one.main !== undefined);
+  return main && { ...params, pid: main.pid };
+}
+
+async function attachToRunning(
+  client: Client,
+  container: Container,
+  attachment: Attachment,
+): Promise<void> {
+  const main = await findMainProcess(client, container);
+  if (main === undefined) return;
+  const response = await client.stream("GET /v1/sandboxes/{id}/processes/{pid}/output", {
+    params: main,
+    signal: attachment.call.signal,
+    silenceMs: 0,
+  });
+  await relayProcess(client, { params: container.params, response }, [attachment]);
+}
+
+async function attach(engine: Engine, call: Exchange, name: string): Promise<void> {
+  const { client, containers, waiting, events } = engine;
+  // dockerode sends a body, which is no input.
+  await call.json(z.unknown());
+  const container = await containers.get(name);
+  const {
+    id,
+    sandbox,
+    config: { Tty = false, OpenStdin = false, StdinOnce = false },
+  } = container;
+  if (sandbox.status === "PAUSED")
+    throw new DockerError(409, `container ${id} is paused, unpause the container before attach`);
+  const attachment = {
+    call,
+    stdin: OpenStdin && call.flag("stdin"),
+    stdout: call.flag("stdout"),
+    stderr: call.flag("stderr"),
+    isTerminal: Tty,
+    endsInput: StdinOnce,
+    detachKeys: parseDetachKeys(call.text("detachKeys")),
+  };
+  const awaitsStart = call.flag("stream") && !isMainRunning(sandbox);
+  if (awaitsStart) waiting.set(id, (waiting.get(id) ?? new Set()).add(attachment));
+  call.begin(RAW_STREAM);
+  // Only the log continues its earlier output without a gap.
+  const followsLog = call.flag("logs") && call.flag("stream") && !awaitsStart && !attachment.stdin;
+  if (call.flag("logs") && sandbox.main?.started_at !== undefined)
+    await sendLog(engine, call, container, followsLog);
+  if (followsLog || !call.flag("stream")) return;
+  if (!awaitsStart) return attachToRunning(client, container, attachment);
+  events.subscribe(call.signal, (event) => {
+    // A start through this process has taken the attachment already.
+    if (
+      event.id !== id ||
+      !["start", "destroy"].includes(event.action) ||
+      !waiting.get(id)?.delete(attachment)
+    )
+      return;
+    void attachToRunning(client, container, attachment)
+      .catch(() => undefined)
+      .then(() => call.end());
+  });
+  if (!call.signal.aborted) await once(call.signal, "abort");
+  waiting.get(id)?.delete(attachment);
+  if (waiting.get(id)?.size === 0) waiting.delete(id);
+}
+
+export const outputRoutes: EngineRoutes = {
+  "POST /containers/*/attach": attach,
+  async "GET /containers/*/logs"(engine, call, name) {
+    if (!call.flag("stdout") && !call.flag("stderr"))
+      throw new DockerError(400, "Bad parameters: you must choose at least one stream");
+    const container = await engine.containers.get(name);
+    call.begin(RAW_STREAM);
+    await sendLog(engine, call, container, call.flag("follow"));
+  },
+  async "POST /containers/*/resize"({ client, containers }, call, name) {
+    const main = await findMainProcess(client, await containers.getRunning(name));
+    return main === undefined ? call.send(200) : resizeTerminal(client, main, call);
+  },
+};

@@ -1,0 +1,149 @@
+/** Routes that describe containers and the cluster. */
+import { ARCHITECTURES, type SandboxStats, labelFilter } from "../../../domain/index.ts";
+import { isSameName } from "../../../formats/oci/reference.ts";
+import { fetchFirstArchitecture } from "../../api/node-architectures.ts";
+import { listAll } from "../../api/pages.ts";
+import { unsupported } from "../options/container-config.ts";
+import { inspectContainer, toContainerState } from "../containers/container-views.ts";
+import type { EngineEvent } from "../containers/engine-events.ts";
+import { listContainers } from "./container-list.ts";
+import type { Engine, EngineRoutes } from "../engine.ts";
+import { ignoreErrors } from "../protocol/errors.ts";
+import { API_VERSION, Exchange } from "../protocol/exchange.ts";
+import { compileFilters } from "../protocol/filters.ts";
+import { listImages } from "../images/images.ts";
+
+/** The release of docker that has `API_VERSION`. Some clients refuse older releases. */
+const ENGINE_VERSION = "25.0.0";
+
+async function stats(
+  { io, client, containers }: Engine,
+  call: Exchange,
+  text: string,
+): Promise<void> {
+  const { id, name, params } = await containers.getAny(text);
+  const measure = async () => await client.call("GET /v1/sandboxes/{id}/stats", { params });
+  const first = await measure();
+  const toCpu = ({ cpu_ms = 0, cpu_count, at }: SandboxStats) => ({
+    cpu_usage: { total_usage: Math.round(cpu_ms * 1e6) },
+    system_cpu_usage: Math.max(0, Date.parse(at) - Date.parse(first.at)) * 1e6 * cpu_count,
+    online_cpus: cpu_count,
+  });
+  call.begin();
+  let before = first;
+  do {
+    if (!call.flag("one-shot")) await io.clock.sleep(1_000, { signal: call.signal });
+    const now = await measure();
+    await call.line({
+      id,
+      name: `/${name}`,
+      read: now.at,
+      preread: before.at,
+      cpu_stats: toCpu(now),
+      precpu_stats: toCpu(before),
+      memory_stats: { usage: now.memory_used_bytes, limit: now.memory_total_bytes, stats: {} },
+      networks: {
+        eth0: { rx_bytes: now.network_received_bytes, tx_bytes: now.network_sent_bytes },
+      },
+      blkio_stats: {},
+      pids_stats: {},
+    });
+    before = now;
+  } while (!call.flag("one-shot") && (call.text("stream") === "" || call.flag("stream")));
+}
+
+const isAbout =
+  (wanted: EngineEvent["type"]) =>
+  ({ type, id, attributes }: EngineEvent, value: string): boolean =>
+    type === wanted && (id.startsWith(value) || attributes["name"] === value);
+
+async function followEvents({ io: { clock }, events }: Engine, call: Exchange): Promise<void> {
+  const fits = compileFilters<EngineEvent>(call, {
+    type: ({ type }, value) => value === type,
+    event: ({ action }, value) => action === value || action.startsWith(`${value}:`),
+    container: isAbout("container"),
+    network: isAbout("network"),
+    image: ({ attributes }, value) => isSameName(attributes["image"] ?? "", value),
+    label: ({ attributes }, value) => labelFilter(value)(attributes),
+  });
+  const [since, until = Infinity] = [call.time("since"), call.time("until")];
+  const send = (event: EngineEvent): void => {
+    const { type, action, id, attributes, atMs } = event;
+    if (atMs < (since ?? 0) || atMs > until || !fits(event)) return;
+    void call.line({
+      ...(type === "container" && { status: action, id, from: attributes["image"] }),
+      Type: type,
+      Action: action,
+      Actor: { ID: id, Attributes: attributes },
+      scope: "local",
+      time: Math.floor(atMs / 1_000),
+      timeNano: atMs * 1e6,
+    });
+  };
+  call.begin();
+  if (since !== undefined || until !== Infinity) events.history.forEach(send);
+  events.subscribe(call.signal, send);
+  while (clock.now() < until)
+    await clock.sleep(Math.min(until - clock.now(), 60_000), { signal: call.signal });
+}
+
+async function info({ io, client, containers }: Engine) {
+  // A project's token may not list the nodes.
+  const nodes = (await listAll(client, "GET /v1/nodes").catch(ignoreErrors("forbidden"))) ?? [];
+  const states = (await containers.list()).map((one) => toContainerState(one, io.clock.now()));
+  return {
+    Name: "templatecenter",
+    ServerVersion: ENGINE_VERSION,
+    Driver: "templatecenter",
+    LoggingDriver: "json-file",
+    OperatingSystem: "templatecenter",
+    OSType: "linux",
+    Architecture: ARCHITECTURES[await fetchFirstArchitecture(client)]?.uname,
+    NCPU: nodes.reduce((sum, node) => sum + (node.cpu_count ?? 0), 0),
+    MemTotal: nodes.reduce((sum, node) => sum + (node.memory_bytes ?? 0), 0),
+    Containers: states.length,
+    ContainersRunning: states.filter(({ Running, Paused }) => Running && !Paused).length,
+    ContainersPaused: states.filter(({ Paused }) => Paused).length,
+    ContainersStopped: states.filter(({ Running }) => !Running).length,
+    Images: (await listImages(client)).length,
+    IndexServerAddress: "https://index.docker.io/v1/",
+    MemoryLimit: true,
+    Debug: false,
+    ExperimentalBuild: false,
+    Labels: [],
+    Runtimes: {},
+    Swarm: { LocalNodeState: "inactive" },
+  };
+}
+
+export const reportRoutes: EngineRoutes = {
+  "HEAD /_ping": (_engine, call) => call.begin("text/plain", { "Content-Length": "0" }),
+  "GET /_ping"(_engine, call) {
+    call.begin("text/plain");
+    return call.write("OK");
+  },
+  "GET /version": async ({ version, client }) => ({
+    Platform: { Name: `templatecenter ${version}` },
+    Version: ENGINE_VERSION,
+    ApiVersion: API_VERSION,
+    MinAPIVersion: "1.24",
+    Os: "linux",
+    Arch: await fetchFirstArchitecture(client),
+  }),
+  "GET /info": info,
+  "GET /events": followEvents,
+  "GET /containers/json": listContainers,
+  "GET /containers/*/json": async ({ io, containers }, _call, name) =>
+    inspectContainer(await containers.getLastKnown(name), io.clock.now()),
+  "GET /containers/*/stats": stats,
+  async "GET /containers/*/top"({ client, containers }, call, name) {
+    if (!["", "-ef"].includes(call.text("ps_args"))) throw unsupported("ps_args");
+    const { items } = await client.call("GET /v1/sandboxes/{id}/top", {
+      params: (await containers.getRunning(name)).params,
+    });
+    return {
+      Titles: ["UID", "PID", "PPID", "CMD"],
+      Processes: items.map((one) => [one.user, one.pid, one.parent_pid, one.command].map(String)),
+    };
+  },
+};

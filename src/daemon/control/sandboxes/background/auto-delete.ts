@@ -1,0 +1,80 @@
+/** Deletes the sandboxes of this node whose `delete_when` has come true. */
+import { isAppError, type EventService } from "../../../../domain/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import type { WorkQueue } from "../../work/work-queue.ts";
+import type { Sandboxes } from "../sandboxes.ts";
+
+/** Time that a client has from the sandbox's start until it starts the main command. */
+const ATTACH_MS = 60_000;
+
+export interface AutoDeleteDeps extends NodeDeps<"queues"> {
+  readonly sandboxes: Pick<Sandboxes, "list" | "remove">;
+  readonly hub: Pick<EventService, "subscribe">;
+}
+
+export class AutoDelete {
+  readonly #sandboxes: AutoDeleteDeps["sandboxes"];
+  readonly #attached = new Set<string>();
+  readonly #queue: WorkQueue;
+
+  /**
+   * Create this object after the sandboxes were recovered. Their clients have lost their
+   * connections with the previous daemon.
+   */
+  constructor({ sandboxes, hub, queues }: AutoDeleteDeps) {
+    this.#sandboxes = sandboxes;
+    this.#queue = queues.create({
+      name: "sandbox-auto-delete",
+      concurrency: Infinity,
+      watch: () => [
+        hub.subscribe(({ type, subject, node_id }) => {
+          if (type === "sandbox" && node_id === undefined) this.#check(subject);
+        }),
+      ],
+      isDue: (id) => this.#find(id)?.delete_when !== undefined,
+      run: (id) =>
+        sandboxes.remove(id, "the node, because of delete_when").catch((error: unknown) => {
+          if (!isAppError(error, "sandbox_not_found")) throw error;
+        }),
+    });
+    this.#queue.start();
+    for (const { sandbox_id } of sandboxes.list()) this.#check(sandbox_id);
+  }
+
+  /**
+   * Notes the client of a sandbox's main command.
+   * @returns the function to call when the client has disconnected
+   */
+  attach(sandboxId: string): () => void {
+    if (this.#find(sandboxId)?.delete_when !== "detached") return () => undefined;
+    this.#attached.add(sandboxId);
+    this.#queue.forget(sandboxId);
+    return () => {
+      if (this.#attached.delete(sandboxId)) this.#schedule(sandboxId, 0);
+    };
+  }
+
+  close(): void {
+    void this.#queue.stop();
+  }
+
+  #find(sandboxId: string) {
+    return this.#sandboxes.list([sandboxId])[0];
+  }
+
+  #check(sandboxId: string): void {
+    const { delete_when, status, stop_keeps } = this.#find(sandboxId) ?? {};
+    const awaitsClient = delete_when === "detached" && !this.#attached.has(sandboxId);
+    if (delete_when === undefined) {
+      // A later sandbox may get the same id.
+      this.#attached.delete(sandboxId);
+      this.#queue.forget(sandboxId);
+    } else if (status === "STOPPED" && stop_keeps !== true) this.#schedule(sandboxId, 0);
+    else if (awaitsClient && status !== "STARTING") this.#schedule(sandboxId, ATTACH_MS);
+  }
+
+  /** A second run could delete a new sandbox with the same id. */
+  #schedule(sandboxId: string, afterMs: number): void {
+    if (this.#queue.running(sandboxId) === undefined) this.#queue.addAfter(afterMs, sandboxId);
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * Makes room when the node's memory limit is nearly reached, while the brake holds the VMs that
+ * grow. The kernel would kill a process, and in a pod all of them. What loses least comes first:
+ * warm VMs end, idle sandboxes sleep, the sandbox that grows is paused, and only then one is stopped.
+ */
+import {
+  AppError,
+  errorText,
+  formatBytes,
+  isAppError,
+  originSnapshotId,
+  rankVms,
+  type GrowingVm,
+  type MemoryBrake,
+  type MemoryShortage,
+} from "../../../../domain/index.ts";
+import type { WorkQueue } from "../../work/work-queue.ts";
+import type { SandboxContext } from "../context.ts";
+import type { Reclaimer } from "../admission/memory-admission.ts";
+import { pauseLocally } from "../operations/pause.ts";
+import { sizedOrigin } from "../admission/sandbox-admission.ts";
+import type { Sandbox } from "../state/sandbox.ts";
+
+/** A limit may be set while the daemon runs. */
+const RESYNC_MS = 30_000;
+/** Lets the brake see which VMs grow, and the kernel count what an ended VM has freed. */
+const SETTLE_MS = 100;
+/** Time for a sandbox's operation to end, before another sandbox is chosen. */
+const BUSY_MS = 10_000;
+/** Time in which a guest that is stopped may flush its disks. */
+const FLUSH_MS = 30_000;
+
+const describeShortage = (nodeId: string, { limitBytes }: MemoryShortage, vm: GrowingVm): string =>
+  `node ${nodeId} nearly reached its memory limit of ${formatBytes(limitBytes)}, ` +
+  `and this guest took ${formatBytes(vm.bytes)}`;
+
+const isBusy = (sandbox: Sandbox | undefined): boolean =>
+  sandbox !== undefined && (sandbox.operation !== undefined || sandbox.stops > 0);
+
+/** The VM that is to give up its memory. */
+interface WatchedVm {
+  readonly vm: GrowingVm;
+  /** Lets it run until `end`, or until `overrun`. */
+  readonly release: () => Promise<void>;
+  /** Aborts when it has used up what its release allows. */
+  readonly overrun: AbortSignal;
+  readonly end: () => void;
+}
+
+export class MemoryGuard {
+  readonly queue: WorkQueue;
+  readonly #context: SandboxContext;
+  readonly #brake: MemoryBrake;
+  readonly #sleep: Reclaimer;
+
+  constructor(context: SandboxContext, brake: MemoryBrake, sleep: Reclaimer) {
+    this.#context = context;
+    this.#brake = brake;
+    this.#sleep = sleep;
+    this.queue = context.queues.start({
+      name: "memory-limit",
+      resyncMs: RESYNC_MS,
+      retry: { firstMs: SETTLE_MS, maxMs: 10 * SETTLE_MS },
+      list: () => [""],
+      run: (_key, signal) => this.#relieve(signal),
+    });
+    brake.onShortage = () => this.queue.add();
+  }
+
+  async #relieve(signal: AbortSignal): Promise<void> {
+    const { clock, demand } = this.#context;
+    if ((await this.#brake.read()) === undefined) return;
+    const busyUntil = clock.monotonic() + BUSY_MS;
+    for (;;) {
+      await demand.dropWarmVms();
+      await clock.sleep(SETTLE_MS, { signal });
+      const shortage = await this.#read();
+      if (shortage === undefined || shortage.vms.length === 0) return;
+      if (await this.#sleep.reclaim(shortage.marginBytes - shortage.freeBytes)) continue;
+      await this.#removeOne(shortage, clock.monotonic() < busyUntil);
+    }
+  }
+
+  /** Reads the shortage, and lets the frozen guests run whose operations would fail otherwise. */
+  async #read(watchedPid?: number): Promise<MemoryShortage | undefined> {
+    const shortage = await this.#brake.read();
+    for (const vm of shortage?.vms ?? []) {
+      const isHeld = vm.isFrozen && !vm.isReleased && vm.pid !== watchedPid;
+      if (isHeld && isBusy(this.#findSandbox(vm))) await this.#brake.release(vm.pid);
+    }
+    return shortage;
+  }
+
+  /** A sandbox gets the pid of a new VM only at the end of its operation. */
+  #findSandbox({ pid, dir }: GrowingVm): Sandbox | undefined {
+    const { registry } = this.#context;
+    const inFolder = registry.get(dir.slice(dir.lastIndexOf("/") + 1));
+    return isBusy(inFolder) ? inFolder : registry.all().find(({ info }) => info.pid === pid);
+  }
+
+  async #removeOne(shortage: MemoryShortage, mayWait: boolean): Promise<void> {
+    const { memory, nodeId } = this.#context;
+    for (const vm of rankVms(shortage.vms)) {
+      const sandbox = this.#findSandbox(vm);
+      const hasOverrun = vm.isReleased && vm.isFrozen;
+      if (isBusy(sandbox) && !hasOverrun) {
+        // Its operation may end the VM.
+        if (mayWait) return;
+        continue;
+      }
+      const reason = describeShortage(nodeId, shortage, vm);
+      const origins = sandbox && [originSnapshotId(sandbox.info), sizedOrigin(sandbox.info)];
+      // A build notes its use at its end, and a sandbox may be measured until then.
+      memory.forgetUse(origins);
+      const watched = this.#watch(vm);
+      try {
+        const mayPause = sandbox !== undefined && sandbox.info.lease === undefined && !hasOverrun;
+        const failure = mayPause ? await this.#pause(sandbox, watched, reason) : "";
+        if (failure !== undefined) await this.#stop(watched, reason + failure, sandbox?.id);
+      } finally {
+        watched.end();
+      }
+      return memory.forgetUse(origins ?? []);
+    }
+  }
+
+  #watch(vm: GrowingVm): WatchedVm {
+    const [overrun, done] = [new AbortController(), new AbortController()];
+    let isReleased = false;
+    const watch = async (): Promise<void> => {
+      for (;;) {
+        const now = (await this.#read(vm.pid))?.vms.find(({ pid }) => pid === vm.pid);
+        if (now?.isReleased === true && now.isFrozen) return overrun.abort();
+        // A release ends with the shortage, and the next one may begin a moment later.
+        if (isReleased && now?.isReleased === false) await this.#brake.release(vm.pid);
+        await this.#context.clock.sleep(SETTLE_MS, { signal: done.signal });
+      }
+    };
+    watch().catch(() => undefined);
+    const release = () => {
+      isReleased = true;
+      return this.#brake.release(vm.pid);
+    };
+    return { vm, release, overrun: overrun.signal, end: () => done.abort() };
+  }
+
+  /** @returns undefined after a success, and otherwise the end of the reason for a stop */
+  #pause(sandbox: Sandbox, { vm, release, overrun }: WatchedVm, reason: string) {
+    const { log, durability, registry } = this.#context;
+    const fields = { sandbox_id: sandbox.id, reason };
+    return new Promise<string | undefined>((resolve) => {
+      overrun.addEventListener("abort", () => resolve("; it grew too fast to be paused"));
+      const pause = async (signal: AbortSignal): Promise<void> => {
+        if (sandbox.info.pid !== vm.pid) return resolve(undefined);
+        await pauseLocally(this.#context, sandbox, "full", signal, { reason, thaw: release });
+        log.warn("a sandbox was paused for lack of memory", fields);
+        // Other VMs may be frozen, and must not wait for the copy.
+        resolve(undefined);
+        await durability.of(sandbox.info)?.save(sandbox.info, signal);
+      };
+      sandbox.run("pause", pause).catch((error: unknown) => {
+        if (registry.closing.aborted || sandbox.info.status !== "RUNNING")
+          return resolve(undefined);
+        log.warn("a sandbox could not be paused", { ...fields, reason: errorText(error) });
+        resolve(`; its pause failed: ${isAppError(error) ? error.message : "internal error"}`);
+      });
+    });
+  }
+
+  async #stop({ vm, release, overrun }: WatchedVm, reason: string, sandboxId?: string) {
+    const { driver, log, clock } = this.#context;
+    log.warn("a guest is stopped for lack of memory", { sandbox_id: sandboxId, reason });
+    const late = new AbortController();
+    const timer = clock.after(FLUSH_MS, () => late.abort());
+    const signal = AbortSignal.any([overrun, late.signal]);
+    try {
+      if (!overrun.aborted) await release();
+      await driver.disks?.stopProcess(vm, new AppError("no_capacity", reason), { signal });
+    } finally {
+      timer.cancel();
+      // The driver knows no VM that is just starting.
+      await this.#brake.kill(vm.pid);
+    }
+  }
+}

@@ -1,0 +1,56 @@
+/**
+ * Deletes sandboxes whose lock the caller holds. The files go first, because that needs no space on
+ * a full disk. From then on the sandbox is deleted, even if its row cannot be removed yet: a daemon
+ * that finds a row without files removes the row.
+ */
+import type { SandboxEnd, SandboxInfo } from "../../../../domain/index.ts";
+import type { SandboxContext } from "../context.ts";
+import type { Sandbox } from "../state/sandbox.ts";
+
+/** The copies of an original's or a snapshot's volumes were made for this sandbox alone. */
+function withOnlyCopies({ row: { info, spec } }: Sandbox): SandboxInfo {
+  if (info.forked_from !== undefined) return info;
+  const saved = spec?.saved_volumes?.flatMap(({ mounts }) => mounts) ?? [];
+  const mounts = info.mounts?.filter(({ path }) => saved.some((mount) => mount.path === path));
+  return { ...info, mounts, deferred_mounts: undefined };
+}
+
+/** Also removes the checkpoints of a durable sandbox. @throws AppError fenced, no_quorum */
+export async function deleteSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  end: SandboxEnd,
+  withVolumes = false,
+): Promise<void> {
+  const { info } = sandbox;
+  if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);
+  const remove = () => deleteLocally(context, sandbox, end);
+  if (withVolumes || info.delete_when !== undefined)
+    await context.deletions.withAnonymousVolumes(info, remove);
+  else await context.deletions.withAnonymousVolumes(withOnlyCopies(sandbox), remove);
+}
+
+/** The reason and the sandbox's log are kept for a while. */
+export async function deleteLocally(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  end: SandboxEnd,
+): Promise<void> {
+  const { foreignSandboxes, driver, ended } = context;
+  const { id } = sandbox;
+  await context.beforeProcessEnds(id);
+  if (sandbox.isForeign) await foreignSandboxes?.remove(id);
+  else await driver.remove(id, { onLog: (log) => ended.keepLog(id, log) });
+  await sandbox.record({ type: "delete", end });
+  await ended.trim();
+}
+
+/** Removes a sandbox whose start has failed. After an error, the next refresh tries again. */
+export async function undoStart({ driver, log }: SandboxContext, sandbox: Sandbox): Promise<void> {
+  try {
+    if (sandbox.state.kind === "starting") await driver.remove(sandbox.id);
+    await sandbox.record({ type: "delete" });
+  } catch (err) {
+    log.warn("a failed start could not be undone yet", { sandbox_id: sandbox.id, err });
+  }
+}

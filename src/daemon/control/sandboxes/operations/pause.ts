@@ -1,0 +1,94 @@
+/** Saves a sandbox, whose lock the caller holds, and ends its process. */
+import {
+  assertCapability,
+  refuseEvent,
+  toGuestSpec,
+  type PauseMode,
+  type PauseSandboxRequest,
+  type SandboxInfo,
+  type SaveSize,
+} from "../../../../domain/index.ts";
+import { estimateSave, toSaveSize, type BigWrite } from "../../disk/space.ts";
+import { NO_CLAIM } from "../../quotas/quotas.ts";
+import type { SandboxContext } from "../context.ts";
+import { wakeSandbox } from "./resume.ts";
+import type { Sandbox } from "../state/sandbox.ts";
+
+export const measureSave = ({ driver }: SandboxContext, sandbox: Sandbox): Promise<SaveSize> =>
+  estimateSave(driver, sandbox.id, toGuestSpec(sandbox.requireSpec()));
+
+/** Reserves the space for a save that ends the process. @throws AppError disk_space_low */
+export async function withSaveSpace<T>(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  save: () => Promise<T>,
+  bytes?: number,
+  what: BigWrite = "save",
+): Promise<T> {
+  bytes ??= (await measureSave(context, sandbox)).newBytes;
+  const reservation = await context.space.reserve(bytes, what);
+  try {
+    await context.beforeProcessEnds(sandbox.id);
+    return await save();
+  } finally {
+    reservation.release();
+  }
+}
+
+/**
+ * After a failure the sandbox keeps running.
+ * @param urgent for a pause that the node needs, of a guest that must not run again
+ */
+export async function pauseLocally(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  mode: PauseMode | undefined,
+  signal: AbortSignal,
+  urgent?: { readonly reason: string; readonly thaw: () => Promise<void> },
+): Promise<void> {
+  const { driver, admission } = context;
+  const isDiskOnly = mode === "filesystem";
+  if (sandbox.info.status !== "RUNNING") throw refuseEvent(sandbox, "pause");
+  if (isDiskOnly) await wakeSandbox(context, sandbox, signal);
+  sandbox.requireRunning();
+  assertCapability(driver, "pause");
+  if (isDiskOnly) assertCapability(driver, "restart");
+  const isSaved = sandbox.state.kind === "asleep";
+  const { bytes, newBytes } =
+    isDiskOnly || isSaved ? toSaveSize(0) : await measureSave(context, sandbox);
+  // Like a stop, a pause without memory stores nothing more. A shutdown relies on that.
+  const claim = isDiskOnly ? NO_CLAIM : await admission.claimPause(sandbox, bytes);
+  try {
+    if (isSaved) {
+      // Only the row tells a paused sandbox from a sleeping sandbox.
+      await sandbox.commit({ type: "pause" });
+      await driver.sleep?.end(sandbox.id);
+    } else {
+      // The host may return with a QEMU or a processor that can use only the disk.
+      const sync = context.isHostStopping && { sync: true };
+      const options = { signal, ...(urgent && { thaw: urgent.thaw }) };
+      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync }, options);
+      await withSaveSpace(context, sandbox, save, newBytes);
+      await sandbox.record({ type: "pause", mode, ...(urgent && { reason: urgent.reason }) });
+    }
+    await sandbox.measureDisk();
+  } finally {
+    claim.done();
+  }
+}
+
+/** Also waits for the copy of a durable sandbox. If only that fails, the pause may be repeated. */
+export async function pauseSandbox(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  { mode }: PauseSandboxRequest,
+  signal: AbortSignal,
+): Promise<SandboxInfo> {
+  const hooks = context.durability.of(sandbox.info);
+  const isRepeated = sandbox.state.kind === "paused" && hooks?.isSaved(sandbox.info) === false;
+  if (sandbox.state.kind === "paused" && sandbox.info.shutdown_pause !== undefined) {
+    await sandbox.commit({ type: "update", fields: { shutdown_pause: undefined } });
+  } else if (!isRepeated) await pauseLocally(context, sandbox, mode, signal);
+  await hooks?.save(sandbox.info, signal);
+  return context.durability.describe(sandbox.info);
+}

@@ -1,0 +1,68 @@
+/** A sandbox's main command, as it is stored for later starts. */
+import { z } from "zod";
+import { AppError } from "../../base/errors.ts";
+import { LIMITS } from "../../base/limits.ts";
+import { countBytes } from "../../base/request-rules.ts";
+import { sandboxEndSchema } from "./end-reason.ts";
+import { healthCheckSchema, healthStatusSchema } from "./health-check.ts";
+import {
+  type StartProcessRequest,
+  signalSandboxSchema,
+  startProcessSchema,
+} from "./process-requests.ts";
+
+/** What release 0.3.0 accepts in `command`. */
+const shortCommandSchema = z.array(z.string().max(65_536)).min(1).max(10_000);
+/** Stands in `command` when `long` has the command. */
+const PLACEHOLDER = ["/the main command is too long for release 0.2.0"];
+
+export const graceSchema = z.number().int().min(0).max(3_600);
+
+export const mainRequestSchema = startProcessSchema.omit({ env: true, main: true }).extend({
+  stop_signal: signalSandboxSchema.shape.signal
+    .optional()
+    .describe("begins a stop; default: SIGTERM"),
+  stop_grace_s: graceSchema.optional().describe("default of grace_s in a stop"),
+  health_check: healthCheckSchema.optional(),
+});
+export type MainRequest = z.infer<typeof mainRequestSchema>;
+
+export const mainStateSchema = z.looseObject({
+  pending: z.boolean().optional().describe("it has not been started since the sandbox's last boot"),
+  started_at: z.string().optional().describe("its last start"),
+  earlier_end: sandboxEndSchema.optional().describe("how it ended before the sandbox's last boot"),
+  error: z
+    .object({ code: z.string(), detail: z.string() })
+    .optional()
+    .describe("why it could not be started"),
+  health: healthStatusSchema.optional().describe("present if it has a health check"),
+});
+export type MainState = z.infer<typeof mainStateSchema>;
+
+export const mainCommandSchema = mainRequestSchema
+  .extend({
+    command: shortCommandSchema.describe("the program and its arguments"),
+    long: z
+      .looseObject({ command: z.array(z.string()).min(1) })
+      .optional()
+      .describe("replaces `command` if that is too long for its field"),
+  })
+  .loose();
+type MainCommand = z.infer<typeof mainCommandSchema>;
+
+/** @throws AppError invalid_request if the request is too large for the sandbox's snapshots */
+export function toMainCommand(request: StartProcessRequest): MainCommand {
+  const bytes = countBytes([JSON.stringify(request)]);
+  if (bytes > LIMITS.requestBodyBytes) {
+    const limit = `may have ${LIMITS.requestBodyBytes} bytes as JSON, not ${bytes}`;
+    throw new AppError("invalid_request", `a main command is stored, and ${limit}`);
+  }
+  const { main: _main, env: _env, command, ...rest } = request;
+  if (shortCommandSchema.safeParse(command).success) return { ...rest, command };
+  return { ...rest, command: PLACEHOLDER, long: { command } };
+}
+
+export const fromMainCommand = ({ long, ...stored }: MainCommand): MainRequest => ({
+  ...stored,
+  command: long?.command ?? stored.command,
+});

@@ -1,0 +1,16 @@
+/** Keeps a guest's memory from being given to a node that cannot resume it now. */
+import { AppError } from "../../base/errors.ts";
+import type { RuntimeDriver } from "./runtime-driver.ts";
+
+/**
+ * Waits for the driver's trial boot. Nodes of 0.3.0 do not know that a member waits for KVM, and
+ * the facts of others may be outdated.
+ * @throws AppError driver_unavailable
+ */
+export async function assertStartsGuests(
+  driver: Pick<RuntimeDriver, "probe">,
+  signal: AbortSignal,
+): Promise<void> {
+  const { available, detail } = await driver.probe({ signal });
+  if (!available) throw new AppError("driver_unavailable", `cannot resume it now: ${detail}`);
+}

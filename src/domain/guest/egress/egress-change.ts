@@ -1,0 +1,89 @@
+/** Adds and removes single HTTP rules or the proxy, and says what a change has removed. */
+import { z } from "zod";
+import { AppError } from "../../base/errors.ts";
+import { withoutUndefined } from "../../base/fields.ts";
+import { type EgressRules, egressRulesSchema, hideEgressValues } from "./egress.ts";
+import { singleRuleProblems } from "./http-rule-checks.ts";
+import { coversRule } from "./http-rule-scope.ts";
+import { formatHttpRule, splitHttpRule } from "./http-rule-text.ts";
+import { type HttpRule, MAX_HTTP_RULES } from "./http-rule.ts";
+import { assertNoProblems } from "../../base/field-problems.ts";
+
+export const egressChangeSchema = z.strictObject({
+  add_rules: egressRulesSchema.shape.rules.describe(
+    "a denial comes first; an allowance comes before the first rule that covers it, or else last",
+  ),
+  remove_rules: z
+    .array(z.string().max(16_384))
+    .max(MAX_HTTP_RULES)
+    .optional()
+    .describe("each by its name, or by its text such as `deny POST api.example.com/v1/*`"),
+  proxy: egressRulesSchema.shape.proxy.nullable().describe("null removes the proxy"),
+});
+export type EgressChange = z.infer<typeof egressChangeSchema>;
+
+/** Takes a rule's name, its text as it is shown, or as it was written. */
+function selectByText(rules: readonly HttpRule[], text: string): HttpRule[] {
+  const shown = rules.filter((rule) => rule.name === text || formatHttpRule(rule) === text.trim());
+  if (shown.length > 0) return shown;
+  try {
+    const written = formatHttpRule(splitHttpRule(text));
+    return rules.filter((rule) => formatHttpRule(rule) === written);
+  } catch {
+    return [];
+  }
+}
+
+function removeRules(rules: readonly HttpRule[], texts: readonly string[]): HttpRule[] {
+  const selected = texts.map((text) => selectByText(rules, text));
+  const present = rules.map((rule) => `'${formatHttpRule(rule)}'`).join(", ") || "none";
+  const index = selected.findIndex(({ length }) => length === 0);
+  if (index >= 0) {
+    const detail = `names no rule of the sandbox, which has ${present}`;
+    assertNoProblems([{ pointer: `/remove_rules/${index}`, detail }]);
+  }
+  const removed = new Set(selected.flat());
+  return rules.filter((rule) => !removed.has(rule));
+}
+
+/** A denial always takes effect. An allowance lifts only a rule to which it is an exception. */
+function addRule(before: readonly HttpRule[], rule: HttpRule, pointer: string): HttpRule[] {
+  const text = formatHttpRule(rule);
+  const rules = before.filter((one) => formatHttpRule(one) !== text);
+  if (rule.action === "deny") return [rule, ...rules];
+  const equalAt = before.findIndex((one) => formatHttpRule(one) === text);
+  const coveringAt = rules.findIndex((one) => coversRule(one, rule));
+  const at = Math.min(...[equalAt, coveringAt, rules.length].filter((index) => index >= 0));
+  const lifted = rules
+    .slice(at)
+    .find((one) => one.action === "deny" && coversRule(rule, one) && !coversRule(one, rule));
+  if (lifted !== undefined) {
+    const detail = `'${text}' would lift '${formatHttpRule(lifted)}': remove that rule, or replace all rules`;
+    assertNoProblems([{ pointer, detail }]);
+  }
+  return rules.toSpliced(at, 0, rule);
+}
+
+/** @throws AppError invalid_request */
+export function applyEgressChange(
+  before: EgressRules,
+  { add_rules = [], remove_rules = [], proxy = before.proxy }: EgressChange,
+): EgressRules {
+  assertNoProblems(singleRuleProblems(add_rules, "/add_rules"));
+  const rules = add_rules.reduce(
+    (all: HttpRule[], rule, index) => addRule(all, rule, `/add_rules/${index}`),
+    removeRules(before.rules ?? [], remove_rules),
+  );
+  if (rules.length > MAX_HTTP_RULES)
+    throw new AppError("invalid_request", `a sandbox may have ${MAX_HTTP_RULES} HTTP rules`);
+  return withoutUndefined({ rules, proxy: proxy ?? undefined });
+}
+
+/** Lists the rules and the proxy that are gone, without their values. */
+export function findRemovedEgress(before: EgressRules = {}, after: EgressRules = {}): EgressRules {
+  const kept = new Set(after.rules?.map(formatHttpRule));
+  return hideEgressValues({
+    rules: (before.rules ?? []).filter((rule) => !kept.has(formatHttpRule(rule))),
+    proxy: before.proxy?.url === after.proxy?.url ? undefined : before.proxy,
+  });
+}

@@ -1,0 +1,58 @@
+import { expect, test } from "vitest";
+import { SILENT_LOG } from "../../../../../../src/daemon/cli/kit/silent-log.ts";
+import { createEventHub } from "../../../../../../src/daemon/control/records/events.ts";
+import { AutoDelete } from "../../../../../../src/daemon/control/sandboxes/background/auto-delete.ts";
+import { WorkQueues } from "../../../../../../src/daemon/control/work/work-queues.ts";
+import { realRandom } from "../../../../../../src/daemon/host/effects/random.ts";
+import type { SandboxInfo } from "../../../../../../src/domain/index.ts";
+import { aSandbox } from "../../../../../support/fake-http-service.ts";
+import { steppedClock } from "../../../../../support/stepped-clock.ts";
+
+/** Starts with sandboxes that a daemon has found at its start. */
+function open(...found: Partial<SandboxInfo>[]) {
+  const clock = steppedClock();
+  const hub = createEventHub(clock, realRandom);
+  const rows = new Map(found.map(aSandbox).map((one) => [one.sandbox_id, one]));
+  const disk = { isFull: false };
+  const sandboxes = {
+    list: (ids: readonly string[] = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),
+    async remove(id: string) {
+      if (disk.isFull) throw new Error("the disk is full");
+      rows.delete(id);
+      hub.publish("sandbox", id, { deleted: true });
+    },
+  };
+  const autoDelete = new AutoDelete({
+    sandboxes,
+    hub,
+    queues: new WorkQueues({ clock, log: SILENT_LOG }),
+  });
+  async function leftAfter(ms: number): Promise<string[]> {
+    clock.advance(ms);
+    await new Promise(setImmediate);
+    return [...rows.keys()];
+  }
+  return { autoDelete, disk, leftAfter };
+}
+
+test("deletes what has stopped at once, and what has no client after a minute", async () => {
+  const { leftAfter } = open(
+    { sandbox_id: "kept", status: "STOPPED" },
+    { sandbox_id: "running", delete_when: "stopped" },
+    { sandbox_id: "stopped", delete_when: "stopped", status: "STOPPED" },
+    { sandbox_id: "alone", delete_when: "detached" },
+  );
+  expect(await leftAfter(59_000)).toEqual(["kept", "running", "alone"]);
+  expect(await leftAfter(1_000)).toEqual(["kept", "running"]);
+});
+
+test("keeps a sandbox as long as its client is attached, and retries a deletion", async () => {
+  const { autoDelete, disk, leftAfter } = open({ sandbox_id: "one", delete_when: "detached" });
+  const detach = autoDelete.attach("one");
+  expect(await leftAfter(3_600_000)).toEqual(["one"]);
+  disk.isFull = true;
+  detach();
+  expect(await leftAfter(0)).toEqual(["one"]);
+  disk.isFull = false;
+  expect(await leftAfter(10_000)).toEqual([]);
+});
