@@ -96,7 +96,7 @@ const lossRow = ({ pauseMs, resumedMs }) =>
     name: `From the loss of a node until its ${DURABLE} durable paused sandboxes run on the others`,
     ours: `${(resumedMs / 1_000).toFixed(1)} s; a durable pause takes ${pauseMs.toFixed(0)} ms`,
     ratio: `${(resumedMs / 1_000).toFixed(1)} s`,
-    target: "at most 10 s: a lease and 2 s",
+    target: "at most 10 s: a session's term and 2 s",
     met: resumedMs <= LOSS_TARGET_MS,
   });
 

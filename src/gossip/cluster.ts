@@ -7,12 +7,12 @@ import { createHash } from "node:crypto";
 import type { AppError, Catalog, Clock, Entry, Holding, Log, Random } from "../domain/index.ts";
 import { createAdmission, type Admission } from "./members/admission.ts";
 import { createMaintenance } from "./maintenance.ts";
-import { createLeadership } from "./leaders/leaders.ts";
+import { createElections } from "./leaders/leaders.ts";
 import { createRemoveDownMember, type RemoveDownMember } from "./members/down-members.ts";
 import { createLiveness, type Downtimes, type Reachability } from "./members/liveness.ts";
 import { createMembers } from "./members/members.ts";
 import type {
-  Leadership,
+  Elections,
   Liveness,
   Members,
   Registers,
@@ -69,7 +69,7 @@ export interface Cluster {
   readonly registers: Registers;
   /** Lets callers stop this node from voting while its data folder is in doubt. */
   readonly voteGate: VoteGate;
-  readonly leadership: Leadership;
+  readonly elections: Elections;
   readonly replication: Replication;
   readonly admission: Admission;
   readonly downMs: Downtimes["downMs"];
@@ -104,7 +104,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     options.identity ?? ALWAYS_VERIFIED,
   );
   const { registers, identity } = held;
-  const leadership = createLeadership({
+  const elections = createElections({
     ...deps,
     registers,
     liveness,
@@ -137,7 +137,7 @@ export function createCluster(options: ClusterOptions): Cluster {
   const maintenance = createMaintenance({
     ...deps,
     registers,
-    leadership,
+    elections,
     liveness,
     voterCandidates,
   });
@@ -196,7 +196,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     listVoterCandidates: voterCandidates.list,
     registers,
     voteGate: registers.gate,
-    leadership,
+    elections,
     replication,
     admission,
     downMs: (member) => liveness.downMs(member),
@@ -224,7 +224,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       updateTransport();
       await registers.start();
       liveness.start();
-      leadership.start();
+      elections.start();
       replication.start();
       swarm.start();
       welcome.start();
@@ -235,7 +235,7 @@ export function createCluster(options: ClusterOptions): Cluster {
       maintenance.stop();
       suspensions.stop();
       welcome.stop();
-      await leadership.stop();
+      await elections.stop();
       await swarm.stop();
       await replication.stop();
       liveness.stop();

@@ -18,8 +18,8 @@ export { decodeJoinToken, type JoinToken } from "./members/join-token.ts";
 export { salvageOthers, salvageOwn, type Salvage } from "./registers/salvage.ts";
 export { zlibCompressor } from "./swarm/swarm.ts";
 export type {
+  Elections,
   Leadership,
-  Lease,
   Liveness,
   Members,
   Registers,

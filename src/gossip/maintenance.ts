@@ -18,11 +18,11 @@ import { keptTokens } from "./members/admit.ts";
 import type { Downtimes } from "./members/liveness.ts";
 import type { VoterCandidates } from "./members/voter-candidates.ts";
 import { Leftovers } from "./leaders/leftovers.ts";
-import type { Leadership, Lease, Liveness, Deps, Registers } from "./ports/ports.ts";
+import type { Elections, Leadership, Liveness, Deps, Registers } from "./ports/ports.ts";
 
 export interface MaintenanceDeps extends Deps {
   readonly registers: Registers;
-  readonly leadership: Leadership;
+  readonly elections: Elections;
   readonly liveness: Liveness & Downtimes;
   readonly voterCandidates: VoterCandidates;
 }
@@ -32,7 +32,7 @@ const ROUND_MS = 5_000;
 const SETTLE_MS = 300;
 
 export function createMaintenance(deps: MaintenanceDeps): { start(): void; stop(): void } {
-  const { catalog, members, liveness, leadership, registers, voterCandidates, clock, log } = deps;
+  const { catalog, members, liveness, elections, registers, voterCandidates, clock, log } = deps;
   const leftovers = new Leftovers(deps);
   const off: (() => void)[] = [];
   let timer: { cancel(): void } | undefined;
@@ -67,15 +67,15 @@ export function createMaintenance(deps: MaintenanceDeps): { start(): void; stop(
     return voterCandidates.probe();
   };
 
-  const work = async (lease: Lease): Promise<void> => {
-    for (let turn = 0; turn < 8 && lease.isValid() && !stopped; turn++) {
+  const work = async (leadership: Leadership): Promise<void> => {
+    for (let turn = 0; turn < 8 && leadership.isValid() && !stopped; turn++) {
       const before = members.config();
       if (before === undefined || next(before) === undefined) return;
       const listCandidates = await probeMembers(before);
       if (stopped || next(before, listCandidates(before)) === undefined) return;
       // Only a majority of active voters can accept it, so the previous change is complete then.
       await registers.update("cluster", CONFIG_ID, (current) =>
-        current === undefined || !lease.isValid()
+        current === undefined || !leadership.isValid()
           ? undefined
           : next(current, listCandidates(current)),
       );
@@ -89,11 +89,11 @@ export function createMaintenance(deps: MaintenanceDeps): { start(): void; stop(
     if (isWorking || stopped || (isSettled && !leftovers.isAny())) return;
     isWorking = true;
     try {
-      const lease = await leadership.acquire(CLUSTER_MAINTENANCE);
-      if (lease === undefined) return;
-      await work(lease);
+      const leadership = await elections.acquire(CLUSTER_MAINTENANCE);
+      if (leadership === undefined) return;
+      await work(leadership);
       await leftovers.drop();
-      await leadership.release(CLUSTER_MAINTENANCE);
+      await elections.release(CLUSTER_MAINTENANCE);
     } catch (error) {
       log.debug("cluster maintenance has to wait", { reason: errorText(error) });
     } finally {
@@ -120,7 +120,7 @@ export function createMaintenance(deps: MaintenanceDeps): { start(): void; stop(
         }),
       );
       off.push(
-        leadership.onOpportunity((templateId) => {
+        elections.onOpportunity((templateId) => {
           if (templateId === CLUSTER_MAINTENANCE) plan(0);
         }),
       );

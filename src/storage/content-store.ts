@@ -42,7 +42,7 @@ export const listContentFolders = (dataDir: string): string[] => [
   ),
 ];
 
-/** What a copy in another thread needs for `countLeases` and `isSuspect`. */
+/** What a copy in another thread needs for `countUses` and `isSuspect`. */
 export type ContentChange =
   /** `inode` is `DEV:INO`. */
   | { readonly inode: string; readonly entries: number }
@@ -101,7 +101,7 @@ export class FileContentStore implements ContentStore {
 
   list = (): StoredFile[] => [...this.#entries.values()];
 
-  countLeases = (file: FileIdentity): number =>
+  countUses = (file: FileIdentity): number =>
     file.nlink - (this.#inodes.get(toInode(file))?.length ?? 0);
 
   add(file: StoredFile): Promise<void> {
@@ -112,17 +112,17 @@ export class FileContentStore implements ContentStore {
       });
   }
 
-  async #add({ path: lease, digest, chunkBytes: size }: StoredFile): Promise<void> {
+  async #add({ path: source, digest, chunkBytes: size }: StoredFile): Promise<void> {
     // An equal file that nobody uses gives way, because it is about to be collected.
-    await this.#removeUnleased(digest);
+    await this.#removeUnused(digest);
     if (this.#entries.has(digest)) return;
     const chunkBytes = size === CHUNK_SIZE_BYTES ? undefined : size;
     // Another digest over the same chunks is that of damage, to which no repair may lead.
-    const known = this.#inodes.get(toInode(await lstat(lease))) ?? [];
+    const known = this.#inodes.get(toInode(await lstat(source))) ?? [];
     if (known.some((one) => one.chunkBytes === chunkBytes)) return;
     const name = digestToHex(digest) + (chunkBytes === undefined ? "" : `.${chunkBytes}`);
     // Sandboxes link the files of these folders, so all are on one file system.
-    const place = relative(this.#dataDir, lease).replace(
+    const place = relative(this.#dataDir, source).replace(
       /^(templates|snapshots|builds)\//,
       "sandboxes/",
     );
@@ -131,7 +131,7 @@ export class FileContentStore implements ContentStore {
       const path = join(dir, name);
       try {
         await makeFolders(dir, 0o750);
-        await link(lease, path);
+        await link(source, path);
         return this.#remember({ path, digest, chunkBytes, inode: toInode(await lstat(path)) });
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code !== "EXDEV") throw error;
@@ -146,7 +146,7 @@ export class FileContentStore implements ContentStore {
     const candidates = [...this.#entries.keys()].filter((digest) => !kept.has(digest));
     for (const digests of slices(candidates, BATCH_SIZE)) {
       const removals = digests.map((digest) =>
-        this.#lock.run(digest, () => this.#removeUnleased(digest)),
+        this.#lock.run(digest, () => this.#removeUnused(digest)),
       );
       for (const bytes of await Promise.all(removals)) freed += bytes;
     }
@@ -154,10 +154,10 @@ export class FileContentStore implements ContentStore {
   }
 
   /** @returns the bytes that have become free */
-  async #removeUnleased(digest: string): Promise<number> {
+  async #removeUnused(digest: string): Promise<number> {
     const entry = this.#entries.get(digest);
     const file = entry && (await statIfPresent(entry.path));
-    if (file?.isFile() === true && this.countLeases(file) > 0) return 0;
+    if (file?.isFile() === true && this.countUses(file) > 0) return 0;
     await this.#remove(digest);
     return file?.nlink === 1 ? file.blocks * 512 : 0;
   }

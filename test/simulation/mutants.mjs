@@ -82,7 +82,7 @@ export const MUTANTS = [
   {
     name: "a leader overwrites what a later one has written",
     file: "src/gossip/leaders/fence.ts",
-    find: "if (epoch > lease.epoch) {",
+    find: "if (epoch > leadership.epoch) {",
     replace: "if (epoch < 0) {",
     scenario: "fencing",
     seeds: 100,

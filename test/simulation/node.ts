@@ -6,9 +6,9 @@ import {
   type ClusterConfig,
   type Entry,
 } from "../../src/domain/index.ts";
-import { createLeadership } from "../../src/gossip/leaders/leaders.ts";
+import { createElections } from "../../src/gossip/leaders/leaders.ts";
 import { createMembers } from "../../src/gossip/members/members.ts";
-import type { Leadership, Liveness, Registers, Transport } from "../../src/gossip/ports/ports.ts";
+import type { Elections, Liveness, Registers, Transport } from "../../src/gossip/ports/ports.ts";
 import { createRegisters } from "../../src/gossip/registers/registers.ts";
 import { createReplication } from "../../src/gossip/sync/index.ts";
 import { Disk, openSimulatedCatalog, type OnMerge } from "./disk.ts";
@@ -39,7 +39,7 @@ export interface Incarnation {
   readonly catalog: Catalog;
   readonly transport: Transport;
   readonly registers: Registers;
-  readonly leadership: Leadership;
+  readonly elections: Elections;
 }
 
 export class SimNode {
@@ -88,14 +88,14 @@ export class SimNode {
     registers.restored.onChange((voter, isRestored) => {
       if (isRestored && voter === host.name) host.world.count("older copies found");
     });
-    const leadership = createLeadership({ ...deps, registers, liveness, termMs: this.termMs });
+    const elections = createElections({ ...deps, registers, liveness, termMs: this.termMs });
     const replication = createReplication({ ...deps, registers, liveness, purge: PURGE });
-    const incarnation = { catalog, transport, registers, leadership };
+    const incarnation = { catalog, transport, registers, elections };
     this.incarnation = incarnation;
     const started = host.incarnation;
     await registers.start();
     if (host.incarnation !== started) return;
-    leadership.start();
+    elections.start();
     replication.start();
     begin(this, incarnation);
   }

@@ -259,9 +259,11 @@ const TEMPLATES = ["t1", "t2"];
 function oneLeader(sim: Simulation): void {
   for (const template of TEMPLATES) {
     const holders = sim.nodes.filter((node) =>
-      (sim.leases.get(node) ?? []).some(
-        (lease) =>
-          node.incarnation !== undefined && lease.templateId === template && lease.isValid(),
+      (sim.leaderships.get(node) ?? []).some(
+        (leadership) =>
+          node.incarnation !== undefined &&
+          leadership.templateId === template &&
+          leadership.isValid(),
       ),
     );
     if (holders.length > 1) {
@@ -276,20 +278,20 @@ async function lead(
   incarnation: Incarnation,
   template: string,
 ): Promise<void> {
-  const lease = await incarnation.leadership.acquire(template);
-  if (lease === undefined) return;
-  const held = sim.leases.get(node) ?? [];
-  if (!held.includes(lease)) {
-    held.push(lease);
+  const leadership = await incarnation.elections.acquire(template);
+  if (leadership === undefined) return;
+  const held = sim.leaderships.get(node) ?? [];
+  if (!held.includes(leadership)) {
+    held.push(leadership);
     sim.world.count("leaderships");
-    sim.world.note(`${node.name} leads ${template} in epoch ${lease.epoch}`);
+    sim.world.note(`${node.name} leads ${template} in epoch ${leadership.epoch}`);
   }
-  sim.leases.set(node, held.slice(-20));
-  const epoch = `${template}@${lease.epoch}`;
+  sim.leaderships.set(node, held.slice(-20));
+  const epoch = `${template}@${leadership.epoch}`;
   const leader = sim.epochs.get(epoch) ?? node.name;
   if (leader !== node.name) sim.fail(`${leader} and ${node.name} led in the epoch ${epoch}`);
   sim.epochs.set(epoch, leader);
-  if (sim.world.chance.happens(0.05)) await incarnation.leadership.release(template);
+  if (sim.world.chance.happens(0.05)) await incarnation.elections.release(template);
 }
 
 const leaders: Scenario = {
@@ -297,10 +299,10 @@ const leaders: Scenario = {
   voters: (world) => NAMES.slice(0, world.chance.pick([1, 3, 3, 5])),
   faults: () => ({}),
   work(sim, node, incarnation) {
-    sim.leases.set(node, []);
+    sim.leaderships.set(node, []);
     for (const template of TEMPLATES) {
       sim.every(node, 400, () => lead(sim, node, incarnation, template));
-      incarnation.leadership.onOpportunity((free) => {
+      incarnation.elections.onOpportunity((free) => {
         if (free === template && !sim.calm) {
           lead(sim, node, incarnation, template).catch(() => undefined);
         }
@@ -344,12 +346,12 @@ const fencing: Scenario = {
   }),
   work(sim, node, incarnation) {
     sim.every(node, 150, async () => {
-      const lease = await incarnation.leadership.acquire("t1");
-      if (lease === undefined) return;
+      const leadership = await incarnation.elections.acquire("t1");
+      if (leadership === undefined) return;
       const record = { template_id: "led", node_id: node.name, incarnation: 1, released: false };
-      const change = fenced<LeaderRecord>(lease, () => ({
+      const change = fenced<LeaderRecord>(leadership, () => ({
         ...record,
-        epoch: lease.epoch,
+        epoch: leadership.epoch,
         since: "",
       }));
       await incarnation.registers.update("leader", "led", change, { timeoutMs: 3_000 });

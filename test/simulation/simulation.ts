@@ -5,7 +5,7 @@ import {
   type ClusterConfig,
   type Entry,
 } from "../../src/domain/index.ts";
-import type { Lease } from "../../src/gossip/ports/ports.ts";
+import type { Leadership } from "../../src/gossip/ports/ports.ts";
 import { SimNode, createConfig, type Incarnation } from "./node.ts";
 import { Network, World, settle, type Faults } from "./world.ts";
 
@@ -63,7 +63,7 @@ export class Simulation {
   readonly acknowledged = new Map<string, string[]>();
   /** Leader of a template in each epoch. */
   readonly epochs = new Map<string, string>();
-  readonly leases = new Map<SimNode, Lease[]>();
+  readonly leaderships = new Map<SimNode, Leadership[]>();
   readonly known = new Map<string, Known>();
   readonly #versions = new Map<string, Entry>();
   readonly #seen = new Map<string, number>();

@@ -20,10 +20,10 @@ export function startContentWork(
   const scrub = new ContentScrub({
     ...forModule(state, "scrub"),
     ...transfers,
-    async *listLeases() {
-      yield* layers?.listLeases() ?? [];
-      yield* volumes.listLeases();
-      yield* durability.listLeases();
+    async *listLinks() {
+      yield* layers?.listLinks() ?? [];
+      yield* volumes.listLinks();
+      yield* durability.listLinks();
     },
   });
   const queues = [transfers.collector.start(), scrub.repairs.start()];

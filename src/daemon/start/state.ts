@@ -55,7 +55,7 @@ import { createJobLog, type JobLog } from "../control/jobs/job-log.ts";
 import { withJobTraces } from "../control/jobs/job-traces.ts";
 import { FactBatches } from "../control/inventory/fact-batches.ts";
 import { Inventory } from "../control/inventory/inventory.ts";
-import { createLeases } from "../control/records/leases.ts";
+import { createLeaderships } from "../control/records/leaderships.ts";
 import { FormationState } from "../control/cluster/formation-state.ts";
 import { openMembership, type Membership } from "../control/cluster/membership.ts";
 import { createPackageLists, type PackageLists } from "../control/artifacts/package-lists.ts";
@@ -400,7 +400,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   });
   opened.push(() => cluster.stop());
   opened.push(() => factBatches.stop());
-  const { members, liveness, leadership } = cluster;
+  const { members, liveness, elections } = cluster;
   const reach = { members, liveness, clock };
   const transport = withForwarding(withFailFast(cluster.transport, reach), reach);
   const nodes = createNodes(catalog, members, liveness, () => meter.latest());
@@ -430,7 +430,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     members,
     liveness,
     nodes,
-    leases: createLeases(leadership, clock, log),
+    leaderships: createLeaderships(elections, clock, log),
     isUp: (nodeId) => liveness.isUp(nodeId),
     isInTouch: () => whyOutOfTouch({ cluster, mounts }) === "",
     catchUp: createCatchUp(cluster, clock),

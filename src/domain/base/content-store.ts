@@ -1,7 +1,7 @@
 /**
  * The port of the store that has the immutable files of sandboxes, snapshots, volumes and
- * checkpoints by their digests. A lease is a hard link in the folder of the file's owner. So a
- * lease begins and ends with that folder, also in a crash, and no record can contradict the disk.
+ * checkpoints by their digests. Each owner of a file has a hard link in its own folder. So a
+ * use begins and ends with that folder, also in a crash, and no record can contradict the disk.
  */
 
 /** The part of the store within a folder that is a disk of its own. */
@@ -15,8 +15,8 @@ export interface StoredFile {
   readonly chunkBytes?: number | undefined;
 }
 
-export interface LeasedFile extends StoredFile {
-  /** Names the user of the lease in messages. */
+export interface LinkedFile extends StoredFile {
+  /** Names the owner of the link in messages. */
   readonly owner: string;
 }
 
@@ -29,25 +29,25 @@ export interface FileIdentity {
 
 export interface ContentStore {
   /**
-   * Stores a file that will never change, and makes its path a lease. Never rejects: the owner can
-   * use a file that is not stored, and the scrub adds it later.
+   * Stores a file that will never change, whose path then counts as a use. Never rejects: the owner
+   * can use a file that is not stored, and the scrub adds it later.
    */
   add(file: StoredFile): Promise<void>;
-  /** A link to the result is a lease. The file may be damaged, or be collected before that. */
+  /** A link to the result counts as a use. The file may be damaged, or be collected before that. */
   find(digest: string): StoredFile | undefined;
   findByIdentity(file: FileIdentity): StoredFile | undefined;
   list(): readonly StoredFile[];
   /** Counts a file's links without those of the store. */
-  countLeases(file: FileIdentity): number;
-  /** Frees the digest of a damaged file for an intact file. Its leases stay as they are. */
+  countUses(file: FileIdentity): number;
+  /** Frees the digest of a damaged file for an intact file. The owners' links stay as they are. */
   drop(digest: string): Promise<void>;
   /**
-   * Removes the files without a lease.
+   * Removes the files that no owner links.
    * @param kept digests that stay all the same
    * @returns the bytes that have become free
    */
   collect(kept?: ReadonlySet<string>): Promise<number>;
-  /** Says that leases may have ended, so that the collector runs soon. */
+  /** Says that uses may have ended, so that the collector runs soon. */
   noteRelease(): void;
   onRelease(listener: () => void): () => void;
   /** A file is suspect from a failed read until it is verified or repaired. */

@@ -19,10 +19,10 @@ import {
   type SessionRecord,
   type WatchedSession,
 } from "../../domain/index.ts";
-import type { Leadership, Lease, Liveness, Deps, Registers } from "../ports/ports.ts";
+import type { Elections, Leadership, Liveness, Deps, Registers } from "../ports/ports.ts";
 import { OwnSession } from "./sessions.ts";
 
-export interface LeadershipDeps extends Deps {
+export interface ElectionDeps extends Deps {
   readonly registers: Registers;
   readonly liveness: Liveness;
   /** Term of this node's own sessions. */
@@ -37,21 +37,21 @@ const TURN_SHARE = 1 / 8;
 const TURN_MS = 1_000;
 const TURN_UPDATES = 2;
 
-interface HeldLease extends Lease {
+interface HeldLeadership extends Leadership {
   end(reason: AppError): void;
 }
 
-export function createLeadership(
-  deps: LeadershipDeps,
-): Leadership & { start(): void; stop(): Promise<void> } {
+export function createElections(
+  deps: ElectionDeps,
+): Elections & { start(): void; stop(): Promise<void> } {
   return new Leaders(deps);
 }
 
-class Leaders implements Leadership {
-  readonly #deps: LeadershipDeps;
+class Leaders implements Elections {
+  readonly #deps: ElectionDeps;
   readonly #session: OwnSession;
-  readonly #leases = new Map<string, HeldLease>();
-  readonly #claims = new Map<string, Promise<Lease | undefined>>();
+  readonly #leaderships = new Map<string, HeldLeadership>();
+  readonly #claims = new Map<string, Promise<Leadership | undefined>>();
   readonly #watches = new Map<string, WatchedSession>();
   /** When each template was first found free here, and the epoch of its leader record then. */
   readonly #free = new Map<string, { epoch: number; sinceMs: number }>();
@@ -62,12 +62,12 @@ class Leaders implements Leadership {
   #unsubscribe: () => void = () => undefined;
   #stopping = false;
 
-  constructor(deps: LeadershipDeps) {
+  constructor(deps: ElectionDeps) {
     this.#deps = deps;
     this.#session = new OwnSession({
       ...deps,
       nodeId: deps.members.self,
-      isUsed: () => this.#leases.size + this.#claims.size > 0,
+      isUsed: () => this.#leaderships.size + this.#claims.size > 0,
       onLost: () => this.#endAll("this node's session has ended"),
     });
   }
@@ -92,8 +92,8 @@ class Leaders implements Leadership {
     this.#session.abandon();
   }
 
-  acquire(templateId: string): Promise<Lease | undefined> {
-    const held = this.lease(templateId);
+  acquire(templateId: string): Promise<Leadership | undefined> {
+    const held = this.findLeadership(templateId);
     if (held !== undefined) return Promise.resolve(held);
     const known = this.#claims.get(templateId);
     if (known !== undefined) return known;
@@ -109,26 +109,26 @@ class Leaders implements Leadership {
     return claim;
   }
 
-  lease(templateId: string): Lease | undefined {
-    const lease = this.#leases.get(templateId);
-    return lease?.isValid() === true ? lease : undefined;
+  findLeadership(templateId: string): Leadership | undefined {
+    const leadership = this.#leaderships.get(templateId);
+    return leadership?.isValid() === true ? leadership : undefined;
   }
 
   async release(templateId: string): Promise<void> {
-    const lease = this.#leases.get(templateId);
-    if (lease === undefined) return;
-    this.#leases.delete(templateId);
-    lease.end(new AppError("leadership_lost", `the leadership of ${templateId} was given up`));
+    const leadership = this.#leaderships.get(templateId);
+    if (leadership === undefined) return;
+    this.#leaderships.delete(templateId);
+    leadership.end(new AppError("leadership_lost", `the leadership of ${templateId} was given up`));
     const { registers, members } = this.#deps;
     await registers.update("leader", templateId, (current) =>
-      current?.node_id === members.self && current.epoch === lease.epoch && !current.released
+      current?.node_id === members.self && current.epoch === leadership.epoch && !current.released
         ? { ...current, released: true }
         : undefined,
     );
   }
 
   async releaseAll(): Promise<void> {
-    const held = [...this.#leases.keys()];
+    const held = [...this.#leaderships.keys()];
     const released = await Promise.allSettled(held.map((id) => this.release(id)));
     await this.#session.end();
     const failed = released.find((result) => result.status === "rejected");
@@ -142,7 +142,7 @@ class Leaders implements Leadership {
 
   /* ---- claiming --------------------------------------------------------------------------- */
 
-  async #acquire(templateId: string): Promise<Lease | undefined> {
+  async #acquire(templateId: string): Promise<Leadership | undefined> {
     const { catalog, members, clock } = this.#deps;
     if (this.#stopping) return undefined;
     if (members.isDrained(members.self)) return void this.#wantedWhileDrained.add(templateId);
@@ -163,7 +163,7 @@ class Leaders implements Leadership {
    */
   async #findSession(leader: LeaderRecord): Promise<SessionRecord | undefined> {
     const { catalog, members, registers } = this.#deps;
-    // This node has no lease for it any more, or claimed it before a restart.
+    // This node has no leadership for it any more, or claimed it before a restart.
     if (leader.released || leader.node_id === members.self) return undefined;
     // A node claims only under a session that a majority has stored: if a majority has none, no
     // session exists.
@@ -232,7 +232,7 @@ class Leaders implements Leadership {
     templateId: string,
     seen: LeaderRecord | undefined,
     silent?: WatchedSession,
-  ): Promise<Lease | undefined> {
+  ): Promise<Leadership | undefined> {
     const { catalog, registers, members, clock } = this.#deps;
     if (!this.#isTurn(templateId, seen)) return undefined;
     const incarnation = await this.#session.ensure();
@@ -264,7 +264,7 @@ class Leaders implements Leadership {
     }
     const isOurs = record.incarnation === incarnation && !record.released;
     if (!isOurs || !this.#session.isValid(incarnation)) return undefined;
-    return this.#createLease(templateId, incarnation, epoch);
+    return this.#createLeadership(templateId, incarnation, epoch);
   }
 
   /**
@@ -283,24 +283,24 @@ class Leaders implements Leadership {
     return epoch;
   }
 
-  #createLease(templateId: string, incarnation: number, epoch: number): Lease {
+  #createLeadership(templateId: string, incarnation: number, epoch: number): Leadership {
     const controller = new AbortController();
-    const lease: HeldLease = {
+    const leadership: HeldLeadership = {
       templateId,
       epoch,
       isValid: () => !controller.signal.aborted && this.#session.isValid(incarnation),
       signal: controller.signal,
       end: (reason) => controller.abort(reason),
     };
-    this.#leases.set(templateId, lease);
-    return lease;
+    this.#leaderships.set(templateId, leadership);
+    return leadership;
   }
 
   #endAll(why: string): void {
-    const held = [...this.#leases.values()];
-    this.#leases.clear();
-    for (const lease of held) {
-      lease.end(new AppError("leadership_lost", `the leadership has ended: ${why}`));
+    const held = [...this.#leaderships.values()];
+    this.#leaderships.clear();
+    for (const leadership of held) {
+      leadership.end(new AppError("leadership_lost", `the leadership has ended: ${why}`));
     }
     for (const { templateId } of held) this.#wake(templateId, 0);
   }

@@ -1,4 +1,4 @@
-/** This node's own session: started for the first lease, and renewed while one is held. */
+/** This node's own session: started for the first leadership, and renewed while one is held. */
 import {
   AppError,
   errorText,
@@ -17,7 +17,7 @@ export interface OwnSessionDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly termMs: number;
-  /** True while leases are held or claimed; otherwise the session is ended after a while. */
+  /** True while leaderships are held or claimed; otherwise the session is ended after a while. */
   readonly isUsed: () => boolean;
   /** Called when the session has ended, by time or by another node. */
   readonly onLost: () => void;
@@ -28,7 +28,10 @@ interface Held {
   validUntilMs: number;
 }
 
-/** Terms without a lease before the session is ended, because an idle node should write nothing. */
+/**
+ * Terms without a leadership before the session is ended, because an idle node should write
+ * nothing.
+ */
 const IDLE_TERMS = 2;
 /** A failed renewal is retried after this share of the term. */
 const RETRY_SHARE = 1 / 32;

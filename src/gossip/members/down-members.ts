@@ -63,7 +63,7 @@ export function createRemoveDownMember(deps: DownMemberDeps): RemoveDownMember {
   const assertDown = async (config: ClusterConfig, nodeId: string): Promise<void> => {
     if (liveness.isUp(nodeId)) throw taken(nodeId, "that member is up, or has only just gone down");
     assertMajority(config);
-    // A new member takes over the leases of its name at once, so those must have run out.
+    // A new member takes over the leaderships of its name at once, so those must have run out.
     const termMs = catalog.get(CLUSTER, "session", nodeId)?.value?.term_ms ?? 0;
     const neededMs = Math.max(MIN_DOWN_MS, deps.sessionTermMs, termMs);
     const witnesses =

@@ -330,7 +330,7 @@ export interface Registers {
 
 /* ---- sessions and leaders -------------------------------------------------------------------- */
 
-export interface Lease {
+export interface Leadership {
   readonly templateId: string;
   readonly epoch: number;
   /** Judged by this node's own monotonic clock, with a safety margin. */
@@ -339,15 +339,15 @@ export interface Lease {
   readonly signal: AbortSignal;
 }
 
-export interface Leadership {
+export interface Elections {
   /**
-   * Returns the lease that this node has, or claims the template if this node is the first live
-   * candidate and there is no valid leader. Undefined: another node leads or should lead.
+   * Returns the leadership that this node has, or claims the template if this node is the first
+   * live candidate and there is no valid leader. Undefined: another node leads or should lead.
    * @throws AppError no_quorum
    */
-  acquire(templateId: string): Promise<Lease | undefined>;
-  /** The lease when this node leads the template now. */
-  lease(templateId: string): Lease | undefined;
+  acquire(templateId: string): Promise<Leadership | undefined>;
+  /** The leadership when this node leads the template now. */
+  findLeadership(templateId: string): Leadership | undefined;
   release(templateId: string): Promise<void>;
   /** Hands over all leaderships: for draining, and when the daemon stops. */
   releaseAll(): Promise<void>;

@@ -131,8 +131,8 @@ export class DaemonNode extends SimNode {
       cpuCount: 2,
       memoryBytes: 2 ** 33,
     });
-    const { registers, leadership, transport } = cluster;
-    this.incarnation = { catalog, transport, registers, leadership };
+    const { registers, elections, transport } = cluster;
+    this.incarnation = { catalog, transport, registers, elections };
     const daemon = { state, runtime, work, core };
     await this.connect(daemon);
     await core.recover();

@@ -161,7 +161,7 @@ export class Truth {
   /** Runs after every step. */
   check(): void {
     for (const node of this.#nodes()) this.#checkRefs(node);
-    this.#checkLeases();
+    this.#checkLeaderships();
     if (this.builds.size > 1) this.#checkBuilds();
   }
 
@@ -183,11 +183,11 @@ export class Truth {
     }
   }
 
-  #checkLeases(): void {
+  #checkLeaderships(): void {
     for (const { template_id: id } of this.all<TemplateRecord | JobRecord>("job")) {
       let holder = "";
       for (const node of this.#nodes()) {
-        if (node.daemon?.state.cluster.leadership.lease(id) === undefined) continue;
+        if (node.daemon?.state.cluster.elections.findLeadership(id) === undefined) continue;
         if (holder !== "") this.#fail(`two leaders of ${id}: ${holder}, ${node.name}`);
         holder = node.name;
       }

@@ -14,7 +14,7 @@ import type { ContentSource } from "../transfer/content-sources.ts";
 import { findMismatches } from "../transfer/fetch-file.ts";
 import { RESPONSE_BYTES } from "../transfer/transfer-rpc.ts";
 import { damagedObject, forAll, type EncryptedBucket } from "./encrypted-bucket.ts";
-import { CHUNK_ENCODINGS, FileTable, type PackRead } from "./file-table.ts";
+import { CHUNK_ENCODINGS, FileTable, type BucketPackRead } from "./file-table.ts";
 import { DAMAGED, FILES, fileIndexSchema, type FileIndex } from "./layout.ts";
 import { Listing } from "./listing.ts";
 
@@ -160,7 +160,7 @@ export class BucketFiles implements BucketChunks {
     this.#open.delete(digest);
   }
 
-  async #read({ index, table }: StoredFile, read: PackRead, into: Map<number, Uint8Array>) {
+  async #read({ index, table }: StoredFile, read: BucketPackRead, into: Map<number, Uint8Array>) {
     const { bucket, compress } = this.#deps;
     const name = index.packs[read.pack]?.name ?? "";
     const bytes = await bucket.getRaw(name, read);

@@ -1,5 +1,5 @@
 /**
- * A file's table: its chunk manifest, and where each chunk lies in the packs. A request for each
+ * A file's table: its chunk manifest, and where each chunk lies in the bucket packs. A request for each
  * chunk of 64 KiB would be slow and expensive, so packs are large, and readers request ranges.
  *
  * Encoding (little-endian): u32 length of the manifest, the manifest, and for each chunk three u32:
@@ -27,7 +27,7 @@ export interface Place extends ObjectRange {
 }
 
 /** One request, and the chunks in its response. */
-export interface PackRead extends Place {
+export interface BucketPackRead extends Place {
   readonly indexes: readonly number[];
 }
 
@@ -69,7 +69,7 @@ export class FileTable {
   }
 
   /** Groups chunks that lie close together. Leaves out holes. */
-  planReads(indexes: readonly number[]): PackRead[] {
+  planReads(indexes: readonly number[]): BucketPackRead[] {
     const sorted = indexes
       .map((index) => ({ index, place: this.get(index) }))
       .filter(({ place }) => place.length > 0)

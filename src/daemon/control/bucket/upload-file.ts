@@ -1,4 +1,4 @@
-/** Uploads a file as packs, except for the chunks that a similar file in the bucket has. */
+/** Uploads a file as bucket packs, except for the chunks that a similar file in the bucket has. */
 import {
   AppError,
   SCANNED_PER_TURN,
@@ -65,7 +65,7 @@ const hashKey = (manifest: ChunkManifest, index: number): string =>
   Buffer.from(chunkHash(manifest, index)).toString("latin1");
 
 /** Fills one pack while the one before it is being sent. */
-class PackWriter {
+class BucketPackWriter {
   readonly packs: FileIndex["packs"] = [];
   readonly #bucket: EncryptedBucket;
   readonly #key: BucketKey;
@@ -162,7 +162,7 @@ export async function uploadFile(
   const isRepair = files.listing.has(name + DAMAGED);
   const manifest = await file.manifest();
   const table = new FileTable(manifest);
-  const writer = new PackWriter(bucket, await bucket.connect(), digest);
+  const writer = new BucketPackWriter(bucket, await bucket.connect(), digest);
 
   /** By hash: the first chunk with these bytes. */
   const firsts = new Map<string, number>();

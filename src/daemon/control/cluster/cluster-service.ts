@@ -243,7 +243,7 @@ export function createClusterService(
       assertRemovable(contents, copies);
     }
     // A leadership that can't be handed over ends with this node's session.
-    await cluster.leadership.releaseAll().catch(() => undefined);
+    await cluster.elections.releaseAll().catch(() => undefined);
     // Data that only this node has stays with it.
     let state: "leaving" | "surviving" = hasOthers && !isLoss ? "leaving" : "surviving";
     let salvage: Salvage | undefined;
@@ -305,7 +305,7 @@ export function createClusterService(
   const drainNode = async (wanted: string, drained: boolean): Promise<void> => {
     assertClustered();
     await cluster.admission.setDrained(wanted, drained);
-    if (wanted === nodeId && drained) await cluster.leadership.releaseAll();
+    if (wanted === nodeId && drained) await cluster.elections.releaseAll();
     await untilKnown(wanted, drained);
   };
 

@@ -1,6 +1,6 @@
 /**
- * Removes the stored content that has no lease. What a sandbox or volume has left behind in a move
- * has a lease that expires, because a drain is often followed by a return.
+ * Removes the stored content that no owner links. What a sandbox or volume has left behind in a
+ * move has a link that expires, because a drain is often followed by a return.
  */
 import { z } from "zod";
 import {
@@ -17,7 +17,9 @@ import { RESYNC_MS, RETRY, WorkQueue } from "../work/work-queue.ts";
 const PREFIX = "kept-content/";
 const KEPT_MS = 60 * 60_000;
 const SETTLE_MS = 200;
-/** Every deletion of a sandbox ends leases, so a busy node would otherwise never stop collecting. */
+/**
+ * Every deletion of a sandbox removes links, so a busy node would otherwise never stop collecting.
+ */
 const MIN_PERIOD_MS = 2_000;
 /** A run examines every stored file, so a large store gets longer pauses. */
 const PAUSE_MS_PER_FILE = 1;
@@ -86,7 +88,7 @@ export class ContentCollector {
   }
 
   /**
-   * @param options.isUrgent also ends the leases that would expire later
+   * @param options.isUrgent also removes the links that would expire later
    * @returns the bytes that have become free
    */
   collect({ isUrgent = false } = {}): Promise<number> {

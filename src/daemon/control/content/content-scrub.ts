@@ -8,7 +8,7 @@ import {
   groupBy,
   isNoFile,
   type HashOptions,
-  type LeasedFile,
+  type LinkedFile,
   type StoredFile,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -19,7 +19,7 @@ import { RETRY, WorkQueue } from "../work/work-queue.ts";
 
 const MAX_NAMED_OWNERS = 10;
 
-export interface ScrubbedFile extends LeasedFile {
+export interface ScrubbedFile extends LinkedFile {
   /** Called when no repair is possible, to have the file's owner replace it. */
   readonly onLost?: () => Promise<void>;
   /** The file may be guessed, so it stays out of the content store. */
@@ -29,7 +29,7 @@ export interface ScrubbedFile extends LeasedFile {
 interface ContentScrubDeps extends TransferDeps, NodeDeps<"queues" | "nodes"> {
   readonly sources: Pick<ContentSources, "withAny">;
   /** A listed path must never mean other content later, because a repair writes to it. */
-  readonly listLeases: () => AsyncIterable<ScrubbedFile>;
+  readonly listLinks: () => AsyncIterable<ScrubbedFile>;
 }
 
 export class ContentScrub {
@@ -62,8 +62,8 @@ export class ContentScrub {
   }
 
   async *#listAll(): AsyncGenerator<ScrubbedFile> {
-    const { content, listLeases } = this.#deps;
-    yield* listLeases();
+    const { content, listLinks } = this.#deps;
+    yield* listLinks();
     for (const file of content.list()) yield { ...file, owner: "" };
   }
 
@@ -81,11 +81,11 @@ export class ContentScrub {
       const identity = file.digest === digest ? await files.identify(file.path) : undefined;
       if (identity !== undefined) found.push({ ...file, identity });
     }
-    for (const leases of groupBy(found, ({ identity }) => identity).values()) {
+    for (const links of groupBy(found, ({ identity }) => identity).values()) {
       // The store's link comes last, and stays while sandboxes change their folders.
-      const file = leases.at(-1);
+      const file = links.at(-1);
       if (file === undefined || (await this.#isIntact(file, { signal }))) continue;
-      const owners = [...new Set(leases.flatMap(({ owner }) => owner || []))]
+      const owners = [...new Set(links.flatMap(({ owner }) => owner || []))]
         .slice(0, MAX_NAMED_OWNERS)
         .join(", ");
       log.error("a stored file is damaged", { digest, path: file.path, owners });
@@ -93,7 +93,7 @@ export class ContentScrub {
         log.info("a damaged file was repaired", { digest, from: await this.#repair(file, signal) });
       } catch (error) {
         signal.throwIfAborted();
-        for (const { onLost } of leases) await onLost?.();
+        for (const { onLost } of links) await onLost?.();
         const what = `${file.path} is damaged${owners && `, and is used by ${owners}`}`;
         throw new AppError("artifact_corrupt", `${what}; it was not repaired: ${errorText(error)}`);
       }

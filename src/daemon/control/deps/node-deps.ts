@@ -14,7 +14,7 @@ import type {
 } from "../../../domain/index.ts";
 import type { Liveness, Members, Transport } from "../../../gossip/index.ts";
 import type { EventHub } from "../records/events.ts";
-import type { Leases } from "../records/leases.ts";
+import type { Leaderships } from "../records/leaderships.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
 import type { WorkQueues } from "../work/work-queues.ts";
@@ -46,7 +46,7 @@ export interface AllNodeDeps {
   readonly members: Members;
   readonly liveness: Liveness;
   readonly nodes: Nodes;
-  readonly leases: Leases;
+  readonly leaderships: Leaderships;
   /** Reports whether a member is believed to be up. */
   readonly isUp: (nodeId: string) => boolean;
   /** False while other nodes may know records, and therefore references, that this node lacks. */

@@ -18,10 +18,10 @@ async function measure({ cache, content }: CachedStepDeps, isOwn: (one: StepResu
   await cache.load();
   const measured: Measured[] = [];
   for (const result of cache.list().filter(isOwn)) {
-    // The content store gives its own link up with the last lease.
+    // The content store gives its own link up with the last owner's link.
     const files = (await listFiles([result.snapshot.dir])).map((file) => ({
       ...file,
-      nlink: content.countLeases(file),
+      nlink: content.countUses(file),
     }));
     measured.push({ result, files });
   }

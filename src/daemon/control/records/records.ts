@@ -27,7 +27,7 @@ import {
   type NodeFact,
   type ReplicaStatus,
 } from "../../../domain/index.ts";
-import { fenced, type Lease, type Registers } from "../../../gossip/index.ts";
+import { fenced, type Leadership, type Registers } from "../../../gossip/index.ts";
 
 /** Results of the change function of `Records.update`. */
 export const DELETE = null;
@@ -57,8 +57,8 @@ export interface Records {
    * @param options.isNew the caller has just created the random id, so nobody else knows it
    * @param options.everywhere also a record that stays as it is overrules earlier changes that
    * ended with no_quorum. Costs as much as a write.
-   * @throws AppError no_quorum, catalog_degraded, catalog_unavailable; with a lease also fenced,
-   * leadership_lost
+   * @throws AppError no_quorum, catalog_degraded, catalog_unavailable; with a leadership also
+   * fenced, leadership_lost
    */
   update<K extends LogicalKind>(
     kind: K,
@@ -160,11 +160,12 @@ export function createRecords(catalog: Catalog, registers: Pick<Registers, "upda
  * Wraps the records so that every write is made under a leadership. Records of a later leader are
  * not overwritten.
  */
-export const ledRecords = (records: Records, lease: Lease): Records => ({
+export const ledRecords = (records: Records, leadership: Leadership): Records => ({
   ...records,
   read: (kind, id) =>
-    records.update(kind, id, fenced<LogicalValues[typeof kind]>(lease, unchanged)),
-  update: (kind, id, change, options) => records.update(kind, id, fenced(lease, change), options),
+    records.update(kind, id, fenced<LogicalValues[typeof kind]>(leadership, unchanged)),
+  update: (kind, id, change, options) =>
+    records.update(kind, id, fenced(leadership, change), options),
 });
 
 /** A crash of the host can't take back this many versions of one fact. */

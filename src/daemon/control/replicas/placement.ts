@@ -29,7 +29,7 @@ import { NOT_YET, RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
 import { HolderSights } from "./holder-sight.ts";
 
 export interface PlacementDeps extends NodeDeps<
-  "clock" | "queues" | "catalog" | "records" | "nodes" | "leases"
+  "clock" | "queues" | "catalog" | "records" | "nodes" | "leaderships"
 > {
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isInBucket?: (digest: string) => boolean;
@@ -86,7 +86,7 @@ export class PlacementWorker {
   }
 
   #watch(): (() => void)[] {
-    const { catalog, nodes, leases, onDemand, records } = this.#deps;
+    const { catalog, nodes, leaderships, onDemand, records } = this.#deps;
     return [
       catalog.subscribe(({ kind, id, owner, value }) => {
         if (kind === "template" || kind === "replica") this.queue.add(id);
@@ -105,7 +105,7 @@ export class PlacementWorker {
         this.#holders.see(nodeId);
         this.queue.addAll();
       }),
-      leases.onOpportunity((templateId) => this.queue.add(templateId)),
+      leaderships.onOpportunity((templateId) => this.queue.add(templateId)),
       () => this.#holders.stop(),
     ];
   }
@@ -160,10 +160,10 @@ export class PlacementWorker {
   }
 
   async #write(templateId: string, signal: AbortSignal): Promise<void> {
-    const { leases, records, clock } = this.#deps;
-    const led = await leases.use(templateId, (lease) => {
+    const { leaderships, records, clock } = this.#deps;
+    const led = await leaderships.use(templateId, (leadership) => {
       const at = timestampNow(clock);
-      return ledRecords(records, lease).update("template", templateId, (current) => {
+      return ledRecords(records, leadership).update("template", templateId, (current) => {
         // A stopped worker does not learn of new jobs.
         if (current === undefined || signal.aborted) return undefined;
         const change = this.#wantedChange(current, this.#sight());

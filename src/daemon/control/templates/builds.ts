@@ -14,7 +14,7 @@ import {
   type JobRecord,
   type RegistryCredentials,
 } from "../../../domain/index.ts";
-import type { Lease } from "../../../gossip/index.ts";
+import type { Leadership } from "../../../gossip/index.ts";
 import { JobTimes } from "../jobs/job-record.ts";
 import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
 import type { WorkQueues } from "../work/work-queues.ts";
@@ -50,15 +50,15 @@ export class BuildsWorker {
     this.#times = new JobTimes(deps.clock);
     this.#slots = new FairSlots(deps.concurrency);
     this.#variantSlots = new FairSlots(deps.concurrency);
-    const { catalog, records, leases } = deps;
+    const { catalog, records, leaderships } = deps;
     this.queue = deps.queues.create({
       name: "builds",
       resyncMs: RESYNC_MS,
-      // A job holds its lease while it waits for a slot.
+      // A job holds its leadership while it waits for a slot.
       concurrency: Infinity,
       watch: () => [
         catalog.subscribe((entry) => entry.kind === "job" && this.#follow(entry.id)),
-        leases.onOpportunity(() => {
+        leaderships.onOpportunity(() => {
           for (const id of this.#open) if (!this.queue.running(id)) this.queue.hurry(id);
         }),
         () => this.#stop.abort(new AppError("daemon_draining", "the daemon is stopping")),
@@ -67,7 +67,9 @@ export class BuildsWorker {
       isDue: (id) => this.#isDue(id),
       run: (id, signal) => {
         const job = records.get("job", id);
-        return job && leases.use(job.template_id, (lease) => this.#run(id, signal, lease));
+        return (
+          job && leaderships.use(job.template_id, (leadership) => this.#run(id, signal, leadership))
+        );
       },
     });
   }
@@ -104,11 +106,11 @@ export class BuildsWorker {
     return !isLeftToOthers(job, this.#deps.nodes);
   }
 
-  async #run(jobId: string, aborted: AbortSignal, lease: Lease): Promise<void> {
-    const { clock, records, log, leases, nodes } = this.#deps;
+  async #run(jobId: string, aborted: AbortSignal, leadership: Leadership): Promise<void> {
+    const { clock, records, log, leaderships, nodes } = this.#deps;
     const job = records.get("job", jobId);
     if (job === undefined) return;
-    const signal = AbortSignal.any([aborted, lease.signal]);
+    const signal = AbortSignal.any([aborted, leadership.signal]);
     const limitMs = timeLimitMs(job);
     const tooLate = `the job did not end within ${Math.round(limitMs / 60_000)} minutes`;
     const turn = new JobTurn({
@@ -126,7 +128,7 @@ export class BuildsWorker {
     const deps = { ...this.#deps, source };
     const run: JobRun = new JobRun(deps, {
       jobId,
-      lease,
+      leadership,
       signal,
       turn,
       credentials: await this.#findCredentials(job),
@@ -137,7 +139,7 @@ export class BuildsWorker {
       // When a step was aborted, the reason for the abort matters, not the error that it caused.
       const error: unknown = signal.aborted ? signal.reason : thrown;
       if (isAppError(error) && PARKED.has(error.code)) throw error;
-      if (await run.leave(error)) return await leases.release(job.template_id);
+      if (await run.leave(error)) return await leaderships.release(job.template_id);
       log.warn("job failed", { job_id: jobId, template_id: job.template_id, err: error });
       // Removes scratch files before the job ends, because a finished job leaves nothing behind.
       await this.#dropScratch(jobId);

@@ -26,7 +26,7 @@ import {
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
-import type { Leases } from "../records/leases.ts";
+import type { Leaderships } from "../records/leaderships.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { DELETE, UNCHANGED, templateIds } from "../records/records.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
@@ -44,7 +44,7 @@ export interface DeletionDeps
   readonly clusterRefs: Pick<ClusterRefs, "find" | "fence" | "unfence">;
   readonly replicas: { settled(templateId: string): Promise<void> };
   readonly artifacts: Pick<Artifacts, "release">;
-  readonly leases: Pick<Leases, "use">;
+  readonly leaderships: Pick<Leaderships, "use">;
   readonly cancelJob: CancelJob;
 }
 
@@ -153,7 +153,7 @@ class ClusterDeletions implements Deletions {
   }
 
   async #takeOver(seen: TemplateRecord): Promise<void> {
-    const { leases, nodes, records } = this.#deps;
+    const { leaderships, nodes, records } = this.#deps;
     const claim = this.#newClaim();
     const work = () =>
       this.#working(claim, async () => {
@@ -166,7 +166,7 @@ class ClusterDeletions implements Deletions {
       });
     // While this node is up, no other node takes over its deletions.
     if (seen.deletion?.node_id === nodes.self) await work();
-    else await leases.use(seen.template_id, work);
+    else await leaderships.use(seen.template_id, work);
   }
 
   #newClaim(): DeletionClaim {

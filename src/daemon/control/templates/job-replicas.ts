@@ -51,7 +51,7 @@ export interface JobSteps {
   readonly nodes: Nodes;
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly jobLog: JobLog;
-  /** Writes are made under the run's lease. */
+  /** Writes are made under the run's leadership. */
   readonly records: Records;
   readonly enter: (
     jobId: string,

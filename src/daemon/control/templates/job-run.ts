@@ -1,6 +1,6 @@
 /**
  * Runs a template's job under one leadership, from the phase in its record to the end. Every record
- * is written under the lease, so a run that has lost its lease can't change anything.
+ * is written under the leadership, so a run that has lost its leadership can't change anything.
  */
 import {
   AppError,
@@ -25,7 +25,7 @@ import {
   toErrorCode,
   toGuestSpec,
 } from "../../../domain/index.ts";
-import type { Lease } from "../../../gossip/index.ts";
+import type { Leadership } from "../../../gossip/index.ts";
 import type { Artifacts, InjectionPlan } from "../artifacts/artifacts.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { SpaceWaits } from "../disk/space-waits.ts";
@@ -57,7 +57,7 @@ import { createProgress, type ProgressReporter } from "./progress.ts";
 import { Variants } from "./variants.ts";
 
 export interface BuildDeps extends NodeDeps<
-  "clock" | "log" | "catalog" | "records" | "facts" | "nodes" | "leases"
+  "clock" | "log" | "catalog" | "records" | "facts" | "nodes" | "leaderships"
 > {
   readonly templateQuota: Pick<TemplateQuota, "within">;
   /**
@@ -93,7 +93,7 @@ const addWorker = ({ workers = [] }: JobRecord, nodeId: string): string[] => [
 
 export interface RunInput {
   readonly jobId: string;
-  readonly lease: Lease;
+  readonly leadership: Leadership;
   readonly signal: AbortSignal;
   readonly turn: JobTurn;
   readonly credentials: RegistryCredentials | undefined;
@@ -111,7 +111,7 @@ export class JobRun {
   constructor(deps: BuildDeps, input: RunInput) {
     this.#deps = deps;
     this.#input = input;
-    this.#records = ledRecords(deps.records, input.lease);
+    this.#records = ledRecords(deps.records, input.leadership);
     this.#progress = createProgress({ ...deps, jobId: input.jobId });
   }
 
@@ -369,7 +369,7 @@ export class JobRun {
   }
 
   async #runSteps(jobId: string, progress: ProgressReporter) {
-    const { credentials, signal, lease } = this.#input;
+    const { credentials, signal, leadership } = this.#input;
     const deps = { ...this.#deps, source: this.#input.turn.wrap(this.#deps.source) };
     const made = await makeFromSteps(deps, this.#records.get("job", jobId), {
       credentials,
@@ -377,8 +377,8 @@ export class JobRun {
       progress,
       builder: {
         node_id: this.#deps.facts.nodeId,
-        template_id: lease.templateId,
-        epoch: lease.epoch,
+        template_id: leadership.templateId,
+        epoch: leadership.epoch,
       },
       convert: (work) => this.#convert(work),
       enter: (phase, change) => this.#enter(jobId, phase, change),
@@ -423,8 +423,8 @@ export class JobRun {
         waiter,
         builder: {
           node_id: this.#deps.facts.nodeId,
-          template_id: this.#input.lease.templateId,
-          epoch: this.#input.lease.epoch,
+          template_id: this.#input.leadership.templateId,
+          epoch: this.#input.leadership.epoch,
         },
         onLog: (message) => jobLog.append(jobId, "info", message),
         onProgress: (state) => {
@@ -490,11 +490,11 @@ export class JobRun {
 
   /**
    * Ends the job as FAILED, and keeps trying while the record can't be written.
-   * @throws the last error when the lease has ended or `parked` is aborted
+   * @throws the last error when the leadership has ended or `parked` is aborted
    */
   async fail(error: unknown, parked: AbortSignal): Promise<void> {
     const { clock, jobLog } = this.#deps;
-    const { jobId, lease } = this.#input;
+    const { jobId, leadership } = this.#input;
     const message = errorText(error);
     const code = toErrorCode(error);
     jobLog.append(jobId, "error", message);
@@ -503,7 +503,7 @@ export class JobRun {
         await this.#settleFailure(jobId, message, code);
         return;
       } catch (cause) {
-        if (!isAppError(cause) || !cause.row.retryable || !lease.isValid()) throw cause;
+        if (!isAppError(cause) || !cause.row.retryable || !leadership.isValid()) throw cause;
         await clock.sleep(backoffMs({ firstMs: 200, maxMs: 10_000 }, attempt), { signal: parked });
       }
     }

@@ -118,7 +118,7 @@ export class FileFetcher {
   }
 
   /**
-   * Corrects a file in place, so that all its leases and the VMs that have it open get the repair.
+   * Corrects a file in place, so that all its links and the VMs that have it open get the repair.
    * @param present what the file has now, if it can be read
    */
   async repair(wanted: WantedFile, present: ChunkManifest | undefined): Promise<void> {

@@ -1,6 +1,6 @@
 /**
  * Brings files to this node, for moves, checkpoints and copies of snapshots. A file that the node
- * has already is only leased. Of every other file, the node fetches the chunks that no similar file
+ * has already is only linked. Of every other file, the node fetches the chunks that no similar file
  * has.
  */
 import {
@@ -98,7 +98,7 @@ export class Receiver {
   findStored = (files: readonly TransferFile[]): ReceivedFile[] =>
     files.flatMap((file) => {
       const stored = this.#deps.content.find(file.digest);
-      // The result has no name, so that `receive` makes a lease instead of using the store's own
+      // The result has no name, so that `receive` makes a link instead of using the store's own
       // link.
       return stored === undefined ? [] : { ...file, ...stored, name: "" };
     });

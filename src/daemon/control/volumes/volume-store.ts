@@ -12,7 +12,7 @@ import {
   type CreateVolumeRequest,
   type Folders,
   LAYERS_SUFFIX,
-  type LeasedFile,
+  type LinkedFile,
   type SandboxFile,
   type VolumeImages,
   allEnded,
@@ -430,7 +430,7 @@ export class Volumes {
   }
 
   /** Leaves out images whose index cannot be read, which `assertIntact` reports. */
-  *listLeases(): Generator<LeasedFile> {
+  *listLinks(): Generator<LinkedFile> {
     for (const name of this.list().flatMap(imageNames)) {
       try {
         yield* this.images

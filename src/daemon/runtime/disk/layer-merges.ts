@@ -129,7 +129,7 @@ export async function prepareMerge(
     const path = join(scratchDir, "merged");
     const input = { files, sizeBytes, mask, salt: deriveSalt(files), signal };
     const layer = await withSpace(plan, () => mergeToLayer(disks.deps, input, path));
-    const stored = await leaseIntact(disks.deps, layer.digest, join(scratchDir, "stored"), signal);
+    const stored = await linkIntact(disks.deps, layer.digest, join(scratchDir, "stored"), signal);
     const isInherited = files.every((file) => file.isInherited === true);
     return {
       replaced: toNames(files),
@@ -141,7 +141,7 @@ export async function prepareMerge(
 }
 
 /** Another fork may have made the layer already. */
-async function leaseIntact(
+async function linkIntact(
   { content, readManifest }: DiskDeps,
   digest: string,
   to: string,

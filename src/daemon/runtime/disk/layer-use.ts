@@ -69,7 +69,7 @@ async function measureHidden(reader: FileReader, { hidden }: Places, fileBytes: 
 
 /** @throws DamagedFile */
 export function measureUse(
-  io: DiskIo & { readonly content: Pick<ContentStore, "countLeases"> },
+  io: DiskIo & { readonly content: Pick<ContentStore, "countUses"> },
   input: MergeInput,
   options?: UseOptions,
 ): Promise<LayerUse[]> {
@@ -85,7 +85,7 @@ export function measureUse(
       uses.push({
         dataBytes: visibleBytes + hiddenBytes,
         visibleBytes,
-        isShared: io.content.countLeases(file) > 1,
+        isShared: io.content.countUses(file) > 1,
       });
     }
     return uses;

@@ -48,7 +48,7 @@ const MAX_CHECKED = 16_384;
 /** What disks need of the content store, which may be in another thread. */
 export interface DiskContent extends Pick<
   ContentStore,
-  "add" | "drop" | "countLeases" | "noteRelease" | "setSuspect" | "isSuspect"
+  "add" | "drop" | "countUses" | "noteRelease" | "setSuspect" | "isSuspect"
 > {
   find(digest: string): StoredFile | undefined | Promise<StoredFile | undefined>;
   findByIdentity(file: FileIdentity): StoredFile | undefined | Promise<StoredFile | undefined>;

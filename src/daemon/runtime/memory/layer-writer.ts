@@ -15,10 +15,10 @@ import {
   MAX_PACKS,
   MEMORY_FILES,
   PAGE_BYTES,
-  packName,
+  memoryPackName,
   writeIndex,
   type MemoryLayer,
-  type Pack,
+  type MemoryPack,
   type PageRun,
   type SavedMemory,
 } from "./saved-memory.ts";
@@ -87,7 +87,7 @@ export async function writeLayerAfter(
 }
 
 /** Returns the positions of the packs to keep, the most used first. */
-function choosePacks(packs: readonly Pack[], unchanged: PageTable): number[] {
+function choosePacks(packs: readonly MemoryPack[], unchanged: PageTable): number[] {
   if (packs.length === 0) return [];
   const used = packs.map(({ pages }, position) => ({ position, pages, live: 0 }));
   for (const { pack, count } of toRuns(unchanged)) {
@@ -155,7 +155,7 @@ async function compose(input: Composition): Promise<MemoryLayer> {
 
   // A pack may have no page left, and the new pack may equal a linked one.
   const runs = toRuns(table);
-  const names = packs.map(({ digest }) => packName(digest));
+  const names = packs.map(({ digest }) => memoryPackName(digest));
   const used = [...new Set(runs.map(({ pack }) => names.indexOf(names[pack] ?? "")))];
   for (const position of used) {
     const [source, target] = [reused.packPaths[position], join(to, names[position] ?? "")];

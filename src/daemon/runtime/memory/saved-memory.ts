@@ -32,11 +32,11 @@ export const MEMORY_FILES = {
 
 const PACK_PREFIX = "memory.pack-";
 /** Equal packs have equal names, on every node. */
-export const packName = (digest: string): string => PACK_PREFIX + digest.slice(-32);
-export const isPackName = (name: string): boolean => name.startsWith(PACK_PREFIX);
+export const memoryPackName = (digest: string): string => PACK_PREFIX + digest.slice(-32);
+export const isMemoryPackName = (name: string): boolean => name.startsWith(PACK_PREFIX);
 
 /** A file of pages. Digests of packs and full files are those of their chunk manifests. */
-export interface Pack {
+export interface MemoryPack {
   readonly digest: string;
   readonly pages: number;
 }
@@ -58,7 +58,7 @@ export interface MemoryLayer {
   /** See `MemoryDigests`. Only saves work: a full memory with another stamp is hashed. */
   readonly fullStamp: string;
   readonly memoryPages: number;
-  readonly packs: readonly Pack[];
+  readonly packs: readonly MemoryPack[];
   /** Ordered by page, without overlaps. */
   readonly runs: readonly LayerRun[];
 }
@@ -141,7 +141,7 @@ export async function readSavedMemory(
   });
   if (text === undefined) return { fullPath: path(MEMORY_FILES.full), packPaths: [] };
   const layer = decodeLayer(text, index);
-  const packPaths = layer.packs.map(({ digest }) => path(packName(digest)));
+  const packPaths = layer.packs.map(({ digest }) => path(memoryPackName(digest)));
   return { fullPath: path(MEMORY_FILES.linkedFull), layer, packPaths };
 }
 
@@ -150,7 +150,7 @@ export async function readSavedMemory(
  */
 export const layerFiles = ({ packs }: MemoryLayer): string[] => [
   MEMORY_FILES.index,
-  ...packs.map(({ digest }) => packName(digest)),
+  ...packs.map(({ digest }) => memoryPackName(digest)),
 ];
 
 export const memoryFiles = ({ layer }: SavedMemory): string[] =>
@@ -171,5 +171,5 @@ export const describeStateFile = (dir: string, name: string, prefix = ""): Sandb
   path: join(dir, name),
   // A guest that has booted has left a full file, which no other node is known to have.
   isFullMemory: name === MEMORY_FILES.linkedFull,
-  ...(isPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
+  ...(isMemoryPackName(name) && { series: "pack", chunkBytes: PAGE_BYTES }),
 });

@@ -1,6 +1,6 @@
 /** The part of a runtime driver that tells what guests take of the host's disk, and stops them. */
 import type { TakeChanges } from "../../base/changes.ts";
-import type { LeasedFile } from "../../base/content-store.ts";
+import type { LinkedFile } from "../../base/content-store.ts";
 import type { AppError } from "../../base/errors.ts";
 import type { SandboxFile } from "./driver-moves.ts";
 
@@ -98,7 +98,7 @@ export interface DriverLayers {
     },
   ): Promise<boolean>;
   /** Lists the immutable files of all sandboxes, snapshots and templates. */
-  listLeases(): AsyncIterable<LeasedFile>;
+  listLinks(): AsyncIterable<LinkedFile>;
   /** Describes a damaged layer that the sandbox's guest has met, until the layer is repaired. */
   findWarning(sandboxId: string): string | undefined;
   /**

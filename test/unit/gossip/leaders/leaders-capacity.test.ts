@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { candidateOrder, type Catalog, type StorageMode } from "../../../../src/domain/index.ts";
-import { createLeadership } from "../../../../src/gossip/leaders/leaders.ts";
+import { createElections } from "../../../../src/gossip/leaders/leaders.ts";
 import type { Liveness, Registers } from "../../../../src/gossip/ports/ports.ts";
 import { Net, hostDeps } from "../../../support/fake-net-membership.ts";
 
@@ -23,8 +23,8 @@ async function firstToClaim(templateId: string, modes: Record<string, StorageMod
     };
     const registers = { update, read: update } as unknown as Registers;
     const liveness = { isUp: () => true } as unknown as Liveness;
-    const leadership = createLeadership({ ...deps, registers, liveness, termMs: 8_000 });
-    await leadership.acquire(templateId).catch(() => undefined);
+    const elections = createElections({ ...deps, registers, liveness, termMs: 8_000 });
+    await elections.acquire(templateId).catch(() => undefined);
   }
   return [...new Set(claimed)];
 }

@@ -36,11 +36,11 @@ class Claims {
 
   async start(...names: readonly string[]): Promise<void> {
     for (const node of this.#nodes.filter(({ name }) => names.includes(name))) {
-      await node.start((_, { leadership }) => {
+      await node.start((_, { elections }) => {
         const want = () => {
-          leadership.acquire(ID).catch(() => node.host.later(2_000, want));
+          elections.acquire(ID).catch(() => node.host.later(2_000, want));
         };
-        leadership.onOpportunity(want);
+        elections.onOpportunity(want);
         node.host.later(0, want);
       });
     }
@@ -60,7 +60,7 @@ class Claims {
     for (;;) {
       await this.run(100);
       const leading = this.#nodes.find(
-        ({ incarnation: life }) => life?.leadership.lease(ID) !== undefined,
+        ({ incarnation: life }) => life?.elections.findLeadership(ID) !== undefined,
       );
       if (leading !== undefined) return leading.name;
       if (this.#world.now > untilMs) throw new Error("nobody leads");

@@ -13,15 +13,15 @@ async function three() {
 /** Makes this member the leader of some template and returns the id. */
 async function lead(net: MemberNet, { cluster }: Member): Promise<string> {
   for (let index = 0; index < 50; index++) {
-    const lease = await net.run(cluster.leadership.acquire(`t${index}`));
-    if (lease !== undefined) return lease.templateId;
+    const leadership = await net.run(cluster.elections.acquire(`t${index}`));
+    if (leadership !== undefined) return leadership.templateId;
   }
   throw new Error("it leads nothing");
 }
 
 /** Leaves as the daemon does: it hands over its leaderships first. */
 async function leave(net: MemberNet, { cluster }: Member): Promise<void> {
-  await net.run(cluster.leadership.releaseAll());
+  await net.run(cluster.elections.releaseAll());
   await net.run(cluster.admission.leave());
   await net.run(cluster.stop());
 }
@@ -44,8 +44,8 @@ test("another node can lead a member's templates as soon as it has left", async 
   await leave(net, b);
   const leaders = [];
   for (const { cluster } of [a, c]) {
-    const lease = await net.run(cluster.leadership.acquire(template));
-    if (lease !== undefined) leaders.push(lease);
+    const leadership = await net.run(cluster.elections.acquire(template));
+    if (leadership !== undefined) leaders.push(leadership);
   }
   expect(leaders).toHaveLength(1);
   expect(leaders[0]?.epoch).toBe((before?.epoch ?? 0) + 1);

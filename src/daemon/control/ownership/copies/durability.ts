@@ -84,9 +84,9 @@ export class Durability {
   load = (): Promise<void> => this.#held.load();
 
   /** Lists the files of the held checkpoints. While its owner is down, a damaged copy stays. */
-  listLeases(): Iterable<ScrubbedFile> {
+  listLinks(): Iterable<ScrubbedFile> {
     const { inventory, outages, nodes } = this.#deps;
-    return this.#held.listLeases(async (ref) => {
+    return this.#held.listLinks(async (ref) => {
       if (outages.isUp(inventory.saved.get(ref.record_id)?.node_id ?? ""))
         await this.copies.forgetHolder(ref, nodes.self);
     });

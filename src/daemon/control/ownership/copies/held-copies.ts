@@ -163,7 +163,7 @@ export class HeldCopies implements WorkKind {
   }
 
   /** @param replace makes the owner save a checkpoint again, of which this copy is damaged */
-  *listLeases(replace: (ref: CheckpointRef) => Promise<void>): Generator<ScrubbedFile> {
+  *listLinks(replace: (ref: CheckpointRef) => Promise<void>): Generator<ScrubbedFile> {
     for (const [recordId, copies] of [...this.#held]) {
       const owner = `the checkpoint of ${parseOwnerRecordId(recordId)}`;
       for (const copy of copies) {

@@ -10,7 +10,7 @@ import {
   type DiskEntry,
   type DiskLocation,
 } from "../../disk/disk-folder.ts";
-import { isPackName, MEMORY_FILES } from "../../memory/saved-memory.ts";
+import { isMemoryPackName, MEMORY_FILES } from "../../memory/saved-memory.ts";
 import { OWN_ORIGIN } from "./earlier-releases.ts";
 import {
   DISK_FOLDER,
@@ -49,7 +49,7 @@ async function listFiles(vmDir: string, folder = ""): Promise<FoundFile[]> {
 }
 
 const isPackBelow = (prefix: string, name: string): boolean =>
-  name.startsWith(prefix) && isPackName(name.slice(prefix.length));
+  name.startsWith(prefix) && isMemoryPackName(name.slice(prefix.length));
 
 export interface DiskSize {
   readonly bytes: number;
@@ -68,14 +68,14 @@ function tryReadDisk(location: DiskLocation): readonly DiskEntry[] {
 
 /** Reports whether the full memory below the sandbox's layer is not part of the sandbox's size. */
 export async function hasSharedMemory(
-  content: Pick<ContentStore, "countLeases">,
+  content: Pick<ContentStore, "countUses">,
   vmDir: string,
 ): Promise<boolean> {
   const files = await listFiles(vmDir);
   if (files.some(({ name }) => name === SHARED_MEMORY)) return true;
   const full = files.find(({ name }) => FULL_MEMORY.includes(name))?.stats;
   const links = files.filter(({ stats }) => stats.ino === full?.ino);
-  return full !== undefined && content.countLeases(full) > links.length;
+  return full !== undefined && content.countUses(full) > links.length;
 }
 
 /**
@@ -84,7 +84,7 @@ export async function hasSharedMemory(
  * snapshots and forks that share it may be deleted at any time.
  */
 export async function measureFolder(
-  content: Pick<ContentStore, "countLeases">,
+  content: Pick<ContentStore, "countUses">,
   vmDir: string,
 ): Promise<DiskSize> {
   const files = await listFiles(vmDir);
@@ -114,10 +114,10 @@ export async function measureFolder(
   let largest = { size: 0, path: undefined as string | undefined };
   for (const { stats, names } of inodes.values()) {
     if (names.every(isExempt)) continue;
-    const [size, leases] = [stats.blocks * BLOCK_BYTES, content.countLeases(stats)];
-    if (leases <= names.length || names.some(countsInFull)) bytes += size;
+    const [size, uses] = [stats.blocks * BLOCK_BYTES, content.countUses(stats)];
+    if (uses <= names.length || names.some(countsInFull)) bytes += size;
     else if (names.some(isOwnState)) {
-      bytes += Math.round((size * names.length) / leases);
+      bytes += Math.round((size * names.length) / uses);
       if (size > largest.size) largest = { size, path: join(vmDir, names[0] ?? "") };
     }
   }

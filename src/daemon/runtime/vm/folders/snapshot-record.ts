@@ -101,9 +101,9 @@ export async function completeSnapshot(
     for (const name of names) {
       const found = await stat(join(dir, name));
       sizes[name] = found.size;
-      // Two leases are those of this snapshot and of its sandbox, which has booted by itself. The
+      // Two uses are those of this snapshot and of its sandbox, which has booted by itself. The
       // full memory then counts too.
-      if (name !== MEMORY_FILES.linkedFull || content.countLeases(found) <= 2)
+      if (name !== MEMORY_FILES.linkedFull || content.countUses(found) <= 2)
         bytes += found.blocks * 512;
     }
     return {

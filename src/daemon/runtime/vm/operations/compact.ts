@@ -186,7 +186,7 @@ class Compaction {
     // A fork is left alone with the layers of an original that was deleted.
     const { content } = this.#disks.deps;
     const large = listLargeLayers(disk, this.#effort);
-    if (large.some(({ path }) => content.countLeases(statSync(path)) === 1)) return false;
+    if (large.some(({ path }) => content.countUses(statSync(path)) === 1)) return false;
     // A save that failed may have left a second overlay.
     const overlays = (await readdir(join(location.dir, OVERLAYS)).catch(noneIfMissing)) ?? [];
     if (overlays.length > 1) return false;

@@ -1,7 +1,7 @@
 /** Implements `DriverLayers`: what merges, the scrub and transfers need to know of the driver. */
 import { stat } from "node:fs/promises";
 import { basename, join } from "node:path";
-import type { DriverLayers, LeasedFile, StoredFile } from "../../../../domain/index.ts";
+import type { DriverLayers, LinkedFile, StoredFile } from "../../../../domain/index.ts";
 import { listLayers, readDisk } from "../../disk/disk-folder.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
 import { listMemoryContent, readSavedMemory } from "../../memory/saved-memory.ts";
@@ -65,7 +65,7 @@ async function listFolder(
   ];
 }
 
-async function* listLeases({ deps }: Supervisor): AsyncGenerator<LeasedFile> {
+async function* listLinks({ deps }: Supervisor): AsyncGenerator<LinkedFile> {
   const { hypervisor, sandboxesDir, templatesDir, buildsDir } = deps;
   for (const parent of [sandboxesDir, templatesDir, buildsDir ?? []].flat()) {
     for (const name of await foldersIn(parent)) {
@@ -111,7 +111,7 @@ export function createDriverLayers(vms: Supervisor): DriverLayers {
   return {
     onChange: (listener) => void (vms.onDiskChange = listener),
     compact: (key, options) => compactDisk(vms, key, options),
-    listLeases: () => listLeases(vms),
+    listLinks: () => listLinks(vms),
     findWarning: (id) => (isSuspect(id) ? WARNING : undefined),
     exportSnapshot: (snapshot) => exportLayers(hypervisor, snapshot),
   };

@@ -6,7 +6,7 @@ import { replaceFile } from "../../../../storage/durable.ts";
 import { keepOwner } from "../../../host/effects/file-copy.ts";
 import { writeFullMemory } from "../../memory/full-memory.ts";
 import type { MemoryDigests } from "../../memory/memory-digests.ts";
-import { isPackName, MEMORY_FILES, readSavedMemory } from "../../memory/saved-memory.ts";
+import { isMemoryPackName, MEMORY_FILES, readSavedMemory } from "../../memory/saved-memory.ts";
 import { readRecord } from "../folders/data-paths.ts";
 import { foldersIn, namesIn } from "../folders/sandbox-folders.ts";
 import { flush, isWorkFolder, SNAPSHOT_RECORD } from "../folders/snapshot-folders.ts";
@@ -15,7 +15,7 @@ import { PAUSED } from "../folders/vm-folder.ts";
 const recordSchema = z.looseObject({ sizes: z.record(z.string(), z.number()) });
 
 const isLayerFile = (name: string): boolean =>
-  name === MEMORY_FILES.linkedFull || name === MEMORY_FILES.index || isPackName(name);
+  name === MEMORY_FILES.linkedFull || name === MEMORY_FILES.index || isMemoryPackName(name);
 
 /**
  * Replaces the full memory and layer of the snapshot in `dir` by one file. The snapshot is usable

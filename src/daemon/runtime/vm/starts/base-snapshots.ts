@@ -400,7 +400,7 @@ export class BaseSnapshots {
         stat(join(dir, name, file)).then(
           // A new link, and the removal of a link, both set this time.
           (found) =>
-            content.countLeases(found) > 1 || Math.abs(clock.now() - found.ctimeMs) < UNUSED_MS,
+            content.countUses(found) > 1 || Math.abs(clock.now() - found.ctimeMs) < UNUSED_MS,
           (error: unknown) => !isNoFile(error),
         ),
       );

@@ -177,8 +177,8 @@ function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {
       if (!isAbsolute(key)) return assignments.mayHave(key) && assignments.use(key, compact);
       return (await findWriter(key))?.use(compact) ?? pool.useAny(compact);
     },
-    async *listLeases() {
-      yield* await pool.useAny(({ driver }) => driver.layers.listLeases());
+    async *listLinks() {
+      yield* await pool.useAny(({ driver }) => driver.layers.listLinks());
     },
     findWarning: (id) => assignments.find(id)?.status?.warning,
     exportSnapshot: ({ dir, templateId }) =>

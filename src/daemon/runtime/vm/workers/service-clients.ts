@@ -93,7 +93,7 @@ export class RemoteContent implements DiskContent {
   find: DiskContent["find"] = (digest) => this.#store.find(digest);
   findByIdentity: DiskContent["findByIdentity"] = ({ dev, ino, nlink }) =>
     this.#store.findByIdentity({ dev, ino, nlink });
-  countLeases = ({ dev, ino, nlink }: FileIdentity): number =>
+  countUses = ({ dev, ino, nlink }: FileIdentity): number =>
     nlink - (this.#links.get(`${dev}:${ino}`) ?? 0);
   noteRelease = (): void => this.#store.noteRelease.notify();
   isSuspect = (digest: string): boolean => this.#suspects.has(digest);

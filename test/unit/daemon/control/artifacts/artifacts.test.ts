@@ -144,7 +144,7 @@ const ensure = (signal: AbortSignal = new AbortController().signal) =>
     onProgress: () => undefined,
   });
 
-it("waits for a builder whose lease has not been seen here, and uses the result", async () => {
+it("waits for a builder whose leadership has not been seen here, and uses the result", async () => {
   chosen = record({ builder: THERE });
   const ended = ensure();
   while (requested < 3) await turn();
@@ -159,7 +159,7 @@ it("does not wait for another job of this node, which waits for this one", async
   expect([builds, requested]).toEqual([1, 0]);
 });
 
-it("builds the artifact itself when a quorum says that the other's lease has ended", async () => {
+it("builds the artifact itself when a quorum says that the other's leadership has ended", async () => {
   chosen = record({ builder: THERE });
   lasts = false;
   await expect(ensure()).rejects.toThrow("built here");

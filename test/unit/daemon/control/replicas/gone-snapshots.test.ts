@@ -1,7 +1,7 @@
 /** Tests the status of snapshots and templates whose replicas are gone, or not heard of yet. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { PlacementWorker } from "../../../../../src/daemon/control/replicas/placement.ts";
-import { createLeases } from "../../../../../src/daemon/control/records/leases.ts";
+import { createLeaderships } from "../../../../../src/daemon/control/records/leaderships.ts";
 import { createNodes } from "../../../../../src/daemon/control/records/nodes.ts";
 import { createRecords, type Records } from "../../../../../src/daemon/control/records/records.ts";
 import type { TemplateRecord } from "../../../../../src/domain/index.ts";
@@ -34,7 +34,7 @@ beforeEach(async () => {
     clock,
     isInTouch: () => isInTouch,
     nodes: createNodes(catalog, cluster.members, cluster.liveness),
-    leases: createLeases(cluster.leadership, clock, log),
+    leaderships: createLeaderships(cluster.elections, clock, log),
   });
   placement.queue.start();
 });

@@ -23,7 +23,7 @@ test("a change of free disk space does not trigger a check, other changes do", a
       get: (id: string) => catalog.get(id, "node", id)?.value,
       onChange: () => () => undefined,
     },
-    leases: { onOpportunity: () => () => undefined },
+    leaderships: { onOpportunity: () => () => undefined },
   } as unknown as PlacementDeps);
   worker.queue.start();
   fireUpTo(clock, 250);
@@ -61,7 +61,9 @@ test("changes during a pass over all templates share its turns, and wait for no 
       get: (_kind: string, id: string) => void turns.at(-1)?.push(id),
     },
     nodes: { all: () => [], onChange: () => () => undefined },
-    leases: { onOpportunity: (listener: typeof check) => ((check = listener), () => undefined) },
+    leaderships: {
+      onOpportunity: (listener: typeof check) => ((check = listener), () => undefined),
+    },
   } as unknown as PlacementDeps);
   worker.queue.start();
   fireUpTo(clock, 250);

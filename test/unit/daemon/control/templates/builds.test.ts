@@ -28,7 +28,7 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
   );
   await records.update("job", job.job_id, () => job);
   const { signal } = new AbortController();
-  const lease = { templateId: "tpl-1", epoch: 1, signal, isValid: () => true };
+  const leadership = { templateId: "tpl-1", epoch: 1, signal, isValid: () => true };
   const onJobEnd = vi.fn();
   const worker = new BuildsWorker({
     queues: createQueues(clock),
@@ -40,9 +40,9 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
     concurrency: 1,
     facts: createFacts(catalog, clock, "a"),
     nodes: { self: "a", all: () => [] },
-    leases: {
+    leaderships: {
       onOpportunity: () => () => undefined,
-      use: (_: string, work: (held: unknown) => Promise<void>) => work(lease),
+      use: (_: string, work: (held: unknown) => Promise<void>) => work(leadership),
     },
     jobLog: { append: () => undefined },
     dropScratch: () => Promise.reject(new Error("EIO: i/o error")),

@@ -117,10 +117,10 @@ const deps = (change: Partial<DeletionDeps> = {}): DeletionDeps => ({
   },
   replicas: { settled: async () => undefined },
   artifacts: { release: async (id) => void released.push(id) },
-  leases: {
+  leaderships: {
     async use(templateId, work) {
-      const lease = { templateId, epoch: 1 } as Parameters<typeof work>[0];
-      return { result: await work(lease) };
+      const leadership = { templateId, epoch: 1 } as Parameters<typeof work>[0];
+      return { result: await work(leadership) };
     },
   },
   async cancelJob(id) {

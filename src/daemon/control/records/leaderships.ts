@@ -1,16 +1,15 @@
 /**
- * Shares leaderships among the workers of this node. Several workers may use one lease. It is
- * released a while after the last of them has finished, so that the next work on the same template
- * need not claim it again.
+ * Shares leaderships among the workers of this node. A leadership is released a while after the
+ * last of them has finished, so that the next work on the same template need not claim it again.
  */
 import type { Clock, Log } from "../../../domain/index.ts";
 import { errorText } from "../../../domain/index.ts";
-import type { Leadership, Lease } from "../../../gossip/index.ts";
+import type { Elections, Leadership } from "../../../gossip/index.ts";
 
-/** Time to keep an unused lease. */
+/** Time to keep an unused leadership. */
 const LINGER_MS = 3_000;
 
-export interface Leases {
+export interface Leaderships {
   /**
    * Runs `work` under the template's leadership. Returns undefined if another node leads the
    * template or should lead it.
@@ -18,18 +17,18 @@ export interface Leases {
    */
   use<T>(
     templateId: string,
-    work: (lease: Lease) => Promise<T>,
+    work: (leadership: Leadership) => Promise<T>,
   ): Promise<{ readonly result: T } | undefined>;
   /**
-   * Releases the lease at once, even if it is in use, so that another node can continue. @throws
-   * no_quorum
+   * Releases the leadership at once, even if it is in use, so that another node can continue.
+   * @throws no_quorum
    */
   release(templateId: string): Promise<void>;
   /** Calls `listener` when this node may be able to take over a template. */
   onOpportunity(listener: (templateId: string) => void): () => void;
 }
 
-export function createLeases(leadership: Leadership, clock: Clock, log: Log): Leases {
+export function createLeaderships(elections: Elections, clock: Clock, log: Log): Leaderships {
   const users = new Map<string, number>();
   const leave = (templateId: string) => {
     const left = (users.get(templateId) ?? 1) - 1;
@@ -37,7 +36,7 @@ export function createLeases(leadership: Leadership, clock: Clock, log: Log): Le
     users.delete(templateId);
     clock.after(LINGER_MS, () => {
       if (users.has(templateId)) return;
-      leadership.release(templateId).catch((error: unknown) => {
+      elections.release(templateId).catch((error: unknown) => {
         // The leadership ends with the session at the latest.
         log.debug("a leadership could not be released", {
           template_id: templateId,
@@ -50,13 +49,13 @@ export function createLeases(leadership: Leadership, clock: Clock, log: Log): Le
     async use(templateId, work) {
       users.set(templateId, (users.get(templateId) ?? 0) + 1);
       try {
-        const lease = await leadership.acquire(templateId);
-        return lease === undefined ? undefined : { result: await work(lease) };
+        const leadership = await elections.acquire(templateId);
+        return leadership === undefined ? undefined : { result: await work(leadership) };
       } finally {
         leave(templateId);
       }
     },
-    release: (templateId) => leadership.release(templateId),
-    onOpportunity: (listener) => leadership.onOpportunity(listener),
+    release: (templateId) => elections.release(templateId),
+    onOpportunity: (listener) => elections.onOpportunity(listener),
   };
 }
