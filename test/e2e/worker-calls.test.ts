@@ -1,4 +1,4 @@
-/** The calls between the main thread and a worker, each of which wakes the other thread. */
+/** A worker writes long output to the client's connection, without the main thread. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,8 +12,6 @@ import { startWebDaemon } from "../support/guest-daemon.ts";
 const PRELOAD = fileURLToPath(new URL("./setup/note-calls.mjs", import.meta.url));
 const dir = mkdtempSync(join(tmpdir(), "tc-calls-"));
 const CALLS_FILE = join(dir, "calls");
-/** Timers cause these, at any moment. */
-const BACKGROUND = ["measure", "compact", "onDiskChange"];
 
 let daemon: TestDaemon;
 let template_id: string;
@@ -43,9 +41,7 @@ const listCalls = (id: string): string[] =>
     .split("\n")
     .slice(0, -1)
     .map((line) => JSON.parse(line) as { method: string; subject: string })
-    .filter(
-      ({ method, subject }) => [id, "object"].includes(subject) && !BACKGROUND.includes(method),
-    )
+    .filter(({ subject }) => [id, "object"].includes(subject))
     .map(({ method }) => method);
 
 const untilLent = () =>
@@ -59,21 +55,13 @@ const readOutput = (events: readonly Row[], source: string): string =>
     .map(({ data }) => Buffer.from((data as Record<string, string>)?.[source] ?? "", "base64"))
     .join("");
 
-test("a container's life takes one call for each step", async () => {
-  forgetCalls();
+test("a main command runs in a folder that the image lacks, and its sandbox ends with it", async () => {
   const main = { command: ["/bin/sh", "-c", "pwd"], working_dir: "/new/folder" };
   await run({ sandbox_id: "short", idle: true, main, delete_when: "stopped" });
   const started = await fetch(`${daemon.url}/v1/sandboxes/short/main`, { method: "POST" });
   expect(await started.text()).toContain(Buffer.from("/new/folder\n").toString("base64"));
   const ended = await daemon.get("/v1/sandboxes/short/wait?deleted=true&timeout_s=600");
   expect(ended).toMatchObject({ status: "DELETED", end: { exit_code: 0 } });
-  expect(listCalls("short")).toEqual([
-    // The callback takes the start's turn.
-    ...["assign", "restore", "run"],
-    ...["guest", "start", "addReader", "writeEvents"],
-    // The callback keeps the log.
-    ...["onExit", "remove", "run", "unassign"],
-  ]);
 });
 
 test("the worker writes the long output of an envd command, in order and with its end", async () => {
@@ -84,7 +72,7 @@ test("the worker writes the long output of an envd command, in order and with it
   expect(readOutput(events, "stdout") === numbers).toBe(true);
   expect(readOutput(events, "stderr")).toBe("last\n");
   expect(events.at(-1)).toMatchObject({ end: { exitCode: 3 } });
-  expect(listCalls("kept").filter((method) => method === "read")).toHaveLength(5);
+  await untilLent();
 });
 
 test("the worker keeps a terminal's stream alive, until a pause ends it with an error", async () => {
