@@ -191,7 +191,9 @@ export function createFacts(catalog: Catalog, clock: Clock, nodeId: string): Fac
     const entries = [...(options?.earlier ?? []), value].map((one, index) =>
       createEntry(nodeId, kind, id, last + 1 + index, one),
     );
-    await catalog.merge(entries, options);
+    // If a crash lost this gap, the next start would give the same version to another value.
+    const needsFlush = gap > 0 && current !== undefined && last > startedAt;
+    await catalog.merge(entries, needsFlush ? { ...options, sync: true } : options);
     written.add(key);
   };
   return {

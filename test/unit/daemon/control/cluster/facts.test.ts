@@ -1,7 +1,7 @@
 /** Tests the versions of a node's own facts. */
 import { expect, it } from "vitest";
 import { createFacts } from "../../../../../src/daemon/control/records/records.ts";
-import type { Entry } from "../../../../../src/domain/index.ts";
+import type { Catalog, Entry } from "../../../../../src/domain/index.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
 import { Intake } from "../../../../../src/gossip/sync/intake.ts";
 import { toWire } from "../../../../../src/gossip/sync/messages.ts";
@@ -30,6 +30,22 @@ it.each([1_000, 0, -60_000])(
     expect(reported.get("a", "refs", "tpl-1")?.value?.count).toBe(3);
   },
 );
+
+it("uses no version twice if the host crashes twice behind a clock that was set back", async () => {
+  const clock = manualClock();
+  const disk = await openMemoryCatalog();
+  await createFacts(disk, clock, "a").put("refs", "tpl-1", refs(1));
+  clock.time -= 60_000;
+  const published = await openMemoryCatalog();
+  const merge: Catalog["merge"] = async (entries, options) => {
+    if (options?.sync !== false) await disk.merge(entries);
+    return published.merge(entries);
+  };
+  const catalog = { get: disk.get.bind(disk), merge } as Catalog;
+  for (const count of [2, 3])
+    await createFacts(catalog, clock, "a").put("refs", "tpl-1", refs(count), { sync: false });
+  expect(published.get("a", "refs", "tpl-1")?.value).toEqual(refs(3));
+});
 
 it("a node that has forgotten a published fact writes a newer version, once", async () => {
   const clock = manualClock();
