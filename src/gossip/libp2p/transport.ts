@@ -5,7 +5,7 @@ import { identify } from "@libp2p/identify";
 import type { Connection, Stream } from "@libp2p/interface";
 import { multiaddr } from "@multiformats/multiaddr";
 import { createLibp2p, type Libp2p } from "libp2p";
-import { AppError, isAppError, withTimeLimit } from "../../domain/index.ts";
+import { AppError, isAppError, untilAborted, withTimeLimit } from "../../domain/index.ts";
 import { addressesToPublish } from "../members/addresses.ts";
 import { Counts } from "../ports/counts.ts";
 import type {
@@ -74,6 +74,8 @@ class Libp2pTransport implements Transport {
   readonly #topics = new Map<Topic, (from: PeerId, body: Uint8Array) => Verdict>();
   /** By peer and protocol: the stream for this node's requests, or its opening. */
   readonly #callers = new Map<string, Promise<Caller>>();
+  /** Ends the waits for new streams, which a peer that hangs would hold for a whole dial. */
+  readonly #streamWaits = new Map<AbortController, PeerId>();
   readonly #counts = new Counts();
   readonly #traffic = new TrafficMeter();
   readonly #listeners = new Set<(peer: PeerId, connected: boolean) => void>();
@@ -285,9 +287,12 @@ class Libp2pTransport implements Transport {
   }
 
   hangUp(peer: PeerId): void {
-    if (!this.#connected.has(peer) || this.#direct.silentMs(peer) < JUST_HEARD_MS) return;
+    if (this.#direct.silentMs(peer) < JUST_HEARD_MS) return;
+    const reason = new AppError("peer_unreachable", `${peer} is believed dead`);
+    for (const [wait, to] of this.#streamWaits) if (to === peer) wait.abort(reason);
+    if (!this.#connected.has(peer)) return;
     this.#counts.add("connection:hung_up");
-    this.#links.abort(peer, new AppError("peer_unreachable", `${peer} is believed dead`));
+    this.#links.abort(peer, reason);
   }
 
   connections(): readonly PeerId[] {
@@ -392,15 +397,21 @@ class Libp2pTransport implements Transport {
   }
 
   async #open(to: PeerId, protocol: Protocol, onEnd: () => void, only?: string): Promise<Caller> {
+    const wait = new AbortController();
+    this.#streamWaits.set(wait, to);
+    const opening = this.#newStream(to, protocolId(protocol), only);
     try {
-      const stream = await this.#newStream(to, protocolId(protocol), only);
+      const stream = await untilAborted(opening, wait.signal);
       return new Caller(to, stream, this.#options.clock, (reason) => {
         this.#onStreamEnd(to, protocol, reason);
         onEnd();
       });
     } catch (cause) {
+      opening.then((late) => late.abort(asError(cause))).catch(() => undefined);
       if (cause instanceof AppError) throw cause;
       throw new AppError("peer_unreachable", `peer ${to} cannot be reached`, { cause });
+    } finally {
+      this.#streamWaits.delete(wait);
     }
   }
 

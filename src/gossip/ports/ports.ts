@@ -211,7 +211,8 @@ export interface Transport {
   hasProtocol(peer: PeerId, protocol: Protocol): Promise<boolean>;
   /**
    * Closes the connections to a member that is believed dead, so that the next request dials again
-   * instead of waiting for TCP to give up. Keeps them if something has just arrived from it.
+   * instead of waiting for TCP to give up. Requests that wait for a connection fail too. Does
+   * nothing if something has just arrived from the member.
    */
   hangUp(peer: PeerId): void;
   connections(): readonly PeerId[];

@@ -127,3 +127,11 @@ test("a member with an invalid peer id is skipped and reported, and the others a
   expect(thrown).toEqual([]);
   expect(said).toEqual(["no peer id"]);
 });
+
+test("a request that waits for a connection fails when its member is declared dead", async () => {
+  const [one, two] = [await world.peer(), await world.peer()];
+  one.setMembers(new Map([[two.peerId, [await blackHole()]]]), none);
+  const waiting = one.request(two.peerId, "ask", bytes("anybody?"), SOON);
+  one.hangUp(two.peerId);
+  await expect(waiting).rejects.toThrow("is believed dead");
+});
