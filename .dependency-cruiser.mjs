@@ -41,6 +41,7 @@ export default {
       to: { path: "^src/client/" },
     },
     only("ui", ["ui", "domain"], "ui knows the domain only"),
+    only("daemon/work", ["daemon/work", "domain"], "control and runtime share the work queue"),
     {
       name: "domain-is-pure",
       severity: "error",

@@ -17,7 +17,7 @@ import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/state/ended.ts";
 import { MemoryAdmission } from "../../src/daemon/control/sandboxes/admission/memory-admission.ts";
 import { VolumeCopies } from "../../src/daemon/control/volumes/copy-hooks.ts";
-import { WorkQueues } from "../../src/daemon/control/work/work-queues.ts";
+import { WorkQueues } from "../../src/daemon/work/work-queues.ts";
 import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
 import { createSnapshotReads } from "../../src/daemon/control/snapshots/snapshot-reads.ts";
 import { createSnapshots } from "../../src/daemon/control/snapshots/snapshots.ts";

@@ -35,7 +35,7 @@ import { BuildsWorker } from "../control/templates/builds.ts";
 import { createLoginCheck } from "../control/templates/check-login.ts";
 import { inspectImage } from "../control/templates/inspect-image.ts";
 import type { TemplateServiceDeps } from "../control/templates/template-service.ts";
-import type { WorkQueue } from "../control/work/work-queue.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
 import type { BuildDeps } from "../control/templates/job-run.ts";
 
 /** Everything that makes and removes artifacts on this node. */

@@ -6,7 +6,7 @@ import { ContentScrub } from "../control/content/content-scrub.ts";
 import { Merges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
 import { Moves } from "../control/ownership/moves/moves.ts";
-import { stopAll } from "../control/work/work-queues.ts";
+import { stopAll } from "../work/work-queues.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";

@@ -8,7 +8,7 @@ import { createNodeFact } from "../control/cluster/node-fact.ts";
 import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
-import { RETRY, type WorkQueue } from "../control/work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../work/work-queue.ts";
 import { listOwnArchitectures } from "../host/architecture.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";

@@ -10,7 +10,7 @@ import { DiskGuard } from "../control/disk/guard.ts";
 import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
-import { RESYNC_MS, type WorkQueue } from "../control/work/work-queue.ts";
+import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
 import { forModule } from "./deps.ts";
 import type { State } from "./state.ts";
 import type { Work } from "./builds.ts";

@@ -49,7 +49,7 @@ import { templateNames } from "../control/templates/template-names.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
-import type { WorkQueue } from "../control/work/work-queue.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
 import { normalizedReference, parseReference } from "../../formats/oci/reference.ts";
 import { checkReference } from "../images/source/source.ts";
 import type { BucketWork } from "./bucket.ts";

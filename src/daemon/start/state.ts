@@ -73,7 +73,7 @@ import { isHeldElsewhere } from "../control/artifacts/builder.ts";
 import { ImageSupply } from "../control/artifacts/image-supply.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
-import { WorkQueues } from "../control/work/work-queues.ts";
+import { WorkQueues } from "../work/work-queues.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
 import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
 import { NodeLocks } from "../runtime/disk/shared-locks.ts";

@@ -17,7 +17,7 @@ import type { Cluster } from "../../../gossip/index.ts";
 import { PullChecks, type PullCheckDeps } from "../artifacts/pull-checks.ts";
 import { findDroppableArtifact } from "../artifacts/pulled-images.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { NOT_YET, RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { NOT_YET, RETRY, type WorkQueue } from "../../work/work-queue.ts";
 import type { MemberRemovals } from "./member-removals.ts";
 import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losses.ts";
 

@@ -26,7 +26,7 @@ import type { Audit } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { toExpiredEnd } from "../inventory/inventory.ts";
 import { isInSync } from "../records/agreement.ts";
-import type { WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueue } from "../../work/work-queue.ts";
 import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losses.ts";
 
 const ROW = "removal/";

@@ -18,7 +18,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
 import { MAX_SILENCE_MS, MountRelay, RECONNECT } from "./mount-relay.ts";
 import type { VolumeChannel } from "./volume-channel.ts";
 import { type VolumeClientDeps, openVolumeChannel } from "./volume-client.ts";

@@ -11,7 +11,7 @@ import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
 import type { CleanupPlan } from "../sandboxes/deletion-hooks.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import { RETRY, type WorkQueue } from "../work/work-queue.ts";
+import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
 
 const ROWS = "volume-cleanup/";
 

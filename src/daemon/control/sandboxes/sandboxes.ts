@@ -21,7 +21,7 @@ import {
   type Holding,
   type OwnedHolding,
 } from "../quotas/holdings.ts";
-import type { WorkQueue } from "../work/work-queue.ts";
+import type { WorkQueue } from "../../work/work-queue.ts";
 import { watchAutoStarts, type AutoStarts } from "./background/auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
 import { DeletionHooks } from "./deletion-hooks.ts";

@@ -31,7 +31,7 @@ import type { Nodes } from "../records/nodes.ts";
 import { DELETE, UNCHANGED, templateIds } from "../records/records.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
-import type { WorkKind } from "../work/work-queue.ts";
+import type { WorkKind } from "../../work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
 import { dropForgottenTags } from "./tags.ts";
 

@@ -1,7 +1,7 @@
 /** Deletes the sandboxes of this node whose `delete_when` has come true. */
 import { isAppError, type EventService } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { Sandboxes } from "../sandboxes.ts";
 
 /** Time that a client has from the sandbox's start until it starts the main command. */

@@ -11,7 +11,7 @@ import {
   wantsRestart,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
-import { NOT_YET, type WorkQueue } from "../../work/work-queue.ts";
+import { NOT_YET, type WorkQueue } from "../../../work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import { bootStopped, resumeSandbox } from "../operations/resume.ts";
 import type { Sandbox } from "../state/sandbox.ts";

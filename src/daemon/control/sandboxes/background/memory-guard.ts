@@ -14,7 +14,7 @@ import {
   type MemoryBrake,
   type MemoryShortage,
 } from "../../../../domain/index.ts";
-import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import type { Reclaimer } from "../admission/memory-admission.ts";
 import { pauseLocally } from "../operations/pause.ts";

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { SILENT_LOG } from "../../../../../../src/daemon/cli/kit/silent-log.ts";
 import { createEventHub } from "../../../../../../src/daemon/control/records/events.ts";
 import { AutoDelete } from "../../../../../../src/daemon/control/sandboxes/background/auto-delete.ts";
-import { WorkQueues } from "../../../../../../src/daemon/control/work/work-queues.ts";
+import { WorkQueues } from "../../../../../../src/daemon/work/work-queues.ts";
 import { realRandom } from "../../../../../../src/daemon/host/effects/random.ts";
 import type { SandboxInfo } from "../../../../../../src/domain/index.ts";
 import { aSandbox } from "../../../../../support/fake-http-service.ts";

@@ -1,5 +1,5 @@
 /** Creates a node's work queues, and reports on all of them. */
-import { untilTick, type WorkQueueStatus } from "../../../domain/index.ts";
+import { untilTick, type WorkQueueStatus } from "../../domain/index.ts";
 import { WorkQueue, type Timer, type WorkDeps, type WorkKind } from "./work-queue.ts";
 
 export class WorkQueues {

@@ -2,13 +2,13 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Registry } from "prom-client";
 import { expect, test } from "vitest";
-import { NOT_YET, type WorkKind } from "../../../../../src/daemon/control/work/work-queue.ts";
-import { WorkQueues } from "../../../../../src/daemon/control/work/work-queues.ts";
-import { countWork } from "../../../../../src/daemon/host/work-metrics.ts";
-import { AppError, untilAborted } from "../../../../../src/domain/index.ts";
-import { workFindings } from "../../../../../src/domain/maintenance/work-findings.ts";
-import { manualClock, recordedLog } from "../../../../support/storage.ts";
-import { fireUpTo, listFailures } from "../../../../support/work.ts";
+import { NOT_YET, type WorkKind } from "../../../../src/daemon/work/work-queue.ts";
+import { WorkQueues } from "../../../../src/daemon/work/work-queues.ts";
+import { countWork } from "../../../../src/daemon/host/work-metrics.ts";
+import { AppError, untilAborted } from "../../../../src/domain/index.ts";
+import { workFindings } from "../../../../src/domain/maintenance/work-findings.ts";
+import { manualClock, recordedLog } from "../../../support/storage.ts";
+import { fireUpTo, listFailures } from "../../../support/work.ts";
 
 function start(kind: Partial<WorkKind> = {}) {
   const clock = { ...manualClock(), monotonic: () => 0 };

@@ -12,7 +12,7 @@ import {
   type Clock,
   type Log,
   type WorkQueueStatus,
-} from "../../../domain/index.ts";
+} from "../../domain/index.ts";
 
 /** Result of a run that is to be repeated after a pause, but is not reported as a failure. */
 export const NOT_YET = Symbol("not yet");
