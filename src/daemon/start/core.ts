@@ -42,6 +42,8 @@ export interface Core extends Control {
   recover(): Promise<void>;
   /** Starts the reconcilers, and timers for whatever no event triggers. */
   work(opened: Closers): Promise<void>;
+  /** Pauses the running sandboxes until the next daemon starts. The host must be draining. */
+  pauseForShutdown(onProgress: () => void): Promise<void>;
   /** False when the heartbeat has not finished for several periods. */
   readonly alive: () => boolean;
 }
@@ -117,6 +119,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
       opened.push(async () => void heartbeat.stop());
       await startWorkers(state, runtime, { ...work, ...control }, opened);
     },
+    pauseForShutdown: runtime.sandboxes.pauseForShutdown,
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
 }

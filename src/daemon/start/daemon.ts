@@ -12,7 +12,6 @@ import {
   type Catalog,
   type Services,
 } from "../../domain/index.ts";
-import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
 import { realHistoryFiles } from "../host/effects/history-files.ts";
 import { availableMemory, describeMemoryLimit, usableMemory } from "../host/effects/memory.ts";
 import { createProcessorMeter } from "../host/effects/processors.ts";
@@ -21,8 +20,6 @@ import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { createReadiness } from "../control/cluster/readiness.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
-import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
-import { createGuests } from "../control/sandboxes/guests.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -148,27 +145,9 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     async () => void keyCopies.stop(),
     () => requestLog.save().catch(() => undefined),
   );
-  const { packets, volumeMounts } = core;
-  opened.push(packets.start(), volumeMounts.start(), core.networkMembers.start());
-  const autoDelete = new AutoDelete({ ...state, ...runtime });
-  opened.push(async () => autoDelete.close());
-  const guests = createGuests({
-    ...runtime,
-    clock,
-    readNodeCertificates: state.readNodeCertificates,
-    autoDelete,
-    ...volumeMounts,
-    packets,
-    announceStart: core.networkMembers.announceStart,
-    readHealth: (id) => healthChecks.read(id),
-  });
-  const healthChecks: HealthChecks = new HealthChecks({ ...state, ...runtime, guests });
-  opened.push(async () => healthChecks.close());
-  runtime.sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
+  const { packets, volumeMounts, guests } = core;
   if (channel !== undefined)
     health.include(createReadiness({ ...state, listUnresumed: runtime.sandboxes.listUnresumed }));
-  runtime.sandboxes.restoreMain = (id) => guests.restoreMain(id);
-  opened.push(core.environments.operations.start());
   const { nodes, inventory } = state;
   const relayDeps = {
     ...runtime,
@@ -286,7 +265,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     pauseForShutdown(onProgress) {
       draining = true;
       health.drain();
-      return runtime.sandboxes.pauseForShutdown(onProgress);
+      return core.pauseForShutdown(onProgress);
     },
     async stop() {
       draining = true;

@@ -35,7 +35,9 @@ import { createCompatService } from "../control/replicas/compat-service.ts";
 import { createCompat } from "../control/replicas/compat.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
-import { createGuests } from "../control/sandboxes/guests.ts";
+import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
+import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
+import { createGuests, type SandboxGuests } from "../control/sandboxes/guests.ts";
 import { locateOnBusyNodes } from "../control/sandboxes/cluster/locate.ts";
 import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
@@ -75,6 +77,9 @@ export interface Control {
   readonly membershipActions: MembershipActions;
   readonly deletions: Deletions;
   readonly mountWork: MountWork;
+  readonly guests: SandboxGuests;
+  readonly autoDelete: AutoDelete;
+  readonly healthChecks: HealthChecks;
   readonly packets: PacketSwitch;
   readonly volumeMounts: Mounts;
   readonly networkMembers: NetworkMembers;
@@ -198,19 +203,25 @@ export function createControl(
   const { starts } = volumeMounts;
   const packets = new PacketSwitch({ ...state, sandboxes, driver, forwarder: runtime.forwarder });
   const networkMembers = new NetworkMembers({ ...state, sandboxes, sandboxRpc, packets });
+  const autoDelete = new AutoDelete({ ...state, sandboxes });
+  const guests = createGuests({
+    ...runtime,
+    clock,
+    readNodeCertificates: state.readNodeCertificates,
+    autoDelete,
+    packets,
+    announceStart: networkMembers.announceStart,
+    readHealth: (id) => healthChecks.read(id),
+    ...volumeMounts,
+  });
+  const healthChecks: HealthChecks = new HealthChecks({ ...state, sandboxes, guests });
+  sandboxes.restoreMain = (id) => guests.restoreMain(id);
   const local = createSandboxService({
     joinNetwork: networkMembers.join,
     egress: runtime.egress,
     requestLog: runtime.requestLog,
     ...state,
-    guests: createGuests({
-      ...runtime,
-      clock: state.clock,
-      readNodeCertificates: state.readNodeCertificates,
-      packets,
-      announceStart: networkMembers.announceStart,
-      ...volumeMounts,
-    }),
+    guests,
     starts,
     sandboxes,
     sandboxRpc,
@@ -374,6 +385,9 @@ export function createControl(
     usage,
     history: history.recorder,
     mountWork,
+    guests,
+    autoDelete,
+    healthChecks,
     packets,
     volumeMounts,
     networkMembers,

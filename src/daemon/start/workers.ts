@@ -114,6 +114,12 @@ export async function startWorkers(
     }),
     queues.every("old-audit-rows", 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
   );
+  const { packets, volumeMounts, networkMembers, guests } = control;
+  opened.push(packets.start(), volumeMounts.start(), networkMembers.start());
+  leaveAtStop(control.autoDelete.start());
+  leaveAtStop(control.healthChecks.start());
+  sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
+  opened.push(control.environments.operations.start());
 }
 
 /**

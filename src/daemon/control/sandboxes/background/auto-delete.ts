@@ -17,10 +17,6 @@ export class AutoDelete {
   readonly #attached = new Set<string>();
   readonly #queue: WorkQueue;
 
-  /**
-   * Create this object after the sandboxes were recovered. Their clients have lost their
-   * connections with the previous daemon.
-   */
   constructor({ sandboxes, hub, queues }: AutoDeleteDeps) {
     this.#sandboxes = sandboxes;
     this.#queue = queues.create({
@@ -37,8 +33,16 @@ export class AutoDelete {
           if (!isAppError(error, "sandbox_not_found")) throw error;
         }),
     });
+  }
+
+  /**
+   * Call this after the sandboxes were recovered. Their clients have lost their connections with the
+   * previous daemon.
+   */
+  start(): WorkQueue {
     this.#queue.start();
-    for (const { sandbox_id } of sandboxes.list()) this.#check(sandbox_id);
+    for (const { sandbox_id } of this.#sandboxes.list()) this.#check(sandbox_id);
+    return this.#queue;
   }
 
   /**
@@ -52,10 +56,6 @@ export class AutoDelete {
     return () => {
       if (this.#attached.delete(sandboxId)) this.#schedule(sandboxId, 0);
     };
-  }
-
-  close(): void {
-    void this.#queue.stop();
   }
 
   #find(sandboxId: string) {

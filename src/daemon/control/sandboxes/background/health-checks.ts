@@ -42,7 +42,7 @@ export class HealthChecks {
 
   constructor(deps: HealthCheckDeps) {
     this.#deps = deps;
-    this.#queue = deps.queues.start({
+    this.#queue = deps.queues.create({
       name: "sandbox-health",
       concurrency: Infinity,
       watch: () => [
@@ -53,16 +53,17 @@ export class HealthChecks {
       ],
       run: (id) => this.#check(id).finally(() => this.#plan(id)),
     });
-    for (const { sandbox_id } of deps.sandboxes.list()) this.#plan(sandbox_id);
+  }
+
+  start(): WorkQueue {
+    this.#queue.start();
+    for (const { sandbox_id } of this.#deps.sandboxes.list()) this.#plan(sandbox_id);
+    return this.#queue;
   }
 
   read(id: string): HealthLog | undefined {
     const log = this.#logs.get(id);
     return log && { failures: log.failures, checks: log.checks };
-  }
-
-  close(): void {
-    void this.#queue.stop();
   }
 
   /** Undefined unless the sandbox needs checks now. A check wakes no sandbox. */

@@ -27,6 +27,7 @@ function open(...found: Partial<SandboxInfo>[]) {
     hub,
     queues: new WorkQueues({ clock, log: SILENT_LOG }),
   });
+  autoDelete.start();
   async function leftAfter(ms: number): Promise<string[]> {
     clock.advance(ms);
     await new Promise(setImmediate);
