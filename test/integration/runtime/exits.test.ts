@@ -21,14 +21,12 @@ const on = shareGuests("scripted");
 async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) {
   const { driver } = on;
   const [sandbox] = await driver.list();
-  const ended = new Promise<[string, number, DriverExit?]>((resolve) =>
+  const ended = new Promise<[string, number]>((resolve) =>
     driver.watchExits?.((...end) => resolve(end)),
   );
   await act(sandbox!.pid!);
-  const [id, pid, reported] = await ended;
-  const exit = await driver.exitStatus?.(sandboxId);
-  expect([id, pid, reported ?? exit]).toEqual([sandboxId, sandbox!.pid, exit]);
-  return exit;
+  expect(await ended).toEqual([sandboxId, sandbox!.pid]);
+  return driver.exitStatus?.(sandboxId);
 }
 
 const sendScript = (sandboxId: string, script: string) => async () => {

@@ -200,9 +200,7 @@ export function createGuests({
       workingDir: request.working_dir ?? spec.workingDir,
       ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
       ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
-      ...(request.main === true
-        ? { isMain: true, createsWorkingDir: request.working_dir !== undefined }
-        : {}),
+      ...(request.main === true ? { isMain: true } : {}),
       container,
     });
   };
@@ -213,6 +211,9 @@ export function createGuests({
   ) => {
     const { folders } = sandboxes.read(sandboxId).spec.guest ?? {};
     if (folders?.length) await guest.links.awaitFolders(folders);
+    const { working_dir: folder, user = defaults(sandboxId).user } = request;
+    if (folder?.startsWith("/") === true && folder !== "/")
+      await guest.folders.make(folder, { user });
     return launch(sandboxId, guest, { ...request, main: true });
   };
 

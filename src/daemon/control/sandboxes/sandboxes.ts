@@ -147,9 +147,9 @@ export class Sandboxes {
     this.gate = new RequestGate(deps.clock);
     deps.memory.reclaimBy(this.#sleep);
     deps.driver.sleep?.onDemand(async (id) => this.#endSleep(this.#registry.require(id)));
-    deps.driver.watchExits?.((id, pid, exit) => {
+    deps.driver.watchExits?.((id, pid) => {
       const sandbox = this.#registry.get(id);
-      if (sandbox !== undefined) void noteExit(this.#context, sandbox, pid, exit);
+      if (sandbox !== undefined) void noteExit(this.#context, sandbox, pid);
     });
   }
 

@@ -1,5 +1,4 @@
 /** Starts processes in a guest as container engines do: user, home, path and folder. */
-import { posix } from "node:path";
 import { assertCommandSize, type GuestCommand, type GuestUser } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { tryOpen, workOn } from "./file-work.ts";
@@ -21,9 +20,6 @@ const IS_FOLDER = 21;
 /** A frame keeps this much for the note, whose shortest form has a process's tag and timeout. */
 const MIN_NOTE_BYTES = 4_096;
 const MAX_DESCRIPTION_BYTES = FRAME_BYTES - MIN_NOTE_BYTES;
-
-export const normalizePath = (path: string): string =>
-  posix.normalize(path).replace(/(.)\/$/, "$1");
 
 /** Reads a small file of the guest. Blank when there is none. */
 export async function readText(connection: AgentConnection, path: string): Promise<string> {
@@ -97,8 +93,6 @@ export async function startCommand(
 ): Promise<Started> {
   const user = command.account ?? (await resolveUser(connection, command.user));
   const { argv, workingDir, terminal } = command;
-  if (command.createsWorkingDir === true && workingDir.startsWith("/") && workingDir !== "/")
-    await makeFolder(connection, normalizePath(workingDir), user);
   const begun = command.isMain === true ? command.container : undefined;
   // As in docker, so that a set-group-ID program does not drop the primary group.
   const groups = [...new Set([...(command.container ? [user.gid] : []), ...user.groups])];

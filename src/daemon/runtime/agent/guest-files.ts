@@ -1,12 +1,15 @@
 /** Works on folders of a sandbox, through the connection to its agent. */
+import { posix } from "node:path";
 import type { FolderWatch, GuestFile, GuestFolders } from "../../../domain/index.ts";
 import { readEntries } from "./entries.ts";
 import { fileError } from "./errors.ts";
 import { workOn } from "./file-work.ts";
-import { makeFolder, normalizePath, resolveUser } from "./guest-commands.ts";
+import { makeFolder, resolveUser } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { watchFolder } from "./guest-watch.ts";
 import { throughLinks, withLinkTargets } from "./protected-links.ts";
+
+const normalizePath = (path: string): string => posix.normalize(path).replace(/(.)\/$/, "$1");
 
 export class AgentFolders implements GuestFolders {
   readonly #connection: AgentConnection;

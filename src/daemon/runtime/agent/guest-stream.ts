@@ -347,11 +347,7 @@ export class GuestError extends Error {
   readonly step: number;
 
   constructor(errno: number, step = 0) {
-    // Each stream ends with one, and its stack would only show the reading of frames.
-    const limit = Error.stackTraceLimit;
-    Error.stackTraceLimit = 0;
     super(`error ${errno} in the guest`);
-    Error.stackTraceLimit = limit;
     this.errno = errno;
     this.step = step;
   }

@@ -27,7 +27,11 @@ function readResolverFile(): string {
   }
 }
 
-function parseNameServers(subnet: string, resolverFile: string): readonly string[] {
+/** Lists the addresses for a guest's resolv.conf, in the host's order. */
+export function listNameServers(
+  subnet = DEFAULT_GUEST_SUBNET,
+  resolverFile = readResolverFile(),
+): string[] {
   const forwardedV4 = toSubnetAddress("nameServer", subnet);
   const unreachable = [...UNREACHABLE, ...parseNetworks([subnet])];
   const servers = new Set<string>();
@@ -40,20 +44,6 @@ function parseNameServers(subnet: string, resolverFile: string): readonly string
   }
   // A sleeping sandbox keeps its file when it moves to a host with other servers.
   return [...servers.add(forwardedV4)].slice(0, MAX_SERVERS);
-}
-
-let last:
-  | { readonly subnet: string; readonly resolverFile: string; readonly servers: readonly string[] }
-  | undefined;
-
-/** Lists the addresses for a guest's resolv.conf, in the host's order. */
-export function listNameServers(
-  subnet = DEFAULT_GUEST_SUBNET,
-  resolverFile = readResolverFile(),
-): readonly string[] {
-  if (last?.resolverFile !== resolverFile || last.subnet !== subnet)
-    last = { subnet, resolverFile, servers: parseNameServers(subnet, resolverFile) };
-  return last.servers;
 }
 
 /** Writes the commands that tell a new filter to take packets to these servers for questions. */

@@ -143,8 +143,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     stoppedFiles: (id, { mountPaths = [] } = {}) => readers.files(id, mountPaths),
     clockOffset: vms.clocks.offset,
     watchExits(listener) {
-      exits.listener = (id, pid, exit) => {
-        listener(id, pid, exit);
+      exits.listener = (id, pid) => {
+        listener(id, pid);
         void readVmRecord(running.folder(id)).then(
           (record) => record && vms.noteDiskChange(record.sandbox),
         );

@@ -23,8 +23,6 @@ export interface GuestCommand {
   /** Further groups, by name or number. */
   readonly groups?: readonly string[];
   readonly workingDir: string;
-  /** An absolute `workingDir` that is missing is created for the user. */
-  readonly createsWorkingDir?: boolean;
   /** Whether it reads input. Without this its input is empty. */
   readonly hasInput?: boolean;
   /** Runs it in a terminal of this size. Output and errors are then one stream. */

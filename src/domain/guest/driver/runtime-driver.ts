@@ -588,9 +588,9 @@ export interface RuntimeDriver {
   commandLog(sandboxId: string, options?: LogRequest): Promise<LogTail>;
   /**
    * Calls the listener right after a sandbox's process has ended, with its pid, unless `remove`
-   * ended it. Without this method, only `list` shows the end. `exit` saves a call of `exitStatus`.
+   * ended it. Without this method, only `list` shows the end.
    */
-  watchExits?(listener: (sandboxId: string, pid: number, exit?: DriverExit) => void): void;
+  watchExits?(listener: (sandboxId: string, pid: number) => void): void;
   /** Measures what this host spends on a sandbox. */
   measure?(sandboxId: string): Promise<DriverUse>;
   /**

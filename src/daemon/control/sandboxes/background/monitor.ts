@@ -11,7 +11,6 @@ import {
   surveyDriver,
   timestampNow,
   withoutUndefined,
-  type DriverExit,
   type SandboxEnd,
   type SandboxEvent,
   type SandboxInfo,
@@ -32,13 +31,9 @@ export function surveyHost(
   return sightings.read(({ isFull }) => take({ ...scope, isFull }));
 }
 
-async function readExit(
-  { driver, clock }: SandboxContext,
-  id: string,
-  reported?: DriverExit,
-): Promise<SandboxEnd> {
+async function readExit({ driver, clock }: SandboxContext, id: string): Promise<SandboxEnd> {
   const at = timestampNow(clock);
-  const exit = reported ?? (await driver.exitStatus?.(id).catch(() => undefined));
+  const exit = await driver.exitStatus?.(id).catch(() => undefined);
   const { reason, exitCode, signal, detail, exceeded } = exit ?? { reason: "unknown" };
   return withoutUndefined({ reason, exit_code: exitCode, signal, detail, exceeded, at });
 }
@@ -58,14 +53,13 @@ export async function explainSighting(
   context: SandboxContext,
   info: SandboxInfo,
   sighting: Sighting | undefined,
-  exit?: DriverExit,
 ): Promise<SandboxEvent[]> {
   if (sighting?.kind === "running") return [{ type: "run", found: sighting.found }];
   const noted: SandboxEvent = { type: "update", fields: { note: sighting?.found.note } };
   if (sighting?.kind === "paused") return isSaved(info) ? [noted] : [{ type: "pause" }, noted];
   if (info.status === "STOPPED") return [noted];
   const { sandbox_id } = info;
-  const end = await readExit(context, sandbox_id, exit);
+  const end = await readExit(context, sandbox_id);
   const level = end.reason === "exited" || end.reason === "powered_off" ? "info" : "warn";
   context.log[level]("the sandbox's process has ended", { sandbox_id, reason: end.reason });
   return [{ type: "exit", end }, noted];
@@ -93,17 +87,12 @@ async function checkForeign(context: SandboxContext, sandbox: Sandbox): Promise<
 }
 
 /** Handles the exit of a VM process. The sandbox may no longer use that process. */
-export function noteExit(
-  context: SandboxContext,
-  sandbox: Sandbox,
-  pid: number,
-  exit?: DriverExit,
-): Promise<void> {
+export function noteExit(context: SandboxContext, sandbox: Sandbox, pid: number): Promise<void> {
   return sandbox.lock("update", async () => {
     const { state, info } = sandbox;
     if (state.kind === "arriving") sandbox.exitedPid = pid;
     if (state.kind !== "running" || state.pid !== pid) return;
-    await sandbox.record(...(await explainSighting(context, info, undefined, exit)));
+    await sandbox.record(...(await explainSighting(context, info, undefined)));
   });
 }
 

@@ -74,7 +74,7 @@ export class SandboxExits {
   readonly #watched = new Map<string, Watched>();
   readonly #listening = new Map<string, Listening>();
   /** Called when a VM has ended, whether by itself or not. */
-  listener: (sandboxId: string, pid: number, exit: DriverExit) => void = () => undefined;
+  listener: (sandboxId: string, pid: number) => void = () => undefined;
 
   constructor(folder: (sandboxId: string) => string, clock: Clock) {
     this.#folder = folder;
@@ -87,8 +87,8 @@ export class SandboxExits {
     vm.onShutdown((isByGuest) => (watched.isGuestShutdown = isByGuest));
     watched.over = exited.then(() => this.#conclude(sandboxId, watched));
     this.#watched.set(sandboxId, watched);
-    void watched.over.then((exit) => {
-      if (this.#watched.get(sandboxId) === watched) this.listener(sandboxId, pid, exit);
+    void watched.over.then(() => {
+      if (this.#watched.get(sandboxId) === watched) this.listener(sandboxId, pid);
     });
   }
 

@@ -12,7 +12,6 @@ import type {
   ReadManifest,
   RuntimeDriver,
 } from "../../../../domain/index.ts";
-import { removeFolder } from "../../../host/effects/remove-folder.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { readCommandLog } from "../../agent/log-files.ts";
 import { writeKernelLog } from "../../agent/kernel-log.ts";
@@ -266,7 +265,7 @@ export class Supervisor {
     await endVm(this.deps.hypervisor, dir, clock);
     const record = await readVmRecord(dir);
     await onLog?.(await readCommandLog(dir));
-    await removeFolder(dir);
+    await rm(dir, { recursive: true, force: true });
     // A list may have found the VM again before it had ended.
     this.running.delete(sandboxId);
     if (record !== undefined) this.noteDiskChange(record.sandbox);

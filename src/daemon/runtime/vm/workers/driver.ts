@@ -252,7 +252,8 @@ export function createWorkerDriver(
     setNetwork: (id, guest) => assignments.use(id, (remote) => remote.setNetwork(id, guest)),
     resize: (id, guest) => assignments.use(id, ({ driver }) => driver.resize(id, guest)),
     bindPorts: (id, ports) => assignments.use(id, ({ driver }) => driver.bindPorts(id, ports)),
-    remove: (id, options) => useToRemove(assignments, id, (remote) => remote.remove(id, options)),
+    remove: (id, options) =>
+      useToRemove(assignments, id, ({ driver }) => driver.remove(id, options)),
 
     guest: (id) =>
       assignments.use(id, async (remote, assignment) => {

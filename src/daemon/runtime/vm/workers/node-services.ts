@@ -1,5 +1,5 @@
 /** What the main thread does for one worker: the state that exists once on a node. */
-import type { DriverExit, Log, LogFields } from "../../../../domain/index.ts";
+import type { Log, LogFields } from "../../../../domain/index.ts";
 import type { FileContentStore } from "../../../../storage/index.ts";
 import type { NodeLocks } from "../../disk/shared-locks.ts";
 import type { DigestCache } from "../../memory/digest-cache.ts";
@@ -13,7 +13,7 @@ export interface SandboxStatus {
 
 /** What a worker reports to the driver, and asks of it. */
 export interface WorkerEvents {
-  onExit(sandboxId: string, pid: number, exit?: DriverExit): void;
+  onExit(sandboxId: string, pid: number): void;
   onDiskChange(key: string): void;
   onStatus(changes: ReadonlyMap<string, SandboxStatus>): void;
   wake(sandboxId: string): Promise<void>;

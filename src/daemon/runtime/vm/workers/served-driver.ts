@@ -53,21 +53,18 @@ export interface StartOptions {
   readonly withSpace?: WithSpace | undefined;
 }
 
-type DriverOptions = NonNullable<Parameters<RuntimeDriver["restore"]>[1]>;
-
-function runStart<T>(
-  { signal, turn, refusals, withSpace }: StartOptions,
-  start: (options: DriverOptions) => Promise<T>,
-): Promise<T> {
-  let ending: NodeJS.Immediate | undefined;
-  // Most starts return at once after their turn, and the response ends it without a message.
-  const endTurn = (): void => void (ending ??= setImmediate(() => turn?.end()));
-  return start({
+function toDriverOptions({ signal, turn, refusals, withSpace }: StartOptions) {
+  let hasEnded = false;
+  const endTurn = (): void => {
+    if (!hasEnded) turn?.end();
+    hasEnded = true;
+  };
+  return {
     withSpace,
     ...(signal && { signal }),
     ...(turn && { awaitTurn: () => turn.take().then(() => endTurn) }),
     ...(refusals && { onRefusal: (line: string) => refusals.onRefusal.notify(line) }),
-  }).finally(() => clearImmediate(ending));
+  };
 }
 
 /** The main thread calls `driver` itself where arguments and results can be sent as they are. */
@@ -105,7 +102,7 @@ export class ServedDriver {
       { ...dirs, clock, random, log, readManifest: io.readManifest, worker },
       createHypervisor({ log, layeredDisks, memoryDigests }),
     );
-    driver.watchExits((...exit) => events.onExit.notify(...exit));
+    driver.watchExits((sandboxId, pid) => events.onExit.notify(sandboxId, pid));
     driver.layers.onChange((key) => events.onDiskChange.notify(key));
     driver.sleep.onDemand((sandboxId) => events.wake(sandboxId));
     this.driver = driver;
@@ -145,21 +142,13 @@ export class ServedDriver {
   async restore(input: Parameters<RuntimeDriver["restore"]>[0], options: StartOptions) {
     let kind: PoolKind | undefined;
     const onPoolKind = (found: PoolKind | undefined) => (kind = found);
-    const sandbox = await runStart(options, (own) =>
-      this.driver.restore(input, { ...own, onPoolKind }),
-    );
+    const sandbox = await this.driver.restore(input, { ...toDriverOptions(options), onPoolKind });
     return { sandbox, kind };
   }
 
   restart(input: Parameters<VmDriver["restart"]>[0], options: StartOptions) {
-    return runStart(options, (own) => this.driver.restart(input, own));
+    return this.driver.restart(input, toDriverOptions(options));
   }
-
-  /** An empty log is not worth the two messages. */
-  remove: VmDriver["remove"] = (id, { onLog } = {}) =>
-    this.driver.remove(id, {
-      onLog: async (log) => (log.bytes.length > 0 ? onLog?.(log) : undefined),
-    });
 
   list: VmDriver["list"] = () => this.driver.list().finally(() => this.#reports.send());
 

@@ -147,7 +147,7 @@ export class WorkerPool {
 
   #createEvents(): WorkerEvents {
     return {
-      onExit: (...exit) => this.listeners.onExit(...exit),
+      onExit: (sandboxId, pid) => this.listeners.onExit(sandboxId, pid),
       onDiskChange: (key) => this.listeners.onDiskChange(key),
       wake: (sandboxId) => this.listeners.wake(sandboxId),
       dropWarmVms: (dir) => this.warm.drop(dir),
