@@ -71,11 +71,6 @@ async function findFaults(indexes: readonly number[]) {
 }
 
 describe("records", () => {
-  test("that follow each other need the index only for the first and the last", async () => {
-    await forget(range(1, 15));
-    expect(await findFaults(range(0, 16))).toEqual({});
-  });
-
   test("are found where an image has other chunks within a run, or no run at all", async () => {
     expect(await findFaults([0, 1, 2, 50, 4, 5, 6, 7])).toEqual({});
     expect(await findFaults([90, 20, 70, 21, 22, 60, 30])).toEqual({});
@@ -84,7 +79,7 @@ describe("records", () => {
     expect(await findFaults(range(40, 48))).toEqual({ 40: "missing" });
   });
 
-  test("that another image imitates in its data, where a guess would look, are not served", async () => {
+  test("that another image imitates in its data are not served", async () => {
     const imitation = Buffer.alloc(MAX_RECORD_BYTES);
     encodeRecord(imitation, hashOf(2), Buffer.alloc(CHUNK, "x"));
     const headerBytes = MAX_RECORD_BYTES - CHUNK;

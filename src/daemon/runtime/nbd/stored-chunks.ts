@@ -27,8 +27,6 @@ import { OpenFiles } from "./open-files.ts";
 import type { RecordLocations } from "./record-locations.ts";
 
 const MAX_INFLATED_BYTES = 8 * 1024 * 1024;
-/** For fewer records, a guess saves less than a wrong one costs. */
-const MIN_GUESSED_RUN = 6;
 /** A longer request is part of a bulk read, whose cost lies in its bytes. */
 export const MAX_CHUNKS_AT_ONCE = 8;
 /** The records of short requests that count as cached by the kernel, and for how long. */
@@ -43,7 +41,6 @@ interface WantedRecord {
   location: ChunkLocation | undefined;
   /** Whether an earlier read has left the location. */
   readonly isKnown: boolean;
-  isGuessed?: true;
 }
 
 type FoundRecord = WantedRecord & { readonly location: ChunkLocation };
@@ -100,14 +97,14 @@ export class StoredChunks {
    * @param scratch has `MAX_RECORD_BYTES` for each hash. The chunks may share its memory
    */
   async read(hashes: readonly Buffer[], scratch: Buffer): Promise<ReadChunk[]> {
-    const chunks = await this.#readOnce(hashes, scratch, true);
+    const chunks = await this.#readOnce(hashes, scratch);
     const failed = hashes.filter((_, n) => chunks[n] === "damaged");
     if (failed.length === 0) return chunks;
-    // The collector may have moved these chunks, or their places were guessed.
+    // The collector may have moved these chunks.
     for (const hash of failed) this.#locations.remove(hash);
     this.#index.drop(this.#dir);
     const room = Buffer.allocUnsafeSlow(failed.length * MAX_RECORD_BYTES);
-    const again = await this.#readOnce(failed, room, false);
+    const again = await this.#readOnce(failed, room);
     return chunks.map((chunk) => (chunk === "damaged" ? (again.shift() ?? chunk) : chunk));
   }
 
@@ -142,7 +139,7 @@ export class StoredChunks {
     return chunk && computeHash("sha256", chunk, "buffer").equals(hash) ? chunk : undefined;
   }
 
-  async #readOnce(hashes: readonly Buffer[], scratch: Buffer, mayGuess: boolean) {
+  async #readOnce(hashes: readonly Buffer[], scratch: Buffer) {
     const chunks = hashes.map(
       (hash): ReadChunk => this.#inflated.get(hash.toString("latin1")) ?? "missing",
     );
@@ -152,9 +149,7 @@ export class StoredChunks {
       const location = this.#locations.find(hash);
       wanted.push({ n, hash, location, isKnown: location !== undefined });
     });
-    const unknown = wanted.filter(({ isKnown }) => !isKnown);
-    if (mayGuess && unknown.length >= MIN_GUESSED_RUN) await this.#locateRun(unknown);
-    else await this.#locateEach(unknown);
+    await this.#locateEach(wanted.filter(({ isKnown }) => !isKnown));
     let used = 0;
     const reads = toRuns(wanted.filter(isFound)).map((run) => {
       const length = run.reduce((sum, { location }) => sum + location.length, 0);
@@ -170,14 +165,10 @@ export class StoredChunks {
     const bytes = await this.#packs
       .use(pack, ({ fd }) => readAt(fd, target, start))
       .catch(() => Buffer.alloc(0));
-    let followsRecord = false;
-    for (const { n, hash, location, isKnown, isGuessed } of run) {
+    for (const { n, hash, location, isKnown } of run) {
       const at = location.offset - start;
       const record = bytes.subarray(at, at + location.length);
-      // Elsewhere a guess may point into a chunk, whose data can imitate any record.
-      const chunk: Buffer | undefined =
-        isGuessed && !followsRecord ? undefined : checkRecord(record, hash);
-      followsRecord = chunk !== undefined;
+      const chunk = checkRecord(record, hash);
       chunks[n] = chunk ?? "damaged";
       if (chunk === undefined) {
         this.#packs.drop(pack);
@@ -187,27 +178,6 @@ export class StoredChunks {
       if (chunk.buffer !== record.buffer) this.#inflated.set(hash.toString("latin1"), chunk);
       else if (chunks.length <= MAX_CHUNKS_AT_ONCE)
         this.#cached.set(hash.toString("latin1"), { location, readAt: clock.monotonic() });
-    }
-  }
-
-  /**
-   * The chunks of a large file mostly follow each other in a pack. If the first and the last record
-   * are exactly that far apart, the others need no lookup. A guess counts only directly behind an
-   * intact record.
-   */
-  async #locateRun(records: readonly WantedRecord[]): Promise<void> {
-    const ends = records.filter((_, at) => at === 0 || at === records.length - 1);
-    const between = records.slice(1, -1);
-    await this.#locateEach(ends);
-    const [first, last] = ends.filter(isFound);
-    if (first === undefined || last === undefined) return this.#locateEach(between);
-    const { pack, offset } = first.location;
-    const guessOffset = (n: number) => offset + (n - first.n) * MAX_RECORD_BYTES;
-    const isRun = last.location.pack === pack && last.location.offset === guessOffset(last.n);
-    if (!isRun) return this.#locateEach(between);
-    for (const record of between) {
-      record.location = { pack, offset: guessOffset(record.n), length: MAX_RECORD_BYTES };
-      record.isGuessed = true;
     }
   }
 
