@@ -131,35 +131,6 @@ describe("records", () => {
   });
 });
 
-describe("a record that was just read", () => {
-  beforeEach(() => {
-    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
-    return () => void vi.runOnlyPendingTimers().useRealTimers();
-  });
-  const readAtOnce = (index: number) =>
-    stored.readAtOnce(hashOf(index), buffers.take(1))?.equals(chunkOf(index));
-
-  test("needs no step through the thread pool, unless it was part of a long request", async () => {
-    expect(readAtOnce(0)).toBeUndefined();
-    await findFaults([0, 1]);
-    await findFaults(range(10, 30));
-    expect([0, 1, 2, 10].map(readAtOnce)).toEqual([true, true, undefined, undefined]);
-  });
-
-  test("is checked again, and left to an ordinary read when it is damaged", async () => {
-    await findFaults([0, 1]);
-    damageChunk(dir, hashOf(1).toString("hex"));
-    expect([0, 1].map(readAtOnce)).toEqual([true, undefined]);
-    expect(await findFaults([0, 1])).toEqual({ 1: "damaged" });
-  });
-
-  test("keeps no pack open", async () => {
-    await findFaults([0]);
-    vi.advanceTimersByTime(2_000);
-    expect(readAtOnce(0)).toBeUndefined();
-  });
-});
-
 describe("reading ahead", () => {
   // On a busy host, a guest of these tests could count as stopped.
   beforeEach(() => {

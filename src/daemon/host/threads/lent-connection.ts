@@ -5,14 +5,13 @@
  * The worker gets a duplicate of the descriptor, which the main thread closes when the worker has
  * responded or ended. So a client that leaves frees no number that the worker still uses.
  */
-import { closeSync } from "node:fs";
+import { closeSync, writevSync } from "node:fs";
 import { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { Writable } from "node:stream";
 import { getSystemErrorName } from "node:util";
 import { hasSystemCalls, trySystem } from "../../../system/system-calls.ts";
 import { freeBuffer } from "../free-buffer.ts";
-import { findSocketDescriptor, writeSome } from "../socket-writes.ts";
 
 const F_DUPFD_CLOEXEC = 1_030;
 /** Node.js treats the descriptors of the standard streams differently. */
@@ -44,7 +43,8 @@ const duplicate = (descriptor: number): number =>
 /** Undefined where bytes are encrypted or multiplexed: TLS, HTTP/2, and other members' requests. */
 function findDescriptor({ socket }: ServerResponse): number | undefined {
   if (!(socket instanceof Socket) || "encrypted" in socket) return undefined;
-  return findSocketDescriptor(socket);
+  const descriptor = (socket as { _handle?: { fd?: number } | null })._handle?.fd ?? -1;
+  return descriptor < 0 ? undefined : descriptor;
 }
 
 export const mayLend = (body: object): body is ServerResponse =>
@@ -81,6 +81,21 @@ export async function lendConnection(
   } finally {
     closeSync(descriptor);
   }
+}
+
+/** Writes what the kernel takes at once. @returns the rest */
+function writeSome(descriptor: number, parts: readonly Buffer[]): Buffer[] {
+  let written = 0;
+  try {
+    written = writevSync(descriptor, parts);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "EAGAIN") throw error;
+  }
+  return parts.flatMap((part) => {
+    const from = Math.min(written, part.length);
+    written -= from;
+    return from < part.length ? part.subarray(from) : [];
+  });
 }
 
 /**

@@ -6,13 +6,11 @@ import { connect, type Socket } from "node:net";
 import { findHash } from "../../../formats/packs/compact-manifest.ts";
 import { MAX_START_CHUNKS, digestToHex, listChunks } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
-import { findSocketDescriptor, writeSome } from "../../host/socket-writes.ts";
 import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
 import { NbdSession, createReply, type NbdEvent } from "./protocol.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import type { ReadBuffers } from "./read-buffers.ts";
 import type { ServedImage } from "./served-image.ts";
-import { MAX_CHUNKS_AT_ONCE } from "./stored-chunks.ts";
 
 /**
  * Bounds the memory that a VM can make the server use. More than the 16 requests that QEMU sends at
@@ -21,13 +19,6 @@ import { MAX_CHUNKS_AT_ONCE } from "./stored-chunks.ts";
 const MAX_OPEN_REPLIES = 20;
 /** The reads of this time from a guest's first one are its start. */
 const START_MS = 30_000;
-/**
- * All connections of a thread share it, because each read is copied at once. It has room for more
- * requests than one turn answers, so a VM that floods its connection gets paused.
- */
-const REQUEST_BUFFER = Buffer.allocUnsafeSlow(2_048);
-
-type ReadRequest = Extract<NbdEvent, { kind: "read" }>;
 
 export interface GuestDiskDeps {
   readonly image: ServedImage;
@@ -61,16 +52,8 @@ export class GuestDisk {
    * @returns whether the VM has read on it
    */
   async serve(): Promise<boolean> {
-    const callback = (length: number): boolean => {
-      session.push(Buffer.from(REQUEST_BUFFER.subarray(0, length)));
-      pump();
-      return true;
-    };
-    const socket = connect({
-      // The working directory is the VM's folder, whatever it has been renamed to.
-      path: `/proc/${this.#guest.pid}/cwd/${DISK_SOCKET}`,
-      onread: { buffer: REQUEST_BUFFER, callback },
-    });
+    // The working directory is the VM's folder, whatever it has been renamed to.
+    const socket = connect({ path: `/proc/${this.#guest.pid}/cwd/${DISK_SOCKET}` });
     const { digest, manifest } = this.#deps.image;
     const session = new NbdSession({ name: digestToHex(digest), sizeBytes: manifest.sizeBytes });
     let openReplies = 0;
@@ -79,12 +62,10 @@ export class GuestDisk {
       pump();
     };
     const pump = (): void => {
-      for (let taken = 0; openReplies < MAX_OPEN_REPLIES && !socket.destroyed; taken++) {
+      while (openReplies < MAX_OPEN_REPLIES && !socket.destroyed) {
         const event = session.next();
         if (event === undefined) return void socket.resume();
         if (event.kind === "close") return this.#close(socket, event.problem);
-        if (event.kind === "read" && taken < MAX_OPEN_REPLIES && this.#replyAtOnce(event, socket))
-          continue;
         openReplies++;
         if (event.kind === "send") socket.write(event.bytes, onReplied);
         else void this.#reply(event, socket).then(onReplied);
@@ -92,6 +73,10 @@ export class GuestDisk {
       socket.pause();
     };
     socket.on("connect", pump);
+    socket.on("data", (bytes: Buffer) => {
+      session.push(bytes);
+      pump();
+    });
     socket.on("error", () => undefined);
     await new Promise((resolve) => socket.once("close", resolve));
     this.#ahead.stop();
@@ -105,37 +90,7 @@ export class GuestDisk {
       this.#deps.report({ kind: "problem", pid: this.#guest.pid, text: problem });
   }
 
-  /**
-   * A start makes many short reads, one after the other, of what earlier guests have read. Promises
-   * and streams would be most of their cost.
-   * @returns false if the request needs `#reply`
-   */
-  #replyAtOnce(request: ReadRequest, socket: Socket): boolean {
-    const { image, buffers } = this.#deps;
-    const indexes = listChunks(request.offset, request.length);
-    const descriptor = findSocketDescriptor(socket);
-    if (descriptor === undefined || socket.writableLength > 0) return false;
-    if (indexes.length > MAX_CHUNKS_AT_ONCE || !this.#ahead.isEmpty) return false;
-    const scratch = buffers.take(MAX_CHUNKS_AT_ONCE);
-    try {
-      const parts = image.readAtOnce(request, scratch);
-      if (parts === undefined) return false;
-      const rest = writeSome(descriptor, [createReply(request.cookie), ...parts]);
-      // Later replies wait behind this copy, so a connection has only one.
-      if (rest.length > 0) socket.write(Buffer.concat(rest));
-    } catch {
-      socket.destroy();
-      return true;
-    } finally {
-      buffers.giveBack(scratch);
-    }
-    if (this.#start !== undefined) this.#record(this.#start, indexes);
-    this.#ahead.note(request);
-    this.#ahead.advance();
-    return true;
-  }
-
-  async #reply(request: ReadRequest, socket: Socket): Promise<void> {
+  async #reply(request: Extract<NbdEvent, { kind: "read" }>, socket: Socket): Promise<void> {
     const { image, buffers } = this.#deps;
     const indexes = listChunks(request.offset, request.length);
     if (this.#start !== undefined) this.#record(this.#start, indexes);

@@ -12,7 +12,6 @@ interface Closable {
 
 interface OpenFile<File> {
   readonly file: Promise<File>;
-  ready: File | undefined;
   readonly timer: { cancel(): void };
   /** The reads under way, and one more while new reads may use the file. */
   users: number;
@@ -31,7 +30,7 @@ export class OpenFiles<Key, File extends Closable> {
     const opened = this.#files.get(key) ?? this.#add(key);
     opened.users++;
     try {
-      return await work((opened.ready = await opened.file));
+      return await work(await opened.file);
     } catch (error) {
       if (this.#files.get(key) === opened) this.drop(key);
       throw error;
@@ -39,9 +38,6 @@ export class OpenFiles<Key, File extends Closable> {
       this.#release(opened);
     }
   }
-
-  /** Returns the file if it is open, for use without a wait in between. */
-  find = (key: Key): File | undefined => this.#files.get(key)?.ready;
 
   /** Makes the next call open the file again. */
   drop(key: Key): void {
@@ -54,8 +50,7 @@ export class OpenFiles<Key, File extends Closable> {
 
   #add(key: Key): OpenFile<File> {
     const file = this.#open(key);
-    const timer = clock.after(KEEP_MS, () => this.drop(key));
-    const opened = { file, ready: undefined, timer, users: 1 };
+    const opened = { file, timer: clock.after(KEEP_MS, () => this.drop(key)), users: 1 };
     this.#files.set(key, opened);
     return opened;
   }

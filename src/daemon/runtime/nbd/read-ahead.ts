@@ -47,36 +47,26 @@ export class ReadAhead {
     this.#buffers = buffers;
   }
 
-  get isEmpty(): boolean {
-    return this.#batches.length === 0;
-  }
-
-  /** Call this or `note` for each request, in their order. */
-  take(range: ByteRange): ChunksAhead {
-    const { offset, length } = range;
+  /** Call this for each request, in their order. */
+  take({ offset, length }: ByteRange): ChunksAhead {
     const end = offset + length;
     const used = this.#batches.filter(
       (one) => offset < one.end * CHUNK_SIZE_BYTES && end > one.first * CHUNK_SIZE_BYTES,
     );
     for (const batch of used) batch.users++;
-    this.note(range, used.length > 0);
+    if (offset === this.#run.end || used.length > 0) {
+      this.#run.end = Math.max(this.#run.end, end);
+      this.#dropBefore(this.#run.end / CHUNK_SIZE_BYTES);
+    } else {
+      this.stop();
+      this.#run = { start: offset, end };
+    }
     return {
       chunks: Promise.all(used.map(({ chunks }) => chunks)).then(
         (all) => new Map(all.flatMap((chunks) => [...chunks])),
       ),
       release: () => used.forEach((batch) => this.#release(batch)),
     };
-  }
-
-  /** Counts a request as a part of the guest's run, or as a jump. */
-  note({ offset, length }: ByteRange, isReadAhead = false): void {
-    if (offset === this.#run.end || isReadAhead) {
-      this.#run.end = Math.max(this.#run.end, offset + length);
-      this.#dropBefore(this.#run.end / CHUNK_SIZE_BYTES);
-    } else {
-      this.stop();
-      this.#run = { start: offset, end: offset + length };
-    }
   }
 
   /** Call this after a reply, which would otherwise share the processor with these reads. */
@@ -106,7 +96,6 @@ export class ReadAhead {
   }
 
   #dropBefore(index: number): void {
-    if (this.isEmpty) return;
     for (const batch of this.#batches) if (batch.end <= index) this.#release(batch);
     this.#batches = this.#batches.filter(({ end }) => end > index);
   }

@@ -26,15 +26,6 @@ export interface ByteRange {
   readonly length: number;
 }
 
-/** Returns the bytes of a chunk that lie in the range. */
-function cutChunk(chunk: Buffer, index: number, { offset, length }: ByteRange): Buffer {
-  const start = index * CHUNK_SIZE_BYTES;
-  const end = Math.min(CHUNK_SIZE_BYTES, offset + length - start);
-  // A manifest may name a short chunk anywhere, and a reply must have its announced length.
-  const whole = chunk.length < end ? Buffer.concat([chunk], end) : chunk;
-  return whole.subarray(Math.max(0, offset - start), end);
-}
-
 export class ServedImage {
   readonly digest: string;
   readonly manifest: CompactManifest;
@@ -64,12 +55,12 @@ export class ServedImage {
    * @param isWanted when this turns false, the read ends with zeros for the missing chunks
    */
   async read(
-    range: ByteRange,
+    { offset, length }: ByteRange,
     scratch: Buffer,
     chunks: Map<number, Buffer>,
     isWanted: () => boolean,
   ): Promise<Buffer[]> {
-    const indexes = listChunks(range.offset, range.length);
+    const indexes = listChunks(offset, length);
     const data = this.#listData(indexes.filter((index) => !chunks.has(index)));
     let lacking = data.length === 0 ? [] : await this.#readPresent(data, scratch, chunks);
     for (let supplies = 0; lacking.length > 0 && isWanted();) {
@@ -82,20 +73,14 @@ export class ServedImage {
       const room = Buffer.allocUnsafeSlow(lacking.length * MAX_RECORD_BYTES);
       lacking = await this.#readPresent(lacking, room, chunks);
     }
-    return indexes.map((index) => cutChunk(chunks.get(index) ?? HOLE, index, range));
-  }
-
-  /** Like `read`. Undefined unless all chunks can be had without the disk. */
-  readAtOnce(range: ByteRange, scratch: Buffer): Buffer[] | undefined {
-    const parts: Buffer[] = [];
-    for (const index of listChunks(range.offset, range.length)) {
-      const hash = findHash(this.manifest, index);
-      const room = scratch.subarray(parts.length * MAX_RECORD_BYTES);
-      const chunk = hash === undefined ? HOLE : this.#chunks.readAtOnce(hash, room);
-      if (chunk === undefined) return undefined;
-      parts.push(cutChunk(chunk, index, range));
-    }
-    return parts;
+    return indexes.map((index) => {
+      const start = index * CHUNK_SIZE_BYTES;
+      const end = Math.min(CHUNK_SIZE_BYTES, offset + length - start);
+      const chunk = chunks.get(index) ?? HOLE;
+      // A manifest may name a short chunk anywhere, and a reply must have its announced length.
+      const whole = chunk.length < end ? Buffer.concat([chunk], end) : chunk;
+      return whole.subarray(Math.max(0, offset - start), end);
+    });
   }
 
   /** Returns the chunks that the packs have intact, by index. Requests none, and never rejects. */

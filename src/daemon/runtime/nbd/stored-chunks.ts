@@ -1,10 +1,9 @@
 /**
  * Reads chunks for all guests of one thread, while the daemon changes the store. Node's thread pool
- * waits for the disk, so that the thread goes on during a cold read. A record that was read a moment
- * ago is in the kernel's cache, and the thread reads it itself at a fraction of that cost.
+ * waits for the disk, so that the thread goes on during a cold read.
  */
 import { hash as computeHash } from "node:crypto";
-import { read, readSync } from "node:fs";
+import { read } from "node:fs";
 import { open, utimes, type FileHandle } from "node:fs/promises";
 import {
   CHUNK_SIZE_BYTES,
@@ -27,10 +26,6 @@ import { OpenFiles } from "./open-files.ts";
 import type { RecordLocations } from "./record-locations.ts";
 
 const MAX_INFLATED_BYTES = 8 * 1024 * 1024;
-/** A longer request is part of a bulk read, whose cost lies in its bytes. */
-export const MAX_CHUNKS_AT_ONCE = 8;
-/** The records of short requests that count as cached by the kernel, and for how long. */
-const CACHED = { records: 4_096, ms: 60_000 } as const;
 
 export type ReadChunk = Buffer | "missing" | "damaged";
 
@@ -76,8 +71,6 @@ export class StoredChunks {
   readonly #locations: RecordLocations;
   /** Metadata is stored deflated, and guests read it in small pieces. By hash. */
   readonly #inflated = new RecentValues<Buffer>(MAX_INFLATED_BYTES, ({ length }) => length);
-  /** By hash. */
-  readonly #cached = new RecentValues<{ location: ChunkLocation; readAt: number }>(CACHED.records);
   readonly #packs = new OpenFiles((pack: number) => this.#openPack(pack));
   readonly #wholeFiles = new OpenFiles((path: string) => open(path, "r"));
   readonly #index = new OpenFiles(async (dir: string) => {
@@ -106,27 +99,6 @@ export class StoredChunks {
     const room = Buffer.allocUnsafeSlow(failed.length * MAX_RECORD_BYTES);
     const again = await this.#readOnce(failed, room);
     return chunks.map((chunk) => (chunk === "damaged" ? (again.shift() ?? chunk) : chunk));
-  }
-
-  /**
-   * Returns an intact chunk if that needs no disk. Otherwise `read` has to find it, or its fault.
-   * @param scratch has `MAX_RECORD_BYTES`. The chunk may share its memory
-   */
-  readAtOnce(hash: Buffer, scratch: Buffer): Buffer | undefined {
-    const key = hash.toString("latin1");
-    const inflated = this.#inflated.get(key);
-    if (inflated !== undefined) return inflated;
-    const [cached, now] = [this.#cached.get(key), clock.monotonic()];
-    if (cached === undefined || now - cached.readAt > CACHED.ms) return undefined;
-    const { pack, offset, length } = cached.location;
-    const file = this.#packs.find(pack);
-    if (file === undefined) return undefined;
-    cached.readAt = now;
-    try {
-      return checkRecord(scratch.subarray(0, readSync(file.fd, scratch, 0, length, offset)), hash);
-    } catch {
-      return undefined;
-    }
   }
 
   /** Undefined unless the node has the image's whole file, and the chunk is intact there. */
@@ -176,8 +148,6 @@ export class StoredChunks {
       }
       if (!isKnown) this.#locations.add(hash, location);
       if (chunk.buffer !== record.buffer) this.#inflated.set(hash.toString("latin1"), chunk);
-      else if (chunks.length <= MAX_CHUNKS_AT_ONCE)
-        this.#cached.set(hash.toString("latin1"), { location, readAt: clock.monotonic() });
     }
   }
 
