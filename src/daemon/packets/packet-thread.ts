@@ -1,7 +1,7 @@
 /** The entry of the thread through which the packets of private networks pass. */
 import { workerData, type MessagePort } from "node:worker_threads";
 import { realClock } from "../../system/clock.ts";
-import { ThreadLink } from "../host/threads/thread-link.ts";
+import { ThreadLink } from "../../system/threads/thread-link.ts";
 import { Forwarding } from "./forwarding.ts";
 import { type BatchedPacket, PacketBatches } from "./packet-batches.ts";
 

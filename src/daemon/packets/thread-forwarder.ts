@@ -13,8 +13,8 @@ import {
   type SwitchAddress,
   type SwitchPort,
 } from "../../domain/index.ts";
-import type { Remote } from "../host/threads/remote.ts";
-import { ThreadLink } from "../host/threads/thread-link.ts";
+import type { Remote } from "../../system/threads/remote.ts";
+import { ThreadLink } from "../../system/threads/thread-link.ts";
 import type { PortSettings } from "./forwarding.ts";
 import { PacketBatches } from "./packet-batches.ts";
 import type { MainMethods, ThreadMethods } from "./packet-thread.ts";

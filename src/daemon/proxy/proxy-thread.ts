@@ -3,7 +3,7 @@ import { createSecureContext, type SecureContext } from "node:tls";
 import { workerData, type MessagePort } from "node:worker_threads";
 import type { CheckedRequest, ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
-import { ThreadLink } from "../host/threads/thread-link.ts";
+import { ThreadLink } from "../../system/threads/thread-link.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";

@@ -11,8 +11,8 @@ import {
   type ProxyClients,
   type RequestCheck,
 } from "../../domain/index.ts";
-import type { Remote } from "../host/threads/remote.ts";
-import { ThreadLink } from "../host/threads/thread-link.ts";
+import type { Remote } from "../../system/threads/remote.ts";
+import { ThreadLink } from "../../system/threads/thread-link.ts";
 import type { TrustPaths } from "../images/source/trust.ts";
 import type { ProxyAddress } from "../runtime/network/node-rules.ts";
 import {

@@ -11,7 +11,7 @@ import { buffer } from "node:stream/consumers";
 import { setImmediate } from "node:timers/promises";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { realRandom } from "../../../src/daemon/host/effects/random.ts";
-import { freeBuffer } from "../../../src/daemon/host/free-buffer.ts";
+import { freeBuffer } from "../../../src/system/free-buffer.ts";
 import { REQUEST, texts, type Part } from "../../../src/daemon/runtime/agent/frames.ts";
 import {
   AgentConnection,

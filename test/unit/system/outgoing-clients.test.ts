@@ -29,7 +29,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
   "tries all addresses of lookUpAddresses at once": ["gossip/channels/fetching.ts"],
   "is given an open connection": [
     "client/docker-api/buildkit/grpc.ts",
-    "daemon/host/threads/lent-connection.ts",
+    "system/threads/lent-connection.ts",
     "daemon/http/forward/client.ts",
     "daemon/http/gateway/port-options.ts",
     "daemon/http/kit/bulk-body.ts",

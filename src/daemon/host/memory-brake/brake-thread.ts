@@ -3,7 +3,7 @@ import { workerData, type MessagePort } from "node:worker_threads";
 import { realClock } from "../../../system/clock.ts";
 import { listGuardedLimits } from "../effects/memory-limits.ts";
 import { readProcFile, usableCores } from "../effects/own-limits.ts";
-import { ThreadLink } from "../threads/thread-link.ts";
+import { ThreadLink } from "../../../system/threads/thread-link.ts";
 import { Brake } from "./brake.ts";
 import { VmProcesses, type VmSearch } from "./vm-processes.ts";
 

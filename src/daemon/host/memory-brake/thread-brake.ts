@@ -2,8 +2,8 @@
 import { MessageChannel, Worker } from "node:worker_threads";
 import { AppError, type Log, type MemoryBrake } from "../../../domain/index.ts";
 import { listGuardedLimits } from "../effects/memory-limits.ts";
-import type { Remote } from "../threads/remote.ts";
-import { ThreadLink } from "../threads/thread-link.ts";
+import type { Remote } from "../../../system/threads/remote.ts";
+import { ThreadLink } from "../../../system/threads/thread-link.ts";
 import type { MainMethods, ThreadMethods } from "./brake-thread.ts";
 import type { VmSearch } from "./vm-processes.ts";
 

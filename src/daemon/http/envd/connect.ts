@@ -13,7 +13,7 @@ import {
   lendConnection,
   mayLend,
   type LentConnection,
-} from "../../host/threads/lent-connection.ts";
+} from "../../../system/threads/lent-connection.ts";
 import { single } from "../gateway/target.ts";
 import { SAFE_HEADERS } from "./responses.ts";
 import { RpcError, toRpcError } from "./errors.ts";

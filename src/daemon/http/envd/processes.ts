@@ -9,7 +9,7 @@ import {
   type ProcessEnd,
 } from "../../../domain/index.ts";
 import type { EventOptions } from "../../host/process-events.ts";
-import { isDirect } from "../../host/threads/lent-connection.ts";
+import { isDirect } from "../../../system/threads/lent-connection.ts";
 import { parse, readMessages, readTimeout } from "./connect.ts";
 import { RpcError } from "./errors.ts";
 import type { GuestCall, StreamCall } from "./guest-call.ts";

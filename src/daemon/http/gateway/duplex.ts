@@ -1,7 +1,7 @@
 /** A connection to a port of a sandbox as Node.js's HTTP client takes it. */
 import { Duplex } from "node:stream";
 import type { GuestConnection } from "../../../domain/index.ts";
-import { freeBuffer } from "../../host/free-buffer.ts";
+import { freeBuffer } from "../../../system/free-buffer.ts";
 
 export class GuestDuplex extends Duplex {
   readonly #connection: GuestConnection;

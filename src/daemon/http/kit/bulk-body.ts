@@ -3,9 +3,9 @@ import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { PassThrough, Readable, finished as onFinished } from "node:stream";
 import { finished } from "node:stream/promises";
-import { freeBuffer } from "../../host/free-buffer.ts";
-import { limitLength } from "../../host/limit-length.ts";
-import { isDirect, lendConnection, mayLend } from "../../host/threads/lent-connection.ts";
+import { freeBuffer } from "../../../system/free-buffer.ts";
+import { limitLength } from "../../../system/limit-length.ts";
+import { isDirect, lendConnection, mayLend } from "../../../system/threads/lent-connection.ts";
 
 /** The connection to another member may still need a buffer after it has confirmed the write. */
 const isOnSocket = (response: ServerResponse): boolean => response.socket instanceof Socket;

@@ -3,7 +3,7 @@
  * each round trip, so the messages bypass the iterators and web streams of other bodies.
  */
 import { type GuestMessages, MessageReader } from "../../../domain/index.ts";
-import { freeBuffer } from "../../host/free-buffer.ts";
+import { freeBuffer } from "../../../system/free-buffer.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { BYTES, onResponseEnd } from "./guest-routes.ts";

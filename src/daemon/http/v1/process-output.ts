@@ -13,7 +13,7 @@ import {
   isDirect,
   lendConnection,
   mayLend,
-} from "../../host/threads/lent-connection.ts";
+} from "../../../system/threads/lent-connection.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { writtenResponse } from "../kit/written-body.ts";
 import { ALIVE_MS, LINES } from "./guest-routes.ts";

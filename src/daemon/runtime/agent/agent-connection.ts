@@ -13,7 +13,7 @@ import {
   type LogOrigin,
   type Random,
 } from "../../../domain/index.ts";
-import { freeBuffer } from "../../host/free-buffer.ts";
+import { freeBuffer } from "../../../system/free-buffer.ts";
 import {
   REQUEST,
   FRAME_BYTES,

@@ -3,7 +3,7 @@
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
 import { AppError, type Clock } from "../../../domain/index.ts";
-import { freeBuffer, isWholeBuffer } from "../../host/free-buffer.ts";
+import { freeBuffer, isWholeBuffer } from "../../../system/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
 
 /** Output that the agent may send before it is read. */

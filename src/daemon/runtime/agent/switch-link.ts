@@ -11,7 +11,7 @@ import {
   toFlow,
   toSwitchMessage,
 } from "../../../domain/index.ts";
-import { freeBuffer } from "../../host/free-buffer.ts";
+import { freeBuffer } from "../../../system/free-buffer.ts";
 import { connectWithLargeReads } from "./unix-socket.ts";
 
 /** This thread's links that deliver packets, by their tokens. */

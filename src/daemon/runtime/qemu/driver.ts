@@ -9,7 +9,7 @@ import {
   withSubnetVersion,
 } from "../../../domain/index.ts";
 import { usableCores } from "../../host/effects/own-limits.ts";
-import type { Remote } from "../../host/threads/remote.ts";
+import type { Remote } from "../../../system/threads/remote.ts";
 import { canPing } from "../network/ping.ts";
 import { findSubnetConflict } from "../network/subnet-conflict.ts";
 import type { CgroupMode } from "../vm/cgroups/cgroup-tree.ts";

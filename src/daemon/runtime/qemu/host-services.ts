@@ -1,6 +1,6 @@
 /** What the main thread does for the QEMUs of one worker, beside `NodeServices`. */
 import { findSavedArchitecture, type NodeNetwork } from "../../../domain/index.ts";
-import type { Remote } from "../../host/threads/remote.ts";
+import type { Remote } from "../../../system/threads/remote.ts";
 import { copyRootfs } from "../disk/rootfs-file.ts";
 import type { DiskNotes, DiskServer } from "../nbd/disk-server.ts";
 import type { ProxyAddress } from "../network/node-rules.ts";

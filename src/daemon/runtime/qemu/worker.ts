@@ -1,8 +1,8 @@
 /** Connects a worker's hypervisor and driver to the main thread. */
 import type { MessagePort } from "node:worker_threads";
 import type { HostIsolation, NodeNetwork } from "../../../domain/index.ts";
-import type { Remote } from "../../host/threads/remote.ts";
-import { ThreadLink } from "../../host/threads/thread-link.ts";
+import type { Remote } from "../../../system/threads/remote.ts";
+import { ThreadLink } from "../../../system/threads/thread-link.ts";
 import type { DiskNotes } from "../nbd/disk-server.ts";
 import type { WorkerCgroups } from "../vm/cgroups/cgroups.ts";
 import type { NodeServices } from "../vm/workers/node-services.ts";

@@ -5,7 +5,7 @@
 import { lstatSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { isNoFile } from "../../../../domain/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import { foldersIn } from "../folders/sandbox-folders.ts";
 import { NEXT_PREFIX } from "../folders/vm-folder.ts";
 import type { SandboxStatus } from "./node-services.ts";

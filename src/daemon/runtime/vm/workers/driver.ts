@@ -11,7 +11,7 @@ import type {
   GuestFiles,
   RuntimeDriver,
 } from "../../../../domain/index.ts";
-import { expose, type Remote } from "../../../host/threads/remote.ts";
+import { expose, type Remote } from "../../../../system/threads/remote.ts";
 import type { LayeredDisks } from "../../disk/layered-disks.ts";
 import { volumeDisk } from "../../disk/volume-images.ts";
 import { findProblem } from "../folders/data-paths.ts";

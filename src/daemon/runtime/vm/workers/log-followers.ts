@@ -7,7 +7,7 @@ import {
   type LogPart,
   type LogTail,
 } from "../../../../domain/index.ts";
-import { expose } from "../../../host/threads/remote.ts";
+import { expose } from "../../../../system/threads/remote.ts";
 import type { Assignments } from "./assignments.ts";
 
 interface Follower {

@@ -9,9 +9,9 @@ import type {
   TerminalSize,
 } from "../../../../domain/index.ts";
 import type { EventOptions } from "../../../host/process-events.ts";
-import { ByteBatches } from "../../../host/threads/byte-batches.ts";
-import type { DirectSource } from "../../../host/threads/lent-connection.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import { ByteBatches } from "../../../../system/threads/byte-batches.ts";
+import type { DirectSource } from "../../../../system/threads/lent-connection.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import { parseAccounts } from "../../agent/guest-accounts.ts";
 import { createRemoteLinks } from "./remote-links.ts";
 import type {

@@ -1,6 +1,6 @@
 /** The main thread's side of a guest's links. */
 import type { GuestLinks } from "../../../../domain/index.ts";
-import { expose, type Remote } from "../../../host/threads/remote.ts";
+import { expose, type Remote } from "../../../../system/threads/remote.ts";
 import { LINKS_PROTOCOL } from "../../agent/agent-links.ts";
 import { assertProtocol } from "../../agent/guest-options.ts";
 import { MessageCounters } from "./message-counters.ts";

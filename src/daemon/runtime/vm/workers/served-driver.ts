@@ -10,7 +10,7 @@ import type {
   WithSpace,
 } from "../../../../domain/index.ts";
 import type { ContentChange } from "../../../../storage/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import type { AgentClient } from "../../agent/agent-client.ts";
 import type { DiskIo } from "../../disk/layer-file.ts";
 import { LayeredDisks } from "../../disk/layered-disks.ts";

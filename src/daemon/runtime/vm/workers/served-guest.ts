@@ -11,9 +11,12 @@ import type {
   PortOptions,
 } from "../../../../domain/index.ts";
 import { writeProcessEvents, type EventOptions } from "../../../host/process-events.ts";
-import { readBatches } from "../../../host/threads/byte-batches.ts";
-import { BorrowedConnection, type LentConnection } from "../../../host/threads/lent-connection.ts";
-import { expose, type Remote } from "../../../host/threads/remote.ts";
+import { readBatches } from "../../../../system/threads/byte-batches.ts";
+import {
+  BorrowedConnection,
+  type LentConnection,
+} from "../../../../system/threads/lent-connection.ts";
+import { expose, type Remote } from "../../../../system/threads/remote.ts";
 import type { AgentClient } from "../../agent/agent-client.ts";
 import { ServedLinks } from "./served-links.ts";
 

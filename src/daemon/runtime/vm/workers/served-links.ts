@@ -1,6 +1,6 @@
 /** Serves the links of a guest's mounted folders to the main thread, which chooses their ids. */
 import type { Clock, GuestLinks, GuestMessages } from "../../../../domain/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import { MessageCounters } from "./message-counters.ts";
 
 /** A guest can send faster than the main thread reads. Beyond this it loses its link. */

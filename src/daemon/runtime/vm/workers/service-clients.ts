@@ -6,7 +6,7 @@ import {
   type LogFields,
 } from "../../../../domain/index.ts";
 import type { ContentChange } from "../../../../storage/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import type { DiskContent } from "../../disk/layered-disks.ts";
 import { ThreadUsers, type SharedLocks } from "../../disk/shared-locks.ts";
 import type { NodeServices } from "./node-services.ts";

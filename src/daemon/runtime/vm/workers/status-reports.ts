@@ -1,6 +1,6 @@
 /** Sends the main thread what has changed in the status of a worker's sandboxes. */
 import type { Clock } from "../../../../domain/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import type { VmDriver } from "../driver.ts";
 import type { SandboxStatus, WorkerEvents } from "./node-services.ts";
 

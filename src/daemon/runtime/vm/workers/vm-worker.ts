@@ -1,8 +1,8 @@
 /** The main thread's side of one worker. Starts the thread when it is needed, also after its death. */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { AppError, isAppError, type Log } from "../../../../domain/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
-import { ThreadLink } from "../../../host/threads/thread-link.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
+import { ThreadLink } from "../../../../system/threads/thread-link.ts";
 import type { KeyUsers } from "../../disk/shared-locks.ts";
 import { createNodeServices, type ServiceDeps } from "./node-services.ts";
 import type { ServedDriver } from "./served-driver.ts";

@@ -10,7 +10,7 @@ import {
   type Random,
 } from "../../../../domain/index.ts";
 import type { FileContentStore } from "../../../../storage/index.ts";
-import type { Remote } from "../../../host/threads/remote.ts";
+import type { Remote } from "../../../../system/threads/remote.ts";
 import type { LayeredDisks } from "../../disk/layered-disks.ts";
 import type { NodeLocks } from "../../disk/shared-locks.ts";
 import { DigestCache } from "../../memory/digest-cache.ts";

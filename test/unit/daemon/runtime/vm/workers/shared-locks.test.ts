@@ -1,7 +1,7 @@
 /** Locks and users of keys between the main thread and two workers, over real ports. */
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ThreadLink } from "../../../../../../src/daemon/host/threads/thread-link.ts";
+import { ThreadLink } from "../../../../../../src/system/threads/thread-link.ts";
 import { DigestCache } from "../../../../../../src/daemon/runtime/memory/digest-cache.ts";
 import type {
   NodeServices,

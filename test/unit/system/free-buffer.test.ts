@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { freeBuffer } from "../../../../src/daemon/host/free-buffer.ts";
+import { freeBuffer } from "../../../src/system/free-buffer.ts";
 
 test("a large buffer is freed, but neither a part of one nor a small one", () => {
   const large = Buffer.alloc(65_536);

@@ -10,8 +10,8 @@ import { Duplex, PassThrough } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
 import { MessageChannel } from "node:worker_threads";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { ThreadLink } from "../../../../../src/daemon/host/threads/thread-link.ts";
-import { sendParts } from "../../../../../src/daemon/http/kit/bulk-body.ts";
+import { ThreadLink } from "../../../../src/system/threads/thread-link.ts";
+import { sendParts } from "../../../../src/daemon/http/kit/bulk-body.ts";
 
 type Parts = AsyncGenerator<Uint8Array, void>;
 

@@ -10,7 +10,7 @@ import { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { Writable } from "node:stream";
 import { getSystemErrorName } from "node:util";
-import { hasSystemCalls, trySystem } from "../../../system/system-calls.ts";
+import { hasSystemCalls, trySystem } from "../system-calls.ts";
 import { freeBuffer } from "../free-buffer.ts";
 
 const F_DUPFD_CLOEXEC = 1_030;

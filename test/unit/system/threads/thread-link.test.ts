@@ -4,10 +4,10 @@ import { readFile } from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
 import { MessageChannel } from "node:worker_threads";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { OfferedObjects } from "../../../../../src/daemon/host/threads/references.ts";
-import { expose } from "../../../../../src/daemon/host/threads/remote.ts";
-import { ThreadLink } from "../../../../../src/daemon/host/threads/thread-link.ts";
-import { AppError, DamagedFile, findFileProblem } from "../../../../../src/domain/index.ts";
+import { OfferedObjects } from "../../../../src/system/threads/references.ts";
+import { expose } from "../../../../src/system/threads/remote.ts";
+import { ThreadLink } from "../../../../src/system/threads/thread-link.ts";
+import { AppError, DamagedFile, findFileProblem } from "../../../../src/domain/index.ts";
 
 function connect<T extends object>(root: T) {
   const { port1, port2 } = new MessageChannel();

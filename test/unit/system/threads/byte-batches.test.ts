@@ -1,5 +1,5 @@
 import { expect, test, vi } from "vitest";
-import { ByteBatches, readBatches } from "../../../../../src/daemon/host/threads/byte-batches.ts";
+import { ByteBatches, readBatches } from "../../../../src/system/threads/byte-batches.ts";
 
 /** Reuses one buffer, and fills it with each chunk's number. */
 function createSource(count: number, bytes: number, failure?: Error) {
