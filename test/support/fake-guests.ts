@@ -1,5 +1,5 @@
 /** A sandbox's files and log in memory, for tests of pages; real guests are in the tests of ui. */
-import type { SandboxGuests } from "../../src/daemon/control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../../src/daemon/control/lifecycle/guests.ts";
 import {
   AppError,
   type GuestAccess,
@@ -85,8 +85,6 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     lease: async () => async () => undefined,
     openVolume: unsupported,
     start: unsupported,
-    restartMain: unsupported,
-    restoreMain: unsupported,
     startPendingMain: unsupported,
     readConfig: () => ({
       env: [],

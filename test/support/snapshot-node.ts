@@ -16,6 +16,7 @@ import { openRuntimeRefs } from "../../src/daemon/control/refs/runtime-refs.ts";
 import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { EndedSandboxes } from "../../src/daemon/control/sandboxes/state/ended.ts";
 import { MemoryAdmission } from "../../src/daemon/control/sandboxes/admission/memory-admission.ts";
+import { CleanupPlans } from "../../src/daemon/control/volumes/cleanup-plans.ts";
 import { VolumeCopies } from "../../src/daemon/control/volumes/copy-hooks.ts";
 import { WorkQueues } from "../../src/daemon/work/work-queues.ts";
 import { Sandboxes } from "../../src/daemon/control/sandboxes/sandboxes.ts";
@@ -339,6 +340,7 @@ export async function startNode(
   });
   const sandboxes = new Sandboxes({
     ...more,
+    cleanupPlans: new CleanupPlans({ catalog, random, log, inventory: { findVolumes: () => [] } }),
     queues: new WorkQueues({ clock: sandboxClock, log }),
     catalog,
     ended: new EndedSandboxes({ catalog, folders: realFolders, dir: ended, clock, log }),
@@ -347,7 +349,6 @@ export async function startNode(
       has: () => false,
       get: () => undefined,
       copies: new VolumeCopies(),
-      hooks: { withDisksFree: (_keys, work) => work(), whileSoleUser: (_info, work) => work() },
       assertNotHeld: () => undefined,
       assertIntact: async () => undefined,
       imagePath: (name) => name,
@@ -416,6 +417,12 @@ export async function startNode(
     inUse: (id: string) => sandboxes.uses(id),
   });
   const worker = new SnapshotsWorker({
+    // These sandboxes have neither a main command nor volumes.
+    starts: {
+      rollBack: (id, order) =>
+        sandboxes.rollback(id, { ...order, whileSoleUser: (_info, work) => work() }),
+      completeRollback: () => Promise.resolve(),
+    },
     snapshotLayers: { offer: async () => undefined },
     queues: createQueues(clock),
     templateQuota: noTemplateQuota,

@@ -85,7 +85,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     publishNode,
     async recover() {
       await state.accessTokens.load();
-      await control.mountWork.cleanup.load();
+      await runtime.cleanupPlans.load();
       await cluster.start();
       logRename(state.catalog, state.nodes, log);
       await recoverArtifacts(work.artifacts, log);

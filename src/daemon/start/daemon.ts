@@ -35,7 +35,7 @@ import { withRoomForDeletions } from "../control/pruning/room-for-deletions.ts";
 import { servePruning } from "./pruning.ts";
 import { createDisk, guardDisk, startEvictions } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
-import { createSnapshotWork, openRuntime } from "./runtime.ts";
+import { openRuntime } from "./runtime.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
 
 export interface Daemon {
@@ -90,9 +90,8 @@ export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
 async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const { config, clock, health, metrics, version } = deps;
   const state = await openState(deps, opened);
-  const driven = await openRuntime(state, opened);
-  const work = await openBuilds(state, driven);
-  const runtime = { ...driven, snapshotWork: createSnapshotWork(state, driven, work) };
+  const runtime = await openRuntime(state, opened);
+  const work = await openBuilds(state, runtime);
   const { catalog, membership, cluster, queues } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
@@ -145,9 +144,9 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     async () => void keyCopies.stop(),
     () => requestLog.save().catch(() => undefined),
   );
-  const { packets, volumeMounts, guests } = core;
+  const { packets, volumeServer, guests } = core.lifecycle;
   if (channel !== undefined)
-    health.include(createReadiness({ ...state, listUnresumed: runtime.sandboxes.listUnresumed }));
+    health.include(createReadiness({ ...state, listUnresumed: core.lifecycle.listUnresumed }));
   const { nodes, inventory } = state;
   const relayDeps = {
     ...runtime,
@@ -197,7 +196,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const debugReport = createDebugReport(deps, services, runtime.sandboxes);
   const listening = await openListeners(
     deps,
-    { ...relayDeps, ...access, ...served, debugReport, queues, packets, volumeMounts },
+    { ...relayDeps, ...access, ...served, debugReport, queues, packets, volumeServer },
     opened,
   );
   http.listening = listening;

@@ -9,7 +9,7 @@ import type { State } from "./state.ts";
 
 export function createDurability(
   state: State,
-  { sandboxRpc, volumeService }: Runtime,
+  { sandboxRpc, volumeService, cleanupPlans }: Runtime,
   { shared }: Moves,
   bucket: BucketWork | undefined,
 ): Durability {
@@ -19,6 +19,7 @@ export function createDurability(
     ...forModule(state, "durability"),
     sandboxRpc,
     volumeService,
+    cleanupPlans,
     copiesDir: join(state.dataDir, "copies"),
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
     repairAfterMs: state.config.durable_repair_after_ms,

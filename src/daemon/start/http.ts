@@ -16,11 +16,12 @@ import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
 import { shareIdempotencyKeys } from "../control/access/shared-keys.ts";
 import type { Uploads } from "../control/builds/uploads.ts";
+import type { VolumeServer } from "../control/mounts/volume-server.ts";
 import { readPackets } from "../control/networks/packet-pipes.ts";
 import { PacketSwitch } from "../control/networks/packet-switch.ts";
 import type { Nodes } from "../control/records/nodes.ts";
-import type { SandboxGuests } from "../control/sandboxes/guests.ts";
-import type { AwaitResponse } from "../control/sandboxes/sandbox-traces.ts";
+import type { SandboxGuests } from "../control/lifecycle/guests.ts";
+import type { AwaitResponse } from "../control/lifecycle/sandbox-traces.ts";
 import { readCertificate, watchCertificate } from "../host/tls-certificate.ts";
 import { createApp } from "../http/server/app.ts";
 import { createGuessLimit } from "../http/kit/callers.ts";
@@ -53,7 +54,6 @@ import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
 import type { DaemonDeps } from "./deps.ts";
-import type { Mounts } from "../control/mounts/mounts.ts";
 import { VOLUME_TARGET } from "../control/mounts/volume-channel.ts";
 import { createRetryIfBehind } from "../control/records/catch-up.ts";
 
@@ -79,7 +79,7 @@ type ListenerDeps = RelayDeps & {
   guests: SandboxGuests;
   tokenCipher: TokenCipher;
   packets: Pick<PacketSwitch, "receive">;
-  volumeMounts: Mounts;
+  volumeServer: VolumeServer;
   awaitResponse?: AwaitResponse;
   backups: Backups;
   bucket: BucketService | undefined;
@@ -202,7 +202,7 @@ export async function openListeners(
     (target, connection, first) => {
       if (target !== VOLUME_TARGET) return readPackets(connection, first, core.packets.receive);
       connection.unshift(first);
-      core.volumeMounts.server.accept(connection);
+      core.volumeServer.accept(connection);
     },
   );
   opened.push(async () => memberListener.close());

@@ -8,13 +8,14 @@ import type { State } from "./state.ts";
 
 export function createMoves(
   state: State,
-  { sandboxes, replicas, driver, memory, transfers }: Runtime,
+  { sandboxes, replicas, driver, memory, transfers, diskHolders }: Runtime,
   scheduling: Pick<MovesDeps, "starts" | "fetchLoad" | "findVolumeNode">,
 ): Moves {
   const { records, store, dirs } = state;
   return new Moves({
     ...forModule(state, "moves"),
     sandboxes,
+    diskHolders,
     replicas,
     driver,
     ...transfers,

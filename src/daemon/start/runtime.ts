@@ -15,6 +15,10 @@ import {
   isTooOld,
   withoutFields,
 } from "../../domain/index.ts";
+import { DiskHolders } from "../control/leases/disk-holders.ts";
+import { GuestLeases } from "../control/leases/guest-leases.ts";
+import type { SandboxStarts } from "../control/lifecycle/starts.ts";
+import { CleanupPlans } from "../control/volumes/cleanup-plans.ts";
 import { readDescriptorLimit, usableCores } from "../host/effects/own-limits.ts";
 import { zlibCompressor, type Compressor } from "../../gossip/index.ts";
 import { createCheckpointFiles } from "../host/effects/checkpoint-files.ts";
@@ -75,8 +79,8 @@ interface DriverDeps {
   readonly memoryBrake?: MemoryBrake | undefined;
 }
 
-/** Everything that runs guests, before artifacts can be made. */
-export interface OpenedRuntime extends DriverDeps, Egress {
+/** Everything that runs guests. */
+export interface Runtime extends DriverDeps, Egress {
   readonly sandboxes: Sandboxes;
   readonly replicas: ReplicasWorker;
   /** References of this node's sandboxes to templates. */
@@ -84,15 +88,14 @@ export interface OpenedRuntime extends DriverDeps, Egress {
   /** Requests about other nodes' sandboxes. */
   readonly sandboxRpc: SandboxRpc;
   readonly volumeService: NodeVolumes;
+  readonly cleanupPlans: CleanupPlans;
+  readonly leases: GuestLeases;
+  readonly diskHolders: DiskHolders;
   /** Runtime refs of all members. */
   readonly clusterRefs: ClusterRefs;
   readonly compatScan: CompatScanWorker;
   readonly transfers: Transfers;
   readonly memory: MemoryAdmission;
-}
-
-export interface Runtime extends OpenedRuntime {
-  readonly snapshotWork: SnapshotsWorker;
 }
 
 /** Returns the first IPv4 address of this host that others could reach, else loopback. */
@@ -130,7 +133,7 @@ function createMemoryAdmission(
   });
 }
 
-export async function openRuntime(state: HostState, opened: Closers): Promise<OpenedRuntime> {
+export async function openRuntime(state: HostState, opened: Closers): Promise<Runtime> {
   const { config, log, clock, random, bulk } = state;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
   const nodeNetwork = new NodeNetworkWatcher({ config, catalog: state.catalog, clock });
@@ -220,12 +223,13 @@ export async function createRuntime(
     memoryBrake,
     ...driverDeps
   }: DriverDeps & { readonly foreignSandboxes?: ForeignSandboxes },
-): Promise<OpenedRuntime> {
+): Promise<Runtime> {
   const { driver, nodeIp } = driverDeps;
   const { config, metrics, catalog, dirs, mounts } = state;
   const refDeps = { ...forModule(state, "refs"), nodeIp };
   const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
   const memory = createMemoryAdmission(state, availableMemory);
+  const cleanupPlans = new CleanupPlans(forModule(state, "mounts"));
   const sandboxes = new Sandboxes({
     ...forModule(state, "sandboxes"),
     ended: new EndedSandboxes({ ...state, dir: dirs.ended }),
@@ -234,6 +238,7 @@ export async function createRuntime(
     ...(foreignSandboxes === undefined ? {} : { foreignSandboxes }),
     memory,
     memoryBrake,
+    cleanupPlans,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
     cpuCount: usableCores(),
@@ -268,8 +273,11 @@ export async function createRuntime(
     sandboxes,
     ownVolumes: (key, user) => volumeService.own(key, user),
   });
+  const leases = new GuestLeases({ ...state, sandboxes });
+  const diskHolders = new DiskHolders({ ...state, sandboxes, leases });
   const volumeService = createVolumeService({
     ...state,
+    diskHolders,
     sandboxes,
     driver,
     others: () => state.members.others(),
@@ -284,6 +292,9 @@ export async function createRuntime(
     ...createEgress(state, driver, sandboxes, driverDeps.proxy),
     sandboxRpc,
     volumeService,
+    cleanupPlans,
+    leases,
+    diskHolders,
     sandboxes,
     replicas,
     refs,
@@ -297,12 +308,14 @@ export async function createRuntime(
 /** Created after the runtime: snapshots, commits and deliveries of sandboxes need artifacts too. */
 export function createSnapshotWork(
   state: State,
-  { driver, sandboxes, replicas, refs, transfers }: OpenedRuntime,
+  { driver, sandboxes, replicas, refs, transfers }: Runtime,
   { cleanup, files }: Pick<Work, "cleanup" | "files">,
+  starts: SandboxStarts,
 ): SnapshotsWorker {
   const { dirs } = state;
   return new SnapshotsWorker({
     ...forModule(state, "snapshots"),
+    starts,
     driver,
     sandboxes,
     replicas,

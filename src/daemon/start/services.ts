@@ -1,18 +1,5 @@
 /** The part of the composition root that creates the service of each noun. */
-import {
-  AppError,
-  CLUSTER,
-  frozenFor,
-  imagePolicy,
-  type ClusterConfig,
-  type Services,
-  effectiveCompat,
-  isOfImage,
-  durableFields,
-  sleepField,
-  DEFAULT_GUEST_SUBNET,
-  SUBNET_VERSION,
-} from "../../domain/index.ts";
+import { AppError, imagePolicy, type ClusterConfig, type Services } from "../../domain/index.ts";
 import { deleteProject } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
@@ -25,9 +12,9 @@ import { createCancelJob } from "../control/jobs/job-cancel.ts";
 import { createJobService } from "../control/jobs/job-service.ts";
 import { createOverview } from "../control/cluster/overview.ts";
 import { Environments } from "../control/networks/environments.ts";
-import { NetworkMembers } from "../control/networks/network-members.ts";
 import { createNetworkService } from "../control/networks/network-service.ts";
-import { PacketSwitch } from "../control/networks/packet-switch.ts";
+import type { Durability } from "../control/ownership/copies/durability.ts";
+import type { Moves } from "../control/ownership/moves/moves.ts";
 import { createPruningService } from "../control/pruning/pruning-service.ts";
 import { clockWarning, whyOutOfTouch } from "../control/records/agreement.ts";
 import { createRefService } from "../control/refs/ref-service.ts";
@@ -35,19 +22,17 @@ import { createCompatService } from "../control/replicas/compat-service.ts";
 import { createCompat } from "../control/replicas/compat.ts";
 import { ResnapshotWorker } from "../control/replicas/resnapshot.ts";
 import { allCaughtUp } from "../control/replicas/template-results.ts";
-import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
-import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
-import { createGuests, type SandboxGuests } from "../control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../control/lifecycle/guests.ts";
 import { locateOnBusyNodes } from "../control/sandboxes/cluster/locate.ts";
-import { createSandboxService } from "../control/sandboxes/sandbox-service.ts";
+import { AdmittedWork } from "../control/scheduler/admitted-work.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { createSecretService } from "../control/secrets/secret-service.ts";
 import { SecretUserFinder } from "../control/secrets/secret-users.ts";
 import { listStranded } from "../control/snapshots/snapshot-copies.ts";
 import { createSnapshotService } from "../control/snapshots/snapshot-service.ts";
+import type { SnapshotsWorker } from "../control/snapshots/snapshot-work.ts";
 import { createDeletions, type Deletions } from "../control/templates/deletions.ts";
 import { createRetention, type Retention } from "../control/templates/retention.ts";
-import { templateNames } from "../control/templates/template-names.ts";
 import { createTagService } from "../control/templates/tags.ts";
 import { createTemplateReads } from "../control/templates/template-reads.ts";
 import { createTemplateService } from "../control/templates/template-service.ts";
@@ -58,16 +43,17 @@ import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { createBundleService } from "./bundles.ts";
 import { forModule } from "./deps.ts";
+import { createDurability } from "./durability.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
-import { type MountWork, createMountWork } from "./mounts.ts";
+import { createLifecycle, type Lifecycle } from "./lifecycle.ts";
+import { createMoves } from "./moves.ts";
 import { createRemovalWork } from "./removals.ts";
-import type { Runtime } from "./runtime.ts";
+import { createSnapshotWork, type Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
 import { guestNetworkMode } from "./guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { MembershipActions, SharedPort, Transport } from "../../gossip/index.ts";
-import { type Mounts, createMounts } from "../control/mounts/mounts.ts";
 
 /** The services, and the workers that they share with the timers. */
 export interface Control {
@@ -76,13 +62,9 @@ export interface Control {
   readonly connect: (presharedKey: string) => Promise<Transport>;
   readonly membershipActions: MembershipActions;
   readonly deletions: Deletions;
-  readonly mountWork: MountWork;
+  readonly lifecycle: Lifecycle;
   readonly guests: SandboxGuests;
-  readonly autoDelete: AutoDelete;
-  readonly healthChecks: HealthChecks;
-  readonly packets: PacketSwitch;
-  readonly volumeMounts: Mounts;
-  readonly networkMembers: NetworkMembers;
+  readonly snapshotWork: SnapshotsWorker;
   readonly environments: Environments;
   readonly resnapshot: ResnapshotWorker;
   readonly retention: Retention;
@@ -90,13 +72,13 @@ export interface Control {
   readonly usage: Usage;
   readonly history: HistoryRecorder;
   readonly leaving: Leaving;
-  readonly moves: Scheduling["moves"];
-  readonly durability: Scheduling["durability"];
+  readonly moves: Moves;
+  readonly durability: Durability;
   readonly awaitResponse: Scheduling["awaitResponse"];
 }
 
 /** Actions on the daemon as a whole that services may trigger. */
-interface Lifecycle extends HostLoad, HistoryHost {
+interface DaemonActions extends HostLoad, HistoryHost {
   readonly isDraining: () => boolean;
   readonly restart: (reason: string) => void;
   readonly publishNode: () => Promise<unknown>;
@@ -108,11 +90,11 @@ export function createControl(
   state: State,
   runtime: Runtime,
   work: Work,
-  { isDraining, restart, publishNode, bucket, sharedPort, ...host }: Lifecycle,
+  { isDraining, restart, publishNode, bucket, sharedPort, ...host }: DaemonActions,
 ): Control {
   const { artifacts, builds, cleanup, files, inspectImage } = work;
-  const { config, clock, metrics, catalog, records, cluster, membership, nodes, members } = state;
-  const { sandboxes, sandboxRpc, replicas, refs, clusterRefs, snapshotWork } = runtime;
+  const { config, clock, metrics, records, cluster, membership, nodes, members } = state;
+  const { sandboxes, sandboxRpc, replicas, refs, clusterRefs } = runtime;
   const policy = imagePolicy(config);
   const outOfTouch = () => whyOutOfTouch(state);
   const admitUnauthenticated = () => admitsUnauthenticated(members.config());
@@ -189,78 +171,22 @@ export function createControl(
     normalizeReference: (reference) => normalizedReference(parseReference(reference)),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
   });
-  const volumeMounts: Mounts = createMounts({
-    ...forModule(state, "mounts"),
-    sandboxes,
-    driver,
-    volumeService,
-    templates: templateService,
-    run: (request, context) => local.run(request, context),
-    prepare: (id) => mountWork.prepare(id),
-    stop: (id) =>
-      local.stop(id, { grace_s: 0, keep: true }, { requestId: "lease", actor: "lease" }),
+  const admitted = new AdmittedWork({ ...state, refuseWhenDraining });
+  const moves: Moves = createMoves(state, runtime, {
+    starts: admitted,
+    fetchLoad: (nodeId, templateId) => scheduling.fetchLoad(nodeId, templateId),
+    findVolumeNode: (key) => durability.lostVolumes.findNode(volumeService, key, state.nodeId),
   });
-  const { starts } = volumeMounts;
-  const packets = new PacketSwitch({ ...state, sandboxes, driver, forwarder: runtime.forwarder });
-  const networkMembers = new NetworkMembers({ ...state, sandboxes, sandboxRpc, packets });
-  const autoDelete = new AutoDelete({ ...state, sandboxes });
-  const guests = createGuests({
-    ...runtime,
-    clock,
-    readNodeCertificates: state.readNodeCertificates,
-    autoDelete,
-    packets,
-    announceStart: networkMembers.announceStart,
-    readHealth: (id) => healthChecks.read(id),
-    ...volumeMounts,
-  });
-  const healthChecks: HealthChecks = new HealthChecks({ ...state, sandboxes, guests });
-  sandboxes.restoreMain = (id) => guests.restoreMain(id);
-  const local = createSandboxService({
-    joinNetwork: networkMembers.join,
-    egress: runtime.egress,
-    requestLog: runtime.requestLog,
-    ...state,
-    guests,
-    starts,
-    sandboxes,
-    sandboxRpc,
-    replicas,
-    volumeService,
-    templates: templateService,
-    templateNames: (id) => templateNames(catalog, id),
-    findVariantOf: (id) => records.get("template", id)?.variant_of,
-    isFrozen(id, generation) {
-      const template = catalog.get(CLUSTER, "template", id)?.value;
-      return template?.kind !== "template" || frozenFor(template, generation) !== undefined;
-    },
-    startsFromImage(id) {
-      const [template, replica] = [records.get("template", id), state.facts.get("replica", id)];
-      if (template === undefined || replica === undefined || !isOfImage(template)) return false;
-      // The first start after a change of the setting may come before the scan of the replicas.
-      const subnet = replica.versions_extra?.[SUBNET_VERSION] ?? DEFAULT_GUEST_SUBNET;
-      if (
-        runtime.driver.name === "qemu" &&
-        replica.status === "READY" &&
-        subnet !== state.config.guest_subnet
-      )
-        return true;
-      return effectiveCompat(replica, state.facts.get("node", state.nodeId)) === "STALE";
-    },
-    defaults(id, project = "") {
-      const { variant_of: named = id } = records.get("template", id) ?? {};
-      const sources = [records.get("template", named), state.projects.find(project)];
-      return { ...sleepField(...sources), ...durableFields(...sources) };
-    },
-    refuseWhenDraining,
-  });
-  const mountWork: MountWork = createMountWork(state, runtime, local, volumeMounts.leaseUnprepared);
+  const durability = createDurability(state, runtime, moves, bucket);
+  const startDeps = { templates: templateService, moves, durability, refuseWhenDraining };
+  const lifecycle = createLifecycle(state, runtime, startDeps);
+  const { networkMembers } = lifecycle;
+  const snapshotWork: SnapshotsWorker = createSnapshotWork(state, runtime, work, lifecycle.starts);
   const scheduling = createScheduling(state, runtime, {
-    local: mountWork.local,
-    templates: templateService,
+    ...startDeps,
+    local: lifecycle.local,
+    admitted,
     host,
-    refuseWhenDraining,
-    bucket,
     leaving: () => leaving.status(),
   });
   const environments = new Environments({
@@ -269,9 +195,9 @@ export function createControl(
     sandboxes,
     sandboxRpc,
     sandboxService: scheduling.sandboxes,
-    findAbsent: scheduling.durability.absentDeletions.findSandbox,
+    findAbsent: durability.absentDeletions.findSandbox,
     findNode: (id) =>
-      scheduling.durability.lostSandboxes.findNode(id, () =>
+      durability.lostSandboxes.findNode(id, () =>
         locateOnBusyNodes({ clock, liveness: state.liveness, nodes, sandboxes, sandboxRpc }, id),
       ),
   });
@@ -291,14 +217,14 @@ export function createControl(
     restart,
     view: () => clusterView({ ...state, coverage: state.coverage.read }),
     contents: scheduling.contents,
-    evacuate: (id) => scheduling.moves.evacuate(id),
+    evacuate: (id) => moves.evacuate(id),
     catalogId: membership.catalogId,
     renewIdentity: (clusterId) => membership.renewIdentity(clusterId),
   });
   const leaving: Leaving = new Leaving({
     ...forModule(state, "cluster"),
     service: clusterService,
-    evacuate: (continues) => scheduling.moves.evacuateSelf(continues),
+    evacuate: (continues) => moves.evacuateSelf(continues),
     listSnapshots: () => listStranded(state),
     refuseWhenDraining,
   });
@@ -373,7 +299,6 @@ export function createControl(
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },
   };
-  const { awaitResponse, moves, durability } = scheduling;
   return {
     services,
     connect,
@@ -384,18 +309,14 @@ export function createControl(
     removalQueues,
     usage,
     history: history.recorder,
-    mountWork,
-    guests,
-    autoDelete,
-    healthChecks,
-    packets,
-    volumeMounts,
-    networkMembers,
+    lifecycle,
+    guests: lifecycle.guests,
+    snapshotWork,
     environments,
     leaving,
     moves,
     durability,
-    awaitResponse,
+    awaitResponse: scheduling.awaitResponse,
   };
 }
 

@@ -27,11 +27,20 @@ import type { Control } from "./services.ts";
 export async function startWorkers(
   state: State,
   runtime: Runtime,
-  { artifacts, builds, cleanup, grace, durability, moves, ...control }: Work & Control,
+  {
+    artifacts,
+    builds,
+    cleanup,
+    grace,
+    durability,
+    moves,
+    snapshotWork,
+    ...control
+  }: Work & Control,
   opened: Closers,
 ): Promise<void> {
   const { config, random, catalog, records, queues } = state;
-  const { replicas, compatScan, snapshotWork, sandboxes, driver } = runtime;
+  const { replicas, compatScan, sandboxes, driver } = runtime;
   const repairAfterMs = config.on_demand_repair_after_ms;
   const shared = { ...state, replicas, cleanup, grace, repairAfterMs };
   const awaitAtStop = (worker: Pick<WorkQueue, "stop">) => opened.push(() => worker.stop());
@@ -69,8 +78,6 @@ export async function startWorkers(
   awaitAtStop(builds.queue.start());
   leaveAtStop(new PlacementWorker(forModule(shared, "placement")).queue.start());
   opened.push(() => sandboxes.close());
-  leaveAtStop(control.mountWork.cleanup.queue.start());
-  leaveAtStop(control.mountWork.rows.queue.start());
   durability.start();
   opened.push(async () => {
     await Promise.all([durability.stop(), moves.close()]);
@@ -114,11 +121,7 @@ export async function startWorkers(
     }),
     queues.every("old-audit-rows", 60_000, () => state.auditTrail.log.trim(config.audit_rows)),
   );
-  const { packets, volumeMounts, networkMembers, guests } = control;
-  opened.push(packets.start(), volumeMounts.start(), networkMembers.start());
-  leaveAtStop(control.autoDelete.start());
-  leaveAtStop(control.healthChecks.start());
-  sandboxes.watchAutoStarts(volumeMounts.starts, (id) => guests.restartMain(id));
+  control.lifecycle.start(opened);
   opened.push(control.environments.operations.start());
 }
 

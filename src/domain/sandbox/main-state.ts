@@ -1,5 +1,8 @@
 /** Reads the state of a sandbox's main command. The sandbox may run while the command does not. */
+import { AppError } from "../base/errors.ts";
+import { withoutUndefined } from "../base/fields.ts";
 import type { SandboxEnd } from "../guest/commands/end-reason.ts";
+import type { MainRequest, MainState } from "../guest/commands/main-command.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 type WithMain = Pick<SandboxInfo, "status" | "main" | "end">;
@@ -11,3 +14,29 @@ export const isMainRunning = ({ status, main }: WithMain): boolean =>
 /** Returns how the command has last ended, also if it runs again by now. */
 export const findMainEnd = ({ main, end }: WithMain): SandboxEnd | undefined =>
   (main?.pending === true ? undefined : end) ?? main?.earlier_end;
+
+export const toStartedMain = (
+  before: MainState | undefined,
+  { health_check }: Pick<MainRequest, "command" | "health_check">,
+  started_at: string,
+): MainState =>
+  withoutUndefined({
+    started_at,
+    earlier_end: before?.earlier_end,
+    health: health_check && ("starting" as const),
+  });
+
+/** @throws AppError wrong_status unless the sandbox is stopped, or its main command is pending */
+export function assertStartable({ sandbox_id, status, main }: SandboxInfo): void {
+  if (status === "STOPPED" || (status === "RUNNING" && main?.pending === true)) return;
+  const advice = status === "PAUSED" ? ": resume it instead" : "";
+  throw new AppError("wrong_status", `sandbox ${sandbox_id} is ${status}, not STOPPED${advice}`);
+}
+
+/** Like `assertStartable`, and refuses a sandbox without a main command. */
+export function assertMainStartable(info: SandboxInfo): void {
+  const { sandbox_id, status, main } = info;
+  if (main === undefined || (status === "RUNNING" && main.pending !== true))
+    throw new AppError("wrong_status", `sandbox ${sandbox_id} has no pending main command`);
+  assertStartable(info);
+}

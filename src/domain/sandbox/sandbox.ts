@@ -13,6 +13,7 @@ import { traceIdSchema } from "../base/tracing.ts";
 import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { sleepAfterS } from "../base/sleep-setting.ts";
 import { volumeMountSchema } from "../guest/volumes/volume.ts";
+import { wantedSchema } from "./wanted.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;
@@ -178,6 +179,7 @@ export const sandboxSchema = z.looseObject({
   warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
   end: sandboxEndSchema.optional().describe("why it ended"),
   main: mainStateSchema.optional().describe("present if a client has given it a main command"),
+  wanted: wantedSchema.optional().describe("present while a start is unfinished: its goal"),
   architecture: z.string().optional().describe("absent: amd64"),
   variant_of: z.string().optional().describe("the template of which template_id is a variant"),
   has_config: z.boolean().optional().describe("it was started with main, guest or client_data"),
@@ -220,7 +222,7 @@ export const sandboxSchema = z.looseObject({
       failures: z.number().int().optional().describe("failed attempts to resume it"),
     })
     .optional()
-    .describe("it was paused for its host's shutdown, and resumes by itself"),
+    .describe("it was paused for its host's shutdown or for a move, and resumes by itself"),
   paused_at: z.string().optional(),
   sleep_after_s: sleepAfterS.optional().describe("idle seconds after which it sleeps"),
   asleep_since: z

@@ -9,6 +9,7 @@ import type { SandboxEnd } from "../guest/commands/end-reason.ts";
 import type { DriverSandbox } from "../guest/driver/runtime-driver.ts";
 import { endRun, withNewDeadline, withTimeLimits, withoutTimeLimits } from "./lifetime.ts";
 import type { PauseMode, SandboxInfo } from "./sandbox.ts";
+import { toWantedAfterExit } from "./wanted-changes.ts";
 
 /** The states in which a sandbox remains until something happens to it. */
 type SettledState =
@@ -234,6 +235,7 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
       const running = {
         ...withoutFields(timed, "shutdown_pause", "restart_error"),
         ...(end_at && { end_at }),
+        ...(info.wanted?.resumes && { wanted: withoutFields(info.wanted, "resumes") }),
       };
       return toSandboxModel(running, { kind: "running", pid: found.pid });
     }
@@ -247,7 +249,11 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
     }
     case "exit": {
       const ended = withoutFields(endRun(withoutTimeLimits(info), event.end.at), "shutdown_pause");
-      return toSandboxModel(ended, { kind: "stopped", pid: info.pid, end: event.end });
+      const wanted = toWantedAfterExit(info);
+      return toSandboxModel(
+        { ...ended, wanted },
+        { kind: "stopped", pid: info.pid, end: event.end },
+      );
     }
     case "arrive":
       return toSandboxModel(event.info);
@@ -256,7 +262,11 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
     case "delete": {
       // A stopped sandbox keeps the reason for which it has stopped.
       const end = info.end ?? event.end;
-      const ended = withoutFields(endRun(withoutTimeLimits(info), end?.at ?? since), "end_at");
+      const ended = withoutFields(
+        endRun(withoutTimeLimits(info), end?.at ?? since),
+        "end_at",
+        "wanted",
+      );
       return toSandboxModel({ ...ended, ports: {} }, { kind: "deleted", end });
     }
   }

@@ -12,11 +12,7 @@ import type { Metrics } from "../../../src/daemon/host/metrics.ts";
 import { DIRECTORIES, type State, createState } from "../../../src/daemon/start/state.ts";
 import { createBuilds, type Work } from "../../../src/daemon/start/builds.ts";
 import { createCore } from "../../../src/daemon/start/core.ts";
-import {
-  createRuntime,
-  createSnapshotWork,
-  type Runtime,
-} from "../../../src/daemon/start/runtime.ts";
+import { createRuntime, type Runtime } from "../../../src/daemon/start/runtime.ts";
 import { storageFrom, type ClusterConfig } from "../../../src/domain/index.ts";
 import { FileContentStore } from "../../../src/storage/index.ts";
 import { openSimulatedCatalog, type OnMerge } from "../disk.ts";
@@ -114,7 +110,7 @@ export class DaemonNode extends SimNode {
       detail: () => "simulated",
       nodeIp: this.#ip(),
     };
-    const driven = await createRuntime(state, driver);
+    const runtime = await createRuntime(state, driver);
     const work = createBuilds(state, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
@@ -122,7 +118,6 @@ export class DaemonNode extends SimNode {
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
       planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
     });
-    const runtime = { ...driven, snapshotWork: createSnapshotWork(state, driven, work) };
     const core = createCore(state, runtime, work, {
       isDraining: () => false,
       restart: (reason) => this.restart(reason),

@@ -2,23 +2,14 @@
  * Temporary guests. A lease keeps a guest that runs no command: the guest of a stopped sandbox, or
  * a sandbox with a `purpose`. The end of the last lease stops or deletes that guest.
  */
-import {
-  KeyedLock,
-  type SandboxInfo,
-  isAppError,
-  wantsRestart,
-  withTimeLimit,
-} from "../../../domain/index.ts";
+import { KeyedLock, type SandboxInfo, isAppError, withTimeLimit } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
 import type { Release } from "../sandboxes/temporary-guests.ts";
 
 export interface LeaseDeps extends NodeDeps<"clock" | "queues" | "hub"> {
-  readonly sandboxes: Pick<Sandboxes, "list" | "bootIdle" | "update" | "remove" | "beginUse">;
-  /** Powers a guest off at once, and keeps its sandbox. */
-  readonly stop: (id: string) => Promise<unknown>;
-  readonly withDisks: (info: SandboxInfo, boot: () => Promise<unknown>) => Promise<unknown>;
+  readonly sandboxes: Pick<Sandboxes, "list" | "powerOff" | "update" | "remove" | "beginUse">;
 }
 
 export class GuestLeases {
@@ -30,18 +21,18 @@ export class GuestLeases {
   /** Held while a guest boots, ends, or starts its command. */
   readonly #lock = new KeyedLock();
   /** Ends the guests whose leases a crash or a move has cut off, and repeats failed ends. */
-  readonly #queue: WorkQueue;
+  readonly queue: WorkQueue;
 
   constructor(deps: LeaseDeps) {
     this.#deps = deps;
-    this.#queue = deps.queues.create({
+    this.queue = deps.queues.create({
       name: "guest-leases",
       retry: RETRY.bulk,
       list: () => deps.sandboxes.list().map(({ sandbox_id }) => sandbox_id),
       watch: () => [
         deps.hub.subscribe(({ type, subject, node_id }) => {
           if (type === "sandbox" && node_id === undefined && this.#find(subject)?.lease)
-            this.#queue.add(subject);
+            this.queue.add(subject);
         }),
       ],
       isDue: (id) => this.#find(id)?.lease !== undefined && !this.isLeased(id),
@@ -49,26 +40,20 @@ export class GuestLeases {
     });
   }
 
-  /** @returns the function that stops the background work */
-  start(): () => void {
-    this.#queue.start();
-    return () => void this.#queue.stop();
-  }
-
   isLeased = (id: string): boolean => this.#open.has(id);
 
-  /** See `TemporaryGuests.lease`. */
-  async take(id: string, { boots }: { readonly boots: boolean }): Promise<Release> {
-    const { sandboxes, clock, withDisks } = this.#deps;
+  /**
+   * See `TemporaryGuests.lease`.
+   * @param boot called if the sandbox is stopped
+   */
+  async take(id: string, boot?: () => Promise<unknown>): Promise<Release> {
     const listDiskReads = () =>
       [...(this.#open.get(id) ?? [])].filter((lease) => this.#diskReads.has(lease));
     for (;;) {
       const release = await this.#lock.run(id, async () => {
-        const info = this.#find(id);
-        if (boots && info?.status === "STOPPED") {
+        if (boot !== undefined && this.#find(id)?.status === "STOPPED") {
           if (listDiskReads().length > 0) return undefined;
-          const lease = { restarts: wantsRestart(info, clock.now()) };
-          await withDisks(info, () => sandboxes.bootIdle(id, { lease }));
+          await boot();
         }
         return this.#add(id);
       });
@@ -116,12 +101,12 @@ export class GuestLeases {
       if (leases.size > 0) return;
       this.#open.delete(id);
       // The idle timeout deletes a sandbox with a purpose whose deletion has failed.
-      await this.#endIfUnused(id).catch(() => this.#queue.add(id));
+      await this.#endIfUnused(id).catch(() => this.queue.add(id));
     };
   }
 
   #endIfUnused(id: string, { alsoPending = false } = {}): Promise<void> {
-    const { sandboxes, stop } = this.#deps;
+    const { sandboxes } = this.#deps;
     const end = async () => {
       const info = this.#find(id);
       if (info === undefined || this.isLeased(id)) return;
@@ -129,7 +114,7 @@ export class GuestLeases {
       if (purpose !== undefined) return sandboxes.remove(id, "the node, after its last lease");
       if (status === "PAUSED") return;
       if (status === "RUNNING" && (lease !== undefined || (alsoPending && main?.pending === true)))
-        await stop(id);
+        await sandboxes.powerOff(id);
       if (lease === undefined) return;
       const policy = lease.restarts && { stop_requested: undefined };
       await sandboxes.update(id, () => ({ fields: { lease: undefined, ...policy } }));

@@ -16,18 +16,17 @@ import {
   withoutFields,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { RunInput } from "../sandboxes/operations/start.ts";
+import type { RunInput, WithForkVolumes } from "../sandboxes/operations/start.ts";
 import { findAnonymousDisk } from "../volumes/anonymous-disks.ts";
-import type { VolumeHooks } from "../volumes/volume-hooks.ts";
+import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
 import type { StoredVolume, Volumes } from "../volumes/volume-store.ts";
-import type { VolumeCleanup } from "./volume-cleanup.ts";
 
 interface CopyDeps extends NodeDeps<"random"> {
   readonly driver: Pick<RuntimeDriver, "volumes">;
   readonly volumes: Pick<Volumes, "get">;
   readonly volumeService: Pick<NodeVolumes, "create">;
-  readonly cleanup: Pick<VolumeCleanup, "plan">;
+  readonly cleanupPlans: Pick<CleanupPlans, "plan">;
 }
 
 interface NewVolumes {
@@ -61,7 +60,7 @@ export class CopiedVolumes {
   }
 
   /** A volume that the original only reads stays shared. */
-  withForkVolumes: NonNullable<VolumeHooks["withForkVolumes"]> = (original, count, fork) => {
+  withForkVolumes: WithForkVolumes = (original, count, fork) => {
     const { project, mounts = [] } = original;
     const copied = this.#listForked(original);
     const copies = Array.from({ length: count }, () =>
@@ -124,9 +123,9 @@ export class CopiedVolumes {
     start: () => Promise<T>,
     haveAllStarted: (result: T) => boolean = () => true,
   ): Promise<T> {
-    const { random, volumeService, cleanup } = this.#deps;
+    const { random, volumeService, cleanupPlans } = this.#deps;
     const context = { requestId: random.uuid(), actor, caller: { actor, project } };
-    const plan = await cleanup.plan(requests.map(({ name }) => qualifiedName(project, name)));
+    const plan = await cleanupPlans.plan(requests.map(({ name }) => qualifiedName(project, name)));
     let hasFailed = true;
     try {
       for (const request of requests) await volumeService.create(request, context);

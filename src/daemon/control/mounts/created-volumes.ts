@@ -14,9 +14,8 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Quotas } from "../quotas/quotas.ts";
-import type { CleanupPlan } from "../sandboxes/deletion-hooks.ts";
+import type { CleanupPlan, CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
-import type { VolumeCleanup } from "./volume-cleanup.ts";
 
 /** Another request that has claimed a name ends without any event on this node if it fails. */
 const CLAIM_RETRY = { times: 300, pauseMs: 100 };
@@ -24,7 +23,7 @@ const CLAIM_RETRY = { times: 300, pauseMs: 100 };
 interface CreationDeps extends NodeDeps<"clock"> {
   readonly volumeService: Pick<NodeVolumes, "find" | "create">;
   readonly quotas: Pick<Quotas, "measureFreeDisk">;
-  readonly cleanup: Pick<VolumeCleanup, "plan">;
+  readonly cleanupPlans: Pick<CleanupPlans, "plan">;
 }
 
 /** @throws AppError forbidden */
@@ -85,7 +84,7 @@ export class CreatedVolumes {
           const { name, anonymous, create } = mount;
           const size_bytes = chooseMountBytes(mount, missing, freeBytes);
           const key = qualifiedName(project, name);
-          if (anonymous) plans.push(await this.#deps.cleanup.plan([key]));
+          if (anonymous) plans.push(await this.#deps.cleanupPlans.plan([key]));
           const volume = { ...create, name, size_bytes, owner: readOwner(request) };
           if (!(await this.#create(volume, context)) && anonymous) await plans.pop()?.cancel();
         }

@@ -87,9 +87,9 @@ export class ServedMounts {
   }
 
   /** @returns the function that stops all relays; the guests keep their requests for the next daemon */
-  start(): () => void {
+  start(): () => Promise<void> {
     this.#queue.start();
-    return () => {
+    return async () => {
       void this.#queue.stop();
       for (const [id, relays] of this.#relays) if (this.#findServed(id)) this.#close(id, relays);
       this.#isStopped = true;
@@ -97,7 +97,10 @@ export class ServedMounts {
     };
   }
 
-  /** See `StartHooks.placeMounts`. */
+  /**
+   * Resolves when the guest has the mounts that other guests serve.
+   * @param options.isNew the guest has just booted, so its image may fill an empty volume
+   */
   async place(id: string, { isNew = false } = {}): Promise<void> {
     const info = this.#findServed(id);
     if (info === undefined) return;
@@ -106,7 +109,7 @@ export class ServedMounts {
     await this.#lock.run(id, () => this.#connect(id, mode));
   }
 
-  /** See `StartHooks.fillVolumes`. */
+  /** Fills the empty volumes that a new container gets served, without mounting them. */
   async fill(id: string): Promise<void> {
     const info = this.#findServed(id);
     if (info === undefined) return;

@@ -1,19 +1,13 @@
-/**
- * Deletes the anonymous volumes of deleted sandboxes and failed starts, on whichever node they are.
- * A local row names them beforehand, so that neither a crash nor a silent node leaves any behind.
- */
+/** Deletes the volumes of `CleanupPlans`, on whichever node they are. */
 import { z } from "zod";
-import { allEnded, isAppError } from "../../../domain/index.ts";
+import { isAppError } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Inventory } from "../inventory/inventory.ts";
+import type { AbsentDeletions } from "../ownership/copies/absent-deletions.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { CleanupPlan } from "../sandboxes/deletion-hooks.ts";
+import type { CleanupPlans, PlannedVolume } from "../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
-import type { Volumes } from "../volumes/volume-store.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
-
-const ROWS = "volume-cleanup/";
 
 export const volumeCleanupProtocol = defineProtocol({
   id: "volume-cleanup",
@@ -27,17 +21,9 @@ export const volumeCleanupProtocol = defineProtocol({
   },
 });
 
-interface PlannedVolume {
-  readonly key: string;
-  /** Tells the volume from a later volume with its name. Absent if it does not exist yet. */
-  readonly created_at?: string | undefined;
-}
-
-interface CleanupDeps extends NodeDeps<
-  "catalog" | "queues" | "random" | "log" | "transport" | "members"
-> {
-  readonly inventory: Pick<Inventory, "findVolumes">;
-  readonly volumes: Pick<Volumes, "hooks">;
+interface CleanupDeps extends NodeDeps<"queues" | "random" | "transport" | "members"> {
+  readonly cleanupPlans: CleanupPlans;
+  readonly absentDeletions: Pick<AbsentDeletions, "findVolume" | "deleteVolume">;
   readonly volumeService: Pick<NodeVolumes, "find" | "delete">;
 }
 
@@ -45,8 +31,6 @@ export class VolumeCleanup {
   readonly queue: WorkQueue;
   readonly #deps: CleanupDeps;
   readonly #client: RpcClient<typeof volumeCleanupProtocol.methods>;
-  /** The plans that the queue runs, by the keys of their rows. */
-  readonly #due = new Map<string, readonly PlannedVolume[]>();
 
   constructor(deps: CleanupDeps) {
     this.#deps = deps;
@@ -61,60 +45,25 @@ export class VolumeCleanup {
     this.queue = deps.queues.create({
       name: "volume-cleanup",
       retry: RETRY.bulk,
-      list: () => this.#due.keys(),
-      isDue: (row) => this.#due.has(row),
-      run: (row) => this.#deleteAll(row, this.#due.get(row) ?? []),
+      // A deletion's caller waits for the first attempt, which no silent node may delay.
+      concurrency: Infinity,
+      list: deps.cleanupPlans.listDue,
+      watch: () => [deps.cleanupPlans.onDue((row) => this.queue.add(row))],
+      run: (row) => deps.cleanupPlans.attempt(row, (volume) => this.#deleteUnlessNeeded(volume)),
     });
   }
 
-  /** Reads the plans of the last run. Call this before any sandbox can start. */
-  async load(): Promise<void> {
-    for await (const [row, volumes] of this.#deps.catalog.table("setting").range({ prefix: ROWS }))
-      this.#due.set(row, volumes as PlannedVolume[]);
-  }
-
-  /** @param keys qualified names */
-  async plan(keys: readonly string[]): Promise<CleanupPlan> {
-    const { random, inventory } = this.#deps;
-    const row = ROWS + random.uuid();
-    const volumes = [...new Set(keys)].map((key) => ({
-      key,
-      created_at: inventory.findVolumes(key)[0]?.created_at,
-    }));
-    await this.#write(row, volumes);
-    return {
-      cancel: () => this.#write(row),
-      run: () =>
-        this.#deleteAll(row, volumes).catch(() => {
-          this.#due.set(row, volumes);
-          this.queue.add(row);
-        }),
-    };
-  }
-
-  async #deleteAll(row: string, volumes: readonly PlannedVolume[]): Promise<void> {
-    await allEnded(volumes.map((volume) => this.#deleteUnlessNeeded(volume)));
-    this.#due.delete(row);
-    await this.#write(row);
-  }
-
   async #deleteUnlessNeeded({ key, created_at }: PlannedVolume): Promise<void> {
+    const { volumeService, absentDeletions } = this.#deps;
     try {
-      const found = await this.#deps.volumeService.find(key);
+      const found = await volumeService.find(key);
       if (created_at !== undefined && found.created_at !== created_at) return;
-      if (!(await this.#deps.volumes.hooks.deleteIfAbsent?.(`${key}@${found.node_id}`)))
-        await this.#client.call(found.node_id, "delete", { key });
+      const absent = absentDeletions.findVolume(`${key}@${found.node_id}`);
+      if (absent !== undefined) await absentDeletions.deleteVolume(absent);
+      else await this.#client.call(found.node_id, "delete", { key });
     } catch (error) {
       if (!isAppError(error, "volume_not_found") && !isAppError(error, "volume_in_use"))
         throw error;
     }
-  }
-
-  /** A full disk must not prevent the deletions that free it. */
-  async #write(key: string, value?: readonly PlannedVolume[]): Promise<void> {
-    const { catalog, log } = this.#deps;
-    await catalog.merge([], { local: [{ table: "setting", key, value }] }).catch((err: unknown) => {
-      log.warn("the list of volumes to delete could not be stored", { err });
-    });
   }
 }

@@ -9,7 +9,6 @@ import {
   toErrorCode,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { DiskHolders } from "./disk-holders.ts";
 import { type OpenRequest, VolumeChannel, openRequestSchema } from "./volume-channel.ts";
 import { fillIfEmpty } from "./volume-fill.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
@@ -18,7 +17,8 @@ import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 const HAND_OVER_MS = 30_000;
 
 interface ServerDeps extends NodeDeps<"clock"> {
-  readonly holders: Pick<DiskHolders, "open">;
+  /** See `DiskHolders.open`. */
+  readonly openVolume: (key: string, endServer: () => Promise<void>) => Promise<OpenVolume>;
 }
 
 export class VolumeServer {
@@ -39,7 +39,7 @@ export class VolumeServer {
     };
     const serve = async () => {
       const request = await channel.readJson(openRequestSchema);
-      const volume = await this.#deps.holders.open(request.key, endServer);
+      const volume = await this.#deps.openVolume(request.key, endServer);
       try {
         await relay(channel, await this.#export(channel, request, volume), handOver.signal);
       } finally {

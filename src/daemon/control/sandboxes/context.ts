@@ -8,8 +8,8 @@ import type {
 import type { ImageSupply } from "../artifacts/image-supply.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
+import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import type { DeletionHooks } from "./deletion-hooks.ts";
 import type { SandboxDurability } from "./durability-hooks.ts";
 import type { MemoryAdmission } from "./admission/memory-admission.ts";
 import type { PoolDemand } from "./pools/pool-demand.ts";
@@ -29,15 +29,9 @@ export interface SandboxesDeps
   readonly space: Pick<Space, "reserve">;
   readonly volumes: Pick<
     Volumes,
-    | "has"
-    | "get"
-    | "imagePath"
-    | "usedBytes"
-    | "assertNotHeld"
-    | "assertIntact"
-    | "copies"
-    | "hooks"
+    "has" | "get" | "imagePath" | "usedBytes" | "assertNotHeld" | "assertIntact" | "copies"
   >;
+  readonly cleanupPlans: Pick<CleanupPlans, "withAnonymousVolumes" | "awaitCleanup">;
   readonly memory: MemoryAdmission;
   /** Absent for a driver that runs no VMs of its own. */
   readonly memoryBrake?: MemoryBrake | undefined;
@@ -50,7 +44,6 @@ export interface SandboxesDeps
 }
 
 export interface SandboxContext extends SandboxesDeps {
-  readonly deletions: DeletionHooks;
   readonly registry: SandboxRegistry;
   readonly admission: SandboxAdmission;
   readonly durability: SandboxDurability;
@@ -60,5 +53,5 @@ export interface SandboxContext extends SandboxesDeps {
   /** The host is shutting down, so no sandbox may get a new process. */
   isHostStopping?: true;
   /** Runs before a deletion, a pause or a rollback. Never rejects. */
-  beforeProcessEnds: (sandboxId: string) => Promise<void>;
+  readonly beforeProcessEnds: (sandboxId: string) => Promise<void>;
 }

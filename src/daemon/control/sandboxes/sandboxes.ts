@@ -2,18 +2,19 @@
 import {
   AppError,
   ChangeMirror,
+  assertCapability,
+  hasProcess,
+  hasRestartPolicy,
+  isAsleep,
+  timestampNow,
+  withStopNote,
   type DiskUser,
   type LogPart,
   type SandboxInfo,
   type SandboxRequest,
   type SandboxSettings,
-  assertCapability,
-  hasProcess,
-  hasRestartPolicy,
-  isAppError,
-  isAsleep,
-  timestampNow,
-  withStopNote,
+  type GuestAccess,
+  type StopSandboxRequest,
 } from "../../../domain/index.ts";
 import {
   checkpointHolding,
@@ -22,9 +23,7 @@ import {
   type OwnedHolding,
 } from "../quotas/holdings.ts";
 import type { WorkQueue } from "../../work/work-queue.ts";
-import { watchAutoStarts, type AutoStarts } from "./background/auto-start.ts";
 import type { SandboxContext, SandboxesDeps } from "./context.ts";
-import { DeletionHooks } from "./deletion-hooks.ts";
 import { deleteSandbox } from "./operations/deletion.ts";
 import { measureDisks } from "./background/disk-sizes.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
@@ -33,11 +32,17 @@ import { pauseForShutdown } from "./operations/host-shutdown.ts";
 import { MemoryGuard } from "./background/memory-guard.ts";
 import { noteExit, recoverSandboxes, refreshSandboxes } from "./background/monitor.ts";
 import { pauseSandbox } from "./operations/pause.ts";
+import { stopSandbox, type StopOrder } from "./operations/stop.ts";
 import { PoolDemand } from "./pools/pool-demand.ts";
 import { SandboxRegistry } from "./state/registry.ts";
 import { RequestGate } from "./access/request-gate.ts";
 import { resizeSandbox } from "./operations/resize.ts";
-import { bootStopped, restartSandbox, resumeSandbox, wakeSandbox } from "./operations/resume.ts";
+import {
+  bootStopped,
+  resumeAfterShutdown,
+  resumeSandbox,
+  wakeSandbox,
+} from "./operations/resume.ts";
 import { SandboxAdmission } from "./admission/sandbox-admission.ts";
 import {
   changeEgress,
@@ -56,7 +61,6 @@ import { keepStandby } from "./pools/standby.ts";
 import { StartSlots } from "./admission/start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./operations/start.ts";
 import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./background/timeouts.ts";
-import type { StartHooks } from "./start-hooks.ts";
 
 type Work<R, T> = (
   context: SandboxContext,
@@ -78,15 +82,10 @@ export class Sandboxes {
     setTimeout: this.#locked("update", changeTimeout),
     pause: this.#locked("pause", pauseSandbox),
     resume: this.#used("resume", resumeSandbox),
-    start: this.#locked("start", restartSandbox),
     resize: this.#awake("resize", resizeSandbox),
   };
-  /** Boots a stopped sandbox for a lease, which leaves the count of its restarts alone. */
-  readonly bootIdle = this.#locked(
-    "start",
-    (context, sandbox, { lease }: Pick<SandboxInfo, "lease">, signal) =>
-      bootStopped(context, sandbox, { idle: true, lease, fields: () => ({}) }, signal),
-  );
+  readonly boot = this.#locked("start", bootStopped);
+  readonly resumeAfterShutdown = this.#locked("resume", resumeAfterShutdown);
   readonly fork = this.#awake("fork", forkSandbox);
   readonly snapshot = this.#awake("snapshot", snapshotSandbox);
   readonly rollback = this.#awake("rollback", rollBackSandbox);
@@ -106,6 +105,7 @@ export class Sandboxes {
           fields: {
             ...settings,
             ...(isHeld && { stop_requested: true }),
+            ...(isHeld && sandbox.info.wanted?.cause === "policy" && { wanted: undefined }),
             ...(spec && { has_config: true }),
           },
         },
@@ -113,7 +113,6 @@ export class Sandboxes {
       );
     },
   );
-  readonly deletions = new DeletionHooks();
   readonly handOver: SandboxHandOver;
   readonly gate: RequestGate;
   readonly #context: SandboxContext;
@@ -121,11 +120,11 @@ export class Sandboxes {
   readonly #sleep: SandboxSleep;
   readonly #copiesWithOffset = new WeakMap<SandboxInfo, SandboxInfo>();
   readonly #diskSizes = new ChangeMirror<number>();
+  readonly #endListeners: ((sandboxId: string) => Promise<void>)[] = [];
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
   #standby: WorkQueue | undefined;
   #memoryGuard: WorkQueue | undefined;
-  #autoStarts: AutoStarts | undefined;
   #roundsSinceRefresh = 0;
 
   constructor(deps: SandboxesDeps) {
@@ -133,14 +132,15 @@ export class Sandboxes {
     this.#context = {
       ...deps,
       registry: this.#registry,
-      deletions: this.deletions,
       admission: new SandboxAdmission(deps),
       durability: new SandboxDurability(),
       demand: new PoolDemand(deps),
       // There is one more slot than processors, because a start also waits for the disk.
       startSlots: new StartSlots(deps.clock, deps.cpuCount + 1),
       sightings: new ChangeMirror(),
-      beforeProcessEnds: () => Promise.resolve(),
+      beforeProcessEnds: async (id) => {
+        for (const listener of this.#endListeners) await listener(id);
+      },
     };
     this.#sleep = new SandboxSleep(this.#context);
     this.handOver = new SandboxHandOver(this.#context);
@@ -168,12 +168,16 @@ export class Sandboxes {
   }
 
   /** Call this when the node can start sandboxes. */
-  watchAutoStarts(starts: StartHooks, restartMain: (sandboxId: string) => Promise<void>): void {
-    this.#autoStarts = watchAutoStarts(this.#context, starts, restartMain);
+  keepStandby(): void {
     this.#standby = keepStandby(this.#context);
   }
 
-  listUnresumed = (): readonly string[] => this.#autoStarts?.listUnresumed() ?? [];
+  /** Calls the listener for each sandbox now, and after each of its changes. */
+  follow(listener: (info: SandboxInfo) => unknown): void {
+    this.#registry.follow(({ info }) => void listener(info));
+  }
+
+  isHostStopping = (): boolean => this.#context.isHostStopping === true;
 
   pauseForShutdown = (onProgress: () => void) => pauseForShutdown(this.#context, onProgress);
 
@@ -186,7 +190,7 @@ export class Sandboxes {
     this.#sleep.close();
     // The queues' runs may be waiting for the lock of a sandbox.
     const queues = [this.#deadlines, this.#filters, this.#standby, this.#memoryGuard];
-    for (const queue of [...queues, ...(this.#autoStarts?.queues ?? [])]) void queue?.stop();
+    for (const queue of queues) void queue?.stop();
     return this.#registry.close();
   }
 
@@ -214,20 +218,12 @@ export class Sandboxes {
 
   applyLimits = (): Promise<void> => applyLimits(this.#context);
 
-  /** Sets the function that runs before a deletion, a pause or a rollback. It must not reject. */
+  /** A deletion, a pause and a rollback wait for the listener, which must not reject. */
   beforeProcessEnds(listener: (sandboxId: string) => Promise<void>): void {
-    this.#context.beforeProcessEnds = listener;
+    this.#endListeners.push(listener);
   }
 
-  /** Adds the volumes of a start's snapshot. `control/mounts` provides this step. */
-  withSavedVolumes = (input: RunInput, start: (input: RunInput) => Promise<SandboxInfo>) =>
-    start(input);
-
-  /** Follows a rollback, outside of its lock. `SandboxGuests` provides this step. */
-  restoreMain: (sandboxId: string) => Promise<void> = () => Promise.resolve();
-
-  run = (input: RunInput): Promise<SandboxInfo> =>
-    this.withSavedVolumes(input, (complete) => startSandbox(this.#context, complete));
+  run = (input: RunInput): Promise<SandboxInfo> => startSandbox(this.#context, input);
 
   planSnapshot = (id: string) => planSnapshot(this.#context, this.running(id));
 
@@ -239,8 +235,6 @@ export class Sandboxes {
    */
   async remove(idOrName: string, by?: string, withVolumes?: boolean): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
-    if (this.deletions.prepare && sandbox.state.kind !== "starting")
-      await this.deletions.prepare(sandbox.id, withVolumes);
     const detail = by === undefined ? {} : { detail: `deleted by ${by}` };
     if (sandbox.operation !== undefined) {
       const reason = new AppError("sandbox_not_found", `sandbox ${sandbox.id} is being deleted`);
@@ -255,40 +249,34 @@ export class Sandboxes {
         withVolumes,
       );
     });
-    await this.deletions.awaitCleanup(sandbox.id);
+    await this.#context.cleanupPlans.awaitCleanup(sandbox.id);
   }
 
-  /** Waits for earlier operations, and keeps later operations from saving or moving the guest. */
-  async whileStopping(id: string, stop: (info: SandboxInfo) => Promise<void>): Promise<void> {
-    const sandbox = this.#registry.require(id);
-    void sandbox.interrupt("use");
-    const holdRestarts = async (stop_requested: true | undefined) => {
-      if (hasRestartPolicy(sandbox.info))
-        await sandbox.record({ type: "update", fields: { stop_requested } });
-    };
-    await sandbox.run("update", async () => {
-      await holdRestarts(true);
-      sandbox.stops++;
-    });
-    try {
-      await stop(sandbox.info);
-    } catch (error) {
-      if (isAppError(error, "wrong_status"))
-        await sandbox.run("update", () => holdRestarts(undefined));
-      throw error;
-    } finally {
-      sandbox.stops--;
-    }
+  /** Stops a sandbox for its user, which also ends an unfinished start. @throws AppError as `SandboxService.stop` */
+  stop = (id: string, request: StopSandboxRequest): Promise<void> =>
+    this.#stop(id, { ...request, endsStart: true });
+
+  /**
+   * Powers a guest off at once, for the node's own purposes.
+   * @param options.keep holds back the sandbox's `delete_when`
+   */
+  powerOff = (id: string, { keep = true } = {}): Promise<void> =>
+    this.#stop(id, { grace_s: 0, keep, endsStart: false });
+
+  async #stop(id: string, order: StopOrder): Promise<void> {
+    await stopSandbox(this.#context, this.#registry.require(id), order, () => this.openGuest(id));
   }
 
-  /** Makes the files of a sandbox with `delete_when` durable, if its stop has kept it. */
-  async flushIfKept(id: string): Promise<void> {
+  /**
+   * Connects to a guest, which may still lack its networks and served volumes.
+   * @throws AppError as `wake`; wrong_status, sandbox_unavailable, driver_unsupported
+   */
+  async openGuest(id: string, options?: { readonly resumes?: boolean }): Promise<GuestAccess> {
     const { driver } = this.#context;
-    const sandbox = this.#registry.find(id);
-    if (sandbox?.info.stop_keeps !== true || !driver.capabilities.diskSync) return;
-    await sandbox.lock("update", async () => {
-      if (sandbox.state.kind === "stopped") await driver.moves?.flush(sandbox.id);
-    });
+    await this.wake(id, options);
+    this.running(id);
+    assertCapability(driver, "guestAccess");
+    return driver.guest(id);
   }
 
   /**
@@ -333,6 +321,24 @@ export class Sandboxes {
       await sandbox.commit({ type: "update", fields }, { spec });
     });
   }
+
+  /**
+   * Changes fields at once, even if the catalog cannot be written. `save` or the row's next write
+   * stores them.
+   * @throws AppError sandbox_not_found
+   */
+  async note(
+    id: string,
+    change: (info: SandboxInfo) => Partial<SandboxInfo>,
+  ): Promise<SandboxInfo> {
+    const sandbox = this.#registry.require(id);
+    return sandbox.run("update", async () =>
+      sandbox.note({ type: "update", fields: change(sandbox.info) }),
+    );
+  }
+
+  /** Never rejects: a failed write is repeated later. */
+  save = async (id: string): Promise<void> => this.#registry.get(id)?.trySave();
 
   /** Runs work that changes what a sandbox may reach. @throws AppError sandbox_not_found */
   async changeAccess<T>(id: string, work: (access: LockedAccess) => Promise<T>): Promise<T> {
@@ -466,6 +472,12 @@ export class Sandboxes {
   findProject = (id: string): string | undefined => this.#registry.get(id)?.info.project;
   /** The last measurement. */
   findDiskBytes = (id: string): number | undefined => this.#registry.get(id)?.diskBytes;
+  /** Undefined while the sandbox moves, and for a sandbox that is not listed. */
+  findSettled(id: string): SandboxInfo | undefined {
+    const [sandbox] = this.#registry.listed([id]);
+    return sandbox?.state.kind === "leaving" ? undefined : sandbox?.info;
+  }
+
   findRow = (id: string) => this.#registry.get(id)?.row;
 
   /** Measures the files that only this sandbox has; 0 if its driver cannot. */

@@ -1,4 +1,4 @@
-/** Guests for files that the host never mounts. `control/leases` and `control/mounts` provide them. */
+/** Guests for files that the host never mounts. `control/lifecycle` starts them. */
 import type { GuestAccess } from "../../../domain/index.ts";
 
 /** Ends a lease, and resolves when an unused guest has ended. Later calls do nothing. */
@@ -18,10 +18,10 @@ export interface TemporaryGuests {
    * @param options.boots gives a stopped sandbox a guest
    * @throws AppError as `SandboxService.start`
    */
-  lease(sandboxId: string, options: { readonly boots: boolean }): Promise<Release>;
+  readonly lease: (sandboxId: string, options: { readonly boots: boolean }) => Promise<Release>;
   /**
    * Finds or starts the guest that has a volume of this node.
    * @throws AppError volume_not_found, volume_in_use, and as `SandboxService.run`
    */
-  openVolume(key: string): Promise<OpenVolume>;
+  readonly openVolume: (key: string) => Promise<OpenVolume>;
 }

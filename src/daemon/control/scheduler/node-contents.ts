@@ -10,7 +10,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { LocalStarts } from "./local-starts.ts";
+import type { AdmittedWork } from "./admitted-work.ts";
 
 export const contentsProtocol = defineProtocol({
   id: "contents",
@@ -23,7 +23,7 @@ export interface ContentsDeps extends NodeDeps<"catalog" | "transport" | "member
   readonly listLocal: () => readonly SandboxInfo[];
   readonly evacuation: () => NodeContents["evacuation"];
   readonly leaving: () => NodeContents["leaving"];
-  readonly starts: Pick<LocalStarts, "pending">;
+  readonly starts: Pick<AdmittedWork, "pending">;
   /** Counts the images that other nodes still have to take over from this drained node. */
   readonly countHandovers: () => number;
 }

@@ -28,6 +28,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { estimateSave, snapshotBytes, toSaveSize, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { JobTimes, enterPhase, finishJob } from "../jobs/job-record.ts";
+import type { SandboxStarts } from "../lifecycle/starts.ts";
 import type { RuntimeRefs } from "../refs/runtime-refs.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RESYNC_MS, type WorkQueue } from "../../work/work-queue.ts";
@@ -47,6 +48,7 @@ export interface SnapshotWorkDeps
   readonly store: CommitWorkDeps["store"];
   readonly space: Pick<Space, "reserve" | "assertWritable">;
   readonly sandboxes: Sandboxes;
+  readonly starts: Pick<SandboxStarts, "rollBack" | "completeRollback">;
   readonly replicas: Pick<
     ReplicasWorker,
     "adopt" | "discard" | "recheck" | "snapshot" | "whyUnusable"
@@ -356,27 +358,17 @@ export class SnapshotsWorker {
     const generation = Math.max(refs.nextGeneration(sandboxId), Math.max(0, ...past) + 1);
     const from_id = info.snapshot_id ?? info.template_id;
     await this.#enter(job, "ROLLBACK_DRIVING", undefined, { sandbox_gen: generation, from_id });
-    const after = await sandboxes.rollback(sandboxId, {
-      snapshotId: id,
-      snapshot,
-      generation,
-      signal,
-      onRestored: () => this.#enter(job, "ROLLBACK_RECOVERING"),
-    });
+    const onRestored = () => this.#enter(job, "ROLLBACK_RECOVERING");
+    const order = { snapshotId: id, snapshot, generation, signal, onRestored };
+    const after = await this.#deps.starts.rollBack(sandboxId, order, this.#warnAboutMain(job));
     const took = Math.round(after.timings["running_ms"] ?? 0);
     this.#say(job, "info", `${sandboxId} runs on ${id} again, after ${took} ms`);
-    await this.#finishRollback(job, sandboxId);
+    await this.#finish(job);
   }
 
   /** A main command that cannot start stays pending with its error, as after a boot. */
-  async #finishRollback(job: JobRecord, sandboxId: string): Promise<void> {
-    await this.#deps.sandboxes
-      .restoreMain(sandboxId)
-      .catch((error: unknown) =>
-        this.#say(job, "warn", `the main command did not start: ${errorText(error)}`),
-      );
-    await this.#finish(job);
-  }
+  #warnAboutMain = (job: JobRecord) => (error: unknown) =>
+    this.#say(job, "warn", `the main command did not start: ${errorText(error)}`);
 
   /** Settles an operation after a restart. The files on the disk show whether it succeeded. */
   async #settle(job: JobRecord): Promise<void> {
@@ -395,7 +387,8 @@ export class SnapshotsWorker {
       const { info } = sandboxes.running(sandboxId);
       const hasMoved = job.from_id !== id || job.phase === "ROLLBACK_RECOVERING";
       if (job.from_id !== undefined && hasMoved && info.snapshot_id === id) {
-        return this.#finishRollback(job, sandboxId);
+        await this.#deps.starts.completeRollback(sandboxId).catch(this.#warnAboutMain(job));
+        return this.#finish(job);
       }
     }
     throw new AppError("job_interrupted", "the operation was interrupted: try again");

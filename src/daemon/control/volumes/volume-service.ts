@@ -5,13 +5,6 @@
 import {
   AppError,
   KeyedLock,
-  type RuntimeDriver,
-  type SandboxSummary,
-  type VolumeInfo,
-  type VolumeList,
-  type VolumeLoss,
-  type VolumeMount,
-  type VolumeService,
   ambiguousError,
   assertCapability,
   chooseVolumeBytes,
@@ -19,7 +12,6 @@ import {
   findVolumeSnapshot,
   formatBytes,
   isAppError,
-  listVolumeNames,
   ownReference,
   parseReference,
   qualifiedName,
@@ -28,6 +20,14 @@ import {
   volumeKey,
   withoutMoved,
   completeOwner,
+  type RuntimeDriver,
+  type SandboxSummary,
+  type VolumeInfo,
+  type VolumeList,
+  type VolumeLoss,
+  type VolumeMount,
+  type VolumeService,
+  type SandboxInfo,
 } from "../../../domain/index.ts";
 import { withSpace } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
@@ -50,6 +50,9 @@ export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsD
     key?: string,
     user?: SandboxSummary,
   ) => Promise<readonly VolumeInfo[]>;
+  readonly diskHolders: {
+    withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T>;
+  };
   /** Runs the work if no node has such a volume. @throws AppError volume_already_exists */
   readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
@@ -63,6 +66,16 @@ export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
    * @throws AppError volume_busy for a user, during the volume's deletion or rollback
    */
   own(key?: string, user?: SandboxSummary): Promise<readonly VolumeInfo[]>;
+  /**
+   * Like `find`, and tells the volume's node about a sandbox of this node.
+   * @throws AppError volume_not_found, volume_busy
+   */
+  announceUse(key: string, info: SandboxInfo): Promise<VolumeInfo>;
+  /**
+   * Runs a sandbox's rollback, during which its disks accept no new users.
+   * @throws AppError volume_in_use if another sandbox needs one of the disks
+   */
+  readonly whileSoleUser: <T>(info: SandboxInfo, rollBack: () => Promise<T>) => Promise<T>;
   /** Like `get`, but without `needed_by`, for which every member is asked. */
   find(reference: string): Promise<VolumeInfo>;
   /**
@@ -117,11 +130,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const key = volumeKey(volume);
     const check = () => needs.assertUnneeded({ ...volume, node_id: self }, loss);
     volumes.assertNotHeld(key);
-    return whileClosed([key], loss, check, () => volumes.hooks.withDisksFree([key], work));
-  };
-  volumes.hooks.whileSoleUser = ({ sandbox_id, project, volumes: disks = [] }, rollBack) => {
-    const keys = disks.map(({ name }) => qualifiedName(project, name));
-    return whileClosed(keys, "rollback", () => needs.assertSoleUser(sandbox_id, keys), rollBack);
+    return whileClosed([key], loss, check, () => deps.diskHolders.withDisksFree([key], work));
   };
   const describe = async (volume: StoredVolume): Promise<VolumeInfo> =>
     volumes.copies.withCheckpoint({
@@ -212,24 +221,18 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     const hint = silent === "" ? "" : `; it may be on ${silent}, which did not respond`;
     throw new AppError("volume_not_found", `volume ${JSON.stringify(reference)} not found${hint}`);
   };
-  volumes.hooks.announceUse = async (info) => {
-    const user = summarizeSandbox({ ...info, node_id: self });
-    for (const name of listVolumeNames(info)) {
-      const key = qualifiedName(info.project, name);
-      const [here] = await own(key, user);
-      const { node_id, unreachable, copies } = here ?? (await find(key, user));
-      if (unreachable !== true) continue;
-      // Also a sandbox that only reads takes a lost volume over.
-      if (copies !== undefined) await volumes.hooks.bringHere?.(key);
-      if (volumes.has(key)) continue;
-      const what = `the volume ${name} is on node ${node_id}, which does not respond`;
-      throw new AppError("peer_unreachable", what, { meta: { node_id } });
-    }
-  };
   return {
     ...createVolumeChanges(deps, describe, whileUnneeded),
     own,
     find,
+    async announceUse(key, info) {
+      const user = summarizeSandbox({ ...info, node_id: self });
+      return (await own(key, user))[0] ?? find(key, user);
+    },
+    whileSoleUser({ sandbox_id, project, volumes: disks = [] }, rollBack) {
+      const keys = disks.map(({ name }) => qualifiedName(project, name));
+      return whileClosed(keys, "rollback", () => needs.assertSoleUser(sandbox_id, keys), rollBack);
+    },
     surveyNeeds: (key) => needs.survey(key),
     assertUnneeded: (volume, loss) => needs.assertUnneeded(volume, loss),
     async get(reference) {

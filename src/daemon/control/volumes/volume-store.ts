@@ -26,7 +26,6 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { VolumeCopies } from "./copy-hooks.ts";
-import type { VolumeHooks } from "./volume-hooks.ts";
 import {
   imageNames,
   recordSchema,
@@ -63,10 +62,6 @@ const toImageFiles = (names: readonly string[]): string[] => [
 
 export class Volumes {
   readonly copies = new VolumeCopies();
-  readonly hooks: VolumeHooks = {
-    withDisksFree: (_keys, work) => work(),
-    whileSoleUser: (_info, work) => work(),
-  };
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   /** Why files were unusable when they were last read, by their paths. */

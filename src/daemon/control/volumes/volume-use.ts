@@ -1,4 +1,5 @@
 /** Finds the users of volumes, which follow from the sandboxes that exist. */
+import assert from "node:assert/strict";
 import {
   AppError,
   assertVolumeFree,
@@ -58,15 +59,25 @@ export function takeVolumes(
 }
 
 /**
+ * Tells the nodes of a sandbox's volumes about the sandbox, which this node must list already.
+ * @throws AppError volume_not_found, volume_busy, peer_unreachable
+ */
+export type AnnounceUse = (info: SandboxInfo) => Promise<void>;
+
+/**
  * Call this when the sandbox is among the others, before its guest gets the volumes.
- * @throws AppError fenced, no_quorum, volume_damaged, and as `VolumeHooks.announceUse`
+ * @throws AppError fenced, no_quorum, volume_damaged, and as `AnnounceUse`
  */
 export async function beforeMounting(
   info: SandboxInfo,
-  volumes: Pick<Volumes, "get" | "copies" | "assertIntact" | "hooks">,
+  volumes: Pick<Volumes, "get" | "copies" | "assertIntact">,
+  announceUse: AnnounceUse | undefined,
 ): Promise<void> {
   const { project, durable, volumes: mounts = [] } = info;
-  if (info.mounts !== undefined) await volumes.hooks.announceUse?.(info);
+  if (info.mounts !== undefined) {
+    assert(announceUse !== undefined, "the use of shared volumes must be announced");
+    await announceUse(info);
+  }
   for (const { name, read_only } of mounts) {
     const key = qualifiedName(project, name);
     const volume = volumes.get(key);

@@ -1,7 +1,7 @@
 /** Defines the routes of E2B's API, which are the same with and without a version in front. */
 import type { Hono } from "hono";
 import { isAppError } from "../../../domain/index.ts";
-import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import type { AppContext, AppEnv, RouteDeps } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { addRoute, withCatchUp, type RouteDefinition } from "../kit/route-table.ts";

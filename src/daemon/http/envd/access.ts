@@ -3,7 +3,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { AppError, type Clock } from "../../../domain/index.ts";
-import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import type { TokenRecipient } from "../../control/sandboxes/access/sandbox-tokens.ts";
 import { isSignedWith } from "../../control/sandboxes/access/signed-files.ts";
 import type { GuessLimit } from "../kit/callers.ts";

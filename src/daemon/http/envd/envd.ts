@@ -10,7 +10,7 @@ import {
   type Services,
   type Random,
 } from "../../../domain/index.ts";
-import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { sendPreflight } from "../gateway/signed-request.ts";
 import type { Revocations } from "../kit/revocations.ts";

@@ -1,6 +1,6 @@
 /** A call for processes or files of one sandbox, with everything that it needs. */
 import type { Clock, GuestAccess, Random } from "../../../domain/index.ts";
-import type { CommandDefaults } from "../../control/sandboxes/guests.ts";
+import type { CommandDefaults } from "../../control/sandboxes/guest-commands.ts";
 import type { MessageStream } from "./connect.ts";
 import type { EnvdCall } from "./envd-call.ts";
 import { KnownProcesses } from "./known-processes.ts";

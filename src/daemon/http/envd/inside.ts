@@ -11,7 +11,7 @@ import {
   type GuestAccess,
   type Services,
 } from "../../../domain/index.ts";
-import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import { GuestDuplex } from "../gateway/duplex.ts";
 import { sendError } from "../gateway/error-response.ts";
 import type { Envd } from "../gateway/gateway.ts";

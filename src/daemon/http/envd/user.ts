@@ -7,7 +7,7 @@ import {
   type GuestAccounts,
   type GuestUser,
 } from "../../../domain/index.ts";
-import type { CommandDefaults } from "../../control/sandboxes/guests.ts";
+import type { CommandDefaults } from "../../control/sandboxes/guest-commands.ts";
 import { RpcError } from "./errors.ts";
 
 /** The name in `Authorization: Basic`, whose password means nothing. Blank without one. */

@@ -14,7 +14,7 @@ import {
   type SandboxInfo,
   type Caller,
 } from "../../../domain/index.ts";
-import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
+import type { AwaitResponse } from "../../control/lifecycle/sandbox-traces.ts";
 import type { GuessLimit } from "../kit/callers.ts";
 import { MAX_HEADER_BYTES } from "../kit/header-limits.ts";
 import type { Revocations } from "../kit/revocations.ts";

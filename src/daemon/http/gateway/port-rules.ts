@@ -7,7 +7,7 @@ import {
   type Caller,
   type SandboxInfo,
 } from "../../../domain/index.ts";
-import type { SandboxGuests } from "../../control/sandboxes/guests.ts";
+import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import type { TokenRecipient } from "../../control/sandboxes/access/sandbox-tokens.ts";
 import type { Revocations } from "../kit/revocations.ts";
 import type { GuessLimit } from "../kit/callers.ts";

@@ -3,7 +3,7 @@
  * probes would bury the rest. Spans name the route's pattern, since paths and queries hold secrets.
  */
 import { spanErrorCode, type Tracer } from "../../../domain/index.ts";
-import type { AwaitResponse } from "../../control/sandboxes/sandbox-traces.ts";
+import type { AwaitResponse } from "../../control/lifecycle/sandbox-traces.ts";
 import { isChange, routePattern, routePolicy, targetParam } from "../kit/route-table.ts";
 import { listenerKind, type AppContext, type AppMiddleware } from "../kit/ports.ts";
 

@@ -55,7 +55,7 @@ export class AbsentDeletions {
     { actor, caller }: CallContext,
     { volumes = false } = {},
   ): Promise<void> {
-    const { sandboxes, clock } = this.#deps;
+    const { cleanupPlans, clock } = this.#deps;
     const { sandbox_id, node_id, project } = item;
     if (caller !== undefined) assertMayWorkIn(caller, item);
     // The role `use` can neither create nor delete volumes.
@@ -71,10 +71,8 @@ export class AbsentDeletions {
       await this.#leaveNetworks(item);
       await this.#notify(item, holders, ended);
     };
-    await (withVolumes
-      ? sandboxes.deletions.withAnonymousVolumes(toSandboxInfo(item), remove)
-      : remove());
-    await sandboxes.deletions.awaitCleanup(sandbox_id);
+    await (withVolumes ? cleanupPlans.withAnonymousVolumes(toSandboxInfo(item), remove) : remove());
+    await cleanupPlans.awaitCleanup(sandbox_id);
   }
 
   /** @throws AppError volume_in_use, peer_unreachable */

@@ -3,6 +3,7 @@ import type { Folders } from "../../../../domain/index.ts";
 import type { Cluster } from "../../../../gossip/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { SandboxRpc } from "../../sandboxes/cluster/sandbox-rpc.ts";
+import type { CleanupPlans } from "../../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { SideDeps } from "../moves/deps.ts";
@@ -21,6 +22,7 @@ export interface DurabilityDeps
   readonly inventory: Inventory;
   readonly sandboxRpc: Pick<SandboxRpc, "find">;
   readonly volumeService: Pick<NodeVolumes, "find" | "assertUnneeded">;
+  readonly cleanupPlans: Pick<CleanupPlans, "withAnonymousVolumes" | "awaitCleanup">;
   readonly folders: Pick<Folders, "names">;
   readonly queues: WorkQueues;
   readonly copiesDir: string;

@@ -37,6 +37,8 @@ export class Durability {
   readonly lostSandboxes: LostSandboxes;
   readonly lostVolumes: LostVolumes;
   readonly absentDeletions: AbsentDeletions;
+  /** Reports whether the sandbox was deleted in this node's absence, and is about to be removed. */
+  readonly wasDeleted: (info: SandboxInfo) => Promise<boolean>;
   readonly #deps: CopyDeps;
   readonly #held: HeldCopies;
   readonly #polls: Polls;
@@ -54,12 +56,7 @@ export class Durability {
     this.lostSandboxes = new LostSandboxes(deps, this.takeovers);
     this.lostVolumes = new LostVolumes(deps, this.takeovers);
     this.absentDeletions = new AbsentDeletions(deps);
-    deps.sandboxes.deletions.wasDeleted = createDeletionCheck(deps);
-    deps.volumes.hooks.deleteIfAbsent = async (reference) => {
-      const volume = this.absentDeletions.findVolume(reference);
-      if (volume !== undefined) await this.absentDeletions.deleteVolume(volume);
-      return volume !== undefined;
-    };
+    this.wasDeleted = createDeletionCheck(deps);
     this.#held = new HeldCopies(deps);
     const hurry = (recordId: string) => {
       // A run causes events about its own subject. Those must not shorten the back-off after its

@@ -177,7 +177,7 @@ export class NameConflicts {
     // Under the old name, its sandboxes would get the other volume at their next start.
     for (const user of listOwnUsers(this.#deps, key))
       await this.#setAside(sandboxRecordId(user), suffix, key);
-    return volumes.hooks.withDisksFree([key], async () => {
+    return this.#deps.diskHolders.withDisksFree([key], async () => {
       const release = volumes.hold([key]);
       try {
         const now = findOwnVolume(this.#deps, recordId);

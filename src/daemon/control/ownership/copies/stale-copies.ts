@@ -62,13 +62,13 @@ export class StaleCopies implements WorkKind {
   }
 
   async run(recordId: string): Promise<void> {
-    const { owners, sandboxes, volumes } = this.#deps;
+    const { owners, sandboxes, diskHolders } = this.#deps;
     const id = findOwnSandbox(this.#deps, recordId)?.sandbox_id;
     if (id !== undefined) return sandboxes.handOver.lock(id, () => this.#endSandbox(recordId));
     const volume = findOwnVolume(this.#deps, recordId);
     // A temporary guest would go on serving the outdated copy.
     if (volume !== undefined)
-      return volumes.hooks.withDisksFree([volumeKey(volume)], () =>
+      return diskHolders.withDisksFree([volumeKey(volume)], () =>
         this.#endVolume(recordId, volume),
       );
     await owners.update(recordId, (now) =>

@@ -3,10 +3,11 @@ import type { ArtifactRecord, NodeLoad, RuntimeDriver } from "../../../../domain
 import { ContentCollector } from "../../content/collector.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
+import type { DiskHolders } from "../../leases/disk-holders.ts";
 import type { ReplicasWorker } from "../../replicas/replicas.ts";
 import type { MemoryAdmission } from "../../sandboxes/admission/memory-admission.ts";
 import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
-import type { LocalStarts } from "../../scheduler/local-starts.ts";
+import type { AdmittedWork } from "../../scheduler/admitted-work.ts";
 import type { TransferDeps } from "../../transfer/deps.ts";
 import { Receiver } from "../../transfer/receiver.ts";
 import type { Volumes } from "../../volumes/volume-store.ts";
@@ -27,17 +28,17 @@ export interface MovesDeps
     | "recover"
     | "measureDisk"
     | "findDiskBytes"
-    | "deletions"
     | "changeSettings"
   >;
   readonly volumes: Volumes;
+  readonly diskHolders: Pick<DiskHolders, "withDisksFree">;
   readonly inventory: Pick<Inventory, "updateVolume" | "findVolumes" | "sandboxes">;
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
   readonly receiver: Receiver;
   readonly collector: Pick<ContentCollector, "keep" | "listKept">;
   readonly memory: Pick<MemoryAdmission, "reserve" | "expectedBytes">;
-  readonly starts: Pick<LocalStarts, "admit" | "pending">;
+  readonly starts: AdmittedWork;
   readonly fetchLoad: (nodeId: string, templateId: string) => Promise<NodeLoad>;
   /** Finds the other node that has a volume. This node takes a lost volume over instead. */
   readonly findVolumeNode: (key: string) => Promise<string | undefined>;

@@ -91,7 +91,6 @@ export class Moves {
     };
     this.#polls = new Polls(this.#deps);
     this.#fetches = new VolumeFetches(this.#deps);
-    volumes.hooks.bringHere = (key, signal) => this.#fetches.bringHere(key, signal);
 
     this.#evacuator = new Evacuator({
       isDrained: () => members.isDrained(nodes.self),
@@ -181,7 +180,7 @@ export class Moves {
     order: MoveOrder,
     signal?: AbortSignal,
   ): Promise<MovedVolume> {
-    const { volumes, nodes } = this.#deps;
+    const { volumes, nodes, diskHolders } = this.#deps;
     const { key, nodeId: named = nodes.self } = parseReference(reference);
     const read = () => readVolumeSubject(this.#deps, key);
     const used_bytes = await volumes.usedBytes(key);
@@ -193,11 +192,17 @@ export class Moves {
       signal?.throwIfAborted();
       return this.#move(read, order);
     };
-    const { subject, nodeId: node_id, ...report } = await volumes.hooks.withDisksFree([key], move);
+    const { subject, nodeId: node_id, ...report } = await diskHolders.withDisksFree([key], move);
     const [moved] = subject.volumes;
     if (moved === undefined) throw new AppError("internal", `volume ${key} is missing`);
     return { volume: { ...moved, node_id, used_bytes, used_by: [] }, ...report };
   }
+
+  /**
+   * Moves a volume from another node to this node. A lost volume is taken over from its copies.
+   * @throws AppError volume_in_use while a sandbox has its disk, volume_not_found, peer_unreachable
+   */
+  bringHere = (key: string): Promise<void> => this.#fetches.bringHere(key);
 
   async #sendVolume(key: string, to: string) {
     const { volumes, clock } = this.#deps;

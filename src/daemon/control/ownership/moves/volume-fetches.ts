@@ -16,10 +16,9 @@ export class VolumeFetches {
 
   isWanted = (key: string): boolean => this.#lock.isBusy(key);
 
-  /** @throws AppError as `VolumeHooks.bringHere` */
-  bringHere(key: string, given?: AbortSignal): Promise<void> {
-    const { clock, closing } = this.#deps;
-    const signal = AbortSignal.any([closing, given ?? []].flat());
+  /** @throws AppError as `Moves.bringHere` */
+  bringHere(key: string): Promise<void> {
+    const { clock, closing: signal } = this.#deps;
     const work = async (): Promise<void> => {
       for (const deadline = clock.monotonic() + BUSY.maxMs; ;) {
         const obstacle = await this.#attempt(key, signal);

@@ -11,7 +11,7 @@ import {
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import { WorkQueue } from "../../../work/work-queue.ts";
-import type { SandboxGuests } from "../guests.ts";
+import type { GuestCommands } from "../guest-commands.ts";
 import { Sandboxes } from "../sandboxes.ts";
 
 const DEFAULTS = {
@@ -30,7 +30,7 @@ const STOP_MS = 3_000;
 
 export interface HealthCheckDeps extends NodeDeps<"queues" | "clock"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "read" | "update">;
-  readonly guests: Pick<SandboxGuests, "start">;
+  readonly commands: Pick<GuestCommands, "start">;
   readonly hub: Pick<EventService, "subscribe">;
 }
 
@@ -123,7 +123,7 @@ export class HealthChecks {
   }
 
   async #run(id: string, { command, timeout_ms }: { command: string[]; timeout_ms: number }) {
-    const process = await this.#deps.guests.start(id, { command });
+    const process = await this.#deps.commands.start(id, { command });
     const reader = process.output({ untilPause: true });
     const read = async (late: AbortSignal) => {
       late.addEventListener("abort", () => process.signal(SIGKILL, { group: true }));

@@ -11,6 +11,8 @@ import {
   surveyDriver,
   timestampNow,
   withoutUndefined,
+  deriveWanted,
+  toBootFields,
   type SandboxEnd,
   type SandboxEvent,
   type SandboxInfo,
@@ -54,7 +56,16 @@ export async function explainSighting(
   info: SandboxInfo,
   sighting: Sighting | undefined,
 ): Promise<SandboxEvent[]> {
-  if (sighting?.kind === "running") return [{ type: "run", found: sighting.found }];
+  if (sighting?.kind === "running") {
+    const { status, wanted, lease } = info;
+    const run: SandboxEvent = { type: "run", found: sighting.found };
+    if (wanted === undefined || lease !== undefined) return [run];
+    // A start has booted the guest, and was interrupted before its write.
+    const timed = { ...run, timeoutS: wanted.timeout_s };
+    if (status !== "STOPPED") return [wanted.resumes === true ? timed : run];
+    const fields = toBootFields(info, wanted, context.clock.now());
+    return [{ type: "restart" }, timed, { type: "update", fields }];
+  }
   const noted: SandboxEvent = { type: "update", fields: { note: sighting?.found.note } };
   if (sighting?.kind === "paused") return isSaved(info) ? [noted] : [{ type: "pause" }, noted];
   if (info.status === "STOPPED") return [noted];
@@ -166,6 +177,10 @@ async function recoverSandbox(
   // The move decides what becomes of the sandbox.
   if (["leaving", "left", "arriving"].includes(sandbox.state.kind)) return;
   await sandbox.run("update", async () => {
+    const hasGuest = sighting?.kind === "running" || sighting?.kind === "paused";
+    const wanted =
+      hasGuest && !sandbox.info.wanted && deriveWanted(sandbox.info, context.clock.now());
+    if (wanted) sandbox.note({ type: "update", fields: { wanted } });
     if (sighting === undefined) await giveUpMissing(context, sandbox);
     else if (sandbox.state.kind === "starting") await undoStart(context, sandbox);
     else await sandbox.record(...(await explainSighting(context, sandbox.info, sighting)));

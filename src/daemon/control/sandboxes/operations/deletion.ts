@@ -26,8 +26,8 @@ export async function deleteSandbox(
   if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);
   const remove = () => deleteLocally(context, sandbox, end);
   if (withVolumes || info.delete_when !== undefined)
-    await context.deletions.withAnonymousVolumes(info, remove);
-  else await context.deletions.withAnonymousVolumes(withOnlyCopies(sandbox), remove);
+    await context.cleanupPlans.withAnonymousVolumes(info, remove);
+  else await context.cleanupPlans.withAnonymousVolumes(withOnlyCopies(sandbox), remove);
 }
 
 /** The reason and the sandbox's log are kept for a while. */

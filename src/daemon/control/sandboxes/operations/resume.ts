@@ -1,11 +1,6 @@
 /** Gives a process to a sleeping, paused or stopped sandbox, whose lock the caller holds. */
 import {
   AppError,
-  type ResumeSandboxRequest,
-  type ResumedSandbox,
-  type SandboxInfo,
-  type StartSandboxRequest,
-  type WithSpace,
   assertCapability,
   assertNoDurableSharing,
   assertTimeoutAllowed,
@@ -16,10 +11,20 @@ import {
   timeoutFields,
   unsupportedError,
   withoutUndefined,
+  hasRestartPolicy,
+  replaceStart,
+  toBootFields,
+  wantsRestart,
+  type ResumeSandboxRequest,
+  type ResumedSandbox,
+  type SandboxInfo,
+  type WithSpace,
+  type Wanted,
 } from "../../../../domain/index.ts";
 import { toNodeGuest } from "../../deps/node-guest.ts";
 import { withSpace } from "../../disk/space.ts";
-import { beforeMounting } from "../../volumes/volume-use.ts";
+import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
+import { assertHostStays } from "../admission/host-stopping.ts";
 import type { SandboxContext } from "../context.ts";
 import { withReservation } from "../admission/memory-admission.ts";
 import type { Sandbox } from "../state/sandbox.ts";
@@ -27,11 +32,8 @@ import { assignDisks } from "../../volumes/assign-disks.ts";
 
 /** A new overlay, the VM's small files, and what a guest writes when it mounts its disk. */
 const START_BYTES = 2 * 1_048_576;
-
-function assertHostStays({ isHostStopping, nodeId }: SandboxContext): void {
-  if (isHostStopping)
-    throw new AppError("daemon_draining", `the host of ${nodeId} is shutting down`);
-}
+/** A disk or a network that comes late may fail the first attempts after a boot. */
+const MAX_FAILED_RESUMES = 5;
 
 const addBootHint =
   (sandboxId: string) =>
@@ -105,59 +107,72 @@ export async function resumeSandbox(
   assertHostStays(context);
   await withReservation(admission.reserve(info), async () => {
     await durability.of(info)?.beforeRun(info);
-    const resuming = driver.resume({ sandboxId, guest, boots }, { signal });
-    const found = await (boots || !driver.capabilities.restart
-      ? resuming
-      : resuming.catch(addBootHint(sandboxId)));
+    const setWanted = (wanted: Wanted | undefined) =>
+      sandbox.record({ type: "update", fields: { wanted } });
+    // A guest that boots lacks its mounts and its main command, which `control/lifecycle` adds.
+    const isBooting = boots || info.pause_mode === "filesystem";
+    if (isBooting)
+      await setWanted(
+        replaceStart(info, { state: "command", cause: "resume", resumes: true, timeout_s }),
+      );
+    const found = await driver
+      .resume({ sandboxId, guest, boots }, { signal })
+      .catch(async (error: unknown) => {
+        if (isBooting) await setWanted(info.wanted);
+        if (boots || !driver.capabilities.restart) throw error;
+        return addBootHint(sandboxId)(error);
+      });
     await sandbox.record({ type: "run", found, timeoutS: timeout_s });
   });
   return { sandbox: sandbox.info, resumed: true };
 }
 
-/** A start that a user requests resets the restart policy's count. */
-export function restartSandbox(
+/** Does nothing unless the sandbox was paused for its host's shutdown. */
+export async function resumeAfterShutdown(
   context: SandboxContext,
   sandbox: Sandbox,
-  request: StartSandboxRequest,
+  _request: object,
   signal: AbortSignal,
-): Promise<SandboxInfo> {
-  const fields = () => ({
-    restart_count: undefined,
-    restarted_at: undefined,
-    stop_requested: undefined,
+): Promise<void> {
+  const { info, state } = sandbox;
+  if (state.kind !== "paused" || info.shutdown_pause === undefined) return;
+  const { failures = 0, ...pause } = info.shutdown_pause;
+  const setMark = async (shutdown_pause: SandboxInfo["shutdown_pause"]) => {
+    await sandbox.record({ type: "update", fields: { shutdown_pause } });
+  };
+  const boot = failures >= MAX_FAILED_RESUMES || info.pause_mode === "filesystem";
+  // Only a restart policy allows that the sandbox loses its processes, and runs its command again.
+  if (failures > MAX_FAILED_RESUMES || (boot && !hasRestartPolicy(info))) return setMark(undefined);
+  await resumeSandbox(context, sandbox, { boot }, signal).catch(async (error: unknown) => {
+    if (isAppError(error, "restore_failed")) await setMark({ ...pause, failures: failures + 1 });
+    throw error;
   });
-  return bootStopped(context, sandbox, { ...request, fields }, signal);
 }
 
 /**
- * Boots a stopped sandbox from its disk.
- * @param request.fields returns the fields that change when the boot has succeeded
+ * Boots a stopped sandbox from its disk, unless a stop has ended that start meanwhile.
  * @throws AppError wrong_status, driver_unsupported, quota_exceeded, no_capacity, disk_space_low,
  *   volume_not_found, volume_in_use, restore_failed; the sandbox then stays stopped
  */
 export async function bootStopped(
   context: SandboxContext,
   sandbox: Sandbox,
-  request: StartSandboxRequest &
-    Pick<SandboxInfo, "lease"> & { readonly fields: () => Partial<SandboxInfo> },
+  { wanted, announceUse }: { readonly wanted: Wanted; readonly announceUse: AnnounceUse },
   signal: AbortSignal,
 ): Promise<SandboxInfo> {
-  const { registry, driver, space, admission, durability } = context;
+  const { registry, driver, space, admission, durability, clock } = context;
   const { id: sandboxId, info } = sandbox;
-  const { idle: isIdle = false, timeout_s } = request;
+  const { boots_idle: isIdle = false, timeout_s, cause } = wanted;
+  const lease = cause === "lease" ? { restarts: wantsRestart(info, clock.now()) } : undefined;
+  if (lease === undefined && info.wanted !== wanted) return info;
   assertHostStays(context);
   assertTimeoutAllowed(info, admission.limits(info), timeout_s);
-  if (info.status !== "STOPPED") {
-    const advice = info.status === "PAUSED" ? ": resume it instead" : "";
-    const what = `sandbox ${sandboxId} is ${info.status}, not STOPPED${advice}`;
-    throw new AppError("wrong_status", what);
-  }
+  if (info.status !== "STOPPED") throw refuseEvent(sandbox, "start");
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
   const guest = toNodeGuest(context, sandbox.requireSpec());
   // A lease lets users copy the intact files out of a sandbox whose image is damaged.
-  if (request.lease === undefined)
-    await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
+  if (lease === undefined) await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   await admission.assertMayRestart(sandbox, isIdle);
   const others = registry.listSharing(info);
   const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
@@ -165,14 +180,14 @@ export async function bootStopped(
   const main =
     info.main && withoutUndefined({ ...info.main, pending: true, earlier_end: findMainEnd(info) });
   await sandbox.record(
-    { type: "update", fields: { main, volumes: assigned, lease: request.lease } },
+    { type: "update", fields: { main, volumes: assigned, lease } },
     { type: "restart" },
   );
   try {
     // After a crash, only the row tells the next daemon which disks the guest has.
     if (info.mounts !== undefined) await sandbox.save();
     await durability.of(info)?.beforeRun(info);
-    await beforeMounting(sandbox.info, context.volumes);
+    await beforeMounting(sandbox.info, context.volumes, announceUse);
     const disk = await space.reserve(START_BYTES, "start");
     return await withReservation(admission.reserve(info), async () => {
       const awaitTurn = () => context.startSlots.take(info.project, signal);
@@ -181,7 +196,7 @@ export async function bootStopped(
       const found = await restart({ sandboxId, guest, volumes, isIdle }, options);
       return sandbox.record(
         { type: "run", found, timeoutS: timeout_s },
-        { type: "update", fields: { ...request.fields(), stop_keeps: undefined } },
+        { type: "update", fields: toBootFields(info, wanted, clock.now()) },
       );
     }).finally(() => disk.release());
   } catch (error) {

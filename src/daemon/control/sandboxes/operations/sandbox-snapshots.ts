@@ -14,6 +14,7 @@ import {
 } from "../../../../domain/index.ts";
 import { toNodeGuest } from "../../deps/node-guest.ts";
 import { assertOnlyAnonymous, describeSavedVolumes } from "../../volumes/anonymous-disks.ts";
+import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { SandboxContext } from "../context.ts";
 import { installGuestTrust } from "./sandbox-network.ts";
 import type { Sandbox } from "../state/sandbox.ts";
@@ -34,7 +35,7 @@ interface SnapshotOrder {
   readonly onStep?: (step: string) => void;
 }
 
-interface RollbackOrder {
+export interface RollbackOrder {
   readonly snapshotId: string;
   readonly snapshot: DriverSnapshot;
   readonly generation: number;
@@ -89,12 +90,12 @@ export function snapshotSandbox(
 export async function rollBackSandbox(
   context: SandboxContext,
   sandbox: Sandbox,
-  order: RollbackOrder,
+  order: RollbackOrder & Pick<NodeVolumes, "whileSoleUser">,
 ): Promise<SandboxInfo> {
   const { volumes } = context;
   const { info } = sandbox.requireRunning();
   assertOnlyAnonymous(volumes, info, "rollbacks");
-  return volumes.hooks.whileSoleUser(info, () => switchToSnapshot(context, sandbox, order));
+  return order.whileSoleUser(info, () => switchToSnapshot(context, sandbox, order));
 }
 
 async function switchToSnapshot(

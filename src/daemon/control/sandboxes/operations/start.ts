@@ -2,17 +2,6 @@
 import { join } from "node:path";
 import {
   AppError,
-  type DriverSandbox,
-  type DriverSnapshot,
-  type ForkSandboxRequest,
-  type ForkedSandbox,
-  type PoolKind,
-  type RunSandboxRequest,
-  type SandboxInfo,
-  type SandboxMount,
-  type SandboxRequest,
-  type Sizing,
-  type SleepSetting,
   architectureField,
   assertCapability,
   assertNoDurableSharing,
@@ -38,12 +27,26 @@ import {
   toMaxSize,
   traceIdField,
   withoutFields,
+  toWantedOfCopy,
+  type DriverSandbox,
+  type DriverSnapshot,
+  type ForkSandboxRequest,
+  type ForkedSandbox,
+  type PoolKind,
+  type RunSandboxRequest,
+  type SandboxInfo,
+  type SandboxMount,
+  type SandboxRequest,
+  type Sizing,
+  type SleepSetting,
   type WithSpace,
+  type Wanted,
 } from "../../../../domain/index.ts";
 import { estimateSave, withSpace } from "../../disk/space.ts";
 import { toNodeGuest } from "../../deps/node-guest.ts";
 import { assertOnlyAnonymous } from "../../volumes/anonymous-disks.ts";
-import { beforeMounting } from "../../volumes/volume-use.ts";
+import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
+import { assertHostStays } from "../admission/host-stopping.ts";
 import type { SandboxContext } from "../context.ts";
 import { undoStart } from "./deletion.ts";
 import { learnUse, withReservation } from "../admission/memory-admission.ts";
@@ -71,11 +74,29 @@ export interface RunInput {
   /** As the request, its template or its project say. */
   readonly durability?: Pick<SandboxInfo, "durable" | "checkpoint_every_s">;
   readonly startedBy?: Pick<SandboxInfo, "started_by" | "token_id" | "project">;
+  /** Present if further steps follow the boot. */
+  readonly wanted?: Wanted | undefined;
+  /** Needed if the request has `mounts`. */
+  readonly announceUse?: AnnounceUse;
   readonly signal?: AbortSignal;
 }
 
-/** A network's fork chooses the ids of the copies. */
-type ForkOrder = ForkSandboxRequest & { readonly ids?: readonly string[] | undefined };
+/**
+ * Runs a fork with the mounts of each copy, which name new volumes in place of anonymous volumes.
+ * @throws AppError sandbox_has_volumes, quota_exceeded
+ */
+export type WithForkVolumes = (
+  original: SandboxInfo,
+  count: number,
+  fork: (mounts: readonly SandboxMount[][]) => Promise<ForkedSandbox[]>,
+) => Promise<ForkedSandbox[]>;
+
+interface ForkOrder extends ForkSandboxRequest, Pick<RunInput, "announceUse"> {
+  /** A network's fork chooses the ids of the copies. */
+  readonly ids?: readonly string[] | undefined;
+  /** Needed if the original has `mounts`. */
+  readonly withVolumes?: WithForkVolumes;
+}
 
 /** Fields that a sandbox takes from its start request as they are. */
 const REQUEST_FIELDS = [
@@ -132,6 +153,7 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     memory_mib: memoryMib,
     limits: effective.limits,
     main: request.main && { pending: true },
+    wanted: input.wanted,
     has_config:
       needsContainers(request) || (effective.guest ?? effective.egress) !== undefined || undefined,
     ...networkFacts(effective, context),
@@ -160,9 +182,12 @@ function isTransient({ request, durability }: RunInput, hasDisks: boolean): bool
   return request.delete_when === "stopped" && !hasDisks && durability?.durable !== true;
 }
 
-/** @throws AppError sandbox_already_exists */
-const claim = ({ registry, random }: SandboxContext, info: SandboxInfo, spec: SandboxRequest) =>
-  registry.claim({ info, spec, tokens: createTokens(random) }, { kind: "reserved" });
+/** @throws AppError sandbox_already_exists, daemon_draining */
+function claim(context: SandboxContext, info: SandboxInfo, spec: SandboxRequest): Sandbox {
+  assertHostStays(context);
+  const tokens = createTokens(context.random);
+  return context.registry.claim({ info, spec, tokens }, { kind: "reserved" });
+}
 
 /**
  * Holds a new sandbox's lock until the sandbox runs, or until nothing is left of it.
@@ -226,6 +251,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       await beforeMounting(
         await sandbox.commit({ type: "start", volumes: assigned }),
         context.volumes,
+        input.announceUse,
       );
       const skipsSync = driver.capabilities.diskSync && isTransient(input, volumes.length > 0);
       const guest = toNodeGuest(
@@ -278,12 +304,11 @@ export async function forkSandbox(
   request: ForkOrder,
   signal: AbortSignal,
 ): Promise<ForkedSandbox[]> {
-  const { hooks } = context.volumes;
   const { info } = original.requireRunning();
   const start = (mounts: readonly SandboxMount[][]) =>
     startCopies(context, original, { ...request, mounts }, signal);
-  if (info.mounts !== undefined && hooks.withForkVolumes !== undefined)
-    return hooks.withForkVolumes(info, request.count ?? 1, start);
+  if (info.mounts !== undefined && request.withVolumes !== undefined)
+    return request.withVolumes(info, request.count ?? 1, start);
   assertOnlyAnonymous(context.volumes, info, "forks");
   return start([]);
 }
@@ -307,6 +332,7 @@ async function startCopies(
     // No client is attached to a copy.
     delete_when: info.delete_when && "stopped",
     forked_from: original.id,
+    wanted: toWantedOfCopy(info),
     mounts: request.mounts[index],
     volumes: undefined,
     labels,
@@ -326,6 +352,7 @@ async function startCopies(
       await beforeMounting(
         await sandbox.commit({ type: "start", volumes: assigned }),
         context.volumes,
+        request.announceUse,
       );
       copies.push({ sandboxId: sandbox.id, dir: join(context.dir, sandbox.id), volumes: disks });
     }

@@ -4,35 +4,30 @@ import {
   isAppError,
   isPrompt,
   toGuestSpec,
-  type EventService,
-  type SandboxInfo,
+  hasRestartPolicy,
+  toWantedAfterStop,
   type SandboxRequest,
   type StopSandboxRequest,
+  type GuestAccess,
 } from "../../../../domain/index.ts";
-import type { NodeDeps } from "../../deps/node-deps.ts";
+import type { SandboxContext } from "../context.ts";
+import type { Sandbox } from "../state/sandbox.ts";
 import { awaitSandbox } from "./await-sandbox.ts";
-import type { SandboxGuests } from "../guests.ts";
-import type { Sandboxes } from "../sandboxes.ts";
 
 const SIGTERM = 15;
 const DEFAULT_GRACE_S = 10;
 /** Time in which a guest without processes flushes its disks and powers off. */
 const POWER_OFF_MS = 60_000;
 
-export interface StopDeps extends NodeDeps<"clock"> {
-  readonly sandboxes: Pick<Sandboxes, "list" | "read">;
-  readonly guests: Pick<SandboxGuests, "access">;
-  readonly hub: Pick<EventService, "subscribe">;
+export interface StopOrder extends StopSandboxRequest {
+  /** False if the guest ends for a start's or a lease's own purposes. */
+  readonly endsStart: boolean;
 }
 
 /** Resolves with false if the sandbox still runs after the time. */
-async function awaitEnd(
-  { sandboxes, hub, clock }: StopDeps,
-  id: string,
-  ms: number,
-): Promise<boolean> {
-  const hasEnded = () => (sandboxes.list([id])[0]?.status ?? "STOPPED") === "STOPPED";
-  return awaitSandbox({ hub, clock }, id, hasEnded, { ms });
+function awaitEnd(context: SandboxContext, sandbox: Sandbox, ms: number): Promise<boolean> {
+  const hasEnded = () => ["STOPPED", "DELETED"].includes(sandbox.info.status);
+  return awaitSandbox(context, sandbox.id, hasEnded, { ms });
 }
 
 /** The main process of a sandbox that idles ignores SIGTERM, so waiting for it is of no use. */
@@ -42,33 +37,80 @@ function idles(spec: SandboxRequest): boolean {
   return spec.main_command === undefined && (argv.length === 0 || isPrompt(argv));
 }
 
-/** @throws AppError as `SandboxService.stop` */
+/**
+ * Waits for earlier operations, and keeps later operations from saving or moving the guest.
+ * @throws AppError as `SandboxService.stop`
+ */
 export async function stopSandbox(
-  deps: StopDeps,
-  { sandbox_id: id, status, main }: SandboxInfo,
-  request: StopSandboxRequest,
+  context: SandboxContext,
+  sandbox: Sandbox,
+  order: StopOrder,
+  openGuest: () => Promise<GuestAccess>,
 ): Promise<void> {
+  void sandbox.interrupt("use");
+  const before = await sandbox.run("update", async () => {
+    const { info } = sandbox;
+    if (order.keep === true && info.delete_when !== undefined && info.status === "RUNNING")
+      await sandbox.commit({ type: "update", fields: { stop_keeps: true } });
+    const fields = {
+      ...(hasRestartPolicy(info) && { stop_requested: true }),
+      ...(order.endsStart && { wanted: toWantedAfterStop(info) }),
+    };
+    sandbox.note({ type: "update", fields });
+    sandbox.stops++;
+    await sandbox.trySave();
+    return info;
+  });
+  try {
+    await endGuest(context, sandbox, order, openGuest);
+  } catch (error) {
+    const fields = { stop_requested: undefined, wanted: before.wanted };
+    if (isAppError(error, "wrong_status"))
+      await sandbox.run("update", () => sandbox.record({ type: "update", fields }));
+    throw error;
+  } finally {
+    sandbox.stops--;
+  }
+  await flushIfKept(context, sandbox);
+}
+
+/** Makes the files of a sandbox with `delete_when` durable, if its stop has kept it. */
+async function flushIfKept({ driver }: SandboxContext, sandbox: Sandbox): Promise<void> {
+  const { delete_when, stop_keeps } = sandbox.info;
+  if (delete_when === undefined || stop_keeps !== true || !driver.capabilities.diskSync) return;
+  await sandbox.lock("update", async () => {
+    if (sandbox.state.kind === "stopped") await driver.moves?.flush(sandbox.id);
+  });
+}
+
+async function endGuest(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  request: StopSandboxRequest,
+  openGuest: () => Promise<GuestAccess>,
+): Promise<void> {
+  const { sandbox_id: id, status, main } = sandbox.info;
   if (status === "STOPPED") return;
-  const { spec } = deps.sandboxes.read(id);
+  const spec = sandbox.requireSpec();
   const { stop_grace_s = DEFAULT_GRACE_S, stop_signal = SIGTERM } = spec.main_command ?? {};
   const { grace_s = stop_grace_s, signal = stop_signal } = request;
   let guest;
   try {
-    guest = await deps.guests.access(id, { needsMounts: false });
+    guest = await openGuest();
     if (grace_s > 0 && main?.pending !== true && !idles(spec)) {
       guest.signalMain(signal);
-      if (await awaitEnd(deps, id, grace_s * 1_000)) return;
-      guest = await deps.guests.access(id, { needsMounts: false });
+      if (await awaitEnd(context, sandbox, grace_s * 1_000)) return;
+      guest = await openGuest();
     }
   } catch (error) {
     // A guest that is powering off by itself no longer responds.
     const waitMs = isAppError(error, "sandbox_unavailable") ? POWER_OFF_MS : 0;
-    if (await awaitEnd(deps, id, waitMs)) return;
+    if (await awaitEnd(context, sandbox, waitMs)) return;
     throw error;
   }
   const hint = `delete it instead: templatecenter rm -f ${id}`;
   // The main process may also be missing because it has just ended.
   const waitMs = (await guest.killMain()) ? POWER_OFF_MS : grace_s * 1_000;
-  if (await awaitEnd(deps, id, waitMs)) return;
+  if (await awaitEnd(context, sandbox, waitMs)) return;
   throw new AppError("sandbox_unavailable", `sandbox ${id} did not power off`, { meta: { hint } });
 }

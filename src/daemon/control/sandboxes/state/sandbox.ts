@@ -15,6 +15,7 @@ import {
   toSandboxModel,
   toStoredInfo,
   transition,
+  withoutFields,
   type GuestUse,
   type Idleness,
   type LocalWrite,
@@ -294,14 +295,25 @@ export class Sandbox implements SandboxModel {
    * @throws AppError wrong_status
    */
   async record(...events: readonly SandboxEvent[]): Promise<SandboxInfo> {
+    const info = this.note(...events);
+    await this.trySave();
+    return info;
+  }
+
+  /** Like `record`, but leaves the change to the row's next write. */
+  note(...events: readonly SandboxEvent[]): SandboxInfo {
     const before = this.#current;
     const next = events.reduce((version, event) => this.#transition(version, event), before);
     this.#isUnsaved ||= !isEqual(toStored(before), toStored(next));
     this.#enter(before, next);
-    await this.save().catch((err: unknown) => {
+    return next.info;
+  }
+
+  /** Like `save`. A failure is left to the next refresh. */
+  trySave(): Promise<void> {
+    return this.save().catch((err: unknown) => {
       this.#deps.log.warn("the sandbox's row could not be updated", { sandbox_id: this.id, err });
     });
-    return next.info;
   }
 
   /** Writes what `record` could not write. @throws AppError catalog_degraded */
@@ -407,10 +419,12 @@ const toStored = (model: SandboxModel): SandboxInfo | undefined =>
 
 /**
  * Listeners learn of a restart only after its success, so that a failed restart is not reported as
- * a second stop.
+ * a second stop. The wanted state causes no events of its own.
  */
-const toPublished = (model: SandboxModel): SandboxInfo =>
-  model.state.kind === "restarting" ? toStoredInfo(model) : model.info;
+function toPublished(model: SandboxModel): SandboxInfo {
+  const info = model.state.kind === "restarting" ? toStoredInfo(model) : model.info;
+  return info.wanted === undefined ? info : withoutFields(info, "wanted");
+}
 
 /** Returns the data of the event that reports the change, if there is anything to report. */
 function describeChange(before: Version, next: Version): Record<string, unknown> | undefined {

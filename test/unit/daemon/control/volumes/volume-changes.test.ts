@@ -53,6 +53,7 @@ async function start(images: Partial<VolumeImages> = {}) {
   await volumes.load();
   const claimed = new Set<string>();
   const service = createVolumeService({
+    diskHolders: { withDisksFree: (_keys, work) => work() },
     nodeId: "a",
     volumes,
     inventory: {
@@ -246,7 +247,7 @@ test("a start does not change the image of a volume that was never resized", asy
 
 describe.each(DAMAGES)("a file that is %s", (_, damage) => {
   const mount = (volumes: Volumes, name: string) =>
-    beforeMounting({ volumes: [{ name, path: "/data" }] } as SandboxInfo, volumes);
+    beforeMounting({ volumes: [{ name, path: "/data" }] } as SandboxInfo, volumes, undefined);
   const naming = (path: string) => ({
     code: "volume_damaged",
     message: expect.stringContaining(path) as string,

@@ -4,7 +4,7 @@ import { readdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { withoutEnclosedVolumes } from "../../../../../src/daemon/control/mounts/enclosed-volumes.ts";
+import { withoutEnclosedVolumes } from "../../../../../src/daemon/control/lifecycle/released/enclosed-volumes.ts";
 import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { takeVolumes } from "../../../../../src/daemon/control/volumes/volume-use.ts";
@@ -69,6 +69,7 @@ const serve = async ({
   released,
 }: Other = {}) =>
   createVolumeService({
+    diskHolders: { withDisksFree: (_keys, work) => work() },
     nodeId: "a",
     volumes: volumes ?? (await open()),
     inventory: {
@@ -142,7 +143,7 @@ describe("a volume with a sandbox on another node", () => {
     const volumes = await open();
     const service = await withVolume({ volumes });
     const announce = () => service.own("data", summarizeSandbox(remote({ mounts })));
-    const rollback = volumes.hooks.whileSoleUser(sandbox("db", "RUNNING"), announce);
+    const rollback = service.whileSoleUser(sandbox("db", "RUNNING"), announce);
     await expect(rollback).rejects.toThrow("volume data is being rolled back");
     expect(await announce()).toHaveLength(1);
   });
@@ -150,8 +151,11 @@ describe("a volume with a sandbox on another node", () => {
   test("is not rolled back with its sandbox if another appears right after the first survey", async () => {
     const volumes = await open();
     const responses = [[], [remote({ mounts })]];
-    await withVolume({ volumes, fetchSandboxes: async () => responses.shift() ?? [] });
-    const rollback = volumes.hooks.whileSoleUser(sandbox("db", "RUNNING"), async () => "done");
+    const service = await withVolume({
+      volumes,
+      fetchSandboxes: async () => responses.shift() ?? [],
+    });
+    const rollback = service.whileSoleUser(sandbox("db", "RUNNING"), async () => "done");
     await expect(rollback).rejects.toThrow("would undo what sandbox box has written");
   });
 

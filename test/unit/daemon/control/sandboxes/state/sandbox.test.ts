@@ -74,20 +74,23 @@ async function expectGone(id: string): Promise<void> {
 describe("a stop", () => {
   it("waits for a pause that is under way", async () => {
     const pausing = sandboxes.lifecycle.pause("sb-1", {});
-    const stop = vi.fn(() => Promise.resolve());
-    await Promise.all([pausing, sandboxes.whileStopping("sb-1", stop)]);
-    expect(stop).toHaveBeenCalledWith(expect.objectContaining({ status: "PAUSED" }));
+    await expect(sandboxes.stop("sb-1", {})).rejects.toThrow("is PAUSED, not RUNNING");
+    expect(await pausing).toMatchObject({ status: "PAUSED" });
   });
 
   it("keeps its guest from being saved or moved, until the stop has ended", async () => {
     const { open, reached, wait } = barrier();
-    const stopping = sandboxes.whileStopping("sb-1", wait);
+    await restart(({ capabilities }) => ({
+      capabilities: { ...capabilities, guestAccess: true },
+      guest: () => wait().then(() => Promise.reject(new Error("the guest is silent"))),
+    }));
+    const stopping = sandboxes.stop("sb-1", {});
     await reached;
     await expect(sandboxes.lifecycle.pause("sb-1", {})).rejects.toThrow("is being stopped");
     await expect(sandboxes.fork("sb-1", {})).rejects.toThrow("is being stopped");
     expect(() => sandboxes.handOver.read("sb-1")).toThrow("is being stopped");
     open();
-    await stopping;
+    await expect(stopping).rejects.toThrow("the guest is silent");
     expect(await sandboxes.lifecycle.pause("sb-1", {})).toMatchObject({ status: "PAUSED" });
   });
 });

@@ -10,8 +10,8 @@ import {
   isEnclosedFolder,
   qualifiedName,
   readOwner,
-} from "../../../domain/index.ts";
-import type { NodeVolumes } from "../volumes/volume-service.ts";
+} from "../../../../domain/index.ts";
+import type { NodeVolumes } from "../../volumes/volume-service.ts";
 
 /** Returns the volume that would otherwise have the files at the path. */
 function findOuterVolume({ mounts = [], guest = {} }: RunSandboxRequest, inner: string) {

@@ -1,7 +1,7 @@
 /** Traces each sandbox of this node from the command that starts it to its first response. */
 import { inSpan, type SandboxInfo, type Tracer } from "../../../domain/index.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { LocalSandboxService } from "./sandbox-service.ts";
-import type { Sandboxes } from "./sandboxes.ts";
 
 /**
  * Notes that a request for the inside of a sandbox has arrived.

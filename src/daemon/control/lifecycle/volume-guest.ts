@@ -2,24 +2,29 @@
 import {
   type CallContext,
   type SandboxInfo,
-  type SandboxService,
   type TemplateService,
   findMinMemoryMib,
   splitName,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { DiskHolders } from "../leases/disk-holders.ts";
+import type { SandboxStarts } from "./starts.ts";
 
 const ACTOR = "volume-server";
 
 export interface VolumeGuestDeps extends NodeDeps<"random" | "nodes"> {
   readonly templates: Pick<TemplateService, "ensureEmptyImage">;
-  /** Starts the sandbox on this node. */
-  readonly run: SandboxService["run"];
+  readonly starts: Pick<SandboxStarts, "create">;
+  readonly diskHolders: Pick<DiskHolders, "open">;
 }
 
+/** See `DiskHolders.open`. */
+export const openVolume = (deps: VolumeGuestDeps, key: string, endServer?: () => Promise<void>) =>
+  deps.diskHolders.open(key, () => startVolumeGuest(deps, key), endServer);
+
 /** The guest counts in the quota of the volume's project. @throws AppError as `SandboxService.run` */
-export async function startVolumeGuest(
-  { templates, random, nodes, run }: VolumeGuestDeps,
+async function startVolumeGuest(
+  { templates, random, nodes, starts }: VolumeGuestDeps,
   key: string,
 ): Promise<SandboxInfo> {
   const { name, project } = splitName(key);
@@ -31,7 +36,7 @@ export async function startVolumeGuest(
   const template_id = await templates.ensureEmptyImage(context);
   // The template may have been built for another guest kernel.
   const memory = `${findMinMemoryMib([nodes.get(nodes.self) ?? {}])}Mi`;
-  return run(
+  return starts.create(
     { template_id, memory, purpose: "volume", mounts: [{ name, path: "/volume" }] },
     context,
   );

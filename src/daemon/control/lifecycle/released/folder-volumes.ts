@@ -9,7 +9,6 @@ import {
   KeyedLock,
   type SandboxInfo,
   type SandboxMount,
-  type SandboxService,
   VOLUME_BYTES,
   chooseMountBytes,
   errorText,
@@ -19,26 +18,26 @@ import {
   qualifiedName,
   toErrorCode,
   withoutFields,
-} from "../../../domain/index.ts";
-import type { Inventory } from "../inventory/inventory.ts";
-import type { Quotas } from "../quotas/quotas.ts";
-import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import type { TemporaryGuests } from "../sandboxes/temporary-guests.ts";
-import type { NodeVolumes } from "../volumes/volume-service.ts";
-import type { Volumes } from "../volumes/volume-store.ts";
-import { assertUnused } from "../volumes/volume-use.ts";
+} from "../../../../domain/index.ts";
+import type { Inventory } from "../../inventory/inventory.ts";
+import type { Quotas } from "../../quotas/quotas.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+import type { NodeVolumes } from "../../volumes/volume-service.ts";
+import type { Volumes } from "../../volumes/volume-store.ts";
+import { assertUnused } from "../../volumes/volume-use.ts";
+import type { SandboxStarts } from "../starts.ts";
 import type { ReleasedRows } from "./released-rows.ts";
 
 const ACTOR = "upgrade";
 const CONTEXT = { requestId: ACTOR, actor: ACTOR };
 const LABELS = { [ANONYMOUS_LABEL]: "" };
 
-interface FolderDeps extends Pick<TemporaryGuests, "lease"> {
+export interface FolderDeps {
   readonly sandboxes: Pick<
     Sandboxes,
-    "list" | "listByVolume" | "findRow" | "read" | "update" | "measureDisk"
+    "list" | "listByVolume" | "findRow" | "read" | "update" | "measureDisk" | "stop"
   >;
-  readonly local: Pick<SandboxService, "stop" | "resume">;
+  readonly starts: Pick<SandboxStarts, "lease" | "resume">;
   readonly volumes: Pick<Volumes, "get" | "remove" | "assertNotHeld">;
   readonly volumeService: Pick<NodeVolumes, "create" | "surveyNeeds">;
   readonly inventory: Pick<Inventory, "updateVolume">;
@@ -118,10 +117,10 @@ export class FolderVolumes {
 
   /** Ends a guest, so that its next boot can get further disks. */
   async powerOff(id: string): Promise<void> {
-    const { sandboxes, local } = this.#deps;
+    const { sandboxes, starts } = this.#deps;
     const { status } = sandboxes.read(id).info;
-    if (status === "PAUSED") await local.resume(id, {}, CONTEXT);
-    if (status !== "STOPPED") await local.stop(id, { grace_s: 0, keep: true }, CONTEXT);
+    if (status === "PAUSED") await starts.resume(id, {});
+    if (status !== "STOPPED") await sandboxes.stop(id, { grace_s: 0, keep: true });
   }
 
   async #createVolumes(info: SandboxInfo, folders: readonly SandboxMount[]): Promise<void> {
@@ -158,12 +157,12 @@ export class FolderVolumes {
   }
 
   async #fill(id: string, folders: readonly SandboxMount[]): Promise<void> {
-    const { sandboxes, lease } = this.#deps;
+    const { sandboxes, starts } = this.#deps;
     await sandboxes.update(id, ({ info: { status, mounts = [] } }) => {
       if (status !== "STOPPED") throw busyError(id);
       return { fields: { mounts: [...mounts, ...folders.map((one) => ({ ...one, fill: true }))] } };
     });
-    const release = await lease(id, { boots: true });
+    const release = await starts.lease(id, { boots: true });
     try {
       await sandboxes.update(id, ({ info: { status, mounts = [], volumes = [] } }) => {
         const hasDisk = ({ name }: SandboxMount) => volumes.some((disk) => disk.name === name);

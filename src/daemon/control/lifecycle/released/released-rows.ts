@@ -2,12 +2,12 @@
  * Converts the rows that 0.3.0 and its clients have made. This is no migration, because such rows
  * also arrive later: from those clients, and from the checkpoints that 0.3.0 has saved.
  */
-import { convertReleased } from "../../../domain/index.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { RESYNC_MS, type WorkQueue } from "../../work/work-queue.ts";
+import { convertReleased } from "../../../../domain/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
+import { RESYNC_MS, type WorkQueue } from "../../../work/work-queue.ts";
 
-interface RowDeps extends NodeDeps<"queues" | "hub"> {
+export interface RowDeps extends NodeDeps<"queues" | "hub"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "findRow" | "update">;
 }
 

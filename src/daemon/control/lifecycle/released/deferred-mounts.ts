@@ -14,13 +14,13 @@ import {
   isEnclosedFolder,
   isMainRunning,
   withoutFields,
-} from "../../../domain/index.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import { defineProtocol } from "../rpc/protocol.ts";
-import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
-import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
-import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import { type CreatedVolumes, assertMayCreateVolume } from "./created-volumes.ts";
+} from "../../../../domain/index.ts";
+import type { NodeDeps } from "../../deps/node-deps.ts";
+import { assertMayCreateVolume, type CreatedVolumes } from "../../mounts/created-volumes.ts";
+import { defineProtocol } from "../../rpc/protocol.ts";
+import { type RpcClient, createRpcClient, serveRpc } from "../../rpc/rpc.ts";
+import type { SandboxRpc } from "../../sandboxes/cluster/sandbox-rpc.ts";
+import type { Sandboxes } from "../../sandboxes/sandboxes.ts";
 import type { FolderVolumes } from "./folder-volumes.ts";
 
 const word = z.string().max(256);
@@ -37,10 +37,10 @@ export const folderVolumeProtocol = defineProtocol({
   },
 });
 
-interface DeferredDeps extends NodeDeps<"transport" | "members"> {
+export interface DeferredDeps extends NodeDeps<"transport" | "members"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "update">;
   readonly sandboxRpc: Pick<SandboxRpc, "find">;
-  readonly created: Pick<CreatedVolumes, "exists">;
+  readonly createdVolumes: Pick<CreatedVolumes, "exists">;
   readonly folderVolumes: Pick<FolderVolumes, "save" | "powerOff">;
 }
 
@@ -92,7 +92,7 @@ export class DeferredMounts {
     const deferred: typeof mounts = [];
     for (const mount of mounts.filter(({ name }) => findSourceSandbox(name) !== undefined)) {
       if (isEnclosedFolder(mount)) throw enclosedError(mount);
-      if (!(await this.#deps.created.exists(project, mount.name)))
+      if (!(await this.#deps.createdVolumes.exists(project, mount.name)))
         assertMayCreateVolume(context, mount.name);
       if (await this.#save(mount, project)) continue;
       if (request.main === undefined) throw runningError(mount);

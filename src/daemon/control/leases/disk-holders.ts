@@ -1,21 +1,17 @@
 /**
  * Decides which guest has each volume's disk. A sandbox that starts its command takes the disk from
- * a guest that runs no command, and fetches the disk from another node.
+ * a guest that runs no command.
  */
 import {
   AppError,
-  type GuestAccess,
   KeyedLock,
   type SandboxInfo,
   isAppError,
-  listWantedDisks,
   qualifiedName,
   splitName,
 } from "../../../domain/index.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
-import type { GuestLeases } from "../leases/guest-leases.ts";
+import type { GuestLeases } from "./guest-leases.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
-import type { VolumeNeeds } from "../sandboxes/start-hooks.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 import { sharedVolumeError } from "../volumes/assign-disks.ts";
@@ -23,14 +19,18 @@ import { sharedVolumeError } from "../volumes/assign-disks.ts";
 /** A start waits this long for a copy of files to end. After that, the copy's guest keeps the disk. */
 export const LEASE_WAIT_MS = 60_000;
 
-export interface HolderDeps extends NodeDeps<"log"> {
-  readonly sandboxes: Pick<Sandboxes, "listByVolume">;
-  readonly volumes: Pick<Volumes, "has" | "isHeld" | "require" | "hooks">;
+export interface HolderDeps {
+  readonly sandboxes: Pick<Sandboxes, "listByVolume" | "openGuest">;
+  readonly volumes: Pick<Volumes, "has" | "require">;
   readonly leases: Pick<GuestLeases, "take" | "evict" | "awaitRelease">;
-  /** Does not wait for the guest's own served mounts, which may be waiting for this guest. */
-  readonly access: (id: string) => Promise<GuestAccess>;
-  readonly startVolumeGuest: (key: string) => Promise<SandboxInfo>;
-  readonly closing: AbortSignal;
+}
+
+interface BootOptions {
+  /** Absent for a new sandbox. */
+  readonly sandboxId: string | undefined;
+  readonly isShared: boolean;
+  /** Takes the disks from guests that run no command. */
+  readonly evicts: boolean;
 }
 
 const findDisk = ({ project, volumes }: SandboxInfo, key: string) =>
@@ -41,9 +41,6 @@ const runsNoCommand = ({ purpose, lease, mounts, main }: SandboxInfo): boolean =
 
 const isNotRunning = (error: unknown): boolean =>
   isAppError(error, "sandbox_not_found") || isAppError(error, "wrong_status");
-
-const listKeys = (needs: VolumeNeeds): string[] =>
-  listWantedDisks(needs).map(({ name }) => qualifiedName(needs.project, name));
 
 /** @throws AppError sandbox_unavailable if the guest will run soon, else volume_in_use */
 function assertRunning({ sandbox_id, status, shutdown_pause }: SandboxInfo, key: string): void {
@@ -63,7 +60,11 @@ export class DiskHolders {
     this.#deps = deps;
   }
 
-  /** See `VolumeHooks.withDisksFree`. */
+  /**
+   * Takes the disks of this node's volumes from guests that run no command: temporary guests, and
+   * sandboxes whose main command is pending. Such guests get none of the disks until the work ends.
+   * @param keys qualified names
+   */
   async withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T> {
     const unlock = await this.#lockAll(keys);
     try {
@@ -75,64 +76,64 @@ export class DiskHolders {
   }
 
   /**
-   * Runs a boot during which no other guest can take the disks that the sandbox is to get.
-   * @param takes fetches disks from other nodes, and from guests that run no command
-   * @throws AppError as `VolumeHooks.bringHere`
+   * Keeps other guests from the disks that a sandbox is to get at its boot.
+   * @returns the function that unlocks the disks, which may be called again
    */
-  async withDisks<T>(needs: VolumeNeeds, takes: boolean, boot: () => Promise<T>): Promise<T> {
-    const keys = listKeys(needs);
-    const isShared = needs.mounts !== undefined;
-    const isTaking = takes || !isShared;
-    // Not under the locks: a start on the other node may be fetching a disk from this node.
-    if (isTaking) for (const key of keys) await this.#fetch(key, isShared);
+  async lockForBoot(
+    keys: readonly string[],
+    { sandboxId, isShared, evicts }: BootOptions,
+  ): Promise<() => void> {
     const unlock = await this.#lockAll(keys);
+    const unlockAll = () => unlock.forEach((release) => release());
     try {
       for (const key of keys) {
-        if (isTaking)
-          await this.#evict(key, { except: needs.sandbox_id, sparesServers: !isShared });
+        if (evicts) await this.#evict(key, { except: sandboxId, sparesServers: !isShared });
         // Starts that compete for no disk need not wait for each other.
-        if (!isShared || !this.#isFree(key)) unlock.get(key)?.();
+        if (!isShared || !this.isFree(key)) unlock.get(key)?.();
       }
-      return await boot();
-    } finally {
-      for (const release of unlock.values()) release();
+      return unlockAll;
+    } catch (error) {
+      unlockAll();
+      throw error;
     }
   }
 
-  /** Reports whether a new boot would give a running guest a further disk. */
-  lacksFreeDisk = (info: SandboxInfo): boolean => listKeys(info).some((key) => this.#isFree(key));
-
   /** A client may have started processes in a guest whose main command is pending. */
   async hasProcesses({ sandbox_id }: SandboxInfo): Promise<boolean> {
-    return (await (await this.#deps.access(sandbox_id)).processes()).length > 0;
+    return (await (await this.#openGuest(sandbox_id)).processes()).length > 0;
   }
 
   /**
    * See `TemporaryGuests.openVolume`.
+   * @param startGuest called if no guest has the disk
    * @param endServer called before the disk goes to another guest; the caller then opens it again
    */
-  async open(key: string, endServer?: () => Promise<void>): Promise<OpenVolume> {
-    const { volumes, leases, access, startVolumeGuest } = this.#deps;
+  async open(
+    key: string,
+    startGuest: () => Promise<SandboxInfo>,
+    endServer?: () => Promise<void>,
+  ): Promise<OpenVolume> {
+    const { volumes, leases } = this.#deps;
     for (;;) {
       const holder = await this.#lock.run(key, async () => {
         volumes.require(key);
         const holders = this.#listHolders(key);
         const found = holders.find(({ status }) => status === "RUNNING") ?? holders[0];
         if (found !== undefined) assertRunning(found, key);
-        const chosen = found ?? (await startVolumeGuest(key));
+        const chosen = found ?? (await startGuest());
         if (endServer !== undefined) this.#servers.set(endServer, chosen.sandbox_id);
         return chosen;
       });
       const { sandbox_id: id, purpose } = holder;
       // A server finds the disk's next guest by itself, so it keeps only a temporary guest.
       const isLeased = endServer === undefined || purpose !== undefined;
-      const endLease = isLeased ? await leases.take(id, { boots: false }) : undefined;
+      const endLease = isLeased ? await leases.take(id) : undefined;
       const release = async () => {
         if (endServer !== undefined) this.#servers.delete(endServer);
         await endLease?.();
       };
       try {
-        const guest = await access(id);
+        const guest = await this.#openGuest(id);
         const { path = "", read_only = false } = findDisk(holder, key) ?? {};
         return { guest, root: path, isReadOnly: read_only, release };
       } catch (error) {
@@ -143,12 +144,15 @@ export class DiskHolders {
     }
   }
 
+  /** Does not wait for the guest's own served mounts, which may be waiting for this guest. */
+  #openGuest = (id: string) => this.#deps.sandboxes.openGuest(id, { resumes: false });
+
   #listHolders = (key: string): SandboxInfo[] =>
     this.#deps.sandboxes
       .listByVolume(key)
       .filter((info) => info.status !== "STOPPED" && findDisk(info, key));
 
-  #isFree = (key: string): boolean =>
+  isFree = (key: string): boolean =>
     this.#deps.volumes.has(key) && this.#listHolders(key).length === 0;
 
   async #evict(
@@ -175,18 +179,6 @@ export class DiskHolders {
     return this.hasProcesses(holder).catch(
       (error: unknown) => !isTemporary && !isNotRunning(error),
     );
-  }
-
-  async #fetch(key: string, isShared: boolean): Promise<void> {
-    const { volumes, closing, log } = this.#deps;
-    if (volumes.has(key) && !(isShared && volumes.isHeld(key))) return;
-    await volumes.hooks.bringHere?.(key, closing).catch((error: unknown) => {
-      // The other node serves a shared volume that cannot move.
-      if (!isShared || !isAppError(error)) throw error;
-      if (error.code === "volume_in_use" || error.code === "volume_not_found") return;
-      const fields = { volume: key, reason: error.message };
-      log.warn("a shared volume could not move to its writer, and is served from its node", fields);
-    });
   }
 
   /** Takes the locks in the order of the names, so that two callers never wait for each other. */

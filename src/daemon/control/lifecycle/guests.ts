@@ -1,0 +1,184 @@
+/** What the API's routes do inside this node's sandboxes: commands, files, logs and tokens. */
+import {
+  AppError,
+  type GuestAccess,
+  type GuestFiles,
+  type GuestProcess,
+  type LogRequest,
+  type LogTail,
+  type ProcessInfo,
+  type RuntimeDriver,
+  type SandboxConfig,
+  type SandboxTokens,
+  type StartProcessRequest,
+  assertCapability,
+  fromMainCommand,
+  unsupportedError,
+} from "../../../domain/index.ts";
+import type { PacketSwitch } from "../networks/packet-switch.ts";
+import type { AutoDelete } from "../sandboxes/background/auto-delete.ts";
+import type { HealthChecks } from "../sandboxes/background/health-checks.ts";
+import {
+  getGuestSpec,
+  type AccessOptions,
+  type CommandDefaults,
+  type GuestCommands,
+} from "../sandboxes/guest-commands.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import type { HeldTokens, TokenRecipient } from "../sandboxes/access/sandbox-tokens.ts";
+import type { SignedFile } from "../sandboxes/access/signed-files.ts";
+import type { TemporaryGuests } from "../sandboxes/temporary-guests.ts";
+import type { ReleasedContainers } from "./released/released-containers.ts";
+import type { SandboxStarts } from "./starts.ts";
+
+interface OpenRequest {
+  readonly closed: boolean;
+  once(event: "close", listener: () => void): unknown;
+}
+
+export interface SandboxGuests extends TemporaryGuests {
+  /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, driver_unsupported */
+  access(sandboxId: string, options?: AccessOptions): Promise<GuestAccess>;
+  /**
+   * Like `access`, for reading files, which a stopped sandbox allows as well. Its mounts need a
+   * guest, for which `GuestFiles` then throws wrong_status with `needs_guest`.
+   */
+  readAccess(sandboxId: string): Promise<GuestFiles>;
+  /** Like `access`, and waits for the host folders of a guest whose command is pending. */
+  fileAccess(sandboxId: string): Promise<GuestAccess>;
+  /** @throws AppError as `access`, and as `GuestAccess.start` */
+  start(sandboxId: string, request: StartProcessRequest): Promise<GuestProcess>;
+  /**
+   * Boots the sandbox first if it is stopped.
+   * @throws AppError as `start`; wrong_status unless the main command is pending
+   */
+  startPendingMain(sandboxId: string): Promise<GuestProcess>;
+  /** @throws AppError sandbox_not_found, sandbox_unavailable */
+  readConfig(sandboxId: string): SandboxConfig;
+  /**
+   * Holds back the sandbox's idle timeout until the client's request or connection closes. Call
+   * this after the client was admitted, so that strangers keep no sandbox alive.
+   */
+  noteUse(idOrName: string, client?: OpenRequest): void;
+  /** See `AutoDelete.attach`. */
+  attach(sandboxId: string): () => void;
+  /** @throws AppError as `access` */
+  listProcesses(sandboxId: string): Promise<ProcessInfo[]>;
+  /** @throws AppError as `access`; not_found when no such process was started here */
+  process(sandboxId: string, pid: number): Promise<GuestProcess>;
+  /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
+  defaults(sandboxId: string): CommandDefaults;
+  /** Gives the caller its tokens. @throws AppError sandbox_not_found, catalog_degraded */
+  tokens(idOrName: string, recipient: TokenRecipient): Promise<SandboxTokens>;
+  /** All tokens that were given out. @throws AppError sandbox_not_found */
+  heldTokens(sandboxId: string): readonly HeldTokens[];
+  /** Returns the id of the sandbox with whose token the request was signed. */
+  findSigner(signed: SignedFile): string | undefined;
+  /** Reads the command's log from the driver. */
+  log(sandboxId: string, options: LogRequest): Promise<LogTail>;
+}
+
+interface GuestsDeps extends Pick<TemporaryGuests, "openVolume"> {
+  readonly starts: Pick<SandboxStarts, "startMain" | "lease">;
+  readonly releasedContainers: Pick<ReleasedContainers, "prepare">;
+  readonly driver: RuntimeDriver;
+  readonly sandboxes: Sandboxes;
+  readonly commands: GuestCommands;
+  readonly packets: Pick<PacketSwitch, "describe">;
+  readonly healthChecks: Pick<HealthChecks, "read">;
+  readonly autoDelete: Pick<AutoDelete, "attach">;
+}
+
+export function createGuests(deps: GuestsDeps): SandboxGuests {
+  const {
+    driver,
+    sandboxes,
+    commands,
+    packets,
+    healthChecks,
+    autoDelete,
+    starts,
+    releasedContainers,
+  } = deps;
+  const { access, defaults, start } = commands;
+  const fileAccess = async (idOrName: string): Promise<GuestAccess> => {
+    const guest = await access(idOrName);
+    const { info, spec } = sandboxes.read(idOrName);
+    // Before that, the path of a host folder leads to the guest's own disk.
+    if (info.main?.pending === true) await guest.links.awaitFolders(spec.guest?.folders ?? []);
+    return guest;
+  };
+  return {
+    access,
+    fileAccess,
+    lease: (id, options) => releasedContainers.prepare(id).then(() => starts.lease(id, options)),
+    openVolume: deps.openVolume,
+    async readAccess(idOrName) {
+      const sandboxId = sandboxes.resolveId(idOrName);
+      if (!sandboxes.isStopped(sandboxId)) return fileAccess(sandboxId);
+      if (driver.stoppedFiles === undefined) throw unsupportedError(driver.name, "restart");
+      const { info, spec } = sandboxes.findRow(sandboxId) ?? {};
+      const mountPaths = [...(info?.mounts ?? []), ...(spec?.guest?.folders ?? [])].map(
+        ({ path }) => path,
+      );
+      return driver.stoppedFiles(sandboxId, { mountPaths });
+    },
+    defaults,
+    tokens: (idOrName, recipient) => sandboxes.tokens(idOrName, recipient),
+    heldTokens: (sandboxId) => sandboxes.heldTokens(sandboxId),
+    findSigner: (signed) => sandboxes.findSigner(signed),
+    start,
+    async startPendingMain(idOrName) {
+      const id = sandboxes.resolveId(idOrName);
+      await releasedContainers.prepare(id);
+      return starts.startMain(id);
+    },
+    readConfig(idOrName) {
+      const { info, spec } = sandboxes.read(idOrName);
+      const { main_command, guest, client_data } = spec;
+      return {
+        env: [...getGuestSpec(spec).env],
+        main: main_command && fromMainCommand(main_command),
+        guest,
+        client_data,
+        health: healthChecks.read(info.sandbox_id),
+        networks: packets.describe(info),
+      };
+    },
+    noteUse(idOrName, client) {
+      const endUse = sandboxes.beginUse(idOrName);
+      if (client === undefined || client.closed) endUse();
+      else client.once("close", endUse);
+    },
+    attach: (idOrName) => autoDelete.attach(sandboxes.resolveId(idOrName)),
+    async listProcesses(idOrName) {
+      const guest = await access(idOrName);
+      const { stdin = false, terminal } =
+        sandboxes.running(sandboxes.resolveId(idOrName)).spec.main_command ?? {};
+      const main = { stdin, terminal: terminal !== undefined };
+      return (await guest.processes()).map((one) => ({
+        pid: one.pid,
+        command: [...one.command],
+        ...(one === guest.mainProcess() && { main }),
+      }));
+    },
+    async process(sandboxId, pid) {
+      const all = await (await access(sandboxId)).processes();
+      const found = all.find((one) => one.pid === pid);
+      if (found !== undefined) return found;
+      throw new AppError("not_found", `sandbox ${sandboxId} has no started process ${pid}`);
+    },
+    async log(idOrName, options) {
+      const sandboxId = sandboxes.resolveId(idOrName);
+      if (sandboxes.list([sandboxId]).length === 0) {
+        const ended = sandboxes.findEnded(idOrName);
+        // The log of a deleted sandbox has other positions.
+        if (ended !== undefined && options.page === undefined)
+          return sandboxes.endedLog(ended.sandbox_id);
+        throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);
+      }
+      assertCapability(driver, "commandLog");
+      return driver.commandLog(sandboxId, options);
+    },
+  };
+}

@@ -1,0 +1,122 @@
+/** Checks requests that start, change and delete this node's sandboxes, and lists sandboxes. */
+import {
+  AppError,
+  assertMayWorkIn,
+  assertNetwork,
+  splitName,
+  sandboxKeys,
+  selectSandboxes,
+  type SandboxService,
+  type SandboxInfo,
+} from "../../../domain/index.ts";
+import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import { EgressPolicies } from "../secrets/egress-policies.ts";
+import { RequestLog } from "../secrets/request-log.ts";
+import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
+import type { ReleasedContainers } from "./released/released-containers.ts";
+import type { SandboxStarts } from "./starts.ts";
+
+export interface SandboxServiceDeps {
+  readonly starts: SandboxStarts;
+  readonly releasedContainers: ReleasedContainers;
+  readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
+  readonly requestLog: Pick<RequestLog, "list">;
+  readonly sandboxes: Sandboxes;
+  readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
+  readonly cleanupPlans: Pick<CleanupPlans, "awaitCleanup">;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
+}
+
+/** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
+export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move" | "recover">;
+
+export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
+  const { releasedContainers, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
+  const get: SandboxService["get"] = (id, { all = false } = {}) => {
+    // A project's callers also name an id with their project.
+    const { project, name } = splitName(id);
+    const found =
+      sandboxes.list([name]).find((one) => project === undefined || one.project === project) ??
+      sandboxes.find(id) ??
+      (all ? sandboxes.findEnded(id) : undefined);
+    if (found !== undefined) return found;
+    throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
+  };
+  /** A sandbox with `delete_when` may have left the first list without being in the second list yet. */
+  const readAgain = (before: SandboxInfo): SandboxInfo =>
+    sandboxes.list([before.sandbox_id])[0] ??
+    sandboxes.findEnded(before.sandbox_id) ?? { ...before, status: "DELETED" };
+  const applyEgress: Sandboxes["setEgress"] = async (id, plan) => {
+    const changed = await sandboxes.setEgress(id, plan);
+    await deps.egress.refresh(changed.sandbox_id);
+    return changed;
+  };
+  return {
+    ...sandboxes.lifecycle,
+    get,
+    listLocal(idOrName) {
+      if (idOrName === undefined) return sandboxes.list();
+      const found = sandboxes.find(idOrName);
+      return found === undefined ? [] : [found];
+    },
+    async list(filter = {}) {
+      if (filter.cluster === true || filter.node !== undefined) return sandboxRpc.list(filter);
+      const ended = filter.all === true ? sandboxes.ended() : [];
+      return selectSandboxes([...sandboxes.list(), ...ended], filter);
+    },
+    stats: (idOrName) => sandboxes.measure(idOrName),
+    async run(request, context) {
+      const adapted = await releasedContainers.adaptRequest(request, context);
+      const created = await starts.create(adapted, context);
+      await releasedContainers.convertNew(created.sandbox_id);
+      return created;
+    },
+    awaitCleanup: deps.cleanupPlans.awaitCleanup,
+    async delete(id, { actor, caller }, { volumes } = {}) {
+      if (caller !== undefined) assertMayWorkIn(caller, get(id));
+      // The role `use` can neither create nor delete volumes.
+      await releasedContainers.remove(id, actor, caller?.role === "use" ? undefined : volumes);
+    },
+    async resume(id, request) {
+      refuseWhenDraining();
+      return starts.resume(get(id).sandbox_id, request);
+    },
+    async start(id, request) {
+      refuseWhenDraining();
+      const before = get(id);
+      await releasedContainers.prepare(before.sandbox_id);
+      await starts.start(before.sandbox_id, request);
+      return readAgain(before);
+    },
+    async stop(id, request) {
+      const before = get(id);
+      await sandboxes.stop(before.sandbox_id, request);
+      return readAgain(before);
+    },
+    async changeSettings(id, settings) {
+      const { sandbox_id, name, project } = get(id);
+      const keys = settings.name === name ? [] : sandboxKeys({ name: settings.name, project });
+      return sandboxRpc.claimSandbox(keys, () => sandboxes.changeSettings(sandbox_id, settings));
+    },
+    async fork(id, request) {
+      refuseWhenDraining();
+      return starts.fork(id, request);
+    },
+    setEgress: (id, { rules = [], proxy }, { caller }) =>
+      applyEgress(id, (before, project) =>
+        deps.egress.plan(before, { rules, proxy }, { project, role: caller?.role }),
+      ),
+    changeEgress: (id, change, { caller }) =>
+      applyEgress(id, (before, project) =>
+        deps.egress.planChange(before, change, { project, role: caller?.role }),
+      ),
+    checkRequest: async (id, request) => deps.egress.check(get(id).sandbox_id, request),
+    listRequests: async (id) => deps.requestLog.list(get(id, { all: true })),
+    async setNetwork(id, network, { caller }) {
+      assertNetwork(network);
+      return sandboxes.setNetwork(id, { network, caller });
+    },
+  };
+}

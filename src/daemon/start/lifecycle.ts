@@ -1,0 +1,102 @@
+/** The part of the composition root that starts this node's sandboxes, with their volumes and networks. */
+import { findConcurrency, type TemplateService } from "../../domain/index.ts";
+import { AutoStarts } from "../control/lifecycle/auto-starts.ts";
+import { createGuests } from "../control/lifecycle/guests.ts";
+import { ReleasedContainers } from "../control/lifecycle/released/released-containers.ts";
+import { createSandboxService } from "../control/lifecycle/sandbox-service.ts";
+import { StartSources } from "../control/lifecycle/start-sources.ts";
+import { SandboxStarts } from "../control/lifecycle/starts.ts";
+import { openVolume } from "../control/lifecycle/volume-guest.ts";
+import { CopiedVolumes } from "../control/mounts/copied-volumes.ts";
+import { CreatedVolumes } from "../control/mounts/created-volumes.ts";
+import { ServedMounts } from "../control/mounts/served-mounts.ts";
+import { StartDisks } from "../control/mounts/start-disks.ts";
+import { VolumeCleanup } from "../control/mounts/volume-cleanup.ts";
+import { VolumeServer } from "../control/mounts/volume-server.ts";
+import { NetworkMembers } from "../control/networks/network-members.ts";
+import { PacketSwitch } from "../control/networks/packet-switch.ts";
+import type { Durability } from "../control/ownership/copies/durability.ts";
+import type { Moves } from "../control/ownership/moves/moves.ts";
+import { AutoDelete } from "../control/sandboxes/background/auto-delete.ts";
+import { HealthChecks } from "../control/sandboxes/background/health-checks.ts";
+import { GuestCommands } from "../control/sandboxes/guest-commands.ts";
+import { stopAll } from "../work/work-queues.ts";
+import { forModule } from "./deps.ts";
+import { usableCores } from "../host/effects/own-limits.ts";
+import type { Runtime } from "./runtime.ts";
+import type { Closers, State } from "./state.ts";
+
+interface LifecycleDeps {
+  readonly templates: TemplateService;
+  readonly moves: Moves;
+  readonly durability: Durability;
+  /** @throws AppError daemon_draining */
+  readonly refuseWhenDraining: () => void;
+}
+
+export type Lifecycle = ReturnType<typeof createLifecycle>;
+
+export function createLifecycle(state: State, runtime: Runtime, given: LifecycleDeps) {
+  const { sandboxes, leases, driver } = runtime;
+  const { absentDeletions, wasDeleted } = given.durability;
+  const base = { ...forModule(state, "sandboxes"), ...runtime, ...given, wasDeleted };
+  const mountDeps = { ...base, ...forModule(state, "mounts") };
+  const packets = new PacketSwitch(base);
+  const networkMembers = new NetworkMembers({ ...base, packets });
+  // The one recursion: a start mounts a served volume, whose server may start a temporary guest.
+  const open = (key: string, endServer?: () => Promise<void>) =>
+    openVolume({ ...base, starts }, key, endServer);
+  const volumeServer = new VolumeServer({ clock: state.clock, openVolume: open });
+  const servedMounts = new ServedMounts({ ...mountDeps, server: volumeServer });
+  const commands = new GuestCommands({ ...base, packets, servedMounts });
+  const createdVolumes = new CreatedVolumes(mountDeps);
+  const newGuestSubnet = driver.name === "qemu" ? state.config.guest_subnet : undefined;
+  const starts: SandboxStarts = new SandboxStarts({
+    ...base,
+    sources: new StartSources({ ...base, newGuestSubnet }),
+    createdVolumes,
+    copiedVolumes: new CopiedVolumes(mountDeps),
+    disks: new StartDisks(mountDeps),
+    servedMounts,
+    networkMembers,
+    packets,
+    commands,
+  });
+  const releasedContainers = new ReleasedContainers({ ...mountDeps, createdVolumes, starts });
+  const deps = { ...base, starts, releasedContainers, commands, packets };
+  const cleanup = new VolumeCleanup({ ...mountDeps, absentDeletions });
+  const healthChecks = new HealthChecks(deps);
+  const autoDelete = new AutoDelete({
+    ...base,
+    sandboxes: { list: (ids) => sandboxes.list(ids), remove: releasedContainers.remove },
+  });
+  const autoStarts = new AutoStarts({
+    ...deps,
+    concurrency: findConcurrency(usableCores()).autoStarts,
+  });
+  return {
+    starts,
+    packets,
+    networkMembers,
+    volumeServer,
+    local: createSandboxService(deps),
+    guests: createGuests({ ...deps, healthChecks, autoDelete, openVolume: open }),
+    listUnresumed: autoStarts.listUnresumed,
+    /** Starts the background work. Call this when the node can start sandboxes. */
+    start(opened: Closers): void {
+      opened.push(packets.start(), servedMounts.start(), networkMembers.start());
+      const queues = [
+        ...[cleanup.queue, releasedContainers.rows.queue, leases.queue].map((queue) =>
+          queue.start(),
+        ),
+        autoDelete.start(),
+        healthChecks.start(),
+        starts.watch(),
+        ...autoStarts.watch(),
+      ];
+      // The runs may be waiting for the lock of a sandbox, and the next daemon repeats them.
+      opened.push(async () => void stopAll(queues));
+      sandboxes.keepStandby();
+    },
+  };
+}
