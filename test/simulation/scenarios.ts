@@ -30,6 +30,8 @@ import {
   type Scenario,
   type Work,
 } from "./simulation.ts";
+import { simulateStarts } from "./starts/each-step.ts";
+import { startRaces } from "./starts/races.ts";
 
 /** Stored in an extra field of a leader's record, which its schema allows. */
 interface Journal {
@@ -510,6 +512,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   disasters: { ...operations, start: disasters },
   identity,
   returns,
+  "start-races": startRaces,
   fleet: createFleetScenario(3, 4),
   "fleet-successors": successors,
   fleet3: createFleetScenario(3, 30),
@@ -519,6 +522,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
 };
 
 export async function simulate(name: string, seed: number): Promise<Outcome> {
+  const [group, kind] = name.split("/");
+  if (group === "starts") return simulateStarts(kind, seed);
   const scenario = SCENARIOS[name];
   if (scenario === undefined) throw new Error(`there is no scenario ${name}`);
   tokens = 0;

@@ -3,13 +3,18 @@
  * the cluster's side. Only the host is simulated: disk, network, clock, images, and the runtime
  * driver.
  */
-import { basename, dirname } from "node:path";
+import { basename, dirname, extname } from "node:path";
 import { Volumes } from "../../../src/daemon/control/volumes/volume-store.ts";
 import { loadConfig, type Config } from "../../../src/daemon/host/config.ts";
 import { createBulk } from "../../../src/daemon/host/bulk/bulk.ts";
 import type { Health } from "../../../src/daemon/start/health.ts";
 import type { Metrics } from "../../../src/daemon/host/metrics.ts";
-import { DIRECTORIES, type State, createState } from "../../../src/daemon/start/state.ts";
+import {
+  DIRECTORIES,
+  type Closers,
+  type State,
+  createState,
+} from "../../../src/daemon/start/state.ts";
 import { createBuilds, type Work } from "../../../src/daemon/start/builds.ts";
 import { createCore } from "../../../src/daemon/start/core.ts";
 import { createRuntime, type Runtime } from "../../../src/daemon/start/runtime.ts";
@@ -18,9 +23,11 @@ import { FileContentStore } from "../../../src/storage/index.ts";
 import { openSimulatedCatalog, type OnMerge } from "../disk.ts";
 import { SimNode, type Incarnation } from "../node.ts";
 import type { Network, World } from "../world.ts";
+import { withAgents } from "./agent-driver.ts";
+import { simForwarder } from "./agent.ts";
 import { simChunks } from "./chunks.ts";
 import { simDriver } from "./driver.ts";
-import { simBuilder, simSource, type BuildUnderWay } from "./images.ts";
+import { simBuilder, simSource, simSteps, type BuildUnderWay } from "./images.ts";
 import { COPIES, Machine, type MachineEvents, type Trouble } from "./machine.ts";
 import { simMoves } from "./move-files.ts";
 import { SimStore } from "./store.ts";
@@ -33,6 +40,8 @@ export interface DaemonIncarnation {
   readonly runtime: Runtime;
   readonly work: Work;
   readonly core: ReturnType<typeof createCore>;
+  /** A graceful stop calls these in reverse order. */
+  readonly closers: Closers;
 }
 
 export interface DaemonSettings {
@@ -62,6 +71,8 @@ export class DaemonNode extends SimNode {
   daemon: DaemonIncarnation | undefined;
   /** Failed starts on this host, which its supervisor repeats. */
   failedStarts = 0;
+  /** The daemon is stopping, and refuses new work. */
+  isDraining = false;
 
   constructor(
     world: World,
@@ -81,6 +92,7 @@ export class DaemonNode extends SimNode {
   override async start(begin: (node: SimNode, incarnation: Incarnation) => void): Promise<void> {
     const { host, machine } = this;
     host.up = true;
+    this.isDraining = false;
     machine.boot();
     const started = host.incarnation;
     const deps = {
@@ -93,7 +105,8 @@ export class DaemonNode extends SimNode {
       health: {} as Health,
       bulk: createBulk(host.clock()),
     };
-    const state = this.#state(deps, await this.openStored(deps));
+    const closers: Closers = [];
+    const state = this.#state(deps, await this.openStored(deps), closers);
     await state.volumes.load();
     const { cluster, catalog } = state;
     const plain = simDriver(machine, { hasVolumes: true });
@@ -104,8 +117,10 @@ export class DaemonNode extends SimNode {
       move: true,
       runsGuests: machine.runsGuests,
     };
+    const base = { ...plain, capabilities, moves };
     const driver = {
-      driver: { ...plain, capabilities, moves },
+      driver: machine.hasAgents ? withAgents(machine, base) : base,
+      forwarder: machine.hasAgents ? simForwarder : undefined,
       checkpointFiles,
       detail: () => "simulated",
       nodeIp: this.#ip(),
@@ -114,12 +129,13 @@ export class DaemonNode extends SimNode {
     const work = createBuilds(state, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
+      steps: simSteps,
       scratchDir: async (jobId) => `/work/job-${jobId}`,
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
       planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
     });
     const core = createCore(state, runtime, work, {
-      isDraining: () => false,
+      isDraining: () => this.isDraining,
       restart: (reason) => this.restart(reason),
       address: () => "",
       certificateEnd: () => undefined,
@@ -128,10 +144,10 @@ export class DaemonNode extends SimNode {
     });
     const { registers, elections, transport } = cluster;
     this.incarnation = { catalog, transport, registers, elections };
-    const daemon = { state, runtime, work, core };
+    const daemon = { state, runtime, work, core, closers };
     await this.connect(daemon);
     await core.recover();
-    await core.work([]);
+    await core.work(closers);
     if (host.incarnation !== started) return;
     this.daemon = daemon;
     begin(this, this.incarnation);
@@ -140,6 +156,7 @@ export class DaemonNode extends SimNode {
   override crash(): void {
     super.crash();
     this.daemon = undefined;
+    this.machine.worker = undefined;
   }
 
   /** The node is a member from the beginning, and neither joins nor leaves. */
@@ -171,7 +188,7 @@ export class DaemonNode extends SimNode {
     this.host.world.note(`${this.name} wants a restart: ${reason}`);
   }
 
-  #state(deps: DaemonDeps, stored: Stored): State {
+  #state(deps: DaemonDeps, stored: Stored, closers: Closers): State {
     const { machine } = this;
     const store = new SimStore(machine);
     const layout = Object.fromEntries(
@@ -220,14 +237,16 @@ export class DaemonNode extends SimNode {
       },
       meter: { measure: async () => measured(), latest: measured, thresholds: LIMITS },
     };
-    return createState(deps, hostDeps, []);
+    return createState(deps, hostDeps, closers);
   }
 
   #volumes({ clock, log, random }: DaemonDeps): Volumes {
     const { volumeFiles: files, moveFiles } = this.machine;
     const write = async (path: string, text: string) => {
       await clock.sleep(5);
+      await this.machine.passStep(`before write ${extname(path)} of a volume`);
       files.set(path, text);
+      await this.machine.passStep(`after write ${extname(path)} of a volume`);
     };
     return new Volumes({
       dirs: { volumes: "/volumes", "volume-snapshots": "/volumes/snapshots" },

@@ -1,8 +1,10 @@
 /** Images by name, and their root filesystems, whose bytes depend only on the image. */
 import { createHash } from "node:crypto";
+import type { StepBuilds } from "../../../src/daemon/control/builds/step-builds.ts";
 import {
   AppError,
   CHUNK_SIZE_BYTES,
+  SCRATCH,
   type ChunkManifest,
   type DriverSnapshot,
   type ImageSource,
@@ -95,6 +97,11 @@ export function simSource(machine: Machine): ImageSource {
     },
   };
 }
+
+/** The only simulated build with stages is that of the empty image, for temporary guests. */
+export const simSteps: StepBuilds = {
+  make: async (_job, hooks) => ({ artifact: await hooks.image(SCRATCH), fresh: true }),
+};
 
 export function simBuilder(machine: Machine, underWay: Set<BuildUnderWay>): RootfsBuilder {
   return {

@@ -6,12 +6,15 @@
 import type {
   ArtifactSidecar,
   ChunkManifest,
+  DriverExit,
   DriverSandbox,
   DriverSnapshot,
 } from "../../../src/domain/index.ts";
 import type { Disk } from "../disk.ts";
 import type { Host } from "../world.ts";
+import type { GuestMemory } from "./guest.ts";
 import { frozenContent } from "./images.ts";
+import type { SimWorker } from "./worker.ts";
 
 /** The folder of the checkpoints that a node holds for others. */
 export const COPIES = "/copies/";
@@ -28,6 +31,10 @@ export interface Vm {
   work?: number;
   /** Paths of the images of its volumes. */
   volumes?: readonly string[];
+  /** Only with `Machine.hasAgents`. A stop and a pause of only the disk drop it. */
+  memory?: GuestMemory;
+  /** How the guest has last ended. */
+  exit?: DriverExit;
 }
 
 export interface HeldFile {
@@ -87,6 +94,12 @@ export class Machine {
   readonly vms = new Map<string, Vm>();
   /** Paused sandboxes. Their state is on the disk, and survives a loss of power. */
   readonly paused = new Map<string, Vm>();
+  /** Sandboxes of which only the disk is left. */
+  readonly stopped = new Map<string, Vm>();
+  /** The guest in each snapshot of a sandbox, by the name of its folder. */
+  readonly savedVms = new Map<string, Vm>();
+  /** How often each sandbox has launched its main command. */
+  readonly launches = new Map<string, number>();
   /** By digest. */
   readonly files = new Map<string, HeldFile>();
   /** Digests that guests here may read from other nodes. */
@@ -101,6 +114,13 @@ export class Machine {
   boots = true;
   /** Only nodes that run guests share the base memory of their templates. */
   runsGuests = false;
+  /** Guests have an agent, and keep their disks when they end. */
+  hasAgents = false;
+  /** The present daemon's way to those guests. */
+  worker: SimWorker | undefined;
+  lastPid = 0;
+  /** Called before and after each effect of a daemon whose guests have agents. May cause a fault. */
+  onStep: ((step: string) => void) | undefined;
   beforePowerOff: (() => void) | undefined;
 
   constructor(host: Host, disk: Disk, events: MachineEvents, trouble: Trouble) {
@@ -124,6 +144,25 @@ export class Machine {
       world.count("failed effects");
       throw new Error("EIO: i/o error");
     }
+  }
+
+  /** Reports a step of the daemon. @returns whether the daemon has died there */
+  diesAt(step: string): boolean {
+    const { incarnation } = this.host;
+    this.onStep?.(step);
+    return this.host.incarnation !== incarnation;
+  }
+
+  /** Like `diesAt`, but never resolves for a daemon that has died. */
+  async passStep(step: string): Promise<void> {
+    if (this.diesAt(step)) await new Promise(() => undefined);
+  }
+
+  stopVm(vm: Vm, exit: DriverExit): void {
+    const { sandboxId } = vm.sandbox;
+    this.host.world.note(`${sandboxId} has ended: ${exit.reason}`);
+    this.vms.delete(sandboxId);
+    this.stopped.set(sandboxId, { ...vm, memory: undefined, exit });
   }
 
   get isUnreadable(): boolean {
@@ -178,6 +217,8 @@ export class Machine {
   /** Power loss. Unlike the exit of a daemon, this stops the VMs. */
   powerOff(): void {
     this.beforePowerOff?.();
+    if (this.hasAgents)
+      for (const vm of this.vms.values()) this.stopVm(vm, { reason: "node_lost" });
     this.vms.clear();
     for (const path of this.unflushedVolumes) {
       if (this.volumeFiles.has(path)) this.volumeFiles.set(path, "");

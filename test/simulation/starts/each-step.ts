@@ -1,0 +1,170 @@
+/**
+ * The scenario `starts`: runs a kind of start once to list its steps, and then once more for each
+ * fault at each step. A seed gives the same run up to the fault.
+ */
+import { hasRestartPolicy } from "../../../src/domain/index.ts";
+import { Simulation, type Outcome } from "../simulation.ts";
+import { createStartScenario, type Client, type GuestState, type Response } from "./client.ts";
+import { deleteAll, settle } from "./invariants.ts";
+import { START_KINDS, SUBJECT, type StartKind } from "./kinds.ts";
+
+/** Time for the writes that follow a response. */
+const AFTERMATH_MS = 200;
+/** The daemon stores the wanted state before these calls. */
+const ACTS = new RegExp(`^before (driver.restart|guest.launch) ${SUBJECT}$`);
+
+interface Fault {
+  readonly name: string;
+  /** Leaves out the steps at which the fault does the same as at another step. */
+  readonly steps: RegExp;
+  readonly cause?: (client: Client) => void;
+  /** A client stops the sandbox as soon as a daemon responds. */
+  readonly stops?: boolean;
+}
+
+const killDaemon = (client: Client) => client.killDaemon();
+const CHANGES = /^after (write sandbox|driver\.(?!guest)|guest.launch)/;
+const DAEMON: Fault = { name: "the daemon dies", steps: /./, cause: killDaemon };
+const POWER: Fault = {
+  name: "the power fails",
+  steps: CHANGES,
+  cause: (client) => client.cutPower(),
+};
+const FAULTS: readonly Fault[] = [
+  DAEMON,
+  POWER,
+  {
+    name: "the worker dies",
+    steps: / (driver\.|guest\.|write sandbox)/,
+    cause: ({ node }) => node.machine.worker?.kill(),
+  },
+  {
+    name: "the worker dies repeatedly",
+    steps: /^after driver.(restart|resume|remove)/,
+    cause: ({ node }) => node.machine.worker?.kill(2),
+  },
+  { name: "a stop arrives", steps: CHANGES, stops: true },
+  { name: "the daemon dies and a stop follows", steps: CHANGES, cause: killDaemon, stops: true },
+];
+
+interface History {
+  readonly before: GuestState;
+  /** Up to the fault. */
+  readonly steps: readonly string[];
+  readonly fault: Fault | undefined;
+  readonly response: Response;
+  readonly stop: Response | undefined;
+}
+
+function listAllowed(client: Client, kind: StartKind, history: History): GuestState[] {
+  const { before, steps, fault, response, stop } = history;
+  if (stop === "done") return kind.wanted === "absent" ? ["stopped", "absent"] : ["stopped"];
+  const allowed = [kind.wanted];
+  const isStored = fault === DAEMON && before !== "absent" && steps.some((step) => ACTS.test(step));
+  if (response !== "done" && !kind.isAutomatic && !isStored) {
+    allowed.push(before);
+    if (kind.replacesGuest) allowed.push("stopped");
+  }
+  if (fault === POWER && !client.sandboxes.listLocal(SUBJECT).some(hasRestartPolicy))
+    allowed.push("stopped");
+  return allowed;
+}
+
+/** @param steps gets the steps up to the fault */
+async function runStart(
+  client: Client,
+  kind: StartKind,
+  steps: string[],
+  fault?: Fault,
+  at?: number,
+) {
+  const { machine } = client.node;
+  const start = await kind.prepare(client);
+  await client.sleep(AFTERMATH_MS);
+  const before = client.observe(SUBJECT);
+  const isRemovedAtEnd = client.sandboxes.listLocal(SUBJECT)[0]?.delete_when !== undefined;
+  machine.launches.clear();
+  client.sim.world.note("the start begins");
+  let stopping: Promise<Response> | undefined;
+  machine.onStep = (step) => {
+    if (steps.push(step) - 1 !== at) return;
+    machine.onStep = undefined;
+    fault?.cause?.(client);
+    if (fault?.stops)
+      stopping = client.attempt(() =>
+        client.sandboxes.stop(SUBJECT, { keep: true }, client.context()),
+      );
+  };
+  const response = await client.attempt(start);
+  if (fault === undefined && response === "failed") throw new Error("the start fails");
+  await client.until(
+    "the start",
+    () => machine.onStep === undefined || client.observe(SUBJECT) === kind.wanted,
+  );
+  await client.sleep(AFTERMATH_MS);
+  if (fault !== undefined && machine.onStep !== undefined)
+    throw new Error("the step was not reached");
+  machine.onStep = undefined;
+  const history = { before, steps, fault, response, stop: await stopping };
+
+  await settle(client, () => {
+    const [state, allowed] = [client.observe(SUBJECT), listAllowed(client, kind, history)];
+    if (fault === POWER && isRemovedAtEnd) allowed.push("absent");
+    if (!allowed.includes(state))
+      return `the sandbox is ${state}, not ${allowed.join(" or ")} (request ${response})`;
+    const launches = machine.launches.get(SUBJECT) ?? 0;
+    if (kind.isShort && launches > 1) return "one start has run the command twice";
+    if (kind.isShort && launches === 0 && allowed.length === 1 && !fault?.stops)
+      return "the command has not run";
+    if (!kind.isShort && kind.wanted !== "command" && launches > 0) return "the command has run";
+    if (state === "absent" || kind.networks === undefined) return undefined;
+    const { networks } = client.core.guests.readConfig(SUBJECT);
+    return networks?.length === kind.networks.length ? undefined : "the sandbox lacks a network";
+  });
+  if (before !== kind.wanted && client.observe(SUBJECT) === before && !kind.isAutomatic) {
+    if ((await client.attempt(start)) !== "done") throw new Error("the start cannot be repeated");
+    await settle(
+      client,
+      () =>
+        client.observe(SUBJECT) === kind.wanted ? undefined : "a repeated start has no effect",
+      0,
+    );
+  }
+  await deleteAll(client);
+}
+
+/** Yields the outcome of each case. */
+async function* runCases(name: string, seed: number): AsyncGenerator<Outcome> {
+  const kind = START_KINDS[name];
+  if (kind === undefined)
+    throw new Error(`${name} is not among ${Object.keys(START_KINDS).join(", ")}`);
+  const run = async (title: string, steps: string[], fault?: Fault, at?: number) => {
+    const scenario = createStartScenario((client) => runStart(client, kind, steps, fault, at));
+    const outcome = await new Simulation(scenario, seed).run();
+    return {
+      ...outcome,
+      violation: outcome.violation && `${name}, ${title}: ${outcome.violation}`,
+    };
+  };
+  const steps: string[] = [];
+  yield await run("without a fault", steps);
+  for (const fault of FAULTS) {
+    for (const [at, step] of steps.entries()) {
+      if (fault.steps.test(step))
+        yield await run(`${fault.name} ${step} (step ${at})`, [], fault, at);
+    }
+  }
+}
+
+/** Ends at the first violation. @param kind without it, all kinds */
+export async function simulateStarts(kind: string | undefined, seed: number): Promise<Outcome> {
+  let [cases, traceHash] = [0, 0];
+  for (const name of kind === undefined ? Object.keys(START_KINDS) : [kind]) {
+    for await (const outcome of runCases(name, seed)) {
+      if (outcome.violation !== undefined) return outcome;
+      cases++;
+      traceHash = (traceHash ^ outcome.traceHash) >>> 0;
+    }
+  }
+  return { counts: { cases }, traceHash, trace: [] };
+}

@@ -1,0 +1,189 @@
+/** Every way in which a sandbox gets a guest or its command. */
+import type { PauseMode } from "../../../src/domain/index.ts";
+import type { Client, GuestState } from "./client.ts";
+import {
+  NAMED,
+  NETWORKS,
+  planContainer,
+  planPlain,
+  toAnonymous,
+  useBriefly,
+  type ContainerOptions,
+} from "./requests.ts";
+
+/** The id of the sandbox that starts. */
+export const SUBJECT = "subject";
+const OTHER = "other";
+
+export interface StartKind {
+  /** Runs without faults. @returns the function that causes the start */
+  prepare(client: Client): Promise<() => Promise<unknown>>;
+  readonly wanted: GuestState;
+  /** No client waits for the start, so the daemon must complete it after any fault. */
+  readonly isAutomatic?: boolean;
+  /** The start ends a guest, so a failure may leave the sandbox stopped. */
+  readonly replacesGuest?: boolean;
+  /** The command ends by itself, and must have run once. */
+  readonly isShort?: boolean;
+  /** The networks that the sandbox is in, if it exists. */
+  readonly networks?: ContainerOptions["networks"];
+}
+
+const ANONYMOUS = { mounts: [toAnonymous("own")] };
+/** A temporary guest serves a volume that no sandbox writes. */
+const READER = { mounts: [{ ...NAMED, read_only: true }] };
+const SHARED = { mounts: [NAMED] };
+const FULL = { mounts: [...ANONYMOUS.mounts, NAMED], networks: NETWORKS };
+
+type Step = (client: Client, id: string) => Promise<unknown>;
+
+const create =
+  (options?: ContainerOptions): Step =>
+  async (client, id) =>
+    client.sandboxes.run(await planContainer(client, id, options), client.context());
+const createPlain: Step = async (client, id) =>
+  client.sandboxes.run(await planPlain(client, id), client.context());
+const start: Step = ({ sandboxes, context }, id) => sandboxes.start(id, {}, context());
+const startIdle: Step = ({ sandboxes, context }, id) =>
+  sandboxes.start(id, { idle: true }, context());
+const startAttached: Step = ({ core }, id) => core.guests.startPendingMain(id);
+const stop: Step = ({ sandboxes, context }, id) => sandboxes.stop(id, { keep: true }, context());
+const pause =
+  (mode: PauseMode): Step =>
+  ({ sandboxes, context }, id) =>
+    sandboxes.pause(id, { mode }, context());
+const resume =
+  (boot?: boolean): Step =>
+  ({ sandboxes, context }, id) =>
+    sandboxes.resume(id, { boot }, context());
+const snapshot =
+  (mode: PauseMode): Step =>
+  ({ core, context }, id) =>
+    core.services.snapshots.create(id, { mode }, context());
+const findSnapshot = ({ core }: Client) => core.services.snapshots.list().items[0]!.snapshot_id;
+const rollBack: Step = (client, id) =>
+  client.core.services.snapshots.rollback(
+    id,
+    { snapshot_id: findSnapshot(client) },
+    client.context(),
+  );
+const restore =
+  (options: ContainerOptions): Step =>
+  (client, sandbox_id) =>
+    client.sandboxes.run(
+      { template_id: findSnapshot(client), sandbox_id, node: "self", ...options },
+      client.context(),
+    );
+const fork: Step = async ({ sandboxes, context }, id) => {
+  const [copy] = await sandboxes.fork(OTHER, { ids: [id] }, context());
+  if (copy?.error) throw new Error(copy.error.detail);
+};
+const lease: Step = async (client, id) =>
+  useBriefly(client, await client.core.guests.lease(id, { boots: true }));
+const keepLease: Step = ({ core }, id) => core.guests.lease(id, { boots: true });
+const openVolume: Step = async (client) =>
+  useBriefly(client, (await client.core.guests.openVolume(NAMED.name)).release);
+const endCommand: Step = async (client, id) => client.endCommand(id);
+const shutDown: Step = ({ core }) => core.pauseForShutdown(() => undefined);
+const reboot: Step = async (client) => client.cutPower();
+const onOther =
+  (...steps: Step[]): Step =>
+  async (client) => {
+    for (const step of steps) await step(client, OTHER);
+  };
+/** Another sandbox has the disk of the named volume, and serves it. */
+const runHolder = onOther(create(SHARED), start);
+
+const after = (steps: readonly Step[], last: Step, more: Partial<StartKind> = {}): StartKind => ({
+  wanted: "command",
+  ...more,
+  async prepare(client) {
+    for (const step of steps) await step(client, SUBJECT);
+    return () => last(client, SUBJECT);
+  },
+});
+
+const plan =
+  (options: ContainerOptions): Step =>
+  (client, id) =>
+    planContainer(client, id, options);
+const creation = (options: ContainerOptions, ...steps: Step[]) =>
+  after([...steps, plan(options)], create(options), { wanted: "idle", networks: options.networks });
+
+const AUTOMATIC = { isAutomatic: true };
+const RUN_FULL = [runHolder, create(FULL), start];
+
+export const START_KINDS: Readonly<Record<string, StartKind>> = {
+  "create-plain": {
+    wanted: "command",
+    async prepare(client) {
+      const request = await planPlain(client, SUBJECT);
+      return () => client.sandboxes.run(request, client.context());
+    },
+  },
+  "create-pending": creation({}),
+  "create-networks": creation({ networks: NETWORKS }),
+  "create-anonymous": creation(ANONYMOUS),
+  "create-named": creation({ volumes: [NAMED] }),
+  "create-shared": creation(FULL, runHolder),
+  "create-rm": creation({ ...ANONYMOUS, delete_when: "stopped" }),
+  "create-restored": after([onOther(create(ANONYMOUS), start, snapshot("full"))], restore({})),
+  "create-booted": after(
+    [onOther(create({ ...ANONYMOUS, networks: NETWORKS }), start, snapshot("full"))],
+    restore({ boot: true, networks: NETWORKS }),
+    { networks: NETWORKS },
+  ),
+  fork: after([onOther(create(ANONYMOUS), start)], fork),
+
+  pending: after([create()], startAttached),
+  "pending-shared": after([runHolder, create(FULL)], start),
+  "pending-reader": after([create(READER)], start),
+  "pending-takes-disk": after([onOther(create(SHARED)), create(SHARED)], start, {
+    replacesGuest: true,
+  }),
+  "pending-rm": after([create({ ...ANONYMOUS, delete_when: "stopped", lastsMs: 30 })], start, {
+    wanted: "absent",
+    isShort: true,
+  }),
+
+  stopped: after([create(), start, stop], start),
+  "stopped-plain": after([createPlain, stop], start),
+  "stopped-idle": after([create(), start, stop], startIdle, { wanted: "idle" }),
+  "stopped-named": after([create({ volumes: [NAMED] }), start, stop], startAttached),
+  "stopped-shared": after([...RUN_FULL, stop], start),
+  "stopped-takes-disk": after([create(SHARED), start, stop, onOther(create(READER), start)], start),
+  "stopped-rm": after([create({ ...ANONYMOUS, delete_when: "stopped" }), start, stop], start),
+  "stopped-short": after([create({ lastsMs: 30 }), stop], start, {
+    wanted: "stopped",
+    isShort: true,
+  }),
+  "stopped-leased": after([create(), start, stop, keepLease], start, { replacesGuest: true }),
+
+  resume: after([...RUN_FULL, pause("full")], resume()),
+  "resume-boot": after([...RUN_FULL, pause("full")], resume(true)),
+  "resume-disk": after([create(), start, pause("filesystem")], resume()),
+
+  policy: after([create({ restart: "always" }), start], endCommand, AUTOMATIC),
+  "policy-shared": after(
+    [runHolder, create({ ...FULL, restart: "on-failure" }), start],
+    endCommand,
+    AUTOMATIC,
+  ),
+  "policy-power-cut": after(
+    [create({ ...FULL, restart: "unless-stopped" }), start],
+    reboot,
+    AUTOMATIC,
+  ),
+  "host-shutdown": after([create(FULL), start, shutDown], reboot, AUTOMATIC),
+
+  rollback: after([create({ networks: NETWORKS }), snapshot("full"), start], rollBack),
+  "rollback-disk": after([create(ANONYMOUS), start, snapshot("filesystem")], rollBack, {
+    replacesGuest: true,
+  }),
+  "rollback-pending": after([create(), start, snapshot("full"), stop, startIdle], rollBack),
+
+  lease: after([create({ ...ANONYMOUS, restart: "unless-stopped" }), start, stop], lease, {
+    wanted: "stopped",
+  }),
+  "volume-guest": after([plan(SHARED)], openVolume, { wanted: "absent" }),
+};
