@@ -19,10 +19,13 @@ import {
   type SandboxEvent,
   type SandboxInfo,
   type SandboxRequest,
+  type Sighting,
 } from "../../../domain/index.ts";
+import { assertHostStays } from "./admission/host-stopping.ts";
 import type { SandboxContext } from "./context.ts";
 import { explainSighting, giveUpMissing, noteExit, surveyHost } from "./background/monitor.ts";
-import { withSaveSpace } from "./operations/pause.ts";
+import { markForResume } from "./operations/host-shutdown.ts";
+import { suspendGuest } from "./operations/pause.ts";
 import { networkFacts } from "./operations/sandbox-network.ts";
 import type { SandboxRow } from "./state/sandbox-row.ts";
 import { notFoundError, type Sandbox } from "./state/sandbox.ts";
@@ -99,20 +102,20 @@ export class SandboxHandOver {
   /** Frees the id of a sandbox that has left or has not arrived, once its folder is gone. */
   settle = (sandboxId: string): void => this.#context.registry.dropMoved(sandboxId);
 
-  /**
-   * Pauses the guest without changing the sandbox's status. After a failure the guest keeps
-   * running.
-   */
+  /** @throws AppError daemon_draining */
+  assertHostStays = (): void => assertHostStays(this.#context);
+
+  /** See `suspendGuest`. */
   async suspend(sandboxId: string, signal: AbortSignal): Promise<void> {
-    const save = () => this.#context.driver.pause({ sandboxId }, { signal });
-    await withSaveSpace(this.#context, this.#require(sandboxId), save);
+    await suspendGuest(this.#context, this.#require(sandboxId), signal);
   }
 
-  /** @throws AppError as `RuntimeDriver.resume`, also if `beforeRun` fails */
-  resume(
+  /** @throws AppError daemon_draining, and as `RuntimeDriver.resume`, also if `beforeRun` fails */
+  async resume(
     { info, spec }: MovableRow,
     options: { signal: AbortSignal; beforeRun?: () => Promise<void> },
   ): Promise<DriverSandbox> {
+    this.assertHostStays();
     const guest = toGuestSpec(spec, this.#context.isolateGuests);
     return this.#context.driver.resume({ sandboxId: info.sandbox_id, guest }, options);
   }
@@ -128,8 +131,9 @@ export class SandboxHandOver {
   async keep(row: MovableRow, signal: AbortSignal): Promise<void> {
     const sandbox = this.#context.registry.get(row.info.sandbox_id);
     if (sandbox?.state.kind !== "leaving") return;
-    const sighting = await this.#continue(row, signal);
-    const events = sighting ? await explainSighting(this.#context, sandbox.info, sighting) : [];
+    // An earlier call may have left the sandbox paused, which the move's row does not show.
+    const sighting = await this.#continue({ ...row, info: sandbox.info }, signal);
+    const events = sighting ? await this.#explain(sandbox.info, sighting) : [];
     await sandbox.record({ type: "cancel" }, ...events);
     if (sighting === undefined) await giveUpMissing(this.#context, sandbox);
   }
@@ -245,10 +249,11 @@ export class SandboxHandOver {
       ports: isAsleep(row.info) ? row.info.ports : {},
     };
     let events: SandboxEvent[] = [];
-    if (resumed !== undefined) events = [{ type: "run", found: resumed }];
-    else if (hasProcess(here)) {
-      events = await explainSighting(this.#context, here, await this.#continue(row, signal));
-    }
+    // A shutdown may have paused the resumed guest again.
+    if (resumed !== undefined && !this.#context.isHostStopping)
+      events = [{ type: "run", found: resumed }];
+    else if (hasProcess(here))
+      events = await this.#explain(here, await this.#continue(row, signal));
     const now = this.#context.clock.now();
     const { info } = events.reduce((at, event) => transition(at, event, now), toSandboxModel(here));
     await this.#arrive(sandbox, { ...row, info }, local);
@@ -266,7 +271,7 @@ export class SandboxHandOver {
   }
 
   /**
-   * Resumes a guest that the move has paused. A guest that cannot be resumed stays paused.
+   * Resumes a guest that the move has paused, if that is possible now.
    * @returns what the driver has of the sandbox afterwards
    */
   async #continue(row: MovableRow, signal: AbortSignal) {
@@ -279,9 +284,16 @@ export class SandboxHandOver {
     } catch (error) {
       signal.throwIfAborted();
       const why = errorText(error);
-      this.#context.log.error("the sandbox stays paused after its move", { sandbox_id, why });
+      this.#context.log.warn("the sandbox cannot resume yet after its move", { sandbox_id, why });
     }
     return sighting;
+  }
+
+  /** Like `explainSighting`. Nobody has asked for a move's pause, so that pause ends by itself. */
+  async #explain(info: SandboxInfo, sighting: Sighting | undefined): Promise<SandboxEvent[]> {
+    const events = await explainSighting(this.#context, info, sighting);
+    const isLeftPaused = hasProcess(info) && sighting?.kind === "paused";
+    return isLeftPaused ? [markForResume(info), ...events] : events;
   }
 
   #require(sandboxId: string): Sandbox {

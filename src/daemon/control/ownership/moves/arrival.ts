@@ -10,7 +10,7 @@ import type { ClosedGate } from "../../sandboxes/access/request-gate.ts";
 import type { SideDeps } from "./deps.ts";
 import { deletedRow, deleteRow, type MoveRow } from "./move-rows.ts";
 import { afterMove } from "./move-subject.ts";
-import { untilDone } from "./owner-records.ts";
+import { untilDone } from "./until-done.ts";
 
 /** Reserves the subject's names from its creation until `settle` or `finish` has ended. */
 export class Arrival {

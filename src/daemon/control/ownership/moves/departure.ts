@@ -3,7 +3,7 @@ import { volumeKey } from "../../../../domain/index.ts";
 import type { ClosedGate } from "../../sandboxes/access/request-gate.ts";
 import type { SideDeps } from "./deps.ts";
 import { deleteRow, type MoveRow } from "./move-rows.ts";
-import { untilDone } from "./owner-records.ts";
+import { untilDone } from "./until-done.ts";
 
 /** The caller holds the sandbox's lock until `settle` or `finish` has ended. */
 export class Departure {

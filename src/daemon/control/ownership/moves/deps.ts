@@ -15,10 +15,7 @@ import type { MoveClient } from "./move-rpc.ts";
 import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
 
 export interface MovesDeps
-  extends
-    Omit<OwnerDeps, "closing">,
-    TransferDeps,
-    NodeDeps<"random" | "transport" | "members" | "nodes"> {
+  extends OwnerDeps, TransferDeps, NodeDeps<"random" | "transport" | "members" | "nodes"> {
   readonly sandboxes: Pick<
     Sandboxes,
     | "handOver"
@@ -56,7 +53,9 @@ export interface MovesDeps
   readonly volumesDir: string;
 }
 
-export interface SideDeps extends MovesDeps, Pick<OwnerDeps, "closing"> {
+export interface SideDeps extends MovesDeps {
+  /** Aborts when the daemon stops. */
+  readonly closing: AbortSignal;
   readonly client: MoveClient;
   readonly owners: OwnerRecords;
   /** Runs work that the daemon waits for when it stops, and logs its failure. */

@@ -132,9 +132,10 @@ export class IncomingMove {
   }
 
   async #receive(round: Round): Promise<Outcome> {
-    const { catalog } = this.#deps;
+    const { catalog, sandboxes } = this.#deps;
     const { move, subject } = round;
     this.#signal.throwIfAborted();
+    sandboxes.handOver.assertHostStays();
     assertSameVolumes(this.#arrival.row.subject.volumes.flatMap(imageNames), round);
     this.#arrival.row = { move, subject };
     const written = writeRow(catalog, this.#arrival.row);
@@ -202,6 +203,7 @@ export class IncomingMove {
     written: Promise<void>,
   ): Promise<Outcome> {
     const { moves, owners, sandboxes, clock } = this.#deps;
+    const { handOver } = sandboxes;
     const id = sandbox?.info.sandbox_id;
     this.#arrival.closeGate();
     await allEnded([
@@ -214,13 +216,18 @@ export class IncomingMove {
     const commit = async (): Promise<void> => {
       await durable;
       this.#signal.throwIfAborted();
+      // On the source, the subject stays usable while this host is down.
+      handOver.assertHostStays();
       this.#arrival.mayBeCommitted = true;
       if (!(await owners.commit(move))) throw new AppError("move_failed", "the move was aborted");
     };
     const isRunning = sandbox !== undefined && hasProcess(sandbox.info);
     if (id !== undefined && !isRunning) await moves.tryLoad?.(id);
     const options = { signal: this.#deps.closing, beforeRun: commit };
-    const resumed = await (isRunning ? sandboxes.handOver.resume(sandbox, options) : commit());
+    // The lock makes a shutdown wait until there is a process to save.
+    const resumed = await (isRunning
+      ? handOver.lock(sandbox.info.sandbox_id, () => handOver.resume(sandbox, options))
+      : commit());
     const runningSince = clock.monotonic();
     this.#memory?.started();
     this.#memory = undefined;

@@ -3,6 +3,7 @@ import {
   AppError,
   assertCapability,
   errorText,
+  isAppError,
   listNeededKeys,
   parseReference,
   sandboxKeys,
@@ -86,7 +87,7 @@ export class Moves {
       ...given,
       closing,
       client: createRpcClient(given, moveProtocol, handlers),
-      owners: new OwnerRecords({ ...given, closing }),
+      owners: new OwnerRecords(given),
       background: (work) => this.#background(work),
     };
     this.#polls = new Polls(this.#deps);
@@ -342,7 +343,7 @@ export class Moves {
   #background(work: Promise<unknown>): void {
     const done = work
       .catch((error: unknown) => {
-        if (this.#closing.signal.aborted) return;
+        if (this.#closing.signal.aborted || isAppError(error, "daemon_draining")) return;
         this.#deps.log.error("a move could not be ended", { reason: errorText(error) });
       })
       .finally(() => this.#working.delete(done));

@@ -2,7 +2,6 @@
 import {
   LIMITS,
   abortMove,
-  backoffMs,
   commitMove,
   errorText,
   isCommitted,
@@ -18,31 +17,10 @@ import { clockWarning } from "../../records/agreement.ts";
 
 export interface OwnerDeps extends NodeDeps<"clock" | "log" | "catalog" | "records" | "nodes"> {
   readonly cluster: Pick<Cluster, "members" | "admission" | "warnings">;
-  /** Aborts when the daemon stops. */
-  readonly closing: AbortSignal;
 }
 
-const RETRY = { firstMs: 200, maxMs: 2_000 };
 /** A subject that outlives more nodes than this forgets those that will not return. */
 const MAX_FORMER_OWNERS = 16;
-
-/** Repeats a step that a move cannot end without. @throws the reason of `closing` */
-export async function untilDone<T>(
-  { clock, log, closing }: Pick<OwnerDeps, "clock" | "log" | "closing">,
-  { move_id }: MoveTicket,
-  step: () => Promise<T>,
-): Promise<T> {
-  for (let failures = 1; ; failures++) {
-    try {
-      return await step();
-    } catch (error) {
-      closing.throwIfAborted();
-      const fields = { move_id, reason: errorText(error) };
-      log[failures === 1 ? "warn" : "debug"]("a move cannot be settled yet", fields);
-      await clock.sleep(backoffMs(RETRY, failures), { signal: closing });
-    }
-  }
-}
 
 export class OwnerRecords {
   /** This node's moves that have not ended, in either direction: record ids by move id. */

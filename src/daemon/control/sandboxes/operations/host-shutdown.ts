@@ -1,4 +1,4 @@
-/** Pauses the running sandboxes before the host shuts down. auto-start.ts resumes them. */
+/** Pauses the running sandboxes before the host shuts down. control/lifecycle resumes them. */
 import PQueue from "p-queue";
 import {
   AppError,
@@ -8,20 +8,40 @@ import {
   withoutTimeLimits,
   withoutUndefined,
   isAppError,
+  type SandboxEvent,
+  type SandboxInfo,
 } from "../../../../domain/index.ts";
+import { surveyHost } from "../background/monitor.ts";
 import type { SandboxContext } from "../context.ts";
-import { pauseLocally } from "./pause.ts";
+import { pauseLocally, suspendGuest } from "./pause.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 
 /** Time for all copies of durable sandboxes. Their holders may be shutting down too. */
 const COPY_MS = 30_000;
+/** Time for the stops that are under way. A guest that takes longer is paused. */
+const STOP = { waitMs: 30_000, pollMs: 100 };
+
+/** Makes a running sandbox resume by itself after its next pause, with its present deadline. */
+export const markForResume = (info: SandboxInfo): SandboxEvent => ({
+  type: "update",
+  fields: { shutdown_pause: withoutUndefined({ end_at: withoutTimeLimits(info).end_at }) },
+});
+
+/** The state of a moving sandbox does not tell whether its guest has a process. */
+const isMoving = ({ state }: Sandbox): boolean =>
+  state.kind === "arriving" || state.kind === "leaving";
 
 async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
+  if (isMoving(sandbox)) {
+    // The move's row says that the guest ran, so the end of the move resumes the guest.
+    const sighting = (await surveyHost(context)).get(sandbox.id);
+    if (sighting?.kind === "running") await suspendGuest(context, sandbox, signal);
+    return;
+  }
   if (!hasProcess(sandbox.info)) return;
-  const shutdown_pause = withoutUndefined({ end_at: withoutTimeLimits(sandbox.info).end_at });
   // The mark is written before the pause, because the host may go down between the pause and the
   // next write.
-  await sandbox.record({ type: "update", fields: { shutdown_pause } });
+  await sandbox.record(markForResume(sandbox.info));
   try {
     await pauseLocally(context, sandbox, "full", signal);
   } catch (error) {
@@ -36,8 +56,23 @@ async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal:
   }
 }
 
+/** Runs work under the sandbox's lock. A stop goes first, because the stop must not be undone. */
+async function lockAfterStop(
+  { clock }: SandboxContext,
+  sandbox: Sandbox,
+  work: (signal: AbortSignal) => Promise<void>,
+): Promise<void> {
+  const deadline = clock.monotonic() + STOP.waitMs;
+  const attempt = async (signal: AbortSignal): Promise<boolean> => {
+    if (sandbox.stops > 0 && hasProcess(sandbox.info) && clock.monotonic() < deadline) return false;
+    await work(signal);
+    return true;
+  };
+  while (!(await sandbox.lock("pause", attempt))) await clock.sleep(STOP.pollMs);
+}
+
 /**
- * The caller refuses new sandboxes. A failure affects only its own sandbox.
+ * From this call on, `assertHostStays` refuses new processes. A failure affects only its own sandbox.
  * @param onProgress called after each sandbox
  */
 export async function pauseForShutdown(
@@ -56,8 +91,7 @@ export async function pauseForShutdown(
     const queue = new PQueue({ concurrency: findConcurrency(context.cpuCount).shutdownPauses });
     // The lock comes first, so that a sandbox with a long operation delays no other.
     const run = (sandbox: Sandbox) =>
-      sandbox
-        .run("pause", (signal) => queue.add(() => work(sandbox, signal)))
+      lockAfterStop(context, sandbox, (signal) => queue.add(() => work(sandbox, signal)))
         .catch((error: unknown) =>
           log.warn(failure, { sandbox_id: sandbox.id, reason: errorText(error) }),
         )
@@ -67,7 +101,9 @@ export async function pauseForShutdown(
   // A busy sandbox is included, because its operation may give it a process.
   const active = registry
     .all()
-    .filter(({ info, operation }) => hasProcess(info) || operation !== undefined);
+    .filter(
+      (sandbox) => hasProcess(sandbox.info) || sandbox.operation !== undefined || isMoving(sandbox),
+    );
   await forEach(active, "the sandbox was not paused", (sandbox, signal) =>
     pauseUntilBoot(context, sandbox, signal),
   );
@@ -76,8 +112,9 @@ export async function pauseForShutdown(
   const timer = clock.after(COPY_MS, () =>
     late.abort(new AppError("daemon_draining", "the host is shutting down")),
   );
-  const durable = active.filter(({ info }) => info.durable === true && info.status === "PAUSED");
-  await forEach(durable, "the paused sandbox was not copied", async ({ info }, signal) => {
+  const durable = active.filter(({ info }) => info.durable === true);
+  await forEach(durable, "the paused sandbox was not copied", async ({ info, state }, signal) => {
+    if (state.kind !== "paused") return;
     const hooks = durability.of(info);
     late.signal.throwIfAborted();
     if (hooks?.isSaved(info) === false)

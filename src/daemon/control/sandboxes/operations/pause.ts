@@ -35,6 +35,20 @@ export async function withSaveSpace<T>(
   }
 }
 
+/** The host may return with a QEMU or a processor that can use only the disk. */
+const syncField = ({ isHostStopping }: SandboxContext) => isHostStopping && { sync: true };
+
+/** Pauses the guest without changing the sandbox's state. After a failure the guest keeps running. */
+export async function suspendGuest(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  signal: AbortSignal,
+): Promise<void> {
+  await withSaveSpace(context, sandbox, () =>
+    context.driver.pause({ sandboxId: sandbox.id, ...syncField(context) }, { signal }),
+  );
+}
+
 /**
  * After a failure the sandbox keeps running.
  * @param urgent for a pause that the node needs, of a guest that must not run again
@@ -64,11 +78,9 @@ export async function pauseLocally(
       await sandbox.commit({ type: "pause" });
       await driver.sleep?.end(sandbox.id);
     } else {
-      // The host may return with a QEMU or a processor that can use only the disk.
-      const sync = context.isHostStopping && { sync: true };
+      const input = { sandboxId: sandbox.id, isDiskOnly, ...syncField(context) };
       const options = { signal, ...(urgent && { thaw: urgent.thaw }) };
-      const save = () => driver.pause({ sandboxId: sandbox.id, isDiskOnly, ...sync }, options);
-      await withSaveSpace(context, sandbox, save, newBytes);
+      await withSaveSpace(context, sandbox, () => driver.pause(input, options), newBytes);
       await sandbox.record({ type: "pause", mode, ...(urgent && { reason: urgent.reason }) });
     }
     await sandbox.measureDisk();
