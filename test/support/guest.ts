@@ -18,6 +18,7 @@ import { readRunAccelerator } from "./accelerator.ts";
 import { createDisks } from "./disks.ts";
 import { giveTrial, keepTrial } from "./trial.ts";
 import { scaled } from "./time-scale.ts";
+import { WorkQueues } from "../../src/daemon/work/work-queues.ts";
 
 export { guestDir };
 
@@ -170,6 +171,7 @@ export async function openDriver(
     clock: realClock,
     random: realRandom,
     log: options.log ?? quiet,
+    queues: new WorkQueues({ clock: realClock, log: options.log ?? quiet }),
     readManifest: skipHoles(readManifest, listExtents),
     ...(options.nodeNetwork === undefined ? {} : { nodeNetwork: options.nodeNetwork }),
     ...(options.disks === undefined ? {} : { disks: options.disks }),

@@ -58,14 +58,14 @@ export function createChunks(
   opened: (() => Promise<void>)[],
 ): Chunks {
   const deps = forModule(node, "chunks");
-  const { clock, log, metrics, version } = deps;
+  const { clock, log, metrics, queues, version } = deps;
   const chunks: NodeChunkStore = new NodeChunkStore({
     ...deps,
     ...parts,
     onFetched: (reason, bytes) => metrics.chunks.fetched(reason, bytes),
     onPrepare: () => disks.warm(),
   });
-  const disks = new DiskServer({ source: chunks, version, clock, log });
+  const disks = new DiskServer({ source: chunks, version, clock, log, queues });
   disks.start();
   opened.push(async () => {
     await disks.close();

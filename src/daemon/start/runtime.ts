@@ -176,6 +176,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     layeredDisks: state.layeredDisks,
     content: state.content,
     locks: state.locks,
+    queues: state.queues,
     workers: { count: config.vm_workers },
     makeFileSystem: volumeFileSystem.make,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),

@@ -157,6 +157,17 @@ export class WorkQueue {
     this.#check(key);
   }
 
+  /**
+   * Like `hurry`, for a queue without keys. Resolves at the end of a run that has begun after this
+   * call, also if that run has failed.
+   */
+  async runNow(): Promise<void> {
+    const earlier = this.running();
+    this.hurry();
+    await earlier;
+    await this.running();
+  }
+
   /** Requests a run after a delay. Of several delays, the one that ends first counts. */
   addAfter(ms: number, key = ""): void {
     const { clock } = this.#deps;

@@ -1,10 +1,11 @@
-/** Creates a node's work queues, and reports on all of them. */
+/** Creates a thread's work queues, and reports on all of them. */
 import { untilTick, type WorkQueueStatus } from "../../domain/index.ts";
 import { WorkQueue, type Timer, type WorkDeps, type WorkKind } from "./work-queue.ts";
 
 export class WorkQueues {
   readonly #deps: WorkDeps;
   readonly #active = new Set<WorkQueue>();
+  readonly #ofOtherThreads = new Map<AbortSignal, readonly WorkQueueStatus[]>();
   /** By the second of the monotonic clock. */
   readonly #ticks = new Map<number, { callbacks: Set<() => void>; timer: Timer }>();
 
@@ -38,7 +39,19 @@ export class WorkQueues {
 
   /** Several queues may have the same name. */
   status(): WorkQueueStatus[] {
-    return [...this.#active].map((queue) => queue.status());
+    const own = [...this.#active].map((queue) => queue.status());
+    return own.concat(...this.#ofOtherThreads.values());
+  }
+
+  /**
+   * Includes another thread's queues in `status`, until that thread has ended.
+   * @returns the function that takes each report of the thread
+   */
+  followThread(ended: AbortSignal): (queues: readonly WorkQueueStatus[]) => void {
+    ended.addEventListener("abort", () => this.#ofOtherThreads.delete(ended));
+    return (queues) => {
+      if (!ended.aborted) this.#ofOtherThreads.set(ended, queues);
+    };
   }
 
   /** Calls back after about `ms`. Queues share one timer for each tick, to keep idling cheap. */

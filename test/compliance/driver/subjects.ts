@@ -13,6 +13,7 @@ import { referenceDriver } from "../../support/exec-driver.ts";
 import { webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
 import type { Subject } from "./suite.ts";
+import { createQueues } from "../../support/work.ts";
 
 type Open = (dirs: {
   root: string;
@@ -54,7 +55,13 @@ export function subject(open: Open, more: Pick<Subject, "note" | "receive"> = {}
   return on;
 }
 
-export const host = { clock: realClock, random: realRandom, log: recordingLog(), readManifest };
+export const host = {
+  queues: createQueues(realClock),
+  clock: realClock,
+  random: realRandom,
+  log: recordingLog(),
+  readManifest,
+};
 
 export function reference(without: readonly string[]): Subject {
   const note = async ({ ports }: DriverSandbox, word = "") =>

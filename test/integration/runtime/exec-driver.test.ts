@@ -25,6 +25,7 @@ import { processesBelow } from "../../support/daemon.ts";
 import { referenceDriver } from "../../support/exec-driver.ts";
 import { webGuest } from "../../support/guest.ts";
 import { recordingLog } from "../../support/source-ports.ts";
+import { createQueues } from "../../support/work.ts";
 
 const work = mkdtempSync(join(tmpdir(), "tc-execdriver-"));
 const rootfsPath = join(work, "rootfs.ext4");
@@ -36,7 +37,12 @@ const guest = webGuest({
 const opened: ExecDriver[] = [];
 
 const open = async (path: string, log = recordingLog()) => {
-  const deps = { clock: realClock, random: realRandom, readManifest };
+  const deps = {
+    queues: createQueues(realClock),
+    clock: realClock,
+    random: realRandom,
+    readManifest,
+  };
   const host = { sandboxesDir, templatesDir, ...deps };
   const driver = await ExecDriver.open({ ...host, path, log });
   opened.push(driver);

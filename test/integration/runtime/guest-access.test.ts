@@ -10,6 +10,7 @@ import { AgentConnections } from "../../../src/daemon/runtime/vm/guests/agent-co
 import { webGuest } from "../../support/guest.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { bootGuests } from "./guests.ts";
+import { createQueues } from "../../support/work.ts";
 
 const on = bootGuests(webGuest({ memoryMib: 512 }));
 
@@ -42,6 +43,7 @@ test("a clock that is wrong is put right, whichever way", async () => {
     clock: realClock,
     random: realRandom,
     log: on.log,
+    queues: createQueues(realClock),
     isBusy: () => false,
     isDiskFull: () => false,
     diskNote: () => undefined,

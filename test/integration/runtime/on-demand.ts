@@ -11,6 +11,7 @@ import { waitFor } from "../../support/daemon.ts";
 import { realClock } from "../../support/real-clock.ts";
 import { SwarmNet } from "../../support/swarm.ts";
 import type { Guests } from "./guests.ts";
+import { createQueues } from "../../support/work.ts";
 
 export class OnDemand {
   readonly net: SwarmNet;
@@ -47,7 +48,7 @@ export class OnDemand {
     this.node.artifacts.push(this.artifact);
     const entry = join(dirname(await buildExecutable()), "runtime/nbd/main.js");
     const deps = { source: this.node.chunks, entry, version, clock: realClock, log: on.log };
-    on.disks = this.disks = new DiskServer(deps);
+    on.disks = this.disks = new DiskServer({ ...deps, queues: createQueues(realClock) });
     this.disks.start();
     await on.openAgain();
   }

@@ -51,6 +51,7 @@ import {
 } from "./snapshot-folder.ts";
 import { bootTemplate } from "./template-boot.ts";
 import { WorkFolders } from "./work-folders.ts";
+import type { WorkQueues } from "../../work/work-queues.ts";
 
 export interface ExecDeps {
   /** Absolute path of the executable. */
@@ -60,6 +61,7 @@ export interface ExecDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly queues: WorkQueues;
   readonly readManifest: ReadManifest;
 }
 
@@ -116,7 +118,7 @@ export class ExecDriver implements RuntimeDriver {
     this.#work = new WorkFolders({ ...deps, executable: about.executable });
     this.#executable = about.executable;
     this.#sockets = new GuestSockets(deps);
-    this.#pids = new PidWatch(deps.clock);
+    this.#pids = new PidWatch(deps.queues);
     this.#runtime = about.runtime;
     this.#detail = about.detail;
     this.#offers = about.offers;

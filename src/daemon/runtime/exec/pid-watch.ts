@@ -1,5 +1,6 @@
 /** Notices the end of instances whose executable has reported their pid, between two lists. */
-import type { Clock } from "../../../domain/index.ts";
+import type { WorkQueue } from "../../work/work-queue.ts";
+import type { WorkQueues } from "../../work/work-queues.ts";
 
 const CHECK_MS = 500;
 
@@ -14,19 +15,18 @@ const isThere = (pid: number): boolean => {
 };
 
 export class PidWatch {
-  readonly #clock: Pick<Clock, "after">;
   readonly #pids = new Map<string, number>();
-  #timer: { cancel(): void } | undefined;
+  readonly #queue: WorkQueue;
   listener: ((sandboxId: string, pid: number) => void) | undefined;
 
-  constructor(clock: Pick<Clock, "after">) {
-    this.#clock = clock;
+  constructor(queues: WorkQueues) {
+    this.#queue = queues.start({ name: "instance-exits", run: () => this.#check() });
   }
 
   follow({ sandboxId, pid }: { readonly sandboxId: string; readonly pid?: number }): void {
     if (pid === undefined) return;
     this.#pids.set(sandboxId, pid);
-    this.#timer ??= this.#clock.after(CHECK_MS, () => this.#check());
+    this.#queue.addAfter(CHECK_MS);
   }
 
   forget(sandboxId: string): void {
@@ -34,17 +34,16 @@ export class PidWatch {
   }
 
   close(): void {
-    this.#timer?.cancel();
+    void this.#queue.stop();
     this.#pids.clear();
   }
 
   #check(): void {
-    this.#timer = undefined;
     for (const [sandboxId, pid] of this.#pids) {
       if (isThere(pid)) continue;
       this.#pids.delete(sandboxId);
       this.listener?.(sandboxId, pid);
     }
-    if (this.#pids.size > 0) this.#timer = this.#clock.after(CHECK_MS, () => this.#check());
+    if (this.#pids.size > 0) this.#queue.addAfter(CHECK_MS);
   }
 }

@@ -31,6 +31,8 @@ import {
   type FromServer,
   type ToServer,
 } from "./messages.ts";
+import { stopAll, type WorkQueues } from "../../work/work-queues.ts";
+import type { WorkQueue } from "../../work/work-queue.ts";
 
 /** The server's name in the list of processes. */
 export const SERVER_NAME = "templatecenter-disks";
@@ -58,6 +60,7 @@ export interface DiskServerDeps {
   readonly entry?: string;
   readonly clock: Clock;
   readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
 interface Connection {
@@ -93,12 +96,15 @@ export class DiskServer {
   #waiting = new Map<number, string>();
   /** The notes that the listeners have got, as JSON. */
   #reportedNotes = "[]";
-  #noteTimer: { cancel(): void } | undefined;
+  readonly #noteChecks: WorkQueue;
+  readonly #starts: WorkQueue;
   readonly #noteListeners = new Set<(notes: DiskNotes) => void>();
   #connection: Promise<Connection> | undefined;
   #newestWarmVm: ProcessId | undefined;
   #unansweredPings = 0;
-  #failures = 0;
+  /** Servers in a row that have ended soon after their start. */
+  #earlyEnds = 0;
+  #wasLost = false;
   #restarts = 0;
   /** Why the server is not running although guests need it. */
   #failure: string | undefined;
@@ -108,6 +114,15 @@ export class DiskServer {
     this.source = deps.source;
     this.#dir = join(deps.source.dir, CHUNK_FOLDERS.server);
     this.#identity = `${deps.version} ${deps.source.dir}`;
+    this.#starts = deps.queues.start({
+      name: "disk-server",
+      retry: RESTART,
+      run: () => this.#startIfNeeded(),
+    });
+    this.#noteChecks = deps.queues.start({
+      name: "disk-waits",
+      run: () => this.#setWaiting(this.#waiting),
+    });
   }
 
   status() {
@@ -118,7 +133,7 @@ export class DiskServer {
 
   /** Takes over the VMs of an earlier daemon, if there are any. */
   start(): void {
-    void this.#restartIfNeeded();
+    this.#starts.add();
   }
 
   /** Starts the server ahead of a VM. It ends by itself if none comes. */
@@ -170,9 +185,7 @@ export class DiskServer {
 
   #setWaiting(waiting: Map<number, string>): void {
     this.#waiting = waiting;
-    this.#noteTimer?.cancel();
-    if (waiting.size > 0)
-      this.#noteTimer = this.#deps.clock.after(NOTE_MS, () => this.#setWaiting(waiting));
+    if (waiting.size > 0) this.#noteChecks.addAfter(NOTE_MS);
     const notes = this.#listNotes();
     const text = JSON.stringify([...notes]);
     if (text === this.#reportedNotes) return;
@@ -183,6 +196,7 @@ export class DiskServer {
   /** Leaves the server running while it has guests. */
   async close(): Promise<void> {
     this.#closing.abort(new AppError("daemon_draining", "the daemon is stopping"));
+    void stopAll([this.#starts, this.#noteChecks]);
     const connection = await this.#connection?.catch(() => undefined);
     connection?.socket.destroy();
   }
@@ -283,30 +297,27 @@ export class DiskServer {
 
   #onLost(livedMs: number): void {
     this.#connection = undefined;
-    this.#failures = livedMs < STABLE_MS ? this.#failures + 1 : 0;
+    this.#earlyEnds = livedMs < STABLE_MS ? this.#earlyEnds + 1 : 0;
     for (const digest of [...this.#needs.keys()]) this.#dropNeeds(digest);
     this.#setWaiting(new Map());
-    void this.#restartIfNeeded(true);
+    this.#wasLost = true;
+    if (this.#earlyEnds === 0) this.#starts.hurry();
+    else this.#starts.addAfter(backoffMs(RESTART, this.#earlyEnds));
   }
 
-  async #restartIfNeeded(wasLost = false): Promise<void> {
-    const { clock, log } = this.#deps;
-    const { signal } = this.#closing;
-    for (; !signal.aborted; this.#failures++) {
-      try {
-        if (this.#failures > 0) await clock.sleep(backoffMs(RESTART, this.#failures), { signal });
-        const guests = await readdir(join(this.#dir, SERVER_FILES.guests)).catch(noneIfMissing);
-        if (guests.length > 0) await this.#connect();
-        this.#failure = undefined;
-        if (guests.length === 0 || !wasLost) return;
+  async #startIfNeeded(): Promise<void> {
+    try {
+      const guests = await readdir(join(this.#dir, SERVER_FILES.guests)).catch(noneIfMissing);
+      if (guests.length > 0) await this.#connect();
+      if (guests.length > 0 && this.#wasLost) {
         this.#restarts++;
-        return log.warn("the disk server had ended, and was started again");
-      } catch (error) {
-        if (this.#failure === undefined && !this.#closing.signal.aborted) {
-          log.error("guests wait for the disk server", { err: error });
-        }
-        this.#failure = errorText(error);
+        this.#deps.log.warn("the disk server had ended, and was started again");
       }
+      this.#wasLost = false;
+      this.#failure = undefined;
+    } catch (error) {
+      this.#failure = errorText(error);
+      throw error;
     }
   }
 

@@ -36,6 +36,7 @@ import { tryLoad } from "./starts/trial-load.ts";
 import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
 import { TrafficReader } from "./supervision/traffic.ts";
 import { measureMemory, measureUsage } from "./supervision/usage.ts";
+import { RETRY } from "../../work/work-queue.ts";
 
 /** What concerns the whole node, and so stays in the main thread. */
 type OfNode =
@@ -76,6 +77,12 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
   const sleep = new SleepingSandboxes(vms);
   const traffic = new TrafficReader(vms);
   const sightings = new ChangeSource<Sighting>();
+  const removals = deps.queues.start({
+    name: "temporary-folders",
+    retry: RETRY.bulk,
+    isDue: vms.work.hasEnded,
+    run: () => vms.work.removeEnded(),
+  });
   const withNote = (sandbox: DriverSandbox): DriverSandbox => {
     const note = sandbox.note ?? agents.note(sandbox.sandboxId);
     return note === undefined ? sandbox : { ...sandbox, note };
@@ -153,7 +160,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     exitStatus: (id) => exits.status(id),
 
     async list() {
-      await vms.work.removeEnded();
+      // Only the list that begins a removal waits for it.
+      if (removals.running() === undefined) await removals.runNow();
       return (await running.list()).map(withNote);
     },
     findRunning: async (id) => (await running.list(id)).map(withNote)[0],
@@ -206,6 +214,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       vms.closing.abort(reason);
       await starts.pool.close();
       await starts.bases.close();
+      await removals.stop();
       sleep.close();
       await vms.close(reason, keepSandboxes);
     },

@@ -1,11 +1,13 @@
 /** Names, restores and removes the cgroups of VMs. The launcher creates them. */
 import { readFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import type { Clock, HostIsolation, Log, Random } from "../../../../domain/index.ts";
+import type { HostIsolation, Log, Random } from "../../../../domain/index.ts";
 import { changeSettings, currentSettings, removeIfEmpty, writeSetting } from "./cgroup-files.ts";
 import { toCgroupName, toCgroupSettings, type VmResources } from "./cgroup-settings.ts";
 import { openCgroupTree, type CgroupMode, type CgroupTree } from "./cgroup-tree.ts";
 import { foldersIn } from "../folders/sandbox-folders.ts";
+import { RETRY, type WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 export interface VmCgroup {
   readonly dir: string;
@@ -21,7 +23,7 @@ export interface WorkerCgroups extends Pick<VmCgroups, "change" | "sweepSoon"> {
 }
 
 interface CgroupDeps {
-  readonly clock: Clock;
+  readonly queues: WorkQueues;
   readonly random: Random;
   readonly log: Log;
 }
@@ -29,25 +31,33 @@ interface CgroupDeps {
 /** A VM's network filter ends shortly after the VM. */
 const SWEEP_DELAY_MS = 1_000;
 const ID_BYTES = 6;
+/** The kernel refuses to remove a cgroup that has processes, and systemd removes cgroups too. */
+const BUSY_OR_GONE = new Set(["EBUSY", "ENOTEMPTY", "ENOENT", "ENODEV"]);
 
 export class VmCgroups {
   readonly #tree: CgroupTree;
   readonly #deps: CgroupDeps;
   /** Names that are given out. Their cgroups are empty until the launcher has entered them. */
   readonly #inUse = new Set<string>();
-  #sweep: { cancel(): void } | undefined;
-  #isClosed = false;
+  readonly #sweeps: WorkQueue;
 
   private constructor(tree: CgroupTree, deps: CgroupDeps) {
     this.#tree = tree;
     this.#deps = deps;
+    this.#sweeps = deps.queues.start({
+      name: "empty-cgroups",
+      retry: RETRY.bulk,
+      run: () => this.#removeEmpty(),
+    });
   }
 
   /** Never fails: without cgroups, VMs run all the same, and `status` says why. */
   static async open(mode: CgroupMode, deps: CgroupDeps): Promise<VmCgroups> {
     const cgroups = new VmCgroups(await openCgroupTree(mode), deps);
-    await cgroups.#removeEmpty();
-    await cgroups.#restoreSettings();
+    await cgroups.#sweeps.runNow();
+    await cgroups.#restoreSettings().catch((err: unknown) => {
+      deps.log.warn("the cgroups of VMs could not be listed", { err });
+    });
     return cgroups;
   }
 
@@ -82,33 +92,30 @@ export class VmCgroups {
 
   /** Call this when a VM may have exited. */
   sweepSoon(): void {
-    if ("problem" in this.#tree || this.#isClosed) return;
-    this.#sweep ??= this.#deps.clock.after(SWEEP_DELAY_MS, () => {
-      this.#sweep = undefined;
-      void this.#removeEmpty();
-    });
+    if ("problem" in this.#tree) return;
+    this.#sweeps.addAfter(SWEEP_DELAY_MS);
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#sweep?.cancel();
+    void this.#sweeps.stop();
   }
 
   async #list(): Promise<{ name: string; dir: string }[]> {
     if ("problem" in this.#tree) return [];
     const { vmsDir } = this.#tree;
-    const names = await foldersIn(vmsDir).catch((error: unknown) => {
-      this.#deps.log.warn("the cgroups of VMs could not be listed", { err: error });
-      return [];
-    });
+    const names = await foldersIn(vmsDir);
     return names.map((name) => ({ name, dir: join(vmsDir, name) }));
   }
 
   async #removeEmpty(): Promise<void> {
+    const failures: unknown[] = [];
     for (const { name, dir } of await this.#list()) {
-      // The kernel refuses to remove a cgroup that has processes.
-      if (!this.#inUse.has(name)) await removeIfEmpty(dir).catch(() => undefined);
+      if (this.#inUse.has(name)) continue;
+      await removeIfEmpty(dir).catch((error: unknown) => {
+        if (!BUSY_OR_GONE.has((error as NodeJS.ErrnoException).code ?? "")) failures.push(error);
+      });
     }
+    if (failures.length > 0) throw failures[0];
   }
 
   /** Gives the VMs of the last daemon their settings back. */

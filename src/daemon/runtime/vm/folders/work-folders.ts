@@ -24,6 +24,7 @@ export class WorkFolders {
   #removals = 0;
 
   isUsed = (dir: string): boolean => this.#used.has(dir);
+  hasEnded = (): boolean => this.#ended.size > 0;
 
   /** @returns the function that ends the use; it may be called repeatedly */
   use(dirs: readonly string[], options: UseOptions = {}): () => void {
@@ -48,15 +49,17 @@ export class WorkFolders {
     }
   }
 
-  /** Call this regularly. Never rejects: what cannot be removed is tried again. */
+  /** Call this regularly. @throws the first failure, after trying all folders */
   async removeEnded(): Promise<void> {
+    const failures: unknown[] = [];
     for (const [dir, { replaced }] of [...this.#ended]) {
       if (this.isUsed(dir)) continue;
       if (!existsSync(dir)) this.#ended.delete(dir);
       else if (replaced === undefined || existsSync(replaced)) {
-        await this.#remove(dir).catch(() => undefined);
+        await this.#remove(dir).catch((error: unknown) => failures.push(error));
       }
     }
+    if (failures.length > 0) throw failures[0];
   }
 
   /** Renames the folder at once, because new work may use its name during the removal. */

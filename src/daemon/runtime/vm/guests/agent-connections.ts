@@ -14,6 +14,7 @@ import {
   type LogRequest,
   type LogTail,
   type Random,
+  type Clock,
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
@@ -31,6 +32,7 @@ import type { ConnectedAgent } from "./initialization.ts";
 const RESPONSE_MS = 20_000;
 
 export interface ConnectionDeps extends Omit<WatchdogDeps, "onChange"> {
+  readonly clock: Clock;
   readonly random: Random;
   /** Opens a new channel to the sandbox's agent. */
   readonly openChannel: (sandboxId: string) => Promise<Duplex>;

@@ -2,10 +2,11 @@
  * Notices guests that have stopped responding while their VM still runs. Only guests from which
  * something is expected are asked, so that idle ones are not woken.
  */
-import type { Clock } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { DISK_FULL_NOTE } from "../hypervisor.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 const PERIOD_MS = 5_000;
 /** Counted in periods, not in time, so that a stall of the daemon itself does not count. */
@@ -14,7 +15,7 @@ const MAX_UNANSWERED_PERIODS = 6;
 const NOTE = `its guest has not responded for over ${(MAX_UNANSWERED_PERIODS * PERIOD_MS) / 1_000} s`;
 
 export interface WatchdogDeps {
-  readonly clock: Clock;
+  readonly queues: WorkQueues;
   /** Whether an operation may have suspended the guest on purpose. */
   readonly isBusy: (sandboxId: string) => boolean;
   /** Whether the guest is suspended until the host's disk has space. */
@@ -37,10 +38,15 @@ export class AgentWatchdog {
   readonly #deps: WatchdogDeps;
   readonly #watched = new Map<string, Watched>();
   readonly #unresponsive = new Set<string>();
-  #timer: { cancel(): void } | undefined;
+  readonly #queue: WorkQueue;
 
   constructor(deps: WatchdogDeps) {
     this.#deps = deps;
+    this.#queue = deps.queues.start({
+      name: "agent-checks",
+      retry: { firstMs: PERIOD_MS, maxMs: PERIOD_MS },
+      run: () => this.#checkAll(),
+    });
   }
 
   /** Describes the problem. Undefined while the guest responds. */
@@ -63,7 +69,7 @@ export class AgentWatchdog {
       this.#deps.onChange(sandboxId, connection, true);
     };
     connection.ready.then(onReady, () => undefined);
-    this.#schedule();
+    this.#queue.addAfter(PERIOD_MS);
   }
 
   /** @throws AppError sandbox_unavailable when the connection is lost, or gets no response */
@@ -79,17 +85,12 @@ export class AgentWatchdog {
   forget(sandboxId: string): void {
     this.#watched.delete(sandboxId);
     this.#unresponsive.delete(sandboxId);
-    if (this.#watched.size > 0) return;
-    this.#timer?.cancel();
-    this.#timer = undefined;
+    if (this.#watched.size === 0) this.#queue.forget();
   }
 
-  #schedule(): void {
-    this.#timer ??= this.#deps.clock.after(PERIOD_MS, () => {
-      this.#timer = undefined;
-      for (const [sandboxId, watched] of this.#watched) this.#check(sandboxId, watched);
-      if (this.#watched.size > 0) this.#schedule();
-    });
+  #checkAll(): void {
+    for (const [sandboxId, watched] of this.#watched) this.#check(sandboxId, watched);
+    if (this.#watched.size > 0) this.#queue.addAfter(PERIOD_MS);
   }
 
   #check(sandboxId: string, watched: Watched): void {

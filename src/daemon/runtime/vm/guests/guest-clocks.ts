@@ -1,20 +1,23 @@
 /** Corrects the clocks of all running sandboxes from time to time. */
-import PQueue from "p-queue";
-import { isAppError, type Clock, type Log } from "../../../../domain/index.ts";
+import { isAppError, type Log } from "../../../../domain/index.ts";
 import { correctClock } from "../../agent/guest-clock.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
+import { stopAll, type WorkQueues } from "../../../work/work-queues.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
 
 /** An unsteady clock loses less than 0.1 s in this time. */
 const PERIOD_MS = 30_000;
 /** A guest that has just continued has other work first. */
 const SOON_MS = 1_000;
+/** Several at a time, so that the daemon is woken once for their responses. */
 const AT_ONCE = 4;
 
 export interface ClockDeps {
-  readonly clock: Clock;
+  readonly queues: WorkQueues;
   readonly log: Log;
   /** Ids of the running sandboxes. */
   readonly ids: () => readonly string[];
+  readonly isRunning: (sandboxId: string) => boolean;
   readonly connect: (sandboxId: string) => Promise<AgentConnection>;
   readonly onResponse: (sandboxId: string) => void;
 }
@@ -24,12 +27,30 @@ export class GuestClocks {
   readonly #offsets = new Map<string, number>();
   /** Sandboxes whose agents are too old. */
   readonly #unable = new Set<string>();
-  #timer: { cancel(): void } | undefined;
-  #isClosed = false;
+  readonly #periodic: WorkQueue;
+  /** A first check also connects to the agent, so it must not wait for guests that hang. */
+  readonly #first: WorkQueue;
 
   constructor(deps: ClockDeps) {
     this.#deps = deps;
-    this.#wait();
+    const check = {
+      name: "guest-clocks",
+      retry: { firstMs: PERIOD_MS, maxMs: PERIOD_MS },
+      // A check of a sandbox that is being stopped would connect to it again.
+      isDue: (id: string) => deps.isRunning(id) && !this.#unable.has(id),
+      run: (id: string) => this.#correct(id),
+    };
+    this.#first = deps.queues.start({ ...check, concurrency: Infinity });
+    this.#periodic = deps.queues.start({
+      ...check,
+      concurrency: AT_ONCE,
+      resyncMs: PERIOD_MS,
+      waitsForResync: true,
+      list: () => {
+        this.#forgetEnded();
+        return deps.ids();
+      },
+    });
   }
 
   /** Milliseconds by which the guest was ahead at the last check. Undefined before any. */
@@ -37,43 +58,29 @@ export class GuestClocks {
 
   /** Checks a guest that has just continued, or that was paused. */
   soon(sandboxId: string): void {
-    const { clock, ids } = this.#deps;
-    clock.after(SOON_MS, () => {
-      // A check of a sandbox that is being stopped would connect to it again.
-      if (ids().includes(sandboxId)) void this.#correct(sandboxId);
-    });
+    // The failure of an earlier VM must not delay this check.
+    this.#first.forget(sandboxId);
+    this.#first.addAfter(SOON_MS, sandboxId);
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#timer?.cancel();
+    void stopAll([this.#first, this.#periodic]);
   }
 
-  #wait(): void {
-    if (this.#isClosed) return;
-    this.#timer = this.#deps.clock.after(PERIOD_MS, () => {
-      void this.#correctAll().finally(() => this.#wait());
-    });
-  }
-
-  async #correctAll(): Promise<void> {
-    const ids = new Set(this.#deps.ids());
+  #forgetEnded(): void {
     for (const known of [this.#offsets, this.#unable]) {
-      for (const id of known.keys()) if (!ids.has(id)) known.delete(id);
+      for (const id of known.keys()) if (!this.#deps.isRunning(id)) known.delete(id);
     }
-    // Several at a time, so that the daemon is woken once for their responses.
-    await new PQueue({ concurrency: AT_ONCE }).addAll(
-      [...ids].map((id) => () => this.#correct(id)),
-    );
   }
 
   async #correct(sandboxId: string): Promise<void> {
-    if (this.#isClosed || this.#unable.has(sandboxId)) return;
     try {
       const connection = await this.#deps.connect(sandboxId);
       this.#offsets.set(sandboxId, Math.round(await correctClock(connection)));
       this.#deps.onResponse(sandboxId);
     } catch (error) {
+      // A guest that does not respond is reported by its sandbox's note, and is no fault of the node.
+      if (!isAppError(error) && this.#deps.isRunning(sandboxId)) throw error;
       if (isAppError(error, "driver_unsupported")) this.#unable.add(sandboxId);
       else this.#deps.log.debug("a guest's clock could not be read", { err: error });
     }

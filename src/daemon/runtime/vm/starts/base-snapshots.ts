@@ -46,6 +46,8 @@ import { publishSnapshot, readIntactSnapshot, readSnapshot } from "../folders/sn
 import { bootTemplate, readDiskSize } from "../snapshots/template-boot.ts";
 import type { RestoreDeps, SnapshotRecord } from "../hypervisor.ts";
 import { withBootSpace } from "./boot-space.ts";
+import { RETRY, type WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 export interface SizeClass {
   readonly max: GuestSize;
@@ -124,6 +126,7 @@ export interface BaseDeps extends Omit<RestoreDeps, "launcher"> {
   /** Exclusive folder, on the file system of the sandboxes. */
   readonly dir: string;
   readonly closing: AbortSignal;
+  readonly queues: WorkQueues;
 }
 
 export interface ImageOnBase {
@@ -161,11 +164,15 @@ export class BaseSnapshots {
   readonly #deps: BaseDeps;
   /** Checks and boots under way, by the base's name. All callers share them. */
   readonly #preparing = new Map<string, Promise<DriverSnapshot>>();
-  #collecting: Promise<void> = Promise.resolve();
-  #timer: { cancel(): void } | undefined;
+  readonly #collection: WorkQueue;
 
   constructor(deps: BaseDeps) {
     this.#deps = deps;
+    this.#collection = deps.queues.start({
+      name: "unused-bases",
+      retry: RETRY.rebuild,
+      run: () => deps.hypervisor.layeredDisks.deps.locks.run(deps.dir, () => this.#removeUnused()),
+    });
   }
 
   isBase = ({ dir }: DriverSnapshot): boolean => dirname(dir) === this.#deps.dir;
@@ -234,7 +241,7 @@ export class BaseSnapshots {
       const timings = { base_ms: roundTiming(clock.monotonic() - began) };
       return { ...base, templateId: image.templateId, dir: image.dir, bytes, timings };
     };
-    return this.#use(link).finally(() => this.#schedule());
+    return this.#use(link).finally(() => this.#collectLater());
   }
 
   /** Boots a base if this host lacks it, and keeps it as if it was just used. @throws as `link` */
@@ -245,7 +252,7 @@ export class BaseSnapshots {
       // This sets the time that `#removeUnused` reads, and not the one by which digests are cached.
       await chmod(path, (await stat(path)).mode);
     };
-    return this.#use(keep).finally(() => this.#schedule());
+    return this.#use(keep).finally(() => this.#collectLater());
   }
 
   async #provide(
@@ -381,19 +388,13 @@ export class BaseSnapshots {
    * rejects.
    */
   collect(): Promise<void> {
-    const { dir, hypervisor } = this.#deps;
-    this.#collecting = this.#collecting
-      .then(() => hypervisor.layeredDisks.deps.locks.run(dir, () => this.#removeUnused()))
-      .catch((error: unknown) => {
-        this.#deps.log.warn("unused base snapshots could not be removed", { err: error });
-      });
-    return this.#collecting;
+    return this.#collection.runNow();
   }
 
   async #removeUnused(): Promise<void> {
     const { dir, hypervisor, clock } = this.#deps;
     const { content, locks } = hypervisor.layeredDisks.deps;
-    if (await locks.isUsed(dir)) return this.#schedule();
+    if (await locks.isUsed(dir)) return this.#collectLater();
     const names = await foldersIn(dir);
     for (const name of names) {
       const uses = hypervisor.format.stateFiles.map((file) =>
@@ -404,22 +405,17 @@ export class BaseSnapshots {
           (error: unknown) => !isNoFile(error),
         ),
       );
-      if ((await Promise.all(uses)).includes(true)) this.#schedule();
+      if ((await Promise.all(uses)).includes(true)) this.#collectLater();
       else await rm(join(dir, name), { recursive: true, force: true });
     }
   }
 
-  #schedule(): void {
-    if (this.#deps.closing.aborted) return;
-    this.#timer ??= this.#deps.clock.after(UNUSED_MS, () => {
-      this.#timer = undefined;
-      void this.collect();
-    });
+  #collectLater(): void {
+    this.#collection.addAfter(UNUSED_MS);
   }
 
   /** Call this when `closing` is aborted. */
   async close(): Promise<void> {
-    this.#timer?.cancel();
-    await Promise.allSettled([this.#collecting, ...this.#preparing.values()]);
+    await Promise.allSettled([this.#collection.stop(), ...this.#preparing.values()]);
   }
 }

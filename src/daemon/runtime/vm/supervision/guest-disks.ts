@@ -25,6 +25,8 @@ import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts
 import type { SandboxExits } from "./exits.ts";
 import { RESPONSE_MS } from "./health.ts";
 import type { RunningSandboxes } from "./running.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 /** Time in which a guest without programs flushes its disks and powers off. */
 const POWER_OFF_MS = 30_000;
@@ -35,6 +37,7 @@ const FIND_MS = 500;
 const MAX_SIZE_AGE_MS = 5 * 60_000;
 
 export interface GuestDiskDeps extends VmDeps {
+  readonly queues: WorkQueues;
   readonly running: RunningSandboxes;
   readonly agents: AgentConnections;
   readonly exits: SandboxExits;
@@ -76,10 +79,11 @@ export class GuestDisks implements DriverDisks {
   readonly #boots = new Map<string, Boot>();
   readonly #sizes = new ChangeSource<number>();
   readonly #guests = new ChangeSource<WritingGuest>();
-  #finding: { cancel(): void } | undefined;
+  readonly #finding: WorkQueue;
 
   constructor(deps: GuestDiskDeps) {
     this.#deps = deps;
+    this.#finding = deps.queues.start({ name: "new-guest-disks", run: () => this.#findGuests() });
   }
 
   /** Returns the function by which a boot makes its guest known. */
@@ -131,10 +135,7 @@ export class GuestDisks implements DriverDisks {
 
   /** Call this for each new VM: the growth of its volumes counts from when it is found. */
   findSoon(): void {
-    this.#finding ??= this.#deps.clock.after(FIND_MS, () => {
-      this.#finding = undefined;
-      this.#findGuests();
-    });
+    this.#finding.addAfter(FIND_MS);
   }
 
   #findGuests(): void {

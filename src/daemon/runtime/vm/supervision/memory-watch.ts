@@ -10,11 +10,14 @@ import {
   type Clock,
   type DriverExit,
   type Log,
+  errorText,
 } from "../../../../domain/index.ts";
 import type { Hypervisor } from "../hypervisor.ts";
 import { hasOfflineMemory } from "../guests/machine-size.ts";
 import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import { readVmRecord } from "../folders/vm-folder.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 const PERIOD_MS = 1_000;
 const MIB = 1_048_576;
@@ -32,6 +35,7 @@ export interface MemoryWatchDeps {
   readonly onExceeded: (sandboxId: string, exit: DriverExit) => void;
   readonly clock: Clock;
   readonly log: Log;
+  readonly queues: WorkQueues;
 }
 
 interface Limit {
@@ -71,28 +75,27 @@ export class MemoryWatch {
   readonly #watched = new Map<string, Watched>();
   /** Since all VMs were last measured. */
   #leastHostBytes = -Infinity;
-  #timer: { cancel(): void } | undefined;
-  #isClosed = false;
+  readonly #queue: WorkQueue;
 
   constructor(deps: MemoryWatchDeps) {
     this.#deps = deps;
+    this.#queue = deps.queues.start({
+      name: "memory-sizes",
+      // The failure of one VM's check must not delay the checks of the others.
+      retry: { firstMs: PERIOD_MS, maxMs: PERIOD_MS },
+      run: (_key, signal) => this.#checkAll(signal),
+    });
   }
 
   /** Call this when a sandbox has a new VM, or a new size. */
   follow(sandboxId: string): void {
     if (this.#deps.hypervisor.isolation().cgroup_controllers.includes("memory")) return;
     this.#watched.set(sandboxId, {});
-    this.#schedule();
+    this.#queue.addAfter(PERIOD_MS);
   }
 
   close(): void {
-    this.#isClosed = true;
-    this.#timer?.cancel();
-  }
-
-  #schedule(): void {
-    if (this.#isClosed || this.#watched.size === 0) return;
-    this.#timer ??= this.#deps.clock.after(PERIOD_MS, () => void this.#checkAll());
+    void this.#queue.stop();
   }
 
   /** Lists all VMs if any may have grown much, and otherwise those that have waited longest. */
@@ -110,22 +113,20 @@ export class MemoryWatch {
     return due;
   }
 
-  async #checkAll(): Promise<void> {
-    for await (const some of slicesInTurns(this.#deps.clock, this.#listDue(), CHECKS_PER_TURN))
-      await this.#checkSome(some);
-    this.#timer = undefined;
-    this.#schedule();
-  }
-
-  async #checkSome(due: readonly [string, Watched][]): Promise<void> {
-    for (const [sandboxId, watched] of due) {
-      const goesOn = await this.#check(sandboxId, watched).catch((error: unknown) => {
-        const fields = { sandbox_id: sandboxId, err: error };
-        this.#deps.log.warn("a sandbox's memory could not be checked", fields);
-        return true;
-      });
-      if (!goesOn && this.#watched.get(sandboxId) === watched) this.#watched.delete(sandboxId);
+  async #checkAll(signal: AbortSignal): Promise<void> {
+    let failure: Error | undefined;
+    for await (const some of slicesInTurns(this.#deps.clock, this.#listDue(), CHECKS_PER_TURN)) {
+      for (const [sandboxId, watched] of some) {
+        try {
+          const goesOn = await this.#check(sandboxId, watched, signal);
+          if (!goesOn && this.#watched.get(sandboxId) === watched) this.#watched.delete(sandboxId);
+        } catch (error) {
+          failure ??= new Error(`sandbox ${sandboxId} could not be checked: ${errorText(error)}`);
+        }
+      }
     }
+    if (failure !== undefined) throw failure;
+    if (this.#watched.size > 0) this.#queue.addAfter(PERIOD_MS);
   }
 
   async #readLimit(sandboxId: string): Promise<Limit | undefined> {
@@ -139,7 +140,7 @@ export class MemoryWatch {
   }
 
   /** @returns whether the VM needs further checks */
-  async #check(sandboxId: string, watched: Watched): Promise<boolean> {
+  async #check(sandboxId: string, watched: Watched, signal: AbortSignal): Promise<boolean> {
     const { onExceeded, clock, log } = this.#deps;
     watched.limit ??= await this.#readLimit(sandboxId);
     const used = watched.limit && readWrittenBytes(watched.limit.process.pid);
@@ -150,7 +151,7 @@ export class MemoryWatch {
     if (limit?.process.pid !== watched.limit.process.pid || !(await isAlive(limit.process)))
       return false;
     watched.limit = limit;
-    if (used <= limit.bytes || this.#isClosed) return true;
+    if (used <= limit.bytes || signal.aborted) return true;
     const detail = `its VM took ${formatBytes(used)} of the host's memory, and its size allows ${formatBytes(limit.bytes)}`;
     log.warn("a sandbox has exceeded its memory size, and is ended", {
       sandbox_id: sandboxId,

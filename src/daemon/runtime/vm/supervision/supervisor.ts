@@ -30,6 +30,7 @@ import { SandboxExits } from "./exits.ts";
 import { GuestDisks } from "./guest-disks.ts";
 import { MemoryWatch } from "./memory-watch.ts";
 import { RunningSandboxes, type Control, type Thaw } from "./running.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 export interface VmDriverDeps {
   readonly sandboxesDir: string;
@@ -39,6 +40,7 @@ export interface VmDriverDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly queues: WorkQueues;
   readonly readManifest: ReadManifest;
   readonly worker: WorkerRole;
 }
@@ -102,7 +104,7 @@ export class Supervisor {
   readonly removing = new Set<{ readonly sandboxId: string }>();
 
   constructor(deps: VmDriverDeps & VmDeps) {
-    const { sandboxesDir, clock, random, log } = deps;
+    const { sandboxesDir, clock, random, log, queues } = deps;
     this.deps = deps;
     this.readers = new DiskReaders(deps);
     this.exits = new SandboxExits((id) => join(sandboxesDir, id), clock);
@@ -123,6 +125,7 @@ export class Supervisor {
       clock,
       random,
       log,
+      queues,
       isBusy: this.running.isBusy,
       isDiskFull: (id) => this.running.connectedVm(id)?.isDiskFull === true,
       diskNote: this.running.diskNote,
@@ -130,9 +133,10 @@ export class Supervisor {
       onConnected: (id, agent) => this.exits.listenTo(id, agent),
     });
     this.clocks = new GuestClocks({
-      clock,
+      queues,
       log,
       ids: () => this.running.known(),
+      isRunning: (id) => this.running.get(id) !== undefined,
       connect: (id) => this.connect(id),
       onResponse: (id) => this.running.health.confirmRunning(id),
     });

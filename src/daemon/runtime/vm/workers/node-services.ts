@@ -3,6 +3,7 @@ import type { Log, LogFields } from "../../../../domain/index.ts";
 import type { FileContentStore } from "../../../../storage/index.ts";
 import type { NodeLocks } from "../../disk/shared-locks.ts";
 import type { DigestCache } from "../../memory/digest-cache.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 /** What the driver's synchronous methods report about a sandbox. */
 export interface SandboxStatus {
@@ -23,6 +24,7 @@ export interface WorkerEvents {
 
 export interface ServiceDeps {
   readonly log: Log;
+  readonly queues: WorkQueues;
   readonly locks: NodeLocks;
   readonly content: FileContentStore;
   readonly digests: DigestCache;
@@ -31,11 +33,15 @@ export interface ServiceDeps {
 
 export type NodeServices = ReturnType<typeof createNodeServices>;
 
-export const createNodeServices = ({ log, locks, content, digests, events }: ServiceDeps) => ({
+export const createNodeServices = (
+  { log, locks, content, digests, events, queues }: ServiceDeps,
+  ended: AbortSignal,
+) => ({
   locks,
   content,
   digests,
   events,
+  reportQueues: queues.followThread(ended),
   log: (level: Exclude<keyof Log, "child">, message: string, fields: LogFields) =>
     log[level](message, fields),
 });

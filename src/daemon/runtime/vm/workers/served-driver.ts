@@ -22,6 +22,7 @@ import type { NodeServices } from "./node-services.ts";
 import { ServedGuest } from "./served-guest.ts";
 import { RemoteContent, RemoteLocks, createRemoteLog } from "./service-clients.ts";
 import { StatusReports } from "./status-reports.ts";
+import { WorkQueues } from "../../../work/work-queues.ts";
 
 const MAX_UNREAD_LINES = 10_000;
 
@@ -87,6 +88,7 @@ export class ServedDriver {
   ) {
     const { events } = services;
     const log = createRemoteLog(services);
+    const queues = new WorkQueues({ clock, log });
     const locks = (this.locks = new RemoteLocks(services));
     const content = (this.#content = new RemoteContent(services));
     const layeredDisks = new LayeredDisks({ ...io, content, locks, random });
@@ -99,7 +101,7 @@ export class ServedDriver {
       prepareScratchDisk: async () => (scratchDisk ??= await events.prepareScratchDisk()),
     };
     const driver = createVmDriver(
-      { ...dirs, clock, random, log, readManifest: io.readManifest, worker },
+      { ...dirs, clock, random, log, queues, readManifest: io.readManifest, worker },
       createHypervisor({ log, layeredDisks, memoryDigests }),
     );
     driver.watchExits((sandboxId, pid) => events.onExit.notify(sandboxId, pid));
@@ -108,7 +110,7 @@ export class ServedDriver {
     this.driver = driver;
     this.newFolders = new NewFolders(dirs.sandboxesDir);
     this.#clock = clock;
-    this.#reports = new StatusReports({ driver, clock, events, owned: this.#owned });
+    this.#reports = new StatusReports({ driver, queues, services, owned: this.#owned });
   }
 
   assign(sandboxIds: readonly string[]): void {

@@ -1,30 +1,35 @@
-/** Sends the main thread what has changed in the status of a worker's sandboxes. */
-import type { Clock } from "../../../../domain/index.ts";
+/** Sends the main thread what has changed in the status of a worker's sandboxes and work queues. */
 import type { Remote } from "../../../../system/threads/remote.ts";
 import type { VmDriver } from "../driver.ts";
-import type { SandboxStatus, WorkerEvents } from "./node-services.ts";
+import type { SandboxStatus, NodeServices } from "./node-services.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 const PERIOD_MS = 1_000;
 
 interface ReportDeps {
   readonly driver: VmDriver;
-  readonly clock: Clock;
-  readonly events: Remote<WorkerEvents>;
+  readonly queues: WorkQueues;
+  readonly services: Remote<NodeServices>;
   readonly owned: ReadonlySet<string>;
 }
 
 export class StatusReports {
   readonly #deps: ReportDeps;
   readonly #sent = new Map<string, SandboxStatus>();
-  #timer: { cancel(): void };
+  /** As JSON. */
+  #sentFailures = "[]";
+  readonly #stop: () => Promise<void>;
 
   constructor(deps: ReportDeps) {
     this.#deps = deps;
-    this.#timer = this.#wait();
+    this.#stop = deps.queues.every("status-reports", PERIOD_MS, () => {
+      this.#sendFailures();
+      this.send();
+    });
   }
 
   send(sandboxIds: Iterable<string> = this.#deps.owned): void {
-    const { driver, events } = this.#deps;
+    const { driver, services } = this.#deps;
     const changes = new Map<string, SandboxStatus>();
     for (const id of sandboxIds) {
       const last = this.#sent.get(id);
@@ -37,7 +42,7 @@ export class StatusReports {
       if (!isKnown) changes.set(id, { clockOffsetMs, warning, isUnfiltered });
     }
     for (const [id, status] of changes) this.#sent.set(id, status);
-    if (changes.size > 0) events.onStatus.notify(changes);
+    if (changes.size > 0) services.events.onStatus.notify(changes);
   }
 
   forget(sandboxId: string): void {
@@ -45,13 +50,15 @@ export class StatusReports {
   }
 
   close(): void {
-    this.#timer.cancel();
+    void this.#stop();
   }
 
-  #wait(): { cancel(): void } {
-    return this.#deps.clock.after(PERIOD_MS, () => {
-      this.send();
-      this.#timer = this.#wait();
-    });
+  /** Leaves out the runs that succeed, because each report wakes the main thread. */
+  #sendFailures(): void {
+    const { queues, services } = this.#deps;
+    const failing = queues.status().filter(({ failures }) => failures.length > 0);
+    const text = JSON.stringify(failing);
+    if (text !== this.#sentFailures) services.reportQueues.notify(failing);
+    this.#sentFailures = text;
   }
 }

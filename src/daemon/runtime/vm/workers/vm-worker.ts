@@ -131,7 +131,7 @@ export class VmWorker {
     const [{ port1, port2 }, ended] = [new MessageChannel(), new AbortController()];
     const link = new ThreadLink(port1, (err) => log.error("a worker's report failed", { err }));
     const { thread, services } = start(port2, link, ended.signal);
-    link.serve({ ...services, node: createNodeServices(this.#deps) });
+    link.serve({ ...services, node: createNodeServices(this.#deps, ended.signal) });
     const { vms: remote } = link.connect<{ vms: ServedDriver }>();
     remote.assign.notify([...this.sandboxes]);
     const unwatch = content.watch((changes) => remote.applyContent.notify(changes));

@@ -23,6 +23,8 @@ import type { WorkerEvents } from "./node-services.ts";
 import type { ServedDriver } from "./served-driver.ts";
 import { VmWorker, type StartWorker } from "./vm-worker.ts";
 import { WarmShares } from "./warm-shares.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 
 /** An empty file system, on which warm guests take the steps of a start. */
 const SCRATCH = { name: "scratch.ext4", freeBytes: 16 * 1_048_576 } as const;
@@ -40,6 +42,7 @@ export interface WorkerPoolDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;
+  readonly queues: WorkQueues;
   readonly layeredDisks: LayeredDisks;
   /** Those that `layeredDisks` has. */
   readonly locks: NodeLocks;
@@ -66,26 +69,38 @@ export class WorkerPool {
   readonly #host: HypervisorHost;
   readonly #closing = new AbortController();
   readonly #deaths = new Map<VmWorker, { readonly at: number; readonly inRow: number }>();
+  /** By the worker's index. */
+  readonly #recoveries: WorkQueue;
   #scratch: Promise<string> | undefined;
 
   constructor(deps: WorkerPoolDeps, host: HypervisorHost, count: number, start: StartWorker) {
-    const { log, clock, content, locks, sandboxesDir } = deps;
+    const { log, clock, content, locks, queues, sandboxesDir } = deps;
     const shared = {
       log,
       content,
       start,
       locks,
+      queues,
       digests: new DigestCache(clock),
       events: this.#createEvents(),
       onStart: (worker: VmWorker, remote: Remote<ServedDriver>) => {
         const asleep = [...worker.sandboxes].filter((id) => this.assignments.find(id)?.isAsleep);
         remote.driver.adoptSleepers.notify(asleep);
       },
-      onDeath: (worker: VmWorker) => void this.#replace(worker),
+      onDeath: (worker: VmWorker) => this.#replace(worker),
     };
     this.#deps = deps;
     this.#host = host;
     this.workers = Array.from({ length: count }, (_, index) => new VmWorker(index, shared));
+    this.#recoveries = queues.start({
+      name: "worker-recovery",
+      concurrency: count,
+      retry: RECOVERY,
+      run: (index) => {
+        const worker = this.workers[Number(index)];
+        return worker && this.#recover(worker);
+      },
+    });
     this.assignments = new Assignments(sandboxesDir, this.workers);
     this.warm = new WarmShares(this.workers);
     this.followers = new LogFollowers(this.assignments, {
@@ -137,6 +152,7 @@ export class WorkerPool {
   async close(options: { keepSandboxes: boolean }): Promise<void> {
     const reason = new AppError("daemon_draining", "the runtime driver is closed");
     this.#closing.abort(reason);
+    void this.#recoveries.stop();
     const closing = [
       this.#host.close(reason),
       ...this.workers.map((one) => one.close(options, reason)),
@@ -177,10 +193,8 @@ export class WorkerPool {
     }));
   }
 
-  /** Repeats the recovery until it succeeds, or until a later death of that worker takes over. */
-  async #replace(worker: VmWorker): Promise<void> {
-    const { clock, log } = this.#deps;
-    const { signal } = this.#closing;
+  #replace(worker: VmWorker): void {
+    const { clock } = this.#deps;
     const [last, at] = [this.#deaths.get(worker), clock.monotonic()];
     const death = {
       at,
@@ -191,15 +205,9 @@ export class WorkerPool {
       Object.assign(this.assignments.find(id) ?? {}, { guest: undefined, status: undefined });
       this.unfiltered.delete(id);
     }
-    for (let failures = death.inRow; this.#deaths.get(worker) === death; failures++) {
-      try {
-        if (failures > 0) await clock.sleep(backoffMs(RECOVERY, failures), { signal });
-        return await this.#recover(worker);
-      } catch (err) {
-        if (signal.aborted) return;
-        log.warn("the sandboxes of an ended thread could not be taken over yet", { err });
-      }
-    }
+    const key = String(worker.index);
+    if (death.inRow === 0) this.#recoveries.hurry(key);
+    else this.#recoveries.addAfter(backoffMs(RECOVERY, death.inRow), key);
   }
 
   /** Does for one worker's sandboxes what the daemon's start does for all. */

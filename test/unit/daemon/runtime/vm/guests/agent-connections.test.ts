@@ -10,11 +10,13 @@ import { AgentConnections } from "../../../../../../src/daemon/runtime/vm/guests
 import { writeVmRecord } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { realClock } from "../../../../../support/real-clock.ts";
 import { recordingLog } from "../../../../../support/source-ports.ts";
+import { createQueues } from "../../../../../support/work.ts";
 
 const deps = {
   clock: realClock,
   random: realRandom,
   log: recordingLog(),
+  queues: createQueues(realClock),
   isBusy: () => false,
   isDiskFull: () => false,
   diskNote: () => undefined,

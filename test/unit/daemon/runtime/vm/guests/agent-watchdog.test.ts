@@ -13,6 +13,7 @@ import { AgentConnections } from "../../../../../../src/daemon/runtime/vm/guests
 import { writeVmRecord } from "../../../../../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { recordingLog } from "../../../../../support/source-ports.ts";
 import { steppedClock } from "../../../../../support/stepped-clock.ts";
+import { createQueues } from "../../../../../support/work.ts";
 
 const NOTE = "its guest has not responded for over 30 s";
 const IMAGE_NOTE = "its guest waits for parts of its image";
@@ -46,6 +47,7 @@ async function connect() {
     clock,
     random: realRandom,
     log: recordingLog(),
+    queues: createQueues(clock),
     isBusy,
     isDiskFull: () => state.isDiskFull,
     diskNote: () => (state.awaitsImage ? IMAGE_NOTE : undefined),
@@ -64,16 +66,23 @@ async function connect() {
     await stream.started;
     return stream;
   };
-  return { agents, connection, clock, state, freeze, programs, openSilentStream };
+  /** Lets each check run, and lets no response of the agent arrive meanwhile. */
+  const advance = async (ms: number) => {
+    for (let passed = 0; passed < ms; passed += 5_000) {
+      clock.advance(5_000);
+      await new Promise((resolve) => process.nextTick(resolve));
+    }
+  };
+  return { agents, connection, advance, state, freeze, programs, openSilentStream };
 }
 
 test("a silent agent gets a note, and requests fail with it until it responds again", async () => {
-  const { agents, clock, freeze, programs, openSilentStream } = await connect();
+  const { agents, advance, freeze, programs, openSilentStream } = await connect();
   const reading = (await openSilentStream()).collect();
   freeze(true);
-  clock.advance(35_000);
+  await advance(35_000);
   expect(agents.note("one")).toBeUndefined();
-  clock.advance(5_000);
+  await advance(5_000);
   expect(agents.note("one")).toBe(NOTE);
   const error = { code: "sandbox_unavailable", message: `sandbox one cannot be used: ${NOTE}` };
   await expect(reading).rejects.toMatchObject(error);
@@ -85,34 +94,34 @@ test("a silent agent gets a note, and requests fail with it until it responds ag
 });
 
 test("a stream may be silent for as long as its agent responds", async () => {
-  const { agents, connection, clock, openSilentStream } = await connect();
+  const { agents, connection, advance, openSilentStream } = await connect();
   await openSilentStream();
   for (let round = 0; round < 10; round++) {
     const before = connection.receivedBytes;
-    clock.advance(10_000);
+    await advance(10_000);
     await expect.poll(() => connection.receivedBytes, { interval: 1 }).toBeGreaterThan(before);
   }
   expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
 });
 
 test("an agent is not suspected while nobody waits for it, or during an operation", async () => {
-  const { agents, connection, clock, state, freeze } = await connect();
+  const { agents, connection, advance, state, freeze } = await connect();
   freeze(true);
-  clock.advance(600_000);
+  await advance(600_000);
   connection.open(REQUEST.clock);
   state.isBusy = true;
-  clock.advance(600_000);
+  await advance(600_000);
   expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
 });
 
 test("requests to an agent that waits for its image fail with that reason", async () => {
-  const { agents, clock, state, freeze, programs, openSilentStream } = await connect();
+  const { agents, advance, state, freeze, programs, openSilentStream } = await connect();
   const reading = (await openSilentStream()).collect();
   state.awaitsImage = true;
   // While only a command waits for the image, the agent takes requests.
   expect(await (await agents.guest("one")).stat("/")).toMatchObject({ type: "folder" });
   freeze(true);
-  clock.advance(45_000);
+  await advance(45_000);
   await expect(reading).rejects.toThrow(`sandbox one cannot be used: ${IMAGE_NOTE}`);
   await expect(agents.guest("one")).rejects.toThrow(IMAGE_NOTE);
   await expect.poll(() => programs.length).toBe(2);
@@ -121,11 +130,11 @@ test("requests to an agent that waits for its image fail with that reason", asyn
 });
 
 test("on a full disk, new requests fail at once and waiting requests in time, with that reason", async () => {
-  const { agents, clock, state, openSilentStream } = await connect();
+  const { agents, advance, state, openSilentStream } = await connect();
   const reading = (await openSilentStream()).collect();
   state.isDiskFull = true;
   await expect(agents.guest("one")).rejects.toThrow("the host's disk is full");
-  clock.advance(40_000);
+  await advance(40_000);
   await expect(reading).rejects.toThrow("the host's disk is full");
   state.isDiskFull = false;
   await expect.poll(() => agents.note("one")).toBeUndefined();

@@ -13,6 +13,7 @@ import type { Hypervisor } from "../../../../../../src/daemon/runtime/vm/hypervi
 import { completeSnapshot } from "../../../../../../src/daemon/runtime/vm/folders/snapshot-record.ts";
 import { createDisks } from "../../../../../support/disks.ts";
 import { realClock, manualClock, recordedLog } from "../../../../../support/storage.ts";
+import { createQueues } from "../../../../../support/work.ts";
 
 const HOUR_MS = 3_600_000;
 const sizeClass = { max: { cpus: 4, memoryMib: 4_096 }, bootMib: 128 };
@@ -54,6 +55,7 @@ async function withBase() {
     random,
     log,
     dir: join(top, "bases"),
+    queues: createQueues(clock),
     closing: signal,
   });
   onTestFinished(() => bases.close().then(() => rmSync(top, { recursive: true })));

@@ -15,6 +15,7 @@ import {
 import { realClock } from "../../../../../../src/system/clock.ts";
 import { createDisks } from "../../../../../support/disks.ts";
 import { recordedLog } from "../../../../../support/storage.ts";
+import { createQueues } from "../../../../../support/work.ts";
 
 async function createNode() {
   const { locks: main, content } = createDisks();
@@ -35,6 +36,7 @@ async function createNode() {
     digests,
     events,
     start,
+    queues: createQueues(),
     onStart: () => undefined,
     onDeath: () => undefined,
   };
