@@ -11,6 +11,7 @@ import {
   type Clock,
   type Log,
   type ProjectReach,
+  withTimeLimit,
 } from "../../domain/index.ts";
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
 import { findProxy, readProxies, type ProxyConfig } from "../host/outgoing/proxies.ts";
@@ -104,19 +105,11 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
     return { error, retryAfterMs: parseRetryAfter(retryAfter, clock.now()) };
   };
   return {
-    post: (request, reach) =>
-      new Promise((resolve) => {
-        const late = new AbortController();
-        // Resolves by itself, because a request ignores its signal until it is connected.
-        const timer = clock.after(responseMs, () => {
-          resolve({ error: `no response within ${responseMs / 1_000} s` });
-          late.abort();
-        });
-        void send(request, reach, late.signal)
-          .catch(describeFailure)
-          .then(resolve)
-          .finally(() => timer.cancel());
-      }),
+    async post(request, reach) {
+      const post = (signal: AbortSignal) => send(request, reach, signal).catch(describeFailure);
+      const result = await withTimeLimit(post, { clock, ms: responseMs });
+      return result ?? { error: `no response within ${responseMs / 1_000} s` };
+    },
     async close() {
       const routes = [...pools.values()].flatMap((pool) => [...pool.values()]);
       await Promise.allSettled(routes.map((route) => route.destroy()));

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { AppError, errorText, isAppError, type Clock } from "../../domain/index.ts";
+import { AppError, errorText, isAppError, type Clock, withTimeLimit } from "../../domain/index.ts";
 import { parseMemberAddress } from "../../system/member-address.ts";
 import { connectTcp } from "../../system/tcp.ts";
 import { FAILURE, REQUEST, type Frame } from "../channels/frames.ts";
@@ -63,24 +63,21 @@ export async function sendRequest(
   signal?.throwIfAborted();
   const { host, port } = parseMemberAddress(address);
   const ending = new AbortController();
-  const end = () => ending.abort(Object.assign(new Error("ended"), { code: "ETIMEDOUT" }));
-  const timer = clock.after(timeoutMs, end);
-  signal?.addEventListener("abort", end);
-  let response: Frame;
-  try {
+  const request = async () => {
     const socket = await connectTcp({ host, port, timeoutMs, signal: ending.signal });
     ending.signal.addEventListener("abort", () => socket.destroy());
-    // TLS does not always report the end of the socket beneath it.
-    const ended = once(ending.signal, "abort").then(() => Promise.reject(new Error("ended")));
-    response = await Promise.race([exchange(socket, key, body), ended]);
+    return exchange(socket, key, body);
+  };
+  const toError = () => Object.assign(new Error("timed out"), { code: "ETIMEDOUT" });
+  let response: Frame;
+  try {
+    response = await withTimeLimit(request(), { clock, ms: timeoutMs, signal, toError });
   } catch (error) {
     signal?.throwIfAborted();
     if (isAppError(error)) throw error;
-    throw new AppError("peer_unreachable", describeFault(ending.signal.reason ?? error));
+    throw new AppError("peer_unreachable", describeFault(error));
   } finally {
-    timer.cancel();
-    signal?.removeEventListener("abort", end);
-    end();
+    ending.abort();
   }
   if (response.kind === FAILURE) throw decodeFailure(address, response.body);
   return response.body;

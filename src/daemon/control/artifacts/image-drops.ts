@@ -8,7 +8,6 @@ import {
   errorText,
   isAppError,
   isInService,
-  withTimeLimit,
   type KeyedLock,
   type TemplateRecord,
 } from "../../../domain/index.ts";
@@ -100,14 +99,11 @@ export class ImageDrops {
 
   async #checkSource({ artifacts, templates }: PulledImage): Promise<void> {
     const { origins, clock } = this.#deps;
-    const check = async (signal: AbortSignal) => {
-      for (const artifact of artifacts) {
-        if (templates.some(({ artifact_id }) => artifact_id === artifact.artifact_id))
-          await origins.check(artifact, signal);
-      }
-    };
-    const toError = () => new AppError("registry_unavailable", "its registry responds too slowly");
-    await withTimeLimit(check, { clock, ms: CHECK_MS, toError });
+    const until = clock.monotonic() + CHECK_MS;
+    for (const artifact of artifacts) {
+      if (templates.some(({ artifact_id }) => artifact_id === artifact.artifact_id))
+        await origins.check(artifact, { ms: Math.max(0, until - clock.monotonic()) });
+    }
   }
 
   async #remove(digest: string): Promise<boolean> {

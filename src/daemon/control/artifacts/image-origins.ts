@@ -10,6 +10,8 @@ import {
   type ImageSource,
   type ResolvedImage,
   type TemplateRecord,
+  withTimeLimit,
+  type TimeLimit,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
@@ -17,7 +19,7 @@ import { findReach } from "../records/project-reach.ts";
 import type { Artifacts, InjectionPlan } from "./artifacts.ts";
 import type { Provenances } from "./provenance.ts";
 
-export interface ImageOriginDeps extends NodeDeps<"records" | "random" | "log"> {
+export interface ImageOriginDeps extends NodeDeps<"records" | "random" | "log" | "clock"> {
   readonly source: ImageSource;
   readonly artifacts: Pick<Artifacts, "resolveSpec" | "convertAgain">;
   readonly provenances: Pick<Provenances, "getStatus">;
@@ -69,7 +71,13 @@ export class ImageOrigins {
    * Checks that `pull` would work with this node's saved logins. Downloads no layer.
    * @throws AppError as `pull`
    */
-  async check(artifact: ArtifactRecord, signal: AbortSignal): Promise<void> {
+  check(artifact: ArtifactRecord, limit: Omit<TimeLimit, "clock">): Promise<void> {
+    const { clock } = this.#deps;
+    const toError = () => new AppError("registry_unavailable", "its registry responds too slowly");
+    return withTimeLimit((signal) => this.#check(artifact, signal), { ...limit, clock, toError });
+  }
+
+  async #check(artifact: ArtifactRecord, signal: AbortSignal): Promise<void> {
     const { source, records } = this.#deps;
     const origin = await this.#find(artifact);
     // The manifest that `resolve` returns may come from this node's cache.

@@ -1,5 +1,5 @@
 /** Asks registries whether they still deliver images, and remembers their responses for a while. */
-import { AppError, errorText, withTimeLimit, type ArtifactRecord } from "../../../domain/index.ts";
+import { errorText, type ArtifactRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { ImageOrigins } from "./image-origins.ts";
 
@@ -26,10 +26,9 @@ export class PullChecks {
       if (until <= clock.monotonic()) this.#results.delete(id);
     const known = this.#results.get(artifact.artifact_id);
     if (known !== undefined) return known.failure;
-    const toError = () => new AppError("registry_unavailable", "its registry responds too slowly");
-    const check = (ended: AbortSignal) => origins.check(artifact, ended);
-    const limit = { clock, ms: CHECK_MS, signal, toError };
-    const failure = await withTimeLimit(check, limit).then(() => undefined, errorText);
+    const failure = await origins
+      .check(artifact, { ms: CHECK_MS, signal })
+      .then(() => undefined, errorText);
     signal.throwIfAborted();
     const until = clock.monotonic() + (failure === undefined ? KEPT_MS.success : KEPT_MS.failure);
     this.#results.set(artifact.artifact_id, { failure, until });

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import { isIP, isIPv6, type Socket } from "node:net";
 import { connect, type ConnectionOptions, type SecureContext, type TLSSocket } from "node:tls";
-import { type Clock, type UpstreamProxy, errorText } from "../../../domain/index.ts";
+import { type Clock, type UpstreamProxy, errorText, withTimeLimit } from "../../../domain/index.ts";
 import { peek } from "./peek.ts";
 import { type Endpoint, readLogin, speaksHttp, toEndpoint } from "./proxies.ts";
 import { ProxyError, connectionError, loginError, statusError } from "./proxy-error.ts";
@@ -25,14 +25,16 @@ export async function awaitReady<T extends Socket>(
   clock: Clock,
   timeoutMs = CONNECT_MS,
 ): Promise<T> {
-  const timer = clock.after(timeoutMs, () =>
-    socket.destroy(new Error("the connection has timed out")),
-  );
   const closed = once(
     socket.on("error", () => undefined),
     "close",
   ).then(() => Promise.reject(new Error("the connection was closed")));
-  await Promise.race([once(socket, event), closed]).finally(() => timer.cancel());
+  const ready = Promise.race([once(socket, event), closed]);
+  if ((await withTimeLimit(ready, { clock, ms: timeoutMs })) === undefined) {
+    const error = new Error("the connection has timed out");
+    socket.destroy(error);
+    throw error;
+  }
   return socket;
 }
 

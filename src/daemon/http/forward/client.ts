@@ -7,7 +7,7 @@ import {
 } from "node:http";
 import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { AppError, type Clock } from "../../../domain/index.ts";
+import { AppError, type Clock, withTimeLimit } from "../../../domain/index.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
 import { MAX_MEMBER_HEADER_BYTES } from "../kit/header-limits.ts";
 import { callerHeader, type ForwardedCaller } from "../kit/forwarded-caller.ts";
@@ -121,18 +121,18 @@ export async function requestMember(
   connection.on("error", () => undefined);
   signal?.addEventListener("abort", close, { once: true });
   connection.once("close", () => signal?.removeEventListener("abort", close));
-  const timer = timeout?.clock.after(timeout.ms, () =>
-    connection.destroy(new Error(`no response within ${timeout.ms} ms`)),
-  );
   try {
     signal?.throwIfAborted();
     const headers = { ...outgoing.headers, ...memberHeaders(onBehalfOf), ...(host && { host }) };
-    const response = await sendRequest(connection, { ...outgoing, headers });
+    const sending = sendRequest(connection, { ...outgoing, headers });
+    const limit = timeout && {
+      ...timeout,
+      toError: () => new Error(`no response within ${timeout.ms} ms`),
+    };
+    const response = await (limit === undefined ? sending : withTimeLimit(sending, limit));
     return response.once("close", close);
   } catch (cause) {
     close();
     throw connectionLost(nodeId, cause);
-  } finally {
-    timer?.cancel();
   }
 }

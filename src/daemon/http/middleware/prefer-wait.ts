@@ -3,7 +3,7 @@
  * the job has ended, at most N seconds. It runs outside of the Idempotency-Key middleware, so that
  * a second request with the same key waits too, instead of being rejected.
  */
-import { isActiveJob, type Clock, type Services } from "../../../domain/index.ts";
+import { isActiveJob, type Clock, type Services, withTimeLimit } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { routePolicy } from "../kit/route-table.ts";
@@ -18,31 +18,24 @@ export function waitSeconds(prefer: string | undefined): number | undefined {
 }
 
 /** Resolves when the job has ended, the time is up, or the caller gives up. */
-function jobEnded(
+async function jobEnded(
   services: Services,
   clock: Clock,
   jobId: string,
   options: { seconds: number; signals: readonly AbortSignal[] },
 ): Promise<void> {
-  return new Promise((resolve) => {
-    const signal = AbortSignal.any([...options.signals]);
-    const done = (): void => {
-      leave();
-      timer.cancel();
-      signal.removeEventListener("abort", done);
-      resolve();
-    };
-    const check = (): void => {
-      if (!isActiveJob(services.jobs.get(jobId))) done();
-    };
-    const timer = clock.after(options.seconds * 1_000, done);
-    const leave = services.events.subscribe((event) => {
-      if (event.type === "job" && event.subject === jobId) check();
+  const signal = AbortSignal.any([...options.signals]);
+  const hasEnded = () => !isActiveJob(services.jobs.get(jobId));
+  if (signal.aborted || hasEnded()) return;
+  let unsubscribe: (() => void) | undefined;
+  const ended = new Promise<void>((resolve) => {
+    unsubscribe = services.events.subscribe(({ type, subject }) => {
+      if (type === "job" && subject === jobId && hasEnded()) resolve();
     });
-    signal.addEventListener("abort", done);
-    if (signal.aborted) done();
-    else check();
   });
+  await withTimeLimit(ended, { clock, ms: options.seconds * 1_000, signal })
+    .catch(() => undefined)
+    .finally(unsubscribe);
 }
 
 /** Call this when the handler has responded with 202. */

@@ -10,7 +10,7 @@ import {
 import { connect } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
-import { AppError, type Clock, type Log } from "../../../domain/index.ts";
+import { AppError, type Clock, type Log, withTimeLimit } from "../../../domain/index.ts";
 import { openSocketAddress } from "../../../system/socket-address.ts";
 import {
   MAX_HEADER_BYTES,
@@ -267,19 +267,15 @@ async function removeStale(path: string, address: string, clock: Clock): Promise
   await unlink(path);
 }
 
-function isListening(path: string, clock: Clock): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect({ path });
-    // If the connection is neither accepted nor refused in time, the daemon is hanging, not gone.
-    const timer = clock.after(PROBE_MS, () => settle(true));
-    const settle = (alive: boolean): void => {
-      timer.cancel();
-      socket.destroy();
-      resolve(alive);
-    };
-    socket.once("connect", () => settle(true));
-    socket.once("error", () => settle(false));
+async function isListening(path: string, clock: Clock): Promise<boolean> {
+  const socket = connect({ path });
+  const connecting = new Promise<boolean>((resolve) => {
+    socket.once("connect", () => resolve(true)).once("error", () => resolve(false));
   });
+  const isAccepted = await withTimeLimit(connecting, { clock, ms: PROBE_MS });
+  socket.destroy();
+  // If the connection is neither accepted nor refused in time, the daemon is hanging, not gone.
+  return isAccepted ?? true;
 }
 
 async function closeAll(

@@ -1,6 +1,11 @@
 /** The route that reads and follows a sandbox's log. */
 import { z } from "zod";
-import type { LogEvent, LogPart, LogSegment } from "../../../domain/index.ts";
+import {
+  type LogEvent,
+  type LogPart,
+  type LogSegment,
+  withTimeLimit,
+} from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { type Route, count, flag, param, route } from "../kit/route.ts";
@@ -103,9 +108,8 @@ async function openLog(deps: RouteDeps, c: AppContext, query: LogQuery) {
     yield blank;
     while (reader.hasNew || !signal.aborted) {
       if (!reader.hasNew) {
-        const timer = clock.after(ALIVE_MS, () => wake());
-        await new Promise<void>((resolve) => (wake = resolve));
-        timer.cancel();
+        const woken = new Promise<void>((resolve) => (wake = resolve));
+        await withTimeLimit(woken, { clock, ms: ALIVE_MS });
         if (!reader.hasNew && !signal.aborted) yield blank;
       }
       for await (const segments of reader.readNew()) {

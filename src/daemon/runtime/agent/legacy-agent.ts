@@ -6,7 +6,7 @@
  */
 import assert from "node:assert/strict";
 import type { Duplex } from "node:stream";
-import type { Clock } from "../../../domain/index.ts";
+import { type Clock, withTimeLimit, type TimeLimit } from "../../../domain/index.ts";
 import { ENTROPY_BYTES } from "../guest/guest-agent.ts";
 
 /** The response to `restoreMessage`. */
@@ -29,28 +29,30 @@ export function restoreMessage(epochMs: number, entropy: Uint8Array): Buffer {
   return message;
 }
 
-/** Waits for the response to `restoreMessage`. Resolves false when it does not come in time. */
-export function awaitLegacyDone(
+/** @returns false if the channel ends before these bytes, and undefined when the time is over */
+export function awaitLegacyResponse(
   channel: Duplex,
-  clock: Clock,
-  timeoutMs: number,
-): Promise<boolean> {
-  return new Promise((resolve) => {
-    const done = (heard: boolean) => {
-      timer.cancel();
-      channel.off("data", onData);
-      channel.off("close", onClose);
-      resolve(heard);
-    };
+  response: Buffer,
+  limit: TimeLimit,
+): Promise<boolean | undefined> {
+  let release: (() => void) | undefined;
+  const heard = new Promise<boolean>((resolve) => {
+    let received = Buffer.alloc(0);
     const onData = (bytes: Buffer) => {
-      if (bytes.includes(LEGACY_DONE)) done(true);
+      received = Buffer.concat([received.subarray(-response.length), bytes]);
+      if (received.includes(response)) resolve(true);
     };
-    const onClose = () => done(false);
-    const timer = clock.after(timeoutMs, onClose);
-    channel.on("data", onData);
-    channel.on("close", onClose);
-    if (channel.destroyed) done(false);
+    const onClose = () => resolve(false);
+    channel.on("data", onData).on("close", onClose);
+    release = () => channel.off("data", onData).off("close", onClose);
+    if (channel.destroyed) onClose();
   });
+  return withTimeLimit(heard, limit).finally(release);
+}
+
+/** Waits for the response to `restoreMessage`. Resolves false when it does not come in time. */
+export async function awaitLegacyDone(channel: Duplex, clock: Clock, ms: number): Promise<boolean> {
+  return (await awaitLegacyResponse(channel, Buffer.from(LEGACY_DONE), { clock, ms })) === true;
 }
 
 /** Length of the agent's response to a sync request. */

@@ -20,6 +20,7 @@ import {
   type ChunkSource,
   type Clock,
   type Log,
+  withTimeLimit,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
@@ -281,15 +282,20 @@ export class DiskServer {
         stdio: ["ignore", "pipe", errors.fd],
       });
       child.unref();
-      const timer = this.#deps.clock.after(START_MS, () => child.kill("SIGKILL"));
       const exited = once(child, "exit").then(async () => {
         throw new Error((await readOutput()) || "it has exited");
       });
       exited.catch(() => undefined);
-      await Promise.race([exited, child.stdout && once(child.stdout, "data")]).finally(() => {
-        timer.cancel();
+      const started = Promise.race([exited, child.stdout && once(child.stdout, "data")]);
+      const toError = () => new Error(`it did not start within ${START_MS / 1_000} s`);
+      try {
+        await withTimeLimit(started, { clock: this.#deps.clock, ms: START_MS, toError });
+      } catch (error) {
+        child.kill("SIGKILL");
+        throw error;
+      } finally {
         child.stdout?.destroy();
-      });
+      }
     } finally {
       await errors.close();
     }

@@ -1,7 +1,7 @@
 /** The daemon's connection to the filter of one guest (native/host/netfilter/control.c). */
 import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
-import { AppError, type Clock, type GuestTraffic } from "../../../domain/index.ts";
+import { AppError, type Clock, type GuestTraffic, withTimeLimit } from "../../../domain/index.ts";
 import { describeRefusal, type Subnets } from "./refusals.ts";
 
 /** The filter does nothing that takes long, but a busy host may not run it at once. */
@@ -48,14 +48,14 @@ export class FilterConnection {
    * @throws AppError driver_unavailable; the connection is closed then
    */
   async send(commands: string): Promise<GuestTraffic> {
-    const timer = this.#clock.after(RESPONSE_MS, () => this.close());
-    const response = await new Promise<GuestTraffic | undefined>((resolve) => {
+    const responding = new Promise<GuestTraffic | undefined>((resolve) => {
       if (!this.isOpen) return resolve(undefined);
       this.#waiting.push(resolve);
       this.#socket.write(`${commands}sync\n`);
     });
-    timer.cancel();
+    const response = await withTimeLimit(responding, { clock: this.#clock, ms: RESPONSE_MS });
     if (response !== undefined) return response;
+    this.close();
     throw new AppError("driver_unavailable", "the network filter does not respond");
   }
 

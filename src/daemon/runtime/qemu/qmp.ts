@@ -4,7 +4,7 @@
  */
 import type { Duplex } from "node:stream";
 import { z } from "zod";
-import { AppError, type Clock } from "../../../domain/index.ts";
+import { AppError, type Clock, withTimeLimit } from "../../../domain/index.ts";
 import { connectUnix } from "../agent/unix-socket.ts";
 
 export interface QmpEvent {
@@ -177,39 +177,26 @@ export class Qmp {
   }
 
   /** Waits until a response arrives, the channel closes, the caller aborts, or the time is over. */
-  #bounded(
+  async #bounded(
     what: string,
-    options: { timeoutMs?: number; signal?: AbortSignal },
+    { timeoutMs: ms = COMMAND_TIMEOUT_MS, signal }: { timeoutMs?: number; signal?: AbortSignal },
     begin: (settle: Pending) => () => void,
   ): Promise<unknown> {
-    const timeoutMs = options.timeoutMs ?? COMMAND_TIMEOUT_MS;
-    return new Promise((resolve, reject) => {
-      const signals = [this.#closed.signal, options.signal].filter((one) => one !== undefined);
-      const ended = signals.find((one) => one.aborted);
-      if (ended !== undefined) return reject(ended.reason as Error);
-      const clean = () => {
-        timer.cancel();
-        for (const one of signals) one.removeEventListener("abort", onAbort);
+    this.closed.throwIfAborted();
+    signal?.throwIfAborted();
+    let release: (() => void) | undefined;
+    // `AbortSignal.any` would keep a reference for each command until the channel is closed.
+    const response = new Promise((resolve, reject) => {
+      const onClose = () => reject(this.closed.reason as Error);
+      this.closed.addEventListener("abort", onClose);
+      const undo = begin({ resolve, reject });
+      release = () => {
+        this.closed.removeEventListener("abort", onClose);
         undo();
       };
-      const settle: Pending = {
-        resolve: (value) => {
-          clean();
-          resolve(value);
-        },
-        reject: (error) => {
-          clean();
-          reject(error);
-        },
-      };
-      const onAbort = (event: Event) =>
-        settle.reject((event.target as AbortSignal).reason as Error);
-      for (const one of signals) one.addEventListener("abort", onAbort);
-      const timer = this.#clock.after(timeoutMs, () =>
-        settle.reject(failed(`${what} within ${timeoutMs} ms`)),
-      );
-      const undo = begin(settle);
     });
+    const toError = () => failed(`${what} within ${ms} ms`);
+    return withTimeLimit(response, { clock: this.#clock, ms, signal, toError }).finally(release);
   }
 
   #read(text: string): void {

@@ -2,7 +2,7 @@
  * Holds back the requests for a sandbox while it changes its node, and remembers where it has gone.
  * Other nodes may send its requests here for some time afterwards.
  */
-import { AppError, parseReference, type Clock } from "../../../../domain/index.ts";
+import { AppError, parseReference, type Clock, withTimeLimit } from "../../../../domain/index.ts";
 
 /** A request of this age counts as a stream. A move does not wait for streams to end. */
 const STREAM_MS = 1_000;
@@ -88,25 +88,17 @@ export class RequestGate {
   }
 
   #wait(key: string, opened: Promise<void>): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const what = `sandbox ${key} is being moved to another node`;
-      const late = () => reject(new AppError("sandbox_unavailable", what));
-      const timer = this.#clock.after(MAX_WAIT_MS, late);
-      void opened.then(() => {
-        timer.cancel();
-        resolve();
-      });
-    });
+    const what = `sandbox ${key} is being moved to another node`;
+    const toError = () => new AppError("sandbox_unavailable", what);
+    return withTimeLimit(opened, { clock: this.#clock, ms: MAX_WAIT_MS, toError });
   }
 
   async #drain(keys: readonly string[]): Promise<void> {
     const ends = [...this.#requests].map(async (request) => {
       const leftMs = request.since + STREAM_MS - this.#clock.monotonic();
       if (leftMs <= 0 || !keys.includes(request.key)) return;
-      await new Promise<void>((resolve) => {
-        request.onEnd = resolve;
-        this.#clock.after(leftMs, resolve);
-      });
+      const ended = new Promise<void>((resolve) => (request.onEnd = resolve));
+      await withTimeLimit(ended, { clock: this.#clock, ms: leftMs });
     });
     await Promise.all(ends);
   }

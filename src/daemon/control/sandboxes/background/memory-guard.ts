@@ -13,6 +13,7 @@ import {
   type GrowingVm,
   type MemoryBrake,
   type MemoryShortage,
+  withTimeLimit,
 } from "../../../../domain/index.ts";
 import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
@@ -171,13 +172,18 @@ export class MemoryGuard {
     const { driver, log, clock } = this.#context;
     log.warn("a guest is stopped for lack of memory", { sandbox_id: sandboxId, reason });
     const late = new AbortController();
-    const timer = clock.after(FLUSH_MS, () => late.abort());
     const signal = AbortSignal.any([overrun, late.signal]);
-    try {
+    const stop = async () => {
       if (!overrun.aborted) await release();
       await driver.disks?.stopProcess(vm, new AppError("no_capacity", reason), { signal });
+    };
+    try {
+      const stopping = stop();
+      await withTimeLimit(stopping, { clock, ms: FLUSH_MS });
+      late.abort();
+      // The driver still writes the disk's tables, which the kill would lose.
+      await stopping;
     } finally {
-      timer.cancel();
       // The driver knows no VM that is just starting.
       await this.#brake.kill(vm.pid);
     }

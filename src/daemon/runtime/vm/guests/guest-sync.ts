@@ -4,7 +4,7 @@
  */
 import type { Duplex } from "node:stream";
 import { errorText, withTimeLimit, type Clock, type Random } from "../../../../domain/index.ts";
-import { SYNC_WORD_BYTES, syncMessage } from "../../agent/legacy-agent.ts";
+import { SYNC_WORD_BYTES, syncMessage, awaitLegacyResponse } from "../../agent/legacy-agent.ts";
 import { canSync } from "../../guest/guest-agent.ts";
 import { describeErrno } from "../../agent/errors.ts";
 import { workOn } from "../../agent/file-work.ts";
@@ -72,28 +72,12 @@ export async function syncGuest({
   }
 }
 
-function requestSync({ clock, random, signal }: GuestSync, channel: Duplex): Promise<string> {
+async function requestSync({ clock, random, signal }: GuestSync, channel: Duplex): Promise<string> {
   const { message, response } = syncMessage(random.bytes(SYNC_WORD_BYTES));
-  return new Promise((resolve, reject) => {
-    let received = Buffer.alloc(0);
-    const end = (settle: () => void) => {
-      timer.cancel();
-      channel.off("data", onData);
-      channel.off("close", onClose);
-      signal.removeEventListener("abort", onAbort);
-      settle();
-    };
-    const onData = (bytes: Buffer) => {
-      received = Buffer.concat([received, bytes]);
-      if (received.includes(response)) end(() => resolve(""));
-    };
-    const onClose = () => end(() => resolve("the connection to the guest's agent was closed"));
-    const onAbort = () => end(() => reject(signal.reason as Error));
-    const timer = clock.after(SYNC_TIMEOUT_MS, () => end(() => resolve(LATE)));
-    channel.on("data", onData);
-    channel.on("close", onClose);
-    signal.addEventListener("abort", onAbort);
-    channel.on("error", () => undefined);
-    channel.write(message);
-  });
+  channel.on("error", () => undefined);
+  channel.write(message);
+  const limit = { clock, ms: SYNC_TIMEOUT_MS, signal };
+  const isDone = await awaitLegacyResponse(channel, response, limit);
+  if (isDone === undefined) return LATE;
+  return isDone ? "" : "the connection to the guest's agent was closed";
 }

@@ -250,11 +250,14 @@ function follow(
   }
   async function startCommand() {
     await attempt.watch(vm.process, awaitAgent(connection, vm.subnet, boot, boot.guest.options));
-    const timer = clock.after(COMMAND_START_MS, () => {
+    const toError = () => {
       const what = `the guest's command did not start within ${COMMAND_START_MS / 60_000} minutes`;
-      failed.abort(new AppError("guest_boot_failed", `${what}; ${quoteConsole(console.tail())}`));
-    });
-    const { ended } = await untilAborted(mountAndStart(), signal).finally(() => timer.cancel());
+      const error = new AppError("guest_boot_failed", `${what}; ${quoteConsole(console.tail())}`);
+      failed.abort(error);
+      return error;
+    };
+    const limit = { clock, ms: COMMAND_START_MS, signal, toError };
+    const { ended } = await withTimeLimit(mountAndStart(), limit);
     const isPrompt = idles(boot.guest) && boot.guest.command.length + boot.guest.args.length > 0;
     const how = isPrompt ? "idling, because the command would wait for input" : "command started";
     lines.write(`templatecenter: ${how}\n`);
