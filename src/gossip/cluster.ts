@@ -49,6 +49,8 @@ export interface ClusterOptions {
   readonly dataChannels?: DataChannels;
   /** Returns the members' shared key in hex, for new join tokens. */
   readonly presharedKey: () => string;
+  /** If absent, this node has no records that a joining node could compare with its own. */
+  readonly listFingerprints?: () => readonly string[];
   /** Upload limit for artifacts in bytes per second; 0 means no limit. */
   readonly uploadLimitBps: number;
   /** If absent, this node's identity counts as verified: no other daemon can run with it. */
@@ -120,6 +122,7 @@ export function createCluster(options: ClusterOptions): Cluster {
     registers,
     sha256Hex: (text) => createHash("sha256").update(text).digest("hex"),
     bootId: random.uuid(),
+    listFingerprints: options.listFingerprints ?? (() => []),
     isInDoubt: () => !identity.isVerified(),
     psk: () => Buffer.from(options.presharedKey(), "hex").toString("base64url"),
   });

@@ -1,5 +1,4 @@
 /** Lets a node with a cluster secret find, found or join its cluster, and respond to its peers. */
-import { errorText, timestampNow } from "../../domain/index.ts";
 import {
   createDiscovery,
   createFormation,
@@ -36,36 +35,19 @@ export async function startFormation(
   control: Pick<Control, "membershipActions">,
   opened: Closers,
 ): Promise<void> {
-  const { nodeId, config, membership, cluster, clock, queues } = state;
-  const checkSecret = async (): Promise<void> => {
-    state.formation.secretWarning = await readSecret().then(
-      () => undefined,
-      (error: unknown) => ({
-        code: "config_invalid",
-        node_id: nodeId,
-        detail: errorText(error),
-        advice: "repair the file; until then no node can join through this node",
-        since: state.formation.secretWarning?.since ?? timestampNow(clock),
-      }),
-    );
-  };
+  const { config, membership, formation, queues, log } = state;
+  const checkSecret = () => formation.checkSecret(readSecret);
   await checkSecret();
   opened.push(queues.every("cluster-secret", SECRET_CHECK_MS, checkSecret));
-  if (membership.file === undefined) {
-    const point = await findMissingMount(config.data_dir);
-    if (point !== undefined) {
-      // As an empty node it would replace its own member. The mount restarts the daemon.
-      const obstacle = `its disk at ${point}, which /etc/fstab names, to be mounted`;
-      state.log.warn("this node is in no cluster yet", { waits_for: obstacle });
-      state.formation.findObstacle = () => obstacle;
-      return;
-    }
-    await discovery.listen();
-  } else if (cluster.members.config() === undefined) {
-    // A member whose configuration is unreadable must not respond as an empty node.
-    state.formation.findObstacle = () => "its cluster's configuration, which its catalog lacks";
-    return;
+  const isMember = membership.file !== undefined;
+  const obstacle = await formation.findLocalObstacle(isMember, () =>
+    findMissingMount(config.data_dir),
+  );
+  if (obstacle !== undefined) {
+    log.warn("this node is in no cluster yet", { waits_for: obstacle });
+    return formation.noteObstacle(obstacle);
   }
+  if (!isMember) await discovery.listen();
   await runFormation(state, discovery, control, opened);
 }
 
@@ -84,14 +66,14 @@ export async function runFormation(
     hasLeft: state.formation.hasLeft,
     discovery,
     actions: membershipActions,
-    onLaterMember: (peer) => state.formation.onLaterMember(peer),
+    onLaterMember: (peer) => state.formation.noteLaterMember(peer),
+    onObstacle: (obstacle) => state.formation.noteObstacle(obstacle),
     cluster,
     catalog,
     clock,
     random,
     log: state.log.child({ module: "formation" }),
   });
-  state.formation.findObstacle = () => formation.waitingFor();
   opened.push(() => formation.stop());
   await formation.start();
 }

@@ -61,7 +61,12 @@ import { openMembership, type Membership } from "../control/cluster/membership.t
 import { createPackageLists, type PackageLists } from "../control/artifacts/package-lists.ts";
 import { createProvenances, type Provenances } from "../control/artifacts/provenance.ts";
 import { createNodes } from "../control/records/nodes.ts";
-import { createFacts, createRecords, holdBackNewKinds } from "../control/records/records.ts";
+import {
+  createFacts,
+  createRecords,
+  holdBackNewKinds,
+  readRecords,
+} from "../control/records/records.ts";
 import { withFailFast } from "../control/rpc/fail-fast.ts";
 import { withForwarding } from "../control/rpc/forwarding.ts";
 import { Quotas } from "../control/quotas/quotas.ts";
@@ -89,6 +94,7 @@ import { migrate } from "./migrations/migrate.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
+import { listOwnRecords } from "../control/cluster/own-records.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -390,6 +396,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     ...(dataChannels === undefined ? {} : { dataChannels }),
     presharedKey: () => membership.presharedKey(),
     identity: membership,
+    listFingerprints: () =>
+      listOwnRecords(readRecords(catalog)).map(({ fingerprint }) => fingerprint),
     uploadLimitBps: config.upload_limit * 1024 * 1024,
     onForgotten: (entry) => {
       facts
@@ -408,6 +416,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   opened.push(async () => inventory.stop());
   const registers = holdBackNewKinds(cluster.registers, nodes);
   const formation = new FormationState({
+    clock,
     nodeId: config.node_id,
     members,
     hasSecret: config.cluster_secret_file !== "",

@@ -168,6 +168,7 @@ export function createFormation(deps: FormationDeps): Formation {
       if (state() === "waiting") waitFor(`the end of a fault: ${errorText(error)}`);
       else log.debug("the peers could not be checked", { reason: errorText(error) });
     }
+    if (state() === "waiting") deps.onObstacle?.(obstacle);
     running = undefined;
     if (isNeeded) plan(nextPauseMs());
   };

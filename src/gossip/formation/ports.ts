@@ -61,6 +61,8 @@ export interface FormationDeps {
   readonly hasLeft: boolean;
   readonly discovery: Discovery;
   readonly actions: MembershipActions;
+  /** Called after each round of a waiting node, with what the node waits for. */
+  readonly onObstacle?: (obstacle: string) => void;
   /** Called when this member lacks a quorum, and has connected to a later member that has a quorum. */
   readonly onLaterMember?: (peer: PeerId) => void;
   readonly cluster: {

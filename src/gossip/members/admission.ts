@@ -107,6 +107,8 @@ export interface AdmissionDeps extends HelloDeps {
   readonly sha256Hex: Sha256Hex;
   /** Returns the network key in base64url, for join tokens. */
   readonly psk: () => string;
+  /** Lists the fingerprints of this node's records, for comparisons and a founding. */
+  readonly listFingerprints: () => readonly string[];
 }
 
 export interface Admission {
@@ -125,8 +127,6 @@ export interface Admission {
   join(token: string, self: Self, options?: RequestOptions): Promise<ConfigEntry>;
   /** Asks the token's member which of these records the cluster knows. @throws AppError as `join` */
   compareRecords(token: JoinToken, fingerprints: readonly string[]): Promise<RecordComparison>;
-  /** Sets the source of the fingerprints of this node's records, for comparisons and a founding. */
-  provideFingerprints(list: () => readonly string[]): void;
   /**
    * @throws AppError node_removed, cluster_mismatch, identity_copied, clock_skew, not_a_member,
    *   peer_unreachable, upgrade_incomplete
@@ -169,11 +169,10 @@ export interface Admission {
 
 /** Registers the handler of protocol "join". */
 export function createAdmission(deps: AdmissionDeps): Admission {
-  const { transport, members, clock, log, registers, sha256Hex } = deps;
+  const { transport, members, clock, log, registers, sha256Hex, listFingerprints } = deps;
   const hello = createHello(deps);
   const mayLog = createThrottle(clock);
   const stamp = () => timestampNow(clock);
-  let listFingerprints = (): readonly string[] => [];
 
   const change = async (
     apply: (config: ClusterConfig) => ClusterConfig | undefined,
@@ -426,7 +425,6 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       }
       return all;
     },
-    provideFingerprints: (list) => void (listFingerprints = list),
     requestReturn(peer, is_emptied) {
       const addresses = addressesToPublish(transport.addresses());
       const fields = { type: "return", addresses, is_emptied };

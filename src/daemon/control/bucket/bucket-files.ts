@@ -42,8 +42,7 @@ const missing = (what: string): AppError =>
 
 export class BucketFiles implements BucketChunks {
   readonly listing: Listing;
-  /** Called when a file is wanted that another node may have uploaded since the last listing. */
-  onMiss: () => void = () => undefined;
+  readonly #missListeners = new Set<() => void>();
   readonly #deps: BucketFilesDeps;
   readonly #open = new Map<string, { file: Promise<StoredFile>; timer: { cancel(): void } }>();
 
@@ -52,12 +51,18 @@ export class BucketFiles implements BucketChunks {
     this.listing = new Listing(deps.bucket, FILES);
   }
 
+  /** Reports that a file is wanted which another node may have uploaded since the last listing. */
+  onMiss(listener: () => void): () => void {
+    this.#missListeners.add(listener);
+    return () => void this.#missListeners.delete(listener);
+  }
+
   /** Call it only when the bucket has accepted the key, or to look the name up in the listing. */
   indexName = (digest: string): string => FILES + (this.#deps.bucket.key?.hide(digest) ?? "");
 
   has = (digest: string): boolean => {
     const isListed = this.listing.has(this.indexName(digest));
-    if (!isListed) this.onMiss();
+    if (!isListed) for (const listener of this.#missListeners) listener();
     return isListed;
   };
 

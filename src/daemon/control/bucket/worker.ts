@@ -34,13 +34,15 @@ export function createBucketWorker(deps: BucketWorkerDeps) {
   const { catalog, nodes, bucket, files, entries, uploads, isInTouch, queues, clock } = deps;
   let listedAt = -Infinity;
   let listAfterMs: number = LIST_MS.idle;
-  files.onMiss = () => (listAfterMs = Math.min(listAfterMs, LIST_MS.afterMiss));
   const listing: WorkQueue = queues.create({
     name: "bucket-listing",
     resyncMs: TICK_MS,
     retry: { firstMs: LIST_MS.afterFailure, maxMs: LIST_MS.afterFailure },
-    // What a lost node has uploaded last is about to be needed.
-    watch: () => [nodes.onChange(() => (listAfterMs = 0))],
+    watch: () => [
+      files.onMiss(() => (listAfterMs = Math.min(listAfterMs, LIST_MS.afterMiss))),
+      // What a lost node has uploaded last is about to be needed.
+      nodes.onChange(() => (listAfterMs = 0)),
+    ],
     list: () => [""],
     isDue: () =>
       listing.lastError() !== undefined ||

@@ -89,9 +89,6 @@ export function createClusterService(
 ): Omit<ClusterService, "moveAndLeave"> & { readonly membershipActions: MembershipActions } {
   const { records, cluster, formation, clusterFile, nodeId, log } = deps;
   const withLock = deps.withMembershipLock;
-  cluster.admission.provideFingerprints(() =>
-    listOwnRecords(records).map((one) => one.fingerprint),
-  );
 
   const assertAlone = async (): Promise<void> => {
     if (cluster.members.config() !== undefined || (await clusterFile.read()) !== undefined) {

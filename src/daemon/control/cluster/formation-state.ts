@@ -1,5 +1,5 @@
 /** Tells the rest of the daemon whether this node waits for its cluster, and for what. */
-import { AppError, type ClusterWarning } from "../../../domain/index.ts";
+import { AppError, type ClusterWarning, errorText, timestampNow } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Records } from "../records/records.ts";
 import { hasOwnRecords, isOwnRecord } from "./own-records.ts";
@@ -9,19 +9,17 @@ export interface Departure {
   hasLeft: boolean;
 }
 
-export interface FormationStateDeps extends NodeDeps<"nodeId" | "members"> {
+export interface FormationStateDeps extends NodeDeps<"nodeId" | "members" | "clock"> {
   readonly hasSecret: boolean;
   readonly departure: Departure;
 }
 
 export class FormationState {
-  /** Set once the node asks its peers. */
-  findObstacle: () => string | undefined = () => undefined;
-  /** Set by the worker that brings this node back. See `FormationDeps`. */
-  onLaterMember: (peer: string) => void = () => undefined;
   /** Set while the secret's file cannot be used. */
   secretWarning: ClusterWarning | undefined;
   readonly #deps: FormationStateDeps;
+  readonly #laterMemberListeners = new Set<(peer: string) => void>();
+  #obstacle = "the first responses of its peers";
 
   constructor(deps: FormationStateDeps) {
     this.#deps = deps;
@@ -35,11 +33,57 @@ export class FormationState {
     this.#deps.departure.hasLeft = true;
   }
 
+  noteObstacle(obstacle: string): void {
+    this.#obstacle = obstacle;
+  }
+
+  /** See `FormationDeps.onLaterMember`. */
+  noteLaterMember(peer: string): void {
+    for (const listener of this.#laterMemberListeners) listener(peer);
+  }
+
+  onLaterMember(listener: (peer: string) => void): () => void {
+    this.#laterMemberListeners.add(listener);
+    return () => void this.#laterMemberListeners.delete(listener);
+  }
+
+  async checkSecret(readSecret: () => Promise<string>): Promise<void> {
+    const { nodeId, clock } = this.#deps;
+    this.secretWarning = await readSecret().then(
+      () => undefined,
+      (error: unknown) => ({
+        code: "config_invalid",
+        node_id: nodeId,
+        detail: errorText(error),
+        advice: "repair the file; until then no node can join through this node",
+        since: this.secretWarning?.since ?? timestampNow(clock),
+      }),
+    );
+  }
+
+  /**
+   * Says what the node waits for if it must neither ask nor answer its peers.
+   * @param isMember whether the data folder has a cluster's file
+   */
+  async findLocalObstacle(
+    isMember: boolean,
+    findMissingMount: () => Promise<string | undefined>,
+  ): Promise<string | undefined> {
+    if (isMember) {
+      // A member whose configuration is unreadable must not respond as an empty node.
+      const hasConfig = this.#deps.members.config() !== undefined;
+      return hasConfig ? undefined : "its cluster's configuration, which its catalog lacks";
+    }
+    // As an empty node it would replace its own member. The mount restarts the daemon.
+    const point = await findMissingMount();
+    return point && `its disk at ${point}, which /etc/fstab names, to be mounted`;
+  }
+
   /** Completes "waits for". Undefined for a member, a node without a secret, and one that has left. */
   waitingFor(): string | undefined {
     const { hasSecret, members } = this.#deps;
     if (!hasSecret || this.hasLeft || members.config() !== undefined) return undefined;
-    return this.findObstacle() ?? "the first responses of its peers";
+    return this.#obstacle;
   }
 
   /**

@@ -36,7 +36,7 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
 
   /** A member with the cluster's secret. All members that this node knows may have been replaced. */
   let laterMember: string | undefined;
-  deps.formation.onLaterMember = (peer) => {
+  const noteLaterMember = (peer: string): void => {
     laterMember = peer;
     queue.hurry();
   };
@@ -86,7 +86,11 @@ export function createOwnReturn(deps: OwnReturnDeps): WorkQueue {
     name: "own-return",
     retry: RETRY.bulk,
     list: () => [""],
-    watch: () => [warnings.onChange(() => queue.hurry()), members.onChange(() => queue.hurry())],
+    watch: () => [
+      deps.formation.onLaterMember(noteLaterMember),
+      warnings.onChange(() => queue.hurry()),
+      members.onChange(() => queue.hurry()),
+    ],
     isDue: () =>
       laterMember !== undefined ||
       !isListed() ||

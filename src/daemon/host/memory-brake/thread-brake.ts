@@ -8,7 +8,7 @@ import type { MainMethods, ThreadMethods } from "./brake-thread.ts";
 import type { VmSearch } from "./vm-processes.ts";
 
 export class ThreadBrake implements MemoryBrake {
-  onShortage = (): void => undefined;
+  readonly #listeners = new Set<() => void>();
   readonly #search: VmSearch;
   readonly #log: Log;
   #thread: { readonly worker: Worker; readonly remote: Remote<ThreadMethods> } | undefined;
@@ -17,6 +17,15 @@ export class ThreadBrake implements MemoryBrake {
   constructor(search: VmSearch, log: Log) {
     this.#search = search;
     this.#log = log;
+  }
+
+  onShortage(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  #notify(): void {
+    for (const listener of this.#listeners) listener();
   }
 
   /** Also starts the thread, if a limit has appeared or the thread has failed. */
@@ -53,9 +62,9 @@ export class ThreadBrake implements MemoryBrake {
       this.#thread = undefined;
       link.close(new AppError("internal", "the thread that watches the memory limit has ended"));
       // The next thread lets the frozen VMs continue.
-      if (!this.#isClosed) this.onShortage();
+      if (!this.#isClosed) this.#notify();
     });
-    const own: MainMethods = { onShortage: () => this.onShortage() };
+    const own: MainMethods = { onShortage: () => this.#notify() };
     link.serve(own);
     this.#thread = { worker, remote: link.connect<ThreadMethods>() };
   }

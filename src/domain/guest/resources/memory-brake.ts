@@ -22,8 +22,8 @@ export interface MemoryShortage {
 }
 
 export interface MemoryBrake {
-  /** Called several times a second during a shortage. */
-  onShortage: () => void;
+  /** Calls the listener several times a second during a shortage, until the result is called. */
+  onShortage(listener: () => void): () => void;
   /** Undefined while there is enough memory. */
   read(): Promise<MemoryShortage | undefined>;
   /** Lets a VM run into the margin. It is frozen again when little of that is left. */

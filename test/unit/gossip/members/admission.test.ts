@@ -13,6 +13,7 @@ async function setUp(uses = 1) {
     const deps = hostDeps(net, name, [name], config);
     const psk = () => "A".repeat(43);
     const voterCandidates = { probe: async () => () => [] };
+    const fingerprints: string[] = [];
     const admission = createAdmission({
       ...deps,
       voterCandidates,
@@ -20,9 +21,10 @@ async function setUp(uses = 1) {
       sha256Hex,
       bootId: name,
       psk,
+      listFingerprints: () => fingerprints,
     });
     const self = { nodeId: name, peerId: `p${name}`, addresses: [] };
-    return { ...deps, admission, self };
+    return { ...deps, admission, self, fingerprints };
   };
   const first = host("a");
   await first.admission.bootstrap({ ...first.self, clusterId: "c1" });
@@ -100,10 +102,10 @@ test("compares records only for a valid token, and remembers the last 1,000 that
   const content = decodeJoinToken(token, sha256Hex);
   const compare = (records: string[], as = content) => run(admission.compareRecords(as, records));
   const many = Array.from({ length: 1_200 }, (_, index) => `r${index}`);
-  first.admission.provideFingerprints(() => many);
+  first.fingerprints.push(...many);
   expect((await compare([...many, "own"])).value).toEqual({ current: many, former: [] });
   expect(config()?.known_records).toEqual(many.slice(200));
-  first.admission.provideFingerprints(() => []);
+  first.fingerprints.length = 0;
   expect((await compare(["r0", "r200", "own"])).value).toEqual({ current: [], former: ["r200"] });
 
   const mistyped = { ...content, secret: "another" };

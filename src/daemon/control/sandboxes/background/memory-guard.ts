@@ -62,10 +62,10 @@ export class MemoryGuard {
       name: "memory-limit",
       resyncMs: RESYNC_MS,
       retry: { firstMs: SETTLE_MS, maxMs: 10 * SETTLE_MS },
+      watch: () => [brake.onShortage(() => this.queue.add())],
       list: () => [""],
       run: (_key, signal) => this.#relieve(signal),
     });
-    brake.onShortage = () => this.queue.add();
   }
 
   async #relieve(signal: AbortSignal): Promise<void> {
