@@ -9,11 +9,11 @@ import {
   type PackedConversionDeps,
 } from "../control/artifacts/packed-conversions.ts";
 import { forModule } from "./deps.ts";
-import type { State } from "./state.ts";
+import type { BaseState } from "./state.ts";
 
 /** Undefined on a host without a chunk store. Call it before chunks are first collected. */
 export function createConversions(
-  state: State,
+  state: BaseState,
   { packed: builder }: RootfsBuilder,
   reserveSpace: PackedConversionDeps["reserveSpace"],
 ) {

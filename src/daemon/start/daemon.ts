@@ -27,7 +27,7 @@ import { openState, type Closers } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";
 import { openApiTokens } from "./api-tokens.ts";
 import { openBackups } from "./backups.ts";
-import { openBuilds } from "./builds.ts";
+import { createBuilds, createSteps } from "./builds.ts";
 import { createCore } from "./core.ts";
 import { openDataId } from "./data-id.ts";
 import { createDebugReport } from "./debug.ts";
@@ -37,6 +37,8 @@ import { createDisk, guardDisk, startEvictions } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
 import { openRuntime } from "./runtime.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
+import { openImages } from "./images.ts";
+import { openUploads } from "./uploads.ts";
 
 export interface Daemon {
   readonly catalog: Catalog;
@@ -89,9 +91,12 @@ export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
 
 async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const { config, clock, health, metrics, version } = deps;
-  const state = await openState(deps, opened);
+  const base = await openState(deps, opened);
+  const { uploads, uploadService } = await openUploads(base);
+  const images = await openImages(base, uploads);
+  const state = { ...base, imageSupply: images.imageSupply };
   const runtime = await openRuntime(state, opened);
-  const work = await openBuilds(state, runtime);
+  const work = createBuilds(state, images, createSteps(state, runtime, uploads));
   const { catalog, membership, cluster, queues } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
@@ -162,7 +167,6 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   if (config.api_token_file !== "")
     opened.push(queues.every("api-token-file", TOKEN_FILE_MS, () => apiTokens.reload()));
   const access = { accessTokens, apiTokens: apiTokens.list, audit: auditTrail.log, store };
-  const uploads = work.uploads === undefined ? {} : { uploads: work.uploads };
   const restoring = {
     ...runtime,
     ...work,
@@ -182,11 +186,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     sandboxHistory,
     backups,
     bucket: bucket?.service,
-    ...uploads,
+    uploads: uploadService,
   };
   await core.leaving.start({
     ...core.usage,
-    ...uploads,
+    uploads,
     swarm: state.swarm,
     durability: core.durability,
     secretKeys: runtime.secretKeys,
@@ -211,7 +215,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     startEvictions(state, disk.evictions),
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
     queues.every("build-cache", SWEEP_MS, () => disk.trimBuildCache()),
-    queues.every("expired-uploads", SWEEP_MS, () => work.uploads?.sweep()),
+    queues.every("expired-uploads", SWEEP_MS, () => uploads.sweep()),
     queues.every("unused-chunks", SWEEP_MS, () => state.chunkServices?.chunks.sweep()),
     queues.every("request-logs", REQUESTS_MS, () => requestLog.save()),
     queues.every("old-request-logs", SWEEP_MS, () =>
@@ -221,8 +225,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     queues.every("history", HISTORY_SPANS.hour.stepS * 1_000, () => core.history.round()),
     queues.every("mounts", MOUNTS_MS, () => state.mounts.changed()),
   );
-  const uploadCopies = work.uploads && keepUploads({ ...state, uploads: work.uploads });
-  opened.push(async () => void uploadCopies?.stop());
+  const uploadCopies = keepUploads({ ...state, uploads });
+  opened.push(async () => void uploadCopies.stop());
   if (channel !== undefined) await startFormation(state, channel, core, opened);
   const readAccelerator = () => {
     const fact = state.facts.get("node", state.nodeId);

@@ -6,7 +6,6 @@ import {
   type Backups,
   type BucketService,
   type Catalog,
-  type Clock,
   type Services,
   type RuntimeDriver,
   type WebhookService,
@@ -15,8 +14,7 @@ import { SOCKET_NAME } from "../../system/data-folder.ts";
 import { createIdempotencyStore } from "../../storage/index.ts";
 import { createUi } from "../../ui/index.ts";
 import { shareIdempotencyKeys } from "../control/access/shared-keys.ts";
-import type { Uploads } from "../control/builds/uploads.ts";
-import type { VolumeServer } from "../control/mounts/volume-server.ts";
+import type { UploadService } from "../control/builds/uploads.ts";
 import { readPackets } from "../control/networks/packet-pipes.ts";
 import { PacketSwitch } from "../control/networks/packet-switch.ts";
 import type { Nodes } from "../control/records/nodes.ts";
@@ -34,13 +32,7 @@ import { createGateway, type Envd } from "../http/gateway/gateway.ts";
 import { openForm } from "../http/page/upload-form.ts";
 import { sendBundle } from "../http/kit/bundle-files.ts";
 import { openMemberListener } from "../http/server/member-listener.ts";
-import type {
-  AppDeps,
-  AuditPort,
-  IssuedTokens,
-  SandboxRelay,
-  TokenCipher,
-} from "../http/kit/ports.ts";
+import type { AppDeps, AuditPort, IssuedTokens, TokenCipher } from "../http/kit/ports.ts";
 import { createSandboxApi } from "../http/page/sandbox-api.ts";
 import { createSandboxSockets } from "../http/page/sandbox-sockets.ts";
 import { listen, type Listening } from "../http/server/server.ts";
@@ -50,12 +42,12 @@ import { createArtifactSums } from "./artifact-sums.ts";
 import { readEgressCa } from "./injected-files.ts";
 import { projectWebhooks } from "../http/scope/project-webhooks.ts";
 import { createServicesFor } from "../http/scope/views.ts";
-import { createOtherUploads } from "./uploads.ts";
 import { createRelay, type RelayDeps } from "./relay.ts";
 import type { Closers } from "./state.ts";
 import type { DaemonDeps } from "./deps.ts";
 import { VOLUME_TARGET } from "../control/mounts/volume-channel.ts";
 import { createRetryIfBehind } from "../control/records/catch-up.ts";
+import type { VolumeServer } from "../control/mounts/volume-server.ts";
 
 /** Period in which expired responses to idempotent requests are deleted. */
 const SWEEP_MS = 10 * 60_000;
@@ -91,7 +83,7 @@ type ListenerDeps = RelayDeps & {
   audit: AuditPort;
   webhooks: WebhookService;
   sandboxHistory: AppDeps["sandboxHistory"];
-  uploads?: Uploads;
+  uploads: UploadService;
 };
 
 /** Serves the page and the API. At shutdown, streams end before connections do. */
@@ -110,7 +102,6 @@ export async function openListeners(
     issued: core.accessTokens,
   };
   const relay = createRelay(core);
-  shareUploads({ ...core, clock }, relay);
   const sandboxApi = createSandboxApi({
     services,
     relay,
@@ -213,20 +204,6 @@ export async function openListeners(
     return listening.close(LIMITS.shutdownGraceMs / 2);
   });
   return listening;
-}
-
-/** Lets builds find uploads on other nodes. */
-function shareUploads(
-  deps: Pick<RelayDeps, "members"> & {
-    readonly uploads?: Uploads;
-    readonly services: Services;
-    readonly clock: Clock;
-  },
-  relay: SandboxRelay,
-): void {
-  const { uploads, members, clock, services } = deps;
-  if (uploads === undefined) return;
-  uploads.others = createOtherUploads({ relay, members, clock, nodeId: services.nodeId });
 }
 
 /** Listens on the configured address, with the configured certificate. */

@@ -56,7 +56,7 @@ export function createRelay(deps: RelayDeps): SandboxRelay {
 }
 
 /** Opens a connection to a member's API. @throws AppError peer_unreachable */
-async function connectToMember(
+export async function connectToMember(
   { members, transport }: Pick<RelayDeps, "members" | "transport">,
   nodeId: string,
 ): ReturnType<SandboxRelay["connect"]> {

@@ -74,8 +74,7 @@ import { createTemplateQuota, type TemplateQuota } from "../control/quotas/templ
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
 import type { ConsumerReport } from "../control/disk/consumers.ts";
 import { ArtifactHolds } from "../control/artifacts/holds.ts";
-import { isHeldElsewhere } from "../control/artifacts/builder.ts";
-import { ImageSupply } from "../control/artifacts/image-supply.ts";
+import type { ImageSupply } from "../control/artifacts/image-supply.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../work/work-queues.ts";
@@ -95,6 +94,7 @@ import { forModule, type DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
 import { listOwnRecords } from "../control/cluster/own-records.ts";
+import { ImageDamage } from "../control/artifacts/image-damage.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -173,7 +173,7 @@ export interface ClusterState {
   /** The sandboxes and volumes of all members, also of those that are down. */
   readonly inventory: Inventory;
   readonly onDemand: OnDemandIndex;
-  readonly imageSupply: ImageSupply;
+  readonly imageDamage: ImageDamage;
   /** By node id: how many of its replicas are ready. */
   readonly coverage: ReturnType<typeof createCoverage>;
   /** Requests to other members about jobs. */
@@ -191,14 +191,19 @@ export interface ClusterState {
   readonly auditTrail: AuditTrail;
 }
 
+/** What is open before the node can convert images. */
+export interface BaseState extends DaemonDeps, AllNodeDeps, DiskState, ClusterState {
+  readonly jobLog: JobLog;
+  readonly takeReadRefs?: RefsAhead["take"];
+}
+
 /**
  * Everything that is open before guests, builds and services start. The composition root spreads it
  * into the dependencies of each module, so a module gets every field that it declares under one of
  * these names, also an optional one.
  */
-export interface State extends DaemonDeps, AllNodeDeps, DiskState, ClusterState {
-  readonly jobLog: JobLog;
-  readonly takeReadRefs?: RefsAhead["take"];
+export interface State extends BaseState {
+  readonly imageSupply: ImageSupply;
 }
 
 /** The state of a real host, whose guests have files. */
@@ -258,7 +263,10 @@ export interface HostDeps {
   readonly dataChannels?: ClusterOptions["dataChannels"];
 }
 
-export async function openState(deps: DaemonDeps, opened: Closers): Promise<HostState> {
+export async function openState(
+  deps: DaemonDeps,
+  opened: Closers,
+): Promise<Omit<HostState, "imageSupply">> {
   const { config, log, clock, random, bulk } = deps;
   const dataDir = config.data_dir;
   await assertKnownFormats(dataDir);
@@ -343,7 +351,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
       ? undefined
       : (await import("./bucket-files.ts")).openBucket(deps, opened);
   const own = { dirs, catalog, membership, chunkFiles, bucket, content, spareSpace, ...disk };
-  const state: State = createState(
+  const state: BaseState = createState(
     deps,
     { ...own, compress: zlibCompressor, dataChannels },
     opened,
@@ -352,7 +360,7 @@ export async function openState(deps: DaemonDeps, opened: Closers): Promise<Host
 }
 
 /** Creates the state over any host. Touches no disk or network by itself. */
-export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): State {
+export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): BaseState {
   const { config, log, clock, random, metrics } = deps;
   const { dirs, catalog, membership, store, folders, meter, compress, dataChannels } = host;
   const { pins = noPins, mounts = noMounts, preexisting } = host;
@@ -474,15 +482,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const provenanceServices = createProvenanceServices(node, { membership, cluster, diskRpc });
   const onDemand = new OnDemandIndex(catalog);
   const isInBucket = (digest: string) => host.bucket?.files.isAvailable(digest) === true;
-  const imageSupply: ImageSupply = new ImageSupply({
-    ...forModule(node, "images"),
-    swarm: provenanceServices.swarm,
-    onDemand,
-    isHeldElsewhere: (artifact) =>
-      isHeldElsewhere({ catalog, nodes, clock, isInBucket }, node.nodeId, artifact),
-    isCached: async (digest) => (await chunkServices?.chunks.cachedShare(digest)) === 1,
-  });
-  const describeDamage = (digest: string) => imageSupply.describeDamage(digest);
+  const imageDamage = new ImageDamage(store);
+  const describeDamage = (digest: string) => imageDamage.describe(digest);
   const chunkServices =
     host.chunkFiles &&
     createChunks(
@@ -544,7 +545,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     templateQuota: createTemplateQuota(quotas, templateSizes, node),
     auditTrail,
     onDemand,
-    imageSupply,
+    imageDamage,
     coverage: createCoverage(node),
   };
 }

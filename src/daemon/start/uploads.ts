@@ -1,21 +1,38 @@
-/** Finds uploads on other members, and fetches them over the members' connections. */
-import { AppError, type Clock } from "../../domain/index.ts";
-import type { Members } from "../../gossip/index.ts";
-import type { OtherUploads } from "../control/builds/uploads.ts";
+/** Opens this node's uploads, and lets it fetch those of other members through their API. */
+import { AppError } from "../../domain/index.ts";
+import { type OtherUploads, Uploads, type UploadService } from "../control/builds/uploads.ts";
 import { requestMember } from "../http/forward/client.ts";
-import type { SandboxRelay } from "../http/kit/ports.ts";
+import { createClusterUploads } from "../control/builds/upload-rpc.ts";
+import { forModule } from "./deps.ts";
+import { connectToMember } from "./relay.ts";
+import type { BaseState } from "./state.ts";
 
 /** Members queried at the same time. */
 const AT_ONCE = 16;
 const RESPONSE_TIMEOUT_MS = 5_000;
 
-export function createOtherUploads(deps: {
-  readonly nodeId: string;
-  readonly members: Pick<Members, "others">;
-  readonly relay: Pick<SandboxRelay, "connect">;
-  readonly clock: Pick<Clock, "after">;
-}): OtherUploads {
-  const { nodeId: via, members, relay, clock } = deps;
+export async function openUploads(
+  state: BaseState,
+): Promise<{ uploads: Uploads; uploadService: UploadService }> {
+  const uploads = new Uploads({
+    ...forModule(state, "steps"),
+    dir: state.dirs.uploads,
+    otherUploads: createOtherUploads(state),
+  });
+  await uploads.load();
+  const uploadService: UploadService = {
+    own: (hash) => uploads.own(hash),
+    has: (hash) => uploads.has(hash),
+    read: (hash) => uploads.read(hash),
+    receive: (...input) => uploads.receive(...input),
+    cluster: createClusterUploads({ ...state, own: uploads }),
+  };
+  return { uploads, uploadService };
+}
+
+function createOtherUploads(state: BaseState): OtherUploads {
+  const { nodeId: via, members, clock } = state;
+  const relay = { connect: (nodeId: string) => connectToMember(state, nodeId) };
   const onBehalfOf = { caller: { actor: `node:${via}`, role: "write" }, from: via, via } as const;
   const timeout = { clock, ms: RESPONSE_TIMEOUT_MS };
   const send = (nodeId: string, method: string, path: string) =>

@@ -14,6 +14,7 @@ import {
   type Closers,
   type State,
   createState,
+  type BaseState,
 } from "../../../src/daemon/start/state.ts";
 import { createBuilds, type Work } from "../../../src/daemon/start/builds.ts";
 import { createCore } from "../../../src/daemon/start/core.ts";
@@ -31,6 +32,7 @@ import { simBuilder, simSource, simSteps, type BuildUnderWay } from "./images.ts
 import { COPIES, Machine, type MachineEvents, type Trouble } from "./machine.ts";
 import { simMoves } from "./move-files.ts";
 import { SimStore } from "./store.ts";
+import { createImages } from "../../../src/daemon/start/images.ts";
 
 export type DaemonDeps = Parameters<typeof createState>[0];
 export type Stored = Pick<Parameters<typeof createState>[1], "catalog" | "membership">;
@@ -106,7 +108,15 @@ export class DaemonNode extends SimNode {
       bulk: createBulk(host.clock()),
     };
     const closers: Closers = [];
-    const state = this.#state(deps, await this.openStored(deps), closers);
+    const base = this.#state(deps, await this.openStored(deps), closers);
+    const images = createImages(base, {
+      source: simSource(machine),
+      builder: simBuilder(machine, this.#settings.builds),
+      scratchDir: async (jobId) => `/work/job-${jobId}`,
+      dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
+      planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
+    });
+    const state = { ...base, imageSupply: images.imageSupply };
     await state.volumes.load();
     const { cluster, catalog } = state;
     const plain = simDriver(machine, { hasVolumes: true });
@@ -126,14 +136,7 @@ export class DaemonNode extends SimNode {
       nodeIp: this.#ip(),
     };
     const runtime = await createRuntime(state, driver);
-    const work = createBuilds(state, {
-      source: simSource(machine),
-      builder: simBuilder(machine, this.#settings.builds),
-      steps: simSteps,
-      scratchDir: async (jobId) => `/work/job-${jobId}`,
-      dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
-      planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
-    });
+    const work = createBuilds(state, images, { steps: simSteps });
     const core = createCore(state, runtime, work, {
       isDraining: () => this.isDraining,
       restart: (reason) => this.restart(reason),
@@ -188,7 +191,7 @@ export class DaemonNode extends SimNode {
     this.host.world.note(`${this.name} wants a restart: ${reason}`);
   }
 
-  #state(deps: DaemonDeps, stored: Stored, closers: Closers): State {
+  #state(deps: DaemonDeps, stored: Stored, closers: Closers): BaseState {
     const { machine } = this;
     const store = new SimStore(machine);
     const layout = Object.fromEntries(

@@ -24,7 +24,8 @@ const ENSURED_MS = 10_000;
 export interface ImageSupplyDeps
   extends
     NodeDeps<"nodeId" | "clock" | "log" | "catalog" | "records" | "facts" | "store" | "isUp">,
-    Pick<RepairDeps, "swarm" | "isHeldElsewhere"> {
+    Pick<RepairDeps, "swarm" | "isHeldElsewhere" | "imageDamage"> {
+  readonly origins: Pick<ImageOrigins, "pull">;
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   /** Reports whether this node's cache has all chunks of an image. */
   readonly isCached: (digest: string) => Promise<boolean>;
@@ -44,16 +45,10 @@ export class ImageSupply {
   readonly #drops = new KeyedLock();
   /** By digest: the number of starts and readers that no record shows yet. */
   readonly #users = new Map<string, number>();
-  #origins: Pick<ImageOrigins, "pull"> | undefined;
 
   constructor(deps: ImageSupplyDeps) {
     this.#deps = deps;
     this.repairs = new Repairs({ ...deps, pull: (...input) => this.#pull(...input) });
-  }
-
-  /** Call this once the node can convert images. */
-  pullFrom(origins: Pick<ImageOrigins, "pull">): void {
-    this.#origins = origins;
   }
 
   async stop(): Promise<void> {
@@ -76,12 +71,6 @@ export class ImageSupply {
     if (this.#pulls.has(artifact.digest)) return "pulling";
     const isDropped = template.image_dropped === true && !this.#hasHolder(artifact);
     return isDropped ? "dropped" : undefined;
-  }
-
-  /** Explains why guests wait for a damaged image. */
-  describeDamage(digest: string): string | undefined {
-    if (!this.repairs.isDamaged(digest)) return undefined;
-    return this.repairs.findFailure(digest) ?? "the image is damaged, and is being repaired";
   }
 
   /**
@@ -240,9 +229,8 @@ export class ImageSupply {
   #pull(artifact: ArtifactRecord, signal: AbortSignal | undefined): Promise<void> {
     const { artifact_id, digest, source_image_ref: image } = artifact;
     const pull = async (own: AbortSignal) => {
-      if (this.#origins === undefined) throw new AppError("fetch_failed", "the node is starting");
       this.#deps.log.info("an image is being pulled again", { artifact_id, image });
-      await this.#origins.pull(artifact, own);
+      await this.#deps.origins.pull(artifact, own);
     };
     return this.#pulls.join(digest, pull, signal);
   }

@@ -17,6 +17,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Facts, Records } from "../records/records.ts";
 import { isConverted } from "./image-origins.ts";
 import { SharedRuns } from "./shared-runs.ts";
+import type { ImageDamage } from "./image-damage.ts";
 
 /** Hundreds of images may have the same chunk, and the same registry that is down. */
 const MAX_FAILURES_PER_REGISTRY = 3;
@@ -30,6 +31,7 @@ export interface RepairDeps extends NodeDeps<"log" | "catalog"> {
     ArtifactStore,
     "inventory" | "verify" | "manifest" | "findDigest" | "isSuspect" | "packed"
   >;
+  readonly imageDamage: ImageDamage;
   readonly swarm: Pick<Swarm, "fetch">;
   /** Reports whether the bucket, or another node that is up, has the artifact. */
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
@@ -49,8 +51,7 @@ export const toRegistry = ({ source_image_ref }: ArtifactRecord): string =>
 export class Repairs {
   readonly #deps: RepairDeps;
   readonly #runs = new SharedRuns();
-  /** By digest: why the last repair has failed, or undefined before that. */
-  readonly #damaged = new Map<string, string | undefined>();
+  readonly #damaged: ImageDamage["found"];
   /** When each source was tried last, so that all get their turn. */
   readonly #turns = new WeakMap<ArtifactRecord, number>();
   readonly #listeners = new Set<(digest: string, event: RepairEvent) => void>();
@@ -58,6 +59,7 @@ export class Repairs {
 
   constructor(deps: RepairDeps) {
     this.#deps = deps;
+    this.#damaged = deps.imageDamage.found;
     // A withdrawn holding is all that an earlier run leaves of the damage that it has found.
     const packed = new Set(deps.store.packed?.list());
     for (const { artifact_id, digest } of packed.size === 0 ? [] : this.#listHeld()) {
@@ -71,8 +73,7 @@ export class Repairs {
   listDamaged = (): string[] => [...this.#damaged.keys()];
   isRepairing = (digest: string): boolean => this.#runs.has(digest);
   findFailure = (digest: string): string | undefined => this.#damaged.get(digest);
-  isDamaged = (digest: string): boolean =>
-    digest !== "" && (this.#damaged.has(digest) || this.#deps.store.isSuspect(digest));
+  isDamaged = (digest: string): boolean => this.#deps.imageDamage.isDamaged(digest);
 
   watch(listener: (digest: string, event: RepairEvent) => void): () => void {
     this.#listeners.add(listener);

@@ -38,6 +38,8 @@ export interface UploadDeps extends NodeDeps<"clock" | "log"> {
   readonly space: Pick<Space, "reserve">;
   /** Absent where there are no projects. */
   readonly quotas?: Pick<Quotas, "claim">;
+  /** Absent where there are no other nodes. */
+  readonly otherUploads?: OtherUploads;
 }
 
 /** Finds uploads on other nodes. */
@@ -57,6 +59,12 @@ export interface ClusterUploads {
    * @throws AppError upload_not_found, upload_in_use
    */
   delete(id: string, label: string): Promise<Pick<UploadList, "unanswered">>;
+}
+
+/** What the API does with uploads. */
+export interface UploadService extends Pick<Uploads, "own" | "has" | "receive" | "read"> {
+  /** Absent on a node that has no connection to a cluster. */
+  readonly cluster?: ClusterUploads | undefined;
 }
 
 export const uploadOriginSchema = z.object({ name: z.string(), project: z.string().optional() });
@@ -99,10 +107,6 @@ export class Uploads {
   /** Uploads on their way from other nodes. */
   readonly #fetching = new Map<string, Promise<void>>();
   readonly #stored = new Map<string, StoredUpload>();
-  /** Absent on a node that has no connection to a cluster. */
-  cluster: ClusterUploads | undefined;
-  /** Set once requests to other nodes are possible. */
-  others: OtherUploads | undefined;
 
   constructor(deps: UploadDeps) {
     this.#deps = deps;
@@ -154,7 +158,7 @@ export class Uploads {
   /** Reports whether any node has the upload. */
   async has(hash: string): Promise<boolean> {
     if ((await this.own(hash)) !== undefined) return true;
-    return (await this.others?.find(hash)) !== undefined;
+    return (await this.#deps.otherUploads?.find(hash)) !== undefined;
   }
 
   /**
@@ -263,13 +267,14 @@ export class Uploads {
   }
 
   async #fetch(hash: string): Promise<void> {
-    const nodeId = await this.others?.find(hash);
-    if (this.others === undefined || nodeId === undefined) {
+    const { otherUploads } = this.#deps;
+    const nodeId = await otherUploads?.find(hash);
+    if (otherUploads === undefined || nodeId === undefined) {
       const hint = "uploads are deleted after a day without use: upload it again";
       throw new AppError("upload_not_found", `no node has the upload ${hash}; ${hint}`);
     }
     // Its bytes were verified by the node that first received them.
-    await this.#store(hash, await this.others.read(nodeId, hash));
+    await this.#store(hash, await otherUploads.read(nodeId, hash));
   }
 
   /** Deletes what nobody has used for a day, and parts of uploads that were cut off. */

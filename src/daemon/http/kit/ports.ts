@@ -10,7 +10,7 @@ import type { SandboxGuests } from "../../control/lifecycle/guests.ts";
 import type { AwaitResponse } from "../../control/lifecycle/sandbox-traces.ts";
 import { SecretKeys } from "../../control/secrets/secret-keys.ts";
 import type { SandboxHistory } from "../../control/webhooks/sandbox-history.ts";
-import type { Uploads } from "../../control/builds/uploads.ts";
+import type { UploadService } from "../../control/builds/uploads.ts";
 import type { SignedFile } from "../../control/sandboxes/access/signed-files.ts";
 import type {
   AccessToken,
@@ -174,7 +174,7 @@ export interface AppDeps {
   /** Absent unless one is configured. */
   readonly bucket?: BucketService | undefined;
   /** Archives for builds. Absent where no steps run. */
-  readonly uploads?: Pick<Uploads, "own" | "has" | "receive" | "read" | "cluster"> | undefined;
+  readonly uploads?: UploadService | undefined;
   /** Makes the daemon's part of a debug bundle. */
   readonly debugReport?: (includesOutput: boolean) => Promise<object>;
   readonly artifactSums?: ArtifactSums;

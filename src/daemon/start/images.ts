@@ -1,0 +1,128 @@
+/** The part of the composition root that converts, supplies and removes images. It needs no guest. */
+import { join } from "node:path";
+import { KeyedLock, type ResolvedImage, type RootfsBuilder } from "../../domain/index.ts";
+import { makeFolders } from "../../storage/durable.ts";
+import { readInjectionPlan } from "./injected-files.ts";
+import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
+import { createCleanup, type Cleanup } from "../control/artifacts/cleanup.ts";
+import { isHeldElsewhere, isLedBy, type Builder } from "../control/artifacts/builder.ts";
+import { neededBytes } from "../images/disk-space.ts";
+import { ImageOrigins } from "../control/artifacts/image-origins.ts";
+import { GraceTimes } from "../control/artifacts/grace-times.ts";
+import { createRootfsBuilder } from "../images/rootfs-builder.ts";
+import { createImageSource } from "../images/source/source.ts";
+import { createConversions } from "./conversions.ts";
+import { forModule } from "./deps.ts";
+import { sourceOptions } from "./secrets.ts";
+import type { BaseState } from "./state.ts";
+import { type Uploads, projectUploadName } from "../control/builds/uploads.ts";
+import type { WorkQueue } from "../work/work-queue.ts";
+import type { BuildDeps } from "../control/templates/job-run.ts";
+import { ImageSupply } from "../control/artifacts/image-supply.ts";
+
+type SourceDeps = Pick<BuildDeps, "source" | "scratchDir" | "dropScratch" | "planInjection">;
+
+export interface Images {
+  readonly sourceDeps: SourceDeps;
+  readonly artifacts: Artifacts;
+  readonly origins: ImageOrigins;
+  readonly imageSupply: ImageSupply;
+  readonly cleanup: Cleanup;
+  readonly grace: GraceTimes;
+  /** Serialises, by artifact id, whatever creates or removes its bytes. */
+  readonly files: KeyedLock;
+  /** Starts to fetch the states of held images' layers. Absent without a chunk store. */
+  readonly followStates?: () => WorkQueue;
+}
+
+export async function openImages(state: BaseState, uploads: Uploads): Promise<Images> {
+  const { config, log, clock, random } = state;
+  const source = createImageSource({
+    clock,
+    random,
+    log: log.child({ module: "source" }),
+    options: await sourceOptions(config),
+    locateUpload: (hash, project) => uploads.locate(projectUploadName(project, hash)),
+  });
+  const scratch = (jobId: string) => join(state.dirs.work, `job-${jobId}`);
+  return createImages(state, {
+    source,
+    builder: createRootfsBuilder({ clock }),
+    scratchDir: async (jobId) => {
+      await makeFolders(scratch(jobId), 0o700);
+      return scratch(jobId);
+    },
+    dropScratch: (jobId) => state.folders.remove(scratch(jobId)),
+    planInjection: (request) =>
+      readInjectionPlan(request, { caFile: config.ca_file, envdPath: config.envd_path }),
+  });
+}
+
+/** Works over any image source and any builder. */
+export function createImages(
+  state: BaseState,
+  { builder, ...sourceDeps }: SourceDeps & { readonly builder: RootfsBuilder },
+): Images {
+  const { config, clock, records, space, diskRpc } = state;
+  const isBuilding = (builder: Builder) =>
+    isLedBy(
+      records.get("leader", builder.template_id),
+      records.get("session", builder.node_id),
+      builder,
+    );
+  const files = new KeyedLock();
+  const grace = new GraceTimes(clock, config.artifact_grace_ms);
+  const cleanup = createCleanup({
+    ...forModule(state, "gc"),
+    confirmHolding: (nodeId, { artifact_id, digest }) => diskRpc.holds(nodeId, artifact_id, digest),
+    isBuilding,
+    graceMs: config.artifact_grace_ms,
+    grace,
+    files,
+  });
+  const reserveSpace = (image: Pick<ResolvedImage, "layers">) =>
+    space.reserve(neededBytes(image), "build");
+  const layers = createConversions(state, builder, reserveSpace);
+  const artifacts = createArtifacts({
+    ...forModule(state, "artifacts"),
+    cleanup,
+    files,
+    builder,
+    conversions: layers?.conversions,
+    reserveSpace,
+    isBuilding,
+    confirmBuilding: async (builder) =>
+      isLedBy(
+        await state.records.read("leader", builder.template_id),
+        await state.records.read("session", builder.node_id),
+        builder,
+      ),
+    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
+  });
+  // No job shows the waits of a pull for a start or a repair.
+  const waiter = { pause: () => undefined, resume: () => Promise.resolve() };
+  const origins = new ImageOrigins({
+    ...forModule(state, "images"),
+    ...sourceDeps,
+    artifacts,
+    concurrency: config.concurrent_builds,
+    withRoom: (work, signal) =>
+      state.spaceWaits.run(work, { signal, waiter, limitMs: config.job_deadline_ms }),
+  });
+  const imageSupply = new ImageSupply({
+    ...forModule(state, "images"),
+    origins,
+    isHeldElsewhere: (artifact) => isHeldElsewhere(state, state.nodeId, artifact),
+    isCached: async (digest) => (await state.chunkServices?.chunks.cachedShare(digest)) === 1,
+  });
+  return {
+    sourceDeps,
+    artifacts,
+    origins,
+    imageSupply,
+    cleanup,
+    grace,
+    files,
+    ...(layers && { followStates: layers.followStates }),
+  };
+}
