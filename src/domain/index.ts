@@ -106,6 +106,7 @@ export * from "./guest/commands/process-requests.ts";
 export * from "./guest/commands/probe-defaults.ts";
 export * from "./guest/commands/prompt.ts";
 export * from "./guest/network/proxied-names.ts";
+export * from "./guest/driver/pool-key.ts";
 export * from "./guest/driver/runtime-driver.ts";
 export * from "./guest/resources/sandbox-stats.ts";
 export * from "./guest/resources/sleep.ts";

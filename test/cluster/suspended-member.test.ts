@@ -54,7 +54,7 @@ it(
       .poll(() => listSandboxes(added), { timeout: scaled(WAIT_MS) })
       .toEqual(["deleted@node-2", "kept@node-2"]);
     const taken = await added.request("POST", "/v1/sandboxes", { template_id, name: "kept" });
-    expect(taken.status).toBe(409);
+    expect(taken).toMatchObject({ status: 409, body: { code: "sandbox_already_exists" } });
     await change(added, "DELETE", "/v1/sandboxes/deleted");
     await change(added, "DELETE", "/v1/networks/deleted");
     await run(b, "deleted");

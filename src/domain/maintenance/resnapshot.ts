@@ -139,17 +139,25 @@ export const resnapshotCandidates = (
 ): Candidate[] =>
   nodes.flatMap((node) => toCandidate(template, node, replicaOn) ?? []).sort(compare);
 
-/** Begins with the template that was used last. Skips those that another job is working on. */
-function firstCandidate(sight: ResnapshotSight) {
-  let first: (Candidate & { readonly template_id: string; readonly usedAt: string }) | undefined;
-  for (const [template_id, [one]] of sight.candidates()) {
-    if (one === undefined || sight.hasActiveJob(template_id)) continue;
-    const usedAt = sight.lastUsedAt(template_id);
-    const isByUse = one.hasFailed === first?.hasFailed && usedAt !== first.usedAt;
-    const byUse = isByUse && (usedAt > (first?.usedAt ?? "") ? -1 : 1);
-    const order =
-      first && (byUse || compare(one, first) || (template_id < first.template_id ? -1 : 1));
-    if (order !== 1) first = { ...one, template_id, usedAt };
+interface TemplateCandidate extends Candidate {
+  readonly template_id: string;
+  readonly usedAt: string;
+}
+
+/** Failed replicas come last. Otherwise the template that was used most recently comes first. */
+function comesBefore(a: TemplateCandidate, b: TemplateCandidate): boolean {
+  if (a.hasFailed === b.hasFailed && a.usedAt !== b.usedAt) return a.usedAt > b.usedAt;
+  const order = compare(a, b);
+  return order === 0 ? a.template_id < b.template_id : order < 0;
+}
+
+/** Skips the templates that another job is working on. */
+function firstCandidate(sight: ResnapshotSight): TemplateCandidate | undefined {
+  let first: TemplateCandidate | undefined;
+  for (const [template_id, [replica]] of sight.candidates()) {
+    if (replica === undefined || sight.hasActiveJob(template_id)) continue;
+    const candidate = { template_id, usedAt: sight.lastUsedAt(template_id), ...replica };
+    if (first === undefined || comesBefore(candidate, first)) first = candidate;
   }
   return first;
 }

@@ -47,7 +47,10 @@ function findMissingMembership({ formation, cluster }: ReadinessDeps): string | 
   return isRemoved ? "this node was removed from its cluster" : undefined;
 }
 
-/** After a start, members count as up unheard, so only a connection shows that a member is there. */
+/**
+ * A node that has just started assumes that all members are up, so only a connection shows that a
+ * member can be reached.
+ */
 function createIsReached({ members, liveness, transport }: ReadinessDeps["cluster"]) {
   const connected = new Set<string | undefined>(transport.connections());
   return (nodeId: string): boolean =>

@@ -1,6 +1,6 @@
 /**
- * Shares leaderships among the workers of this node. A leadership is released a while after the
- * last of them has finished, so that the next work on the same template need not claim it again.
+ * Shares leaderships among the workers of this node. A leadership is released a while after its
+ * last worker has finished, so that the next work on the same template need not claim it again.
  */
 import type { Clock, Log } from "../../../domain/index.ts";
 import { errorText } from "../../../domain/index.ts";

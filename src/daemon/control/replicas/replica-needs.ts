@@ -28,7 +28,11 @@ export class ReplicaNeeds {
   *list(): Iterable<string | undefined> {
     const { catalog, facts } = this.#deps;
     const seen = new Set<string>();
-    const once = (id: string) => (seen.size < seen.add(id).size ? id : undefined);
+    const once = (id: string): string | undefined => {
+      if (seen.has(id)) return undefined;
+      seen.add(id);
+      return id;
+    };
     for (const id of this.#made.ids()) yield once(id);
     for (const { id } of catalog.list("template")) yield once(id);
     for (const { id } of catalog.list("replica", { owner: facts.nodeId })) yield once(id);

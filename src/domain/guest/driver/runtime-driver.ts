@@ -721,19 +721,3 @@ export interface DriverVolumes {
    */
   grow(sandboxId: string): Promise<void>;
 }
-
-/** Is equal for the starts that can use the same warm VMs. */
-export const toPoolKey = (snapshot: DriverSnapshot, guest: GuestSpec): string => {
-  const ports = [...guest.exposedPorts].sort((a, b) => a - b);
-  const { isolated = false, network, cpuMillis, limits, skipsDiskSync, redirectedPorts } = guest;
-  return JSON.stringify([
-    snapshot.dir,
-    ports,
-    isolated,
-    network,
-    cpuMillis,
-    limits,
-    skipsDiskSync,
-    redirectedPorts,
-  ]);
-};
