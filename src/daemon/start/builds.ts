@@ -44,12 +44,11 @@ export function createSteps(
   state: State,
   { driver, memory, egress, buildEgress, secretKeys }: Guests,
   uploads: Uploads,
-): Steps {
+) {
   const { config, dirs } = state;
   const common = forModule(state, "steps");
   const limitBytes = config.build_cache_bytes;
   const stepCache = new StepCache({ ...common, driver, dir: dirs.builds, limitBytes });
-  state.buildCache.bytes = () => stepCache.bytes;
   const buildDisks = new BuildDisks(driver);
   const steps = createStepBuilds({
     ...common,

@@ -1,20 +1,52 @@
-/** Starts the work on stored content: collection, merges and repairs. */
+/** The work on stored content: collection, merges and repairs. */
 import { isAbsolute } from "node:path";
 import { findConcurrency, hasProcess, volumeKey, type HashOptions } from "../../domain/index.ts";
 import { usableCores } from "../host/effects/own-limits.ts";
 import { ContentScrub } from "../control/content/content-scrub.ts";
 import { Merges } from "../control/content/merges.ts";
 import { Durability } from "../control/ownership/copies/durability.ts";
-import { Moves } from "../control/ownership/moves/moves.ts";
 import { stopAll } from "../work/work-queues.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 
+/** Undefined if the driver has no layers. */
+export function createMerges(
+  state: State,
+  { driver: { layers }, sandboxes }: Runtime,
+): Merges | undefined {
+  if (layers === undefined) return undefined;
+  const { volumes } = state;
+  const list = () => [
+    ...sandboxes.list().map(({ sandbox_id }) => sandbox_id),
+    ...volumes.list().map(volumeKey).map(volumes.imagePath),
+  ];
+  const findProject = (key: string) =>
+    isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
+  const concurrency = findConcurrency(usableCores()).merges;
+  return new Merges({
+    ...forModule(state, "merges"),
+    concurrency,
+    layers,
+    list,
+    findProject,
+    isMoving: (key) => [...state.outgoingMoves].some((move) => move.hasDisk(key)),
+    describe(key) {
+      const volume = isAbsolute(key) ? volumes.findByPath(key) : undefined;
+      return volume === undefined ? `sandbox ${key}` : `volume ${volumeKey(volume)}`;
+    },
+    // Only the disks of running sandboxes are measured again and again.
+    async onCompacted(key) {
+      const info = sandboxes.findRow(key)?.info;
+      if (info !== undefined && !hasProcess(info)) await sandboxes.measureDisk(info);
+    },
+  });
+}
+
 export function startContentWork(
   state: State,
-  { driver: { layers }, sandboxes, transfers }: Runtime,
-  { durability, moves: { isMoving } }: { durability: Durability; moves: Moves },
+  { driver: { layers }, transfers }: Runtime,
+  durability: Durability,
 ) {
   const { volumes } = state;
   const scrub = new ContentScrub({
@@ -27,34 +59,6 @@ export function startContentWork(
     },
   });
   const queues = [transfers.collector.start(), scrub.repairs.start()];
-  if (layers !== undefined) {
-    const list = () => [
-      ...sandboxes.list().map(({ sandbox_id }) => sandbox_id),
-      ...volumes.list().map(volumeKey).map(volumes.imagePath),
-    ];
-    const findProject = (key: string) =>
-      isAbsolute(key) ? volumes.findByPath(key)?.project : sandboxes.findProject(key);
-    const concurrency = findConcurrency(usableCores()).merges;
-    const merges = new Merges({
-      ...forModule(state, "merges"),
-      concurrency,
-      layers,
-      list,
-      findProject,
-      isMoving,
-      describe(key) {
-        const volume = isAbsolute(key) ? volumes.findByPath(key) : undefined;
-        return volume === undefined ? `sandbox ${key}` : `volume ${volumeKey(volume)}`;
-      },
-      // Only the disks of running sandboxes are measured again and again.
-      async onCompacted(key) {
-        const info = sandboxes.findRow(key)?.info;
-        if (info !== undefined && !hasProcess(info)) await sandboxes.measureDisk(info);
-      },
-    });
-    state.reclaimable.freeDeletedData = () => merges.freeAll();
-    queues.push(merges.queue.start());
-  }
   return {
     scrubContent: (options: HashOptions) => scrub.round(options),
     stop: () => stopAll(queues),

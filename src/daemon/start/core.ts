@@ -12,12 +12,15 @@ import { RETRY, type WorkQueue } from "../work/work-queue.ts";
 import { listOwnArchitectures } from "../host/architecture.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
-import { startCounting } from "./disk-use.ts";
 import type { HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createControl, type Control } from "./services.ts";
 import type { Closers, State } from "./state.ts";
 import { recoverArtifacts, startWorkers } from "./workers.ts";
+import { createDiskUse } from "../control/cluster/disk-use.ts";
+import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
+import { createLocalDisk, type DiskCleanup } from "../control/disk/local-disk.ts";
+import type { DiskMeter } from "../control/disk/meter.ts";
 
 /** Period of the core's heartbeat, which writes the node's fact through the catalog. */
 const ROUND_MS = 15_000;
@@ -33,9 +36,13 @@ export interface HostDeps extends HostLoad, HistoryHost {
   readonly sharedPort?: SharedPort | undefined;
   readonly describeMemoryLimit?: () => HostIsolation["memory_limit"];
   readonly bucket?: BucketWork | undefined;
+  readonly diskCleanup?: DiskCleanup;
 }
 
 export interface Core extends Control {
+  readonly diskRpc: DiskRpc;
+  /** Also measures who uses the disk. */
+  readonly fullMeter: Pick<DiskMeter, "measure">;
   /** Publishes this node's fact. */
   readonly publishNode: () => Promise<unknown>;
   /** Enters the cluster and takes over what an earlier run left on this host. */
@@ -50,8 +57,13 @@ export interface Core extends Control {
 
 export function createCore(state: State, runtime: Runtime, work: Work, host: HostDeps): Core {
   const { config, log, clock, cluster } = state;
+  const diskUse = createDiskUse(state, runtime, work);
+  const { fullMeter } = diskUse;
+  const own = createLocalDisk({ ...state, meter: fullMeter, diskCleanup: host.diskCleanup });
+  const diskRpc = createDiskRpc({ ...state, own });
   const publishNode = createNodeFact({
     ...state,
+    meter: fullMeter,
     driver: runtime.driver,
     driverDetail: runtime.detail,
     diagnoseKvm: runtime.diagnoseKvm,
@@ -78,10 +90,12 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     unpublishedAddresses: () => cluster.unpublishedAddresses(),
     auditHead: () => state.auditTrail.publishedHead(),
   });
-  const control = createControl(state, runtime, work, { ...host, publishNode });
+  const control = createControl({ ...state, diskRpc }, runtime, work, { ...host, publishNode });
   let lastRound = clock.monotonic();
   return {
     ...control,
+    diskRpc,
+    fullMeter,
     publishNode,
     async recover() {
       await state.accessTokens.load();
@@ -91,7 +105,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
       await recoverArtifacts(work.artifacts, log);
       await control.durability.load();
       await control.moves.recover();
-      startCounting(state, runtime, work);
+      diskUse.start();
       await state.inventory.start({
         sandboxes: () => runtime.sandboxes.list(),
         volumes: () => state.volumes.list(),

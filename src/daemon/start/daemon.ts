@@ -32,7 +32,6 @@ import { createCore } from "./core.ts";
 import { openDataId } from "./data-id.ts";
 import { createDebugReport } from "./debug.ts";
 import { withRoomForDeletions } from "../control/pruning/room-for-deletions.ts";
-import { servePruning } from "./pruning.ts";
 import { createDisk, guardDisk, startEvictions } from "./disk.ts";
 import { createSecretChannel, startFormation } from "./formation.ts";
 import { openRuntime } from "./runtime.ts";
@@ -96,7 +95,8 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const images = await openImages(base, uploads);
   const state = { ...base, imageSupply: images.imageSupply };
   const runtime = await openRuntime(state, opened);
-  const work = createBuilds(state, images, createSteps(state, runtime, uploads));
+  const steps = createSteps(state, runtime, uploads);
+  const work = createBuilds(state, images, steps);
   const { catalog, membership, cluster, queues } = state;
   let draining = false;
   let restart: (reason: string) => void = () => undefined;
@@ -108,7 +108,9 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     (await import("./bucket.ts")).createBucketWork(state, runtime, state.openedBucket);
   const channel = createSecretChannel(deps);
   opened.push(async () => channel?.discovery.close());
+  const disk = createDisk(state, runtime, work, steps.stepCache);
   const core = createCore(state, runtime, work, {
+    diskCleanup: disk.diskCleanup,
     dataId: await openDataId(deps),
     sharedPort: channel?.discovery.sharedPort,
     bucket,
@@ -122,7 +124,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     busyCpus: () => loadavg()[0] ?? 0,
     meters: { files: realHistoryFiles, busyShare: createProcessorMeter(), availableMemory },
   });
-  const services = withRoomForDeletions(core.services, state);
+  const services = withRoomForDeletions(core.services, { ...state, diskRpc: core.diskRpc });
   if (membership.file !== undefined) {
     cluster.attach(await core.connect(membership.file.preshared_key));
   }
@@ -130,18 +132,16 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   await core.usage.meter.start();
   opened.push(() => core.usage.meter.stop());
   opened.push(() => core.history.stop());
-  // Not earlier: a member's `gc` would remove the folders by which leftover guests are found.
-  const disk = createDisk(state, runtime, work);
-  servePruning(state, runtime, work, disk.orphans);
   const sandboxHistory = openSandboxHistory(state, runtime, opened);
   const { service: webhooks, waitingEvents } = await openWebhooks(state, runtime, opened);
-  await work.stepCache?.load();
+  await steps.stepCache.load();
+  disk.start(opened);
   health.opened(catalog, () => state.meter.latest(), runtime.kvmProblem);
   const hasQuorum = () => quorumView({ cluster }).available;
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   metrics.watchQueues(() => queues.status());
   await core.work(opened);
-  opened.push(guardDisk(state, runtime, work, disk.evictions));
+  opened.push(guardDisk(state, runtime, work, disk.evictions, core.fullMeter));
   bucket?.start(opened);
   const { requestLog } = runtime;
   const keyCopies = runtime.secretKeys.startCopying();
@@ -212,7 +212,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   opened.push(
     queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
     queues.every("spare-space", 30_000, () => state.spareSpace.keep()),
-    startEvictions(state, disk.evictions),
+    startEvictions(state, disk.evictions, core.fullMeter),
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
     queues.every("build-cache", SWEEP_MS, () => disk.trimBuildCache()),
     queues.every("expired-uploads", SWEEP_MS, () => uploads.sweep()),

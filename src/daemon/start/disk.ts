@@ -1,27 +1,41 @@
 /** The part of the composition root that keeps the disk from filling up. */
-import { isDiskFull } from "../../domain/index.ts";
+import { join } from "node:path";
+import { isDiskFull, CHUNK_STORE_FOLDER } from "../../domain/index.ts";
 import { commitDeletions } from "../../system/file-systems.ts";
 import { createEvictions, type Evictions } from "../control/artifacts/eviction.ts";
 import { ImageDrops } from "../control/artifacts/image-drops.ts";
-import { dropSpareCopies } from "../control/artifacts/spare-copies.ts";
-import { dropReleasedParents, trimCachedParents } from "../control/builds/cached-parents.ts";
 import { createFileSystemReader } from "../control/disk/file-systems.ts";
 import { DiskGuard } from "../control/disk/guard.ts";
-import { createOrphans, type Orphans } from "../control/disk/orphans.ts";
+import { createOrphans } from "../control/disk/orphans.ts";
 import { createRemoval, findUnusable } from "../control/disk/unusable.ts";
 import { createDataLayout } from "../control/disk/data-layout.ts";
 import { RESYNC_MS, type WorkQueue } from "../work/work-queue.ts";
 import { forModule } from "./deps.ts";
-import type { State } from "./state.ts";
+import type { State, Closers, HostState } from "./state.ts";
 import type { Work } from "./builds.ts";
 import type { Runtime } from "./runtime.ts";
+import { listContentFolders } from "../../storage/index.ts";
+import type { StepCache } from "../control/builds/step-cache.ts";
+import type { DiskCleanup } from "../control/disk/local-disk.ts";
+import type { DiskMeter } from "../control/disk/meter.ts";
+import { createNodePruner } from "../control/pruning/node-pruner.ts";
+import {
+  collectGarbage,
+  collectPrunedFiles,
+  reclaimCaches,
+  trimBuildCache,
+} from "../control/pruning/reclaiming.ts";
+import { whyOutOfTouch } from "../control/records/agreement.ts";
+import { createMerges } from "./content.ts";
 
 export function createDisk(
-  state: State,
-  { replicas, transfers: { collector } }: Pick<Runtime, "replicas" | "transfers">,
-  { cleanup, stepCache, origins, files }: Pick<Work, "cleanup" | "stepCache" | "origins" | "files">,
-): { readonly orphans: Orphans; readonly evictions: Evictions; trimBuildCache(): Promise<void> } {
-  const { config, metrics, meter, pins, mounts } = state;
+  state: HostState,
+  runtime: Runtime,
+  { cleanup, origins, files }: Work,
+  cache: StepCache,
+) {
+  const { config, metrics, meter, mounts, dirs, dataDir, spareSpace } = state;
+  const { replicas, transfers } = runtime;
   const known = createDataLayout({
     ...state,
     isWorking: (templateId) => replicas.isWorking(templateId),
@@ -40,6 +54,18 @@ export function createDisk(
     onSwept: (folder, bytes) => metrics.orphanSwept(folder, bytes),
     assertRemovable: () => mounts.assertSame(),
   });
+  const merges = createMerges(state, runtime);
+  const reclaiming = {
+    ...state,
+    cleanup,
+    cache,
+    orphans,
+    replicas,
+    merges,
+    commitDeletions,
+    collector: transfers.collector,
+    trimChunkCache: async () => state.chunkServices?.chunks.trimCache(),
+  };
   const evictions = createEvictions({
     ...forModule(state, "eviction"),
     cleanup,
@@ -48,66 +74,57 @@ export function createDisk(
       config.drop_unused_images === "on"
         ? new ImageDrops({ ...forModule(state, "eviction"), origins, files, replicas })
         : undefined,
-    async reclaimCache(bytes) {
-      await replicas.dropIdle();
-      // The collector's own queue reports a failure.
-      const collect = () => collector.collect({ isUrgent: true }).catch(() => 0);
-      const collected = await collect();
-      const cached = (await stepCache?.reclaim(bytes - collected)) ?? 0;
-      const freed = collected + cached;
-      // The root filesystems below the cached results can now be removed too.
-      if (cached > 0) await Promise.all([pins.refresh(), collect()]);
-      return freed + (await state.chunks.reclaim(bytes - freed));
-    },
+    reclaimCache: (bytes) => reclaimCaches(reclaiming, bytes),
     onEvicted: (kind, bytes) => metrics.evicted(kind, bytes),
   });
-  state.space.onShort(
-    (bytes) => evictions.reclaim(bytes),
-    () => evictions.expectedBytes(),
-  );
-  const cached = stepCache && { ...state, cleanup, cache: stepCache };
-  const trimBuildCache = async () => {
-    if (cached !== undefined && (await trimCachedParents(cached))) await pins.refresh();
+  const gc = {
+    ...reclaiming,
+    evictions,
+    findUnusable: () => findUnusable(state),
+    removeByName: createRemoval({ ...state, orphans }),
   };
-  const dropReleased = async () => {
-    if (cached === undefined || cached.cache.listParents().length === 0) return;
-    // The node that got the request has just released the artifacts.
-    await state.catchUp();
-    const artifactIds = await dropReleasedParents(cached);
-    if (artifactIds.length > 0) await pins.refresh();
-    // Background passes repeat a removal that fails.
-    for (const id of artifactIds) await cleanup.release(id).catch(() => undefined);
-  };
-  const remove = createRemoval({ ...state, orphans });
-  state.reclaimable.collect = async (sweep, removed) => {
-    if (removed !== undefined) return { ...(await remove(removed)), evictions: [] };
-    const found = await (sweep ? orphans.sweep() : orphans.find());
-    const trimmed_bytes = (sweep ? await state.reclaimable.freeDeletedData?.() : undefined) ?? 0;
-    if (sweep) {
-      await dropReleased();
-      await trimBuildCache();
-      await dropSpareCopies({ ...state, cleanup });
-      await collector.collect({ isUrgent: true });
-      await state.chunkServices?.chunks.trimCache();
-      // The collector's own queue reports a failure.
-      await state.store.packed?.collect({ isThorough: true }).catch(() => 0);
-      await commitDeletions(state.dataDir);
-    }
-    return {
-      orphans: found,
-      unusable: findUnusable(state),
-      evictions: [...evictions.due()],
-      trimmed_bytes,
-    };
+  const pruner = createNodePruner({
+    ...reclaiming,
+    whyOutOfTouch: () => whyOutOfTouch(state),
+    measuredDirs: [
+      join(dirs.artifacts, "sha256"),
+      join(dirs.artifacts, CHUNK_STORE_FOLDER),
+      dirs.builds,
+      ...listContentFolders(dataDir),
+    ],
+    collectFiles: () => collectPrunedFiles(reclaiming, [dirs.artifacts, dirs.builds]),
+  });
+  let isStarted = false;
+  const diskCleanup: DiskCleanup = {
+    isStarted: () => isStarted,
+    reclaimable: (sweep, name) => collectGarbage(gc, sweep, name),
+    pruner,
+    spareSpace,
   };
   metrics.watchOrphans(() => orphans.latest());
-  return { orphans, evictions, trimBuildCache };
+  return {
+    orphans,
+    evictions,
+    diskCleanup,
+    trimBuildCache: () => trimBuildCache(reclaiming),
+    /** Call this after the recovery. Nothing is removed until then. */
+    start(opened: Closers): void {
+      isStarted = true;
+      state.space.onShort(
+        (bytes) => evictions.reclaim(bytes),
+        () => evictions.expectedBytes(),
+      );
+      merges?.queue.start();
+      opened.push(async () => merges?.queue.stop());
+    },
+  };
 }
 
 /** Frees space as soon as an image has filled the disk. @returns the function that ends this */
 export function startEvictions(
-  { queues, catalog, nodeId, meter }: State,
+  { queues, catalog, nodeId }: State,
   evictions: Evictions,
+  meter: Pick<DiskMeter, "measure">,
 ): () => Promise<void> {
   const queue: WorkQueue = queues.start({
     name: "eviction",
@@ -131,6 +148,7 @@ export function guardDisk(
   { driver: { disks }, sandboxes }: Pick<Runtime, "driver" | "sandboxes">,
   { buildDisks }: Pick<Work, "buildDisks">,
   evictions: Evictions,
+  meter: Pick<DiskMeter, "measure">,
 ): () => Promise<void> {
   if (disks === undefined) return () => Promise.resolve();
   const { queue } = new DiskGuard({
@@ -142,7 +160,7 @@ export function guardDisk(
         ? state.records.get("template", templateId)?.project
         : (sandboxes.findProject(sandboxId) ?? buildDisks?.findProject(sandboxId)),
     async relieve() {
-      await state.meter.measure();
+      await meter.measure();
       await evictions.relieve();
     },
   });

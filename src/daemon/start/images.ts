@@ -63,7 +63,7 @@ export function createImages(
   state: BaseState,
   { builder, ...sourceDeps }: SourceDeps & { readonly builder: RootfsBuilder },
 ): Images {
-  const { config, clock, records, space, diskRpc } = state;
+  const { config, clock, records, space, holderRpc } = state;
   const isBuilding = (builder: Builder) =>
     isLedBy(
       records.get("leader", builder.template_id),
@@ -74,7 +74,8 @@ export function createImages(
   const grace = new GraceTimes(clock, config.artifact_grace_ms);
   const cleanup = createCleanup({
     ...forModule(state, "gc"),
-    confirmHolding: (nodeId, { artifact_id, digest }) => diskRpc.holds(nodeId, artifact_id, digest),
+    confirmHolding: (nodeId, { artifact_id, digest }) =>
+      holderRpc.holds(nodeId, artifact_id, digest),
     isBuilding,
     graceMs: config.artifact_grace_ms,
     grace,

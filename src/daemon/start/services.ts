@@ -54,6 +54,8 @@ import { guestNetworkMode } from "./guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { MembershipActions, SharedPort, Transport } from "../../gossip/index.ts";
+import type { DiskRpc } from "../control/disk/disk-rpc.ts";
+import { createStorageView } from "../control/disk/view.ts";
 
 /** The services, and the workers that they share with the timers. */
 export interface Control {
@@ -87,7 +89,7 @@ interface DaemonActions extends HostLoad, HistoryHost {
 }
 
 export function createControl(
-  state: State,
+  state: State & { readonly diskRpc: DiskRpc },
   runtime: Runtime,
   work: Work,
   { isDraining, restart, publishNode, bucket, sharedPort, ...host }: DaemonActions,
@@ -264,7 +266,7 @@ export function createControl(
       templates: templateService,
       graceMs: config.artifact_grace_ms,
     }),
-    storage: state.storage,
+    storage: createStorageView(state),
     nodes: nodeService,
     cluster: { ...clusterService, moveAndLeave: ({ timeout_s }) => leaving.run(timeout_s) },
     accessTokens: state.accessTokens,

@@ -11,8 +11,6 @@ import {
   type Clock,
   type ContentStore,
   type Folders,
-  type ReclaimableSpace,
-  type StorageService,
 } from "../../domain/index.ts";
 import { makeFolders } from "../../storage/durable.ts";
 import {
@@ -35,7 +33,7 @@ import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { createJobRpc, type JobRpc } from "../control/jobs/job-rpc.ts";
-import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
+import { createHolderRpc, type HolderRpc } from "../control/disk/disk-rpc.ts";
 import { openPreexistingFiles, type PreexistingFiles } from "../control/disk/preexisting.ts";
 import { pinnedFolders } from "../control/disk/pinned-folders.ts";
 import { createPins, noPins, type Pins } from "../control/disk/pins.ts";
@@ -44,10 +42,8 @@ import { createImagePackMeter } from "../control/disk/image-packs.ts";
 import { createDiskMeter, type DiskMeter } from "../control/disk/meter.ts";
 import { SpaceWaits } from "../control/disk/space-waits.ts";
 import { createSpace, type Space } from "../control/disk/space.ts";
-import type { NodePruner } from "../control/disk/prune-methods.ts";
 import { SpareSpace } from "../control/disk/spare-space.ts";
 import { Volumes } from "../control/volumes/volume-store.ts";
-import { createStorageView } from "../control/disk/view.ts";
 import { realFolders } from "../host/effects/folders.ts";
 import { createFindAudience } from "../control/records/event-owners.ts";
 import { createEventHub, publishEntries } from "../control/records/events.ts";
@@ -72,7 +68,6 @@ import { withForwarding } from "../control/rpc/forwarding.ts";
 import { Quotas } from "../control/quotas/quotas.ts";
 import { createTemplateQuota, type TemplateQuota } from "../control/quotas/template-quota.ts";
 import { TemplateSizes } from "../control/quotas/template-sizes.ts";
-import type { ConsumerReport } from "../control/disk/consumers.ts";
 import { ArtifactHolds } from "../control/artifacts/holds.ts";
 import type { ImageSupply } from "../control/artifacts/image-supply.ts";
 import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
@@ -95,6 +90,7 @@ import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
 import { listOwnRecords } from "../control/cluster/own-records.ts";
 import { ImageDamage } from "../control/artifacts/image-damage.ts";
+import type { OutgoingMove } from "../control/ownership/moves/outgoing-move.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -127,29 +123,6 @@ export interface DiskState {
   readonly preexisting: PreexistingFiles | undefined;
   /** Whether the folders are still those that were opened. */
   readonly mounts: Mounts;
-  readonly reclaimable: ReclaimableSource;
-  readonly buildCache: BuildCacheSize;
-  readonly consumers: ConsumerSource;
-}
-
-/** Measures the sandboxes and volumes on the disk, once the node has found them. */
-export interface ConsumerSource {
-  measure?: () => Promise<ConsumerReport>;
-}
-
-/** Reports the size of the cached results of build steps, once the cache exists. */
-export interface BuildCacheSize {
-  bytes: () => number;
-}
-
-/** Lists, and on request removes, this node's reclaimable data. */
-export interface ReclaimableSource {
-  /** Set once the reconcilers exist; until then the node reports no reclaimable space. */
-  collect: (sweep: boolean, remove?: string) => Promise<ReclaimableSpace>;
-  /** Frees what guests have deleted. Set once the merges run, if the driver has layers. */
-  freeDeletedData?: () => Promise<number>;
-  /** Set once the reconcilers exist. */
-  pruner?: NodePruner;
 }
 
 /** This node's side of the cluster, and what it knows of the other members. */
@@ -178,10 +151,9 @@ export interface ClusterState {
   readonly coverage: ReturnType<typeof createCoverage>;
   /** Requests to other members about jobs. */
   readonly jobRpc: JobRpc;
-  /** Requests to any member about its disk. */
-  readonly diskRpc: DiskRpc;
-  /** The disks of all members. */
-  readonly storage: StorageService;
+  readonly holderRpc: HolderRpc;
+  /** The moves that are sending disks from this node. */
+  readonly outgoingMoves: Set<OutgoingMove>;
   readonly accessTokens: AccessTokens;
   readonly projects: Projects;
   readonly quotas: Quotas;
@@ -254,11 +226,8 @@ export interface HostDeps {
   readonly chunkFiles?: OpenedChunkFiles;
   readonly bucket?: OpenedBucket | undefined;
   readonly pins?: Pins;
-  readonly spareSpace?: SpareSpace;
   readonly preexisting?: PreexistingFiles;
   readonly mounts?: Mounts;
-  readonly buildCache?: BuildCacheSize;
-  readonly consumers?: ConsumerSource;
   readonly compress?: ClusterOptions["compress"];
   readonly dataChannels?: ClusterOptions["dataChannels"];
 }
@@ -310,15 +279,12 @@ export async function openState(
     },
   });
   mounts.add("artifacts/sha256");
-  const buildCache: BuildCacheSize = { bytes: () => 0 };
   const ready = followReady(catalog, config.node_id);
-  const consumers: ConsumerSource = {};
   const listTemplates = (artifactId: string): string[] => state.onDemand.templates(artifactId);
   const imagePacks = createImagePackMeter({ store, catalog, clock, listTemplates });
   deps.metrics.chunks.watchPacks(imagePacks);
   const meter = createDiskMeter({
     imagePacks,
-    consumers: async () => consumers.measure?.(),
     chunkStore: () => state.chunkServices?.status(),
     dir: dirs.work,
     clock,
@@ -326,8 +292,7 @@ export async function openState(
     counts: () => {
       const images = new Set(store.inventory().map(({ artifact }) => artifact.digest)).size;
       const snapshots = ready.size;
-      const buildCacheBytes = buildCache.bytes();
-      return { volumes: images + volumes.list().length, snapshots, buildCacheBytes };
+      return { volumes: images + volumes.list().length, snapshots };
     },
   });
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
@@ -344,13 +309,13 @@ export async function openState(
     random,
     log: log.child({ module: "lanes" }),
   });
-  const disk = { store, folders, meter, volumes, pins, mounts, preexisting, buildCache, consumers };
+  const disk = { store, folders, meter, volumes, pins, mounts, preexisting };
   const chunkFiles = await openChunkFiles(deps, packs, opened);
   const bucket =
     config.bucket_url === ""
       ? undefined
       : (await import("./bucket-files.ts")).openBucket(deps, opened);
-  const own = { dirs, catalog, membership, chunkFiles, bucket, content, spareSpace, ...disk };
+  const own = { dirs, catalog, membership, chunkFiles, bucket, content, ...disk };
   const state: BaseState = createState(
     deps,
     { ...own, compress: zlibCompressor, dataChannels },
@@ -364,7 +329,6 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const { config, log, clock, random, metrics } = deps;
   const { dirs, catalog, membership, store, folders, meter, compress, dataChannels } = host;
   const { pins = noPins, mounts = noMounts, preexisting } = host;
-  const { buildCache = { bytes: () => 0 } } = host;
   const { volumes = new Volumes({ folders, dirs, clock, log }) } = host;
   const queues = new WorkQueues({
     clock,
@@ -455,31 +419,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     readNodeCertificates: followCertificates(config.ca_file),
   };
   const jobRpc = createJobRpc(node);
-  const reclaimable: ReclaimableSource = {
-    collect: () => Promise.resolve({ orphans: [], evictions: [] }),
-  };
-  const diskRpc = createDiskRpc({
-    ...node,
-    own: {
-      measure: () => meter.measure(),
-      holds: (artifactId, digest) =>
-        store.find(artifactId)?.digest === digest && !store.isSuspect(digest),
-      packages: (digest) => store.packages(digest),
-      reclaimable: (sweep, remove) => reclaimable.collect(sweep, remove),
-      async makeRoom() {
-        if ((await host.spareSpace?.release(!catalog.health().writable)) !== true) return false;
-        await catalog.retryWrites?.();
-        return true;
-      },
-      returnRoom: async () => host.spareSpace?.keep({ isUnused: true }),
-      getPruner() {
-        if (reclaimable.pruner !== undefined) return reclaimable.pruner;
-        throw new AppError("catalog_unavailable", `${config.node_id} is starting`);
-      },
-    },
-  });
-  const storage = createStorageView({ ...node, diskRpc });
-  const provenanceServices = createProvenanceServices(node, { membership, cluster, diskRpc });
+  const holderRpc = createHolderRpc(node);
+  const provenanceServices = createProvenanceServices(node, { membership, cluster, holderRpc });
   const onDemand = new OnDemandIndex(catalog);
   const isInBucket = (digest: string) => host.bucket?.files.isAvailable(digest) === true;
   const imageDamage = new ImageDamage(store);
@@ -522,17 +463,14 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     artifactHolds: new ArtifactHolds(),
     preexisting,
     mounts,
-    reclaimable,
-    buildCache,
-    consumers: host.consumers ?? {},
     paceUpload: (receiver, bytes) => cluster.swarm.paceUpload(receiver, bytes),
     cluster,
     membership,
     formation,
     inventory,
     jobRpc,
-    diskRpc,
-    storage,
+    holderRpc,
+    outgoingMoves: new Set(),
     ...provenanceServices,
     chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
     ...(chunkServices && { chunkServices }),
@@ -553,14 +491,18 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
 /** Creates the provenance and package-list services, and a swarm that uses them. */
 function createProvenanceServices(
   node: DaemonDeps & AllNodeDeps,
-  { cluster: { swarm }, diskRpc, membership }: Pick<State, "cluster" | "diskRpc" | "membership">,
+  {
+    cluster: { swarm },
+    holderRpc,
+    membership,
+  }: Pick<State, "cluster" | "holderRpc" | "membership">,
 ): Pick<State, "provenances" | "packageLists" | "swarm"> {
   const provenances = createProvenances({
     ...forModule(node, "provenance"),
     signer: () => membership.signer(),
     onRefused: () => node.metrics.provenanceRefused(),
   });
-  const packageLists = createPackageLists({ ...forModule(node, "packages"), diskRpc });
+  const packageLists = createPackageLists({ ...forModule(node, "packages"), holderRpc });
   return {
     provenances,
     packageLists,

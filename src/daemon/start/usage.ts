@@ -5,7 +5,7 @@ import { UsageMeter } from "../control/usage/usage-meter.ts";
 import { createUsageReports, type UsageReports } from "../control/usage/usage-reports.ts";
 import type { Work } from "./builds.ts";
 import { forModule } from "./deps.ts";
-import { createHoldings } from "./disk-use.ts";
+import { createHoldings } from "../control/cluster/disk-use.ts";
 import type { Runtime } from "./runtime.ts";
 import type { State } from "./state.ts";
 

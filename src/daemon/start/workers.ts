@@ -66,7 +66,7 @@ export async function startWorkers(
   awaitAtStop(startRemovedNodes({ ...forModule(shared, "removed-nodes"), release }));
   for (const queue of control.removalQueues) leaveAtStop(queue.start());
   awaitAtStop(startGc(forModule(shared, "gc")));
-  const { scrubContent, ...contentWork } = startContentWork(state, runtime, { durability, moves });
+  const { scrubContent, ...contentWork } = startContentWork(state, runtime, durability);
   awaitAtStop(contentWork);
   if (driver.keepRestartBase) leaveAtStop(keepRestartBases({ ...shared, driver, sandboxes }));
   awaitAtStop(state.imageSupply);

@@ -164,7 +164,7 @@ export function storageFrom(
   }
   const { total_bytes = 0, used_bytes = 0, volume_count = 0, snapshot_count = 0 } = metrics;
   const usage_pct = usagePercent(used_bytes, total_bytes);
-  const { inode_usage_pct, build_cache_bytes } = metrics;
+  const { inode_usage_pct } = metrics;
   return {
     usage_pct,
     total_bytes,
@@ -175,7 +175,6 @@ export function storageFrom(
     volume_count,
     snapshot_count,
     ...(inode_usage_pct === undefined ? {} : { inode_usage_pct }),
-    ...(build_cache_bytes === undefined ? {} : { build_cache_bytes }),
   };
 }
 

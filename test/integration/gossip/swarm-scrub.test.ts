@@ -10,6 +10,7 @@ import { realClock } from "../../support/real-clock.ts";
 import { manualClock, waitFor, withFolder } from "../../support/storage.ts";
 import { SwarmNet, type SwarmNode } from "../../support/swarm.ts";
 import { createQueues, fireUpTo, listFailures, untilIdle } from "../../support/work.ts";
+import { ImageDamage } from "../../../src/daemon/control/artifacts/image-damage.ts";
 
 const MIB = 1024 * 1024;
 
@@ -24,6 +25,7 @@ function createScrubber(net: SwarmNet, node: SwarmNode, more: Partial<RepairDeps
       put: async (_kind, id, value) => net.hold(node.id, id, value as Holding | undefined),
     },
     store: node.store,
+    imageDamage: new ImageDamage(more.store ?? node.store),
     swarm: node.swarm,
     records: { list: () => [].values() },
     log: node.log,

@@ -17,7 +17,7 @@ import {
   type PackageList,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { DiskRpc } from "../disk/disk-rpc.ts";
+import type { HolderRpc } from "../disk/disk-rpc.ts";
 
 /** The longest list has 20,000 packages of some 60 bytes. */
 const INFLATED_BYTES = 32 * 1024 * 1024;
@@ -91,10 +91,10 @@ export interface PackageLists {
 export function createPackageLists(
   deps: NodeDeps<"nodeId" | "log" | "catalog" | "isUp"> & {
     readonly store: Pick<ArtifactStore, "packages" | "keepPackages">;
-    readonly diskRpc: Pick<DiskRpc, "packages">;
+    readonly holderRpc: Pick<HolderRpc, "packages">;
   },
 ): PackageLists {
-  const { catalog, store, diskRpc, log, nodeId } = deps;
+  const { catalog, store, holderRpc, log, nodeId } = deps;
 
   /** Accepts only what the artifact's maker has signed, because any member may respond. */
   const isGenuine = async ({ provenance }: ArtifactRecord, bytes: Uint8Array) =>
@@ -109,7 +109,7 @@ export function createPackageLists(
       if (holder === nodeId || holder === "") continue;
       try {
         if (!deps.isUp(holder)) throw new AppError("peer_unreachable", `${holder} is down`);
-        const bytes = await diskRpc.packages(holder, digest);
+        const bytes = await holderRpc.packages(holder, digest);
         if (bytes === undefined || !(await isGenuine(artifact, bytes))) continue;
         await store.keepPackages(digest, bytes);
         return bytes;

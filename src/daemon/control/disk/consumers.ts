@@ -11,10 +11,10 @@ import {
   type VolumeSizes,
 } from "../../../domain/index.ts";
 
-/** Every large write measures the disk, and must not examine every volume each time. */
+/** A full disk is measured often, which must not examine every volume each time. */
 const FRESH_MS = 2_000;
 
-export type ConsumerReport = Pick<NodeStorage, "held_by" | "largest">;
+export type ConsumerReport = Pick<NodeStorage, "held_by" | "largest" | "build_cache_bytes">;
 
 type Volume = VolumeSizes & { readonly name: string; readonly project?: string };
 

@@ -61,14 +61,18 @@ export interface LocalDisk {
   getPruner(): NodePruner;
 }
 
-/** Calls any member, including this node. */
-export interface DiskRpc {
-  /** @throws AppError peer_unreachable, wire_invalid */
-  measure(nodeId: string): Promise<NodeStorage>;
+/** Asks other members about their artifacts. */
+export interface HolderRpc {
   /** @throws AppError peer_unreachable, wire_invalid */
   holds(nodeId: string, artifactId: string, digest: string): Promise<boolean>;
   /** @throws AppError peer_unreachable, wire_invalid */
   packages(nodeId: string, digest: string): Promise<Uint8Array | undefined>;
+}
+
+/** Calls any member, including this node. */
+export interface DiskRpc {
+  /** @throws AppError peer_unreachable, wire_invalid */
+  measure(nodeId: string): Promise<NodeStorage>;
   /** @throws AppError peer_unreachable, wire_invalid */
   reclaimable(nodeId: string, sweep: boolean, remove?: string): Promise<ReclaimableSpace>;
   /** @throws AppError peer_unreachable, wire_invalid */
@@ -78,6 +82,20 @@ export interface DiskRpc {
   readonly pruning: RpcClient<typeof PRUNE_METHODS>;
 }
 
+export function createHolderRpc(deps: RpcDeps): HolderRpc {
+  const client = createRpcClient(deps, storageProtocol);
+  return {
+    async holds(nodeId, artifact_id, digest) {
+      return (await client.call(nodeId, "holds", { artifact_id, digest })).holds;
+    },
+    async packages(nodeId, digest) {
+      const { packages } = await client.call(nodeId, "packages", { digest });
+      return packages === undefined ? undefined : Buffer.from(packages, "base64");
+    },
+  };
+}
+
+/** Also serves the whole protocol. */
 export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): DiskRpc {
   const { transport, members, own } = deps;
   const pruner: NodePruner = {
@@ -111,13 +129,6 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
     async measure(nodeId) {
       if (nodeId === members.self) return own.measure();
       return (await client.call(nodeId, "measure", {})).storage;
-    },
-    async holds(nodeId, artifact_id, digest) {
-      return (await client.call(nodeId, "holds", { artifact_id, digest })).holds;
-    },
-    async packages(nodeId, digest) {
-      const { packages } = await client.call(nodeId, "packages", { digest });
-      return packages === undefined ? undefined : Buffer.from(packages, "base64");
     },
     reclaimable(nodeId, sweep, remove) {
       if (nodeId === members.self) return own.reclaimable(sweep, remove);

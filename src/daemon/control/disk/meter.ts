@@ -19,8 +19,11 @@ import {
 import type { ConsumerReport } from "./consumers.ts";
 
 export interface DiskMeter {
-  /** Measures now. The mode is `unknown` if the disk can't be examined. */
-  measure(): Promise<NodeStorage>;
+  /**
+   * Measures now. The mode is `unknown` if the disk can't be examined.
+   * @param measureConsumers without it, the result has the consumers that were measured last
+   */
+  measure(measureConsumers?: () => Promise<ConsumerReport>): Promise<NodeStorage>;
   /** Result of the last measurement. */
   latest(): NodeStorage | undefined;
   readonly thresholds: StorageThresholds;
@@ -35,10 +38,7 @@ export interface MeterDeps {
   readonly counts: () => {
     readonly volumes: number;
     readonly snapshots: number;
-    readonly buildCacheBytes?: number;
   };
-  /** Resolves with undefined until the node has found its sandboxes. */
-  readonly consumers?: () => Promise<ConsumerReport | undefined>;
   readonly chunkStore?: () => ChunkStoreStatus | undefined;
   readonly imagePacks?: () => ImagePacks | undefined;
 }
@@ -62,33 +62,33 @@ async function tryWrite(path: string): Promise<{ code: string; text: string } | 
 }
 
 export function createDiskMeter(deps: MeterDeps): DiskMeter {
-  const { dir, clock, thresholds, counts, consumers, chunkStore, imagePacks } = deps;
+  const { dir, clock, thresholds, counts, chunkStore, imagePacks } = deps;
   let last: NodeStorage | undefined;
+  let consumers: ConsumerReport | undefined;
   let trials = 0;
   return {
     thresholds,
     latest: () => last,
-    async measure() {
+    async measure(measureConsumers) {
       const now = Math.floor(clock.now() / 1_000);
       try {
         const { bsize, blocks, bfree, bavail, files, ffree } = await statfs(dir);
         const used_bytes = (blocks - bfree) * bsize;
-        const { volumes, snapshots, buildCacheBytes } = counts();
+        const { volumes, snapshots } = counts();
         const metrics = {
           // Counts like `df`: space reserved for root is neither used nor available.
           total_bytes: used_bytes + bavail * bsize,
           used_bytes,
           volume_count: volumes,
           snapshot_count: snapshots,
-          ...(buildCacheBytes === undefined ? {} : { build_cache_bytes: buildCacheBytes }),
           ...(files === 0 ? {} : { inode_usage_pct: usagePercent(files - ffree, files) }),
         };
-        const held = await consumers?.();
+        if (measureConsumers !== undefined) consumers = await measureConsumers();
         const chunk_store = chunkStore?.();
         const image_packs = imagePacks?.();
         const measured = {
           ...storageFrom(metrics, now, thresholds),
-          ...held,
+          ...consumers,
           ...(chunk_store && { chunk_store }),
           ...(image_packs && { image_packs }),
         };

@@ -5,7 +5,7 @@
 import { describe, expect, test } from "vitest";
 import { createAuditTrail } from "../../../../../src/daemon/control/access/audit-trail.ts";
 import { createRelay } from "../../../../../src/daemon/control/bundles/relay.ts";
-import { createDiskRpc } from "../../../../../src/daemon/control/disk/disk-rpc.ts";
+import { createDiskRpc, createHolderRpc } from "../../../../../src/daemon/control/disk/disk-rpc.ts";
 import { serveJobRpc, createJobRpc } from "../../../../../src/daemon/control/jobs/job-rpc.ts";
 import { createClusterRefs } from "../../../../../src/daemon/control/refs/ref-rpc.ts";
 import { createCompat } from "../../../../../src/daemon/control/replicas/compat.ts";
@@ -144,14 +144,17 @@ const audit = () =>
 
 const storage = generateExamples(storageSchema)[0];
 const disk = () =>
-  pair(createDiskRpc, () => ({
-    own: {
-      measure: () => storage,
-      holds: () => true,
-      packages: () => Buffer.from("list"),
-      reclaimable: () => ({ orphans: [], evictions: [] }),
-    },
-  }));
+  pair(
+    (deps) => ({ ...createDiskRpc(deps), ...createHolderRpc(deps) }),
+    () => ({
+      own: {
+        measure: () => storage,
+        holds: () => true,
+        packages: () => Buffer.from("list"),
+        reclaimable: () => ({ orphans: [], evictions: [] }),
+      },
+    }),
+  );
 
 const ref = generateExamples(runtimeRefSchema)[0];
 const refs = () =>

@@ -1,7 +1,7 @@
-/** The part of the composition root that counts what takes this node's disk, and for whom. */
-import { isSandboxSummary, sumByProject, type DiskUser } from "../../domain/index.ts";
-import { countUploadBytes } from "../control/builds/upload-claim.ts";
-import { createConsumerMeter } from "../control/disk/consumers.ts";
+/** Counts what takes this node's disk, and for whom. */
+import { isSandboxSummary, sumByProject, type DiskUser } from "../../../domain/index.ts";
+import { countUploadBytes } from "../builds/upload-claim.ts";
+import { createConsumerMeter } from "../disk/consumers.ts";
 import {
   buildHolding,
   cacheHolding,
@@ -9,15 +9,39 @@ import {
   volumeHolding,
   type Holding,
   type OwnedHolding,
-} from "../control/quotas/holdings.ts";
-import type { Work } from "./builds.ts";
-import type { Runtime } from "./runtime.ts";
-import type { State } from "./state.ts";
+} from "../quotas/holdings.ts";
+import type { BuildDisks } from "../builds/build-disks.ts";
+import type { StepCache } from "../builds/step-cache.ts";
+import type { Uploads } from "../builds/uploads.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import type { DiskMeter } from "../disk/meter.ts";
+import type { Inventory } from "../inventory/inventory.ts";
+import type { Quotas } from "../quotas/quotas.ts";
+import type { ReplicasWorker } from "../replicas/replicas.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
+import type { Volumes } from "../volumes/volume-store.ts";
 
-type Builds = Pick<Work, "stepCache" | "uploads" | "buildDisks">;
+interface DiskUseDeps extends NodeDeps<"nodeId" | "clock" | "records"> {
+  readonly volumes: Pick<Volumes, "list" | "usedBytes">;
+  readonly inventory: Pick<Inventory, "saved">;
+  readonly meter: DiskMeter;
+  readonly quotas: Pick<Quotas, "start">;
+}
+
+interface Guests {
+  readonly sandboxes: Pick<Sandboxes, "holdings" | "sumHoldings" | "measureDisks">;
+  readonly replicas: Pick<ReplicasWorker, "ofSandboxes" | "findKept">;
+}
+
+/** Empty where no steps of builds run. */
+interface Builds {
+  readonly stepCache?: StepCache;
+  readonly uploads?: Uploads;
+  readonly buildDisks?: BuildDisks;
+}
 
 /** Quotas and usage read the same holdings, so that they always agree. */
-export function createHoldings({ volumes }: State, { sandboxes }: Runtime, builds: Builds) {
+export function createHoldings({ volumes }: DiskUseDeps, { sandboxes }: Guests, builds: Builds) {
   const { stepCache, uploads, buildDisks } = builds;
   const listOthers = (): OwnedHolding[] => [
     ...volumes.list().map((one) => ({ ...volumeHolding(one), project: one.project })),
@@ -55,8 +79,8 @@ const sumsOf = (kind: string, items: readonly Pick<DiskUser, "project" | "bytes"
   }));
 
 /** Lists the files on this node that belong to users, besides sandboxes, volumes and templates. */
-function listOtherUsers(state: State, { replicas }: Runtime, builds: Builds): DiskUser[] {
-  const { records, inventory, nodeId } = state;
+function listOtherUsers(deps: DiskUseDeps, { replicas }: Guests, builds: Builds): DiskUser[] {
+  const { records, inventory, nodeId } = deps;
   const snapshots = [...replicas.ofSandboxes()].map((id) => ({
     kind: "snapshot",
     id,
@@ -85,13 +109,25 @@ function listOtherUsers(state: State, { replicas }: Runtime, builds: Builds): Di
   ];
 }
 
-/** Tells the disk meter and the quotas what this node has. Call it when that is recovered. */
-export function startCounting(state: State, runtime: Runtime, builds: Builds): void {
-  const holdings = createHoldings(state, runtime, builds);
-  state.consumers.measure = createConsumerMeter({
-    ...state,
+export function createDiskUse(deps: DiskUseDeps, guests: Guests, builds: Builds) {
+  const holdings = createHoldings(deps, guests, builds);
+  const measureUsers = createConsumerMeter({
+    ...deps,
     measureSandboxes: async () => (await holdings.measure())[0],
-    listOthers: () => listOtherUsers(state, runtime, builds),
+    listOthers: () => listOtherUsers(deps, guests, builds),
   });
-  state.quotas.start(holdings.sum, holdings);
+  const measureConsumers = async () => ({
+    ...(await measureUsers()),
+    build_cache_bytes: builds.stepCache?.bytes ?? 0,
+  });
+  let isStarted = false;
+  return {
+    /** Also measures who uses the disk, which a reservation of space need not wait for. */
+    fullMeter: { measure: () => deps.meter.measure(isStarted ? measureConsumers : undefined) },
+    /** Call this when the node has found the sandboxes of its last run. */
+    start(): void {
+      isStarted = true;
+      deps.quotas.start(holdings.sum, holdings);
+    },
+  };
 }
