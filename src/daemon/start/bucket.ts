@@ -1,10 +1,5 @@
 /** The part of the composition root for the S3 bucket, loaded only when one is configured. */
-import {
-  AppError,
-  type BucketFact,
-  type BucketService,
-  type NodeFact,
-} from "../../domain/index.ts";
+import type { BucketFact, BucketService, NodeFact } from "../../domain/index.ts";
 import { zlibCompressor as compress } from "../../gossip/index.ts";
 import type { BucketRestore } from "../control/backups/restore.ts";
 import { createBucketService } from "../control/bucket/bucket-service.ts";
@@ -20,7 +15,6 @@ import { BucketSnapshots } from "../control/bucket/snapshots.ts";
 import { Uploads } from "../control/bucket/uploads.ts";
 import { createBucketWorker } from "../control/bucket/worker.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
-import type { Copies } from "../control/ownership/copies/copies.ts";
 import type { CheckpointHolder } from "../control/ownership/copies/holder.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
@@ -31,8 +25,6 @@ export interface BucketWork {
   readonly service: BucketService;
   readonly restore: BucketRestore;
   readonly holder: CheckpointHolder;
-  /** Call this before `start`. */
-  attach(copies: Copies): void;
   readonly fact: () => BucketFact;
   /** Reports whether the bucket can bring back all files of the template or snapshot. */
   readonly holds: (templateId: string) => boolean;
@@ -67,12 +59,7 @@ export function createBucketWork(
     localFiles,
     snapshotLayers,
   });
-  let attached: Copies | undefined;
-  const copies = (): Copies => {
-    if (attached === undefined) throw new AppError("internal", "the bucket is not attached yet");
-    return attached;
-  };
-  const checkpoints = new BucketCheckpoints({ ...shared, saved: state.inventory.saved, copies });
+  const checkpoints = new BucketCheckpoints({ ...shared, saved: state.inventory.saved });
   const sources: ItemSource[] = [images, snapshots, checkpoints];
   const uploads = new Uploads({ ...shared, self: nodes.self, sources });
   const repairAfterMs = config.on_demand_repair_after_ms;
@@ -102,7 +89,6 @@ export function createBucketWork(
       checkpoints: (folder) => checkpoints.restore(folder),
     },
     holder: checkpoints,
-    attach: (given) => void (attached = given),
     fact: () => worker.fact(),
     holds(templateId) {
       const template = records.get("template", templateId);

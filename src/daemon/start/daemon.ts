@@ -38,6 +38,7 @@ import { openRuntime } from "./runtime.ts";
 import { openSandboxHistory, openWebhooks } from "./webhooks.ts";
 import { openImages } from "./images.ts";
 import { openUploads } from "./uploads.ts";
+import { createHealth } from "./health.ts";
 
 export interface Daemon {
   readonly catalog: Catalog;
@@ -89,7 +90,7 @@ export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
 }
 
 async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
-  const { config, clock, health, metrics, version } = deps;
+  const { config, clock, metrics, version } = deps;
   const base = await openState(deps, opened);
   const { uploads, uploadService } = await openUploads(base);
   const images = await openImages(base, uploads);
@@ -136,7 +137,6 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const { service: webhooks, waitingEvents } = await openWebhooks(state, runtime, opened);
   await steps.stepCache.load();
   disk.start(opened);
-  health.opened(catalog, () => state.meter.latest(), runtime.kvmProblem);
   const hasQuorum = () => quorumView({ cluster }).available;
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   metrics.watchQueues(() => queues.status());
@@ -150,8 +150,14 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     () => requestLog.save().catch(() => undefined),
   );
   const { packets, volumeServer, guests } = core.lifecycle;
-  if (channel !== undefined)
-    health.include(createReadiness({ ...state, listUnresumed: core.lifecycle.listUnresumed }));
+  const health = createHealth({
+    loopLagMs: deps.loopLagMs,
+    catalog,
+    storage: () => state.meter.latest(),
+    kvmProblem: runtime.kvmProblem,
+    checkCluster:
+      channel && createReadiness({ ...state, listUnresumed: core.lifecycle.listUnresumed }),
+  });
   const { nodes, inventory } = state;
   const relayDeps = {
     ...runtime,
@@ -176,6 +182,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   };
   const backups = openBackups(state, restoring, opened);
   const served = {
+    health,
     catalog,
     catchUp: state.catchUp,
     services,
@@ -197,7 +204,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     waitingEvents,
     sandboxHistory,
   });
-  const debugReport = createDebugReport(deps, services, runtime.sandboxes);
+  const debugReport = createDebugReport({ ...deps, health }, services, runtime.sandboxes);
   const listening = await openListeners(
     deps,
     { ...relayDeps, ...access, ...served, debugReport, queues, packets, volumeServer },

@@ -3,9 +3,10 @@ import { isAppError, valuesIn, type Services } from "../../domain/index.ts";
 import type { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import type { AppDeps } from "../http/kit/ports.ts";
 import type { DaemonDeps } from "./deps.ts";
+import type { Health } from "./health.ts";
 
 export function createDebugReport(
-  { debug, version, clock, metrics, health }: DaemonDeps,
+  { debug, version, clock, metrics, health }: DaemonDeps & { readonly health: Health },
   services: Services,
   sandboxes: Pick<Sandboxes, "running">,
 ): AppDeps["debugReport"] {

@@ -5,7 +5,6 @@ import type { ReportDeps } from "../debug/report.ts";
 import type { Bulk } from "../host/bulk/bulk.ts";
 import type { Config } from "../host/config.ts";
 import type { RestartListener } from "../http/server/restart-listener.ts";
-import type { Health } from "./health.ts";
 import type { Metrics } from "../host/metrics.ts";
 
 export interface DaemonDeps {
@@ -15,7 +14,8 @@ export interface DaemonDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly metrics: Metrics;
-  readonly health: Health;
+  /** The longest recent stall of the event loop. */
+  readonly loopLagMs: () => number;
   readonly bulk: Bulk;
   /** Absent without a cluster secret. */
   readonly restartListener?: RestartListener | undefined;

@@ -24,7 +24,5 @@ export function createDurability(
     externalHolders: () => (bucket === undefined ? [] : [bucket.holder]),
     repairAfterMs: state.config.durable_repair_after_ms,
   };
-  const durability = new Durability(deps, state.hub);
-  bucket?.attach(durability.copies);
-  return durability;
+  return new Durability(deps, state.hub);
 }

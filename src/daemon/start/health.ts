@@ -57,37 +57,28 @@ export function watchLoopLag(clock: Clock, observe: (lagMs: number) => void): ()
 }
 
 export interface Health extends HealthPort {
-  /**
-   * From now on, readiness includes the catalog's state and the disk's latest measurement.
-   * @param kvmProblem returns why the node waits for KVM
-   */
-  opened(
-    catalog: Catalog,
-    storage: () => NodeStorage | undefined,
-    kvmProblem?: () => string | undefined,
-  ): void;
-  /** From now on, readiness includes these checks. */
-  include(checks: () => readonly HealthCheck[]): void;
   drain(): void;
 }
 
-export function createHealth(loopLagMs: () => number): Health {
-  let catalog: Catalog | undefined;
-  let storage: () => NodeStorage | undefined = () => undefined;
-  let kvmProblem: (() => string | undefined) | undefined;
-  let included = (): readonly HealthCheck[] => [];
+export interface HealthDeps {
+  readonly loopLagMs: () => number;
+  readonly catalog: Pick<Catalog, "health">;
+  /** The disk's latest measurement. */
+  readonly storage: () => NodeStorage | undefined;
+  /** Returns why the node waits for KVM. */
+  readonly kvmProblem?: (() => string | undefined) | undefined;
+  /** Absent without a cluster secret. */
+  readonly checkCluster?: (() => readonly HealthCheck[]) | undefined;
+}
+
+export function createHealth(deps: HealthDeps): Health {
+  const { loopLagMs, catalog, storage, kvmProblem, checkCluster } = deps;
   let draining = false;
   const toResult = (checks: { name: string; ok: boolean; detail: string }[]) => ({
     ok: checks.every((check) => check.ok),
     checks,
   });
   return {
-    opened(open, latest, problem) {
-      catalog = open;
-      storage = latest;
-      kvmProblem = problem;
-    },
-    include: (checks) => void (included = checks),
     drain: () => (draining = true),
     live() {
       const lag = loopLagMs();
@@ -96,14 +87,14 @@ export function createHealth(loopLagMs: () => number): Health {
       ]);
     },
     ready() {
-      const health = catalog?.health();
+      const health = catalog.health();
       const disk = storage();
       const kvm = kvmProblem?.();
       return toResult([
         {
           name: "catalog",
-          ok: health?.writable === true,
-          detail: health === undefined ? "not open yet" : health.reason || "open and writable",
+          ok: health.writable,
+          detail: health.reason || "open and writable",
         },
         {
           name: "storage",
@@ -112,7 +103,7 @@ export function createHealth(loopLagMs: () => number): Health {
           detail: disk === undefined ? "not measured yet" : `${disk.mode}: ${storageState(disk)}`,
         },
         ...(kvm === undefined ? [] : [{ name: "kvm", ok: false, detail: kvm }]),
-        ...included(),
+        ...(checkCluster?.() ?? []),
         { name: "drain", ok: !draining, detail: draining ? "the daemon is stopping" : "serving" },
       ]);
     },

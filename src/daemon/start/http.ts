@@ -69,6 +69,7 @@ type ListenerDeps = RelayDeps & {
   store: Pick<ArtifactStore, "findDigest" | "packed">;
   services: Services;
   guests: SandboxGuests;
+  health: AppDeps["health"];
   tokenCipher: TokenCipher;
   packets: Pick<PacketSwitch, "receive">;
   volumeServer: VolumeServer;
@@ -92,8 +93,8 @@ export async function openListeners(
   core: ListenerDeps,
   opened: Closers,
 ): Promise<Listening> {
-  const { config, log, clock, random, health, metrics, version } = deps;
-  const { catalog, services, guests, awaitResponse } = core;
+  const { config, log, clock, random, metrics, version } = deps;
+  const { catalog, services, guests, health, awaitResponse } = core;
   const closing = new AbortController();
   const auth = {
     get tokens() {

@@ -26,7 +26,7 @@ import { logAccelerator } from "./accelerator-log.ts";
 import { listExtents } from "../host/effects/file-extents.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
-import { createHealth, watchLoopLag } from "./health.ts";
+import { watchLoopLag } from "./health.ts";
 import { openTracer } from "./tracing.ts";
 
 const STATUS_MS = 30_000;
@@ -91,12 +91,18 @@ export async function serve(
   const restartListener =
     config.cluster_secret_file === "" ? undefined : new RestartListener(clock, log);
   const begin = async (running: Config) => {
-    const health = createHealth(lag);
     metrics = createMetrics(version, process.version);
     metrics.watchLog(() => output.lostLines());
     const own = { version, log, clock, random, bulk, tracer, departure };
     const debug = { loaded, environment: env, recentLog: recent.lines };
-    return startDaemon({ ...own, debug, config: running, metrics, health, restartListener });
+    return startDaemon({
+      ...own,
+      debug,
+      config: running,
+      metrics,
+      loopLagMs: lag,
+      restartListener,
+    });
   };
   let daemon = await begin(config);
   await recordStart(config.data_dir).catch((err: unknown) =>

@@ -7,7 +7,6 @@ import { basename, dirname, extname } from "node:path";
 import { Volumes } from "../../../src/daemon/control/volumes/volume-store.ts";
 import { loadConfig, type Config } from "../../../src/daemon/host/config.ts";
 import { createBulk } from "../../../src/daemon/host/bulk/bulk.ts";
-import type { Health } from "../../../src/daemon/start/health.ts";
 import type { Metrics } from "../../../src/daemon/host/metrics.ts";
 import {
   DIRECTORIES,
@@ -104,7 +103,7 @@ export class DaemonNode extends SimNode {
       clock: host.clock(),
       random: host.random(),
       metrics: noMetrics,
-      health: {} as Health,
+      loopLagMs: () => 0,
       bulk: createBulk(host.clock()),
     };
     const closers: Closers = [];

@@ -1,7 +1,6 @@
 /** The bucket as a holder of the checkpoints of durable sandboxes and volumes. */
 import { z } from "zod";
 import { AppError, groupBy, itemKeys } from "../../../domain/index.ts";
-import type { Copies } from "../ownership/copies/copies.ts";
 import {
   savedCheckpointSchema,
   type CheckpointHolder,
@@ -18,15 +17,18 @@ import type { BucketItem, ItemSource } from "./items.ts";
 import { folderOf, type BucketEntry, type EntryKey } from "./layout.ts";
 import type { ChunkSource } from "../transfer/transfer-rpc.ts";
 import { toLocalFiles } from "./upload-file.ts";
+import {
+  forgetHolder,
+  isCheckpointNeeded,
+  restoreCheckpoint,
+} from "../ownership/copies/holder-records.ts";
 
 export interface CheckpointDeps {
   readonly bucket: EncryptedBucket;
   readonly files: BucketFiles;
   readonly entries: Entries;
-  readonly records: Pick<Records, "get">;
+  readonly records: Pick<Records, "get" | "update">;
   readonly saved: Pick<SavedIndex, "get" | "list">;
-  /** A function, because the copies are made with this holder. */
-  readonly copies: () => Pick<Copies, "isNeeded" | "restore" | "forgetHolder">;
   readonly ownFolder: () => Promise<string>;
 }
 
@@ -110,7 +112,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
       const kept = named === undefined ? [] : [named, findNewest(versions)?.saved.checkpoint_id];
       for (const entry of versions.filter(({ version }) => !kept.includes(version))) {
         const ref = { record_id, checkpoint_id: entry.version };
-        if (!(await this.#deps.copies().isNeeded(ref, this.id))) unused.push([entry, 0]);
+        if (!(await isCheckpointNeeded(this.#deps.records, ref, this.id))) unused.push([entry, 0]);
       }
     }
     return unused;
@@ -121,7 +123,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
    * @returns warnings
    */
   async restore(folder: string): Promise<string[]> {
-    const { entries, files, records, copies, ownFolder } = this.#deps;
+    const { entries, files, records, ownFolder } = this.#deps;
     if (folder === (await ownFolder())) return [];
     const found = await entries.readAll(
       entries.listing.all().filter((one) => folderOf(one) === folder),
@@ -137,7 +139,7 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
       else if (info !== undefined && records.get("template", info.template_id) === undefined) {
         warnings.push(`${info.sandbox_id} is not restored: the backup lacks ${info.template_id}`);
       } else {
-        await copies().restore(saved, this.id);
+        await restoreCheckpoint(records, saved, this.id);
         count++;
       }
     }
@@ -157,10 +159,10 @@ export class BucketCheckpoints implements CheckpointHolder, ItemSource {
 
   /** Makes the owner save the subject again, if the bucket has lost a part of its checkpoint. */
   async #repair(ref: CheckpointRef): Promise<void> {
-    const { files, copies } = this.#deps;
+    const { files, records } = this.#deps;
     const entry = await this.#find(ref);
     const checks = (entry?.digests ?? []).map((digest) => files.checkIntact(digest));
     if (entry !== undefined && !(await Promise.all(checks)).includes(false)) return;
-    await copies().forgetHolder(ref, this.id);
+    await forgetHolder(records, ref, this.id);
   }
 }

@@ -1,5 +1,9 @@
 import { describe, expect, test } from "vitest";
-import { createHealth, watchLoopLag } from "../../../../src/daemon/start/health.ts";
+import {
+  createHealth,
+  watchLoopLag,
+  type HealthDeps,
+} from "../../../../src/daemon/start/health.ts";
 import {
   refusingStorage,
   storageFrom,
@@ -11,19 +15,14 @@ const catalog = (writable: boolean, reason: string): Catalog =>
   ({ health: () => ({ writable, reason, entries: 0 }) }) as unknown as Catalog;
 const metrics = { total_bytes: 100, used_bytes: 97, volume_count: 0, snapshot_count: 0 };
 const disk = storageFrom(metrics, 1);
+const create = (deps: Partial<HealthDeps> = {}) =>
+  createHealth({ loopLagMs: () => 0, catalog: catalog(true, ""), storage: () => disk, ...deps });
 const failing = (report: { checks: readonly { name: string; ok: boolean; detail: string }[] }) =>
   report.checks.filter(({ ok }) => !ok).map(({ name, detail }) => `${name}: ${detail}`);
 
 describe("health", () => {
-  test("is not ready before the catalog is open", () => {
-    const health = createHealth(() => 0);
-    expect(health.ready().ok).toBe(false);
-    expect(failing(health.ready())).toEqual(["catalog: not open yet"]);
-    expect(health.live().ok).toBe(true);
-  });
-  test("is ready afterwards, and says so", () => {
-    const health = createHealth(() => 0);
-    health.opened(catalog(true, ""), () => disk);
+  test("is ready with a writable catalog, and says so", () => {
+    const health = create();
     expect(health.ready()).toEqual({
       ok: true,
       checks: [
@@ -34,26 +33,23 @@ describe("health", () => {
     });
   });
   test("is not ready while the disk refuses writes, with the reason, but alive", () => {
-    const health = createHealth(() => 0);
-    health.opened(catalog(false, "no space left on device"), () => disk);
+    const health = create({ catalog: catalog(false, "no space left on device") });
     expect(failing(health.ready())).toEqual(["catalog: no space left on device"]);
     expect(health.live().ok).toBe(true);
   });
   test("is not ready while the disk accepts no file, even if the catalog still has space", () => {
-    const health = createHealth(() => 0);
     const rejection = "no file can be written: EROFS: read-only file system";
-    health.opened(catalog(true, ""), () => refusingStorage(disk, "EROFS", rejection));
+    const health = create({ storage: () => refusingStorage(disk, "EROFS", rejection) });
     expect(failing(health.ready())).toEqual([`storage: delete_only: ${rejection}`]);
   });
   test("is not ready during the stop", () => {
-    const health = createHealth(() => 0);
-    health.opened(catalog(true, ""), () => disk);
+    const health = create();
     health.drain();
     expect(failing(health.ready())).toEqual(["drain: the daemon is stopping"]);
   });
   test("is not alive after the event loop has stood still", () => {
-    expect(createHealth(() => 4_999).live().ok).toBe(true);
-    expect(failing(createHealth(() => 5_000).live())).toEqual(["event-loop: lag 5000 ms"]);
+    expect(create({ loopLagMs: () => 4_999 }).live().ok).toBe(true);
+    expect(failing(create({ loopLagMs: () => 5_000 }).live())).toEqual(["event-loop: lag 5000 ms"]);
   });
 });
 

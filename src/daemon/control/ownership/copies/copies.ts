@@ -2,16 +2,13 @@
 import {
   AppError,
   KeyedLock,
-  NO_OWNER,
   beginChange,
   beginSave,
   commitSave,
   dropSaved,
   errorText,
   isNodeHolder,
-  needsCheckpoint,
   timestampNow,
-  withoutHolder,
   type OwnerClaim,
   type SavedMark,
 } from "../../../../domain/index.ts";
@@ -20,13 +17,7 @@ import type { MoveSubject } from "../moves/move-rpc.ts";
 import { identify, type Identity } from "../moves/move-subject.ts";
 import { offerCheckpoint, type Captured } from "../moves/offer-checkpoint.ts";
 import type { CopyDeps } from "./deps.ts";
-import {
-  digestRows,
-  toMark,
-  type CheckpointHolder,
-  type CheckpointRef,
-  type SavedCheckpoint,
-} from "./holder.ts";
+import { digestRows, toMark, type CheckpointHolder, type SavedCheckpoint } from "./holder.ts";
 import { orderHolders, toNodeHolder } from "./holders.ts";
 import type { ChunkSource } from "../../transfer/transfer-rpc.ts";
 import { imageNames } from "../../volumes/volume-record.ts";
@@ -133,32 +124,6 @@ export class Copies {
     // The holders release their refs now, so that the caller can delete the template next.
     const collect = (id: string) => client.call(id, "collect", { record_id });
     await Promise.allSettled(holders.filter(outages.isUp).map(collect));
-  }
-
-  /**
-   * Asks a quorum whether the holder must keep the checkpoint. False is final. @throws no_quorum
-   */
-  async isNeeded({ record_id, checkpoint_id }: CheckpointRef, holderId: string): Promise<boolean> {
-    return needsCheckpoint(await this.#deps.owners.read(record_id), checkpoint_id, holderId);
-  }
-
-  /**
-   * Creates a record without an owner for a checkpoint from a lost cluster, so that a node takes
-   * the subject over. Does nothing if the subject has a record.
-   */
-  async restore(saved: SavedCheckpoint, holderId: string): Promise<void> {
-    const mark = toMark(saved, [holderId], false);
-    const record = { node_id: NO_OWNER, epoch: saved.epoch, stale: [], saved: mark };
-    await this.#deps.owners.update(saved.record_id, (now) => (now ? undefined : record));
-  }
-
-  /** Notes that a holder has lost the checkpoint, so that the owner saves its subject again. */
-  async forgetHolder({ record_id, checkpoint_id }: CheckpointRef, holderId: string): Promise<void> {
-    await this.#deps.owners.update(record_id, (now) =>
-      now?.saved?.checkpoint_id === checkpoint_id
-        ? { ...now, saved: withoutHolder(now.saved, holderId) }
-        : undefined,
-    );
   }
 
   #toClaim = ({ epoch, label }: Identity): OwnerClaim => ({

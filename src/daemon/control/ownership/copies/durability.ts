@@ -30,6 +30,7 @@ import { StaleCopies } from "./stale-copies.ts";
 import { takeOverHere } from "./take-over.ts";
 import { Takeovers } from "./takeovers.ts";
 import { serveChunks } from "../../transfer/transfer-rpc.ts";
+import { forgetHolder } from "./holder-records.ts";
 
 export class Durability {
   readonly copies: Copies;
@@ -85,7 +86,7 @@ export class Durability {
     const { inventory, outages, nodes } = this.#deps;
     return this.#held.listLinks(async (ref) => {
       if (outages.isUp(inventory.saved.get(ref.record_id)?.node_id ?? ""))
-        await this.copies.forgetHolder(ref, nodes.self);
+        await forgetHolder(this.#deps.records, ref, nodes.self);
     });
   }
 
