@@ -176,3 +176,31 @@ test("projects take turns, with added keys and with listed keys", async () => {
   await nextTurn();
   for (const { runs } of [added, listed]) expect(runs.join(" ")).toBe("a1 b1 a2 b2 a3 a4");
 });
+
+test("runNow during a run waits for one more run, even if both fail", async () => {
+  let ended = 0;
+  const { queue } = start({
+    async run() {
+      await nextTurn();
+      ended++;
+      fail();
+    },
+  });
+  queue.add();
+  await queue.runNow();
+  expect(ended).toBe(2);
+});
+
+test("another thread's failures are shown until that thread ends", () => {
+  const { queues } = start();
+  const thread = new AbortController();
+  const report = queues.followThread(thread.signal);
+  const failures = [{ key: "a", count: 3, error: "the disk is full" }];
+  const failing = [{ name: "folders", waiting: 0, running: 0, failures }];
+  report(failing);
+  report(failing);
+  expect(listFailures(queues)).toEqual(failures);
+  thread.abort();
+  report(failing);
+  expect(listFailures(queues)).toEqual([]);
+});

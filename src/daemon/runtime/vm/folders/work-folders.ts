@@ -20,7 +20,7 @@ export class WorkFolders {
   /** The number of users of each folder. */
   readonly #used = new Map<string, number>();
   /** Temporary folders whose work has ended. Most of them are gone. */
-  readonly #ended = new Map<string, UseOptions>();
+  readonly #ended = new Map<string, UseOptions & { readonly isRenamed?: true }>();
   #removals = 0;
 
   isUsed = (dir: string): boolean => this.#used.has(dir);
@@ -64,9 +64,14 @@ export class WorkFolders {
 
   /** Renames the folder at once, because new work may use its name during the removal. */
   async #remove(dir: string): Promise<void> {
-    const renamed = workFolder(`${dir}-${++this.#removals}`);
-    renameSync(dir, renamed);
+    // A name that grew with each attempt would become too long.
+    const isRenamed = this.#ended.get(dir)?.isRenamed === true;
+    const renamed = isRenamed ? dir : workFolder(`${dir}-${++this.#removals}`);
+    if (!isRenamed) renameSync(dir, renamed);
     this.#ended.delete(dir);
-    await this.during([renamed], () => rm(renamed, { recursive: true, force: true }));
+    this.#ended.set(renamed, { isRenamed: true });
+    await this.during([renamed], () => rm(renamed, { recursive: true, force: true }), {
+      isKept: true,
+    });
   }
 }
