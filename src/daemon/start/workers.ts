@@ -15,7 +15,7 @@ import { trimJobs } from "../control/jobs/job-list.ts";
 import { lostImageWork } from "../control/templates/lost-images.ts";
 import { keepRestartBases } from "../control/sandboxes/pools/restart-bases.ts";
 import { dropForgottenTags } from "../control/templates/tags.ts";
-import { announceCluster } from "./announce.ts";
+import { announceCluster } from "../control/cluster/announce.ts";
 import type { Work } from "./builds.ts";
 import { startContentWork } from "./content.ts";
 import { forModule } from "./deps.ts";
