@@ -50,6 +50,15 @@ const sandboxRowWrites = [
   message: "only control/sandboxes/state/sandbox.ts writes a sandbox's row",
 }));
 
+/** Selectors know no types, so they miss a function that is assigned by its name. */
+const assignedFunctions = [
+  "AssignmentExpression[left.type='MemberExpression'][left.object.type!='ThisExpression']:matches([right.type=/FunctionExpression$/], [right.callee.property.name='bind'], [right.callee.name=/^create[A-Z]/])",
+  "CallExpression[callee.object.name='Object'][callee.property.name='assign'] > ObjectExpression:not(:first-child) > Property > :function",
+].map((selector) => ({
+  selector,
+  message: "pass this to the constructor or the call, or subscribe: an assignment hides a circle",
+}));
+
 const TEST_CALL =
   "CallExpression:matches([callee.name=/^(it|test|describe|(before|after)(All|Each))$/], [callee.callee.object.name=/^(it|test|describe)$/])";
 const testSyntax = [
@@ -122,8 +131,17 @@ export default tseslint.config(
   },
   {
     files: ["src/daemon/**"],
-    ignores: ["src/daemon/control/sandboxes/state/{sandbox,sandbox-row}.ts"],
     rules: { "no-restricted-syntax": ["error", ...sourceSyntax, ...sandboxRowWrites] },
+  },
+  {
+    files: ["src/daemon/{control,start}/**"],
+    rules: {
+      "no-restricted-syntax": ["error", ...sourceSyntax, ...sandboxRowWrites, ...assignedFunctions],
+    },
+  },
+  {
+    files: ["src/daemon/control/sandboxes/state/{sandbox,sandbox-row}.ts"],
+    rules: { "no-restricted-syntax": ["error", ...sourceSyntax, ...assignedFunctions] },
   },
   refuseFiles("name the file after its job, in lower case with dashes", [
     "src/**/*[^a-z0-9-]*.ts",
