@@ -107,15 +107,15 @@ export class DaemonNode extends SimNode {
       bulk: createBulk(host.clock()),
     };
     const closers: Closers = [];
-    const base = this.#state(deps, await this.openStored(deps), closers);
-    const images = createImages(base, {
+    const baseState = this.#state(deps, await this.openStored(deps), closers);
+    const images = createImages(baseState, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
       scratchDir: async (jobId) => `/work/job-${jobId}`,
       dropScratch: async (jobId) => machine.drop(`/work/job-${jobId}`),
       planInjection: async () => ({ inputs: {}, caFingerprint: "", envdSha256: "" }),
     });
-    const state = { ...base, imageSupply: images.imageSupply };
+    const state = { ...baseState, imageSupply: images.imageSupply };
     await state.volumes.load();
     const { cluster, catalog } = state;
     const plain = simDriver(machine, { hasVolumes: true });
