@@ -3254,6 +3254,37 @@ export type ChangedEgress = {
     health?: "starting" | "healthy" | "unhealthy";
     [field: string]: unknown;
   };
+  /** present while a start is unfinished: its goal */
+  wanted?: {
+    /** a guest with its command, only a guest, or after a stop no guest */
+    state: "command" | "idle" | "stopped";
+    cause: "creation" | "request" | "policy" | "resume" | "rollback" | "lease";
+    /** a boot leaves out the template's own command */
+    boots_idle?: boolean;
+    /** the timeout from the boot on */
+    timeout_s?: number;
+    /** the paused sandbox has yet to boot from its disk */
+    resumes?: boolean;
+    /** the networks that the sandbox has yet to join, and the role of its creator */
+    joins?: {
+      networks: Array<{
+        /** besides the sandbox's name and host name */
+        aliases?: Array<string>;
+        /** default: the first free address */
+        address?: string;
+        /** further names of other members, which only this sandbox sees */
+        links?: Array<{
+          name: string;
+          alias: string;
+        }>;
+        /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+        name_server?: boolean;
+        name: string;
+      }>;
+      role?: "read" | "use" | "write" | "admin";
+    };
+    [field: string]: unknown;
+  };
   /** absent: amd64 */
   architecture?: string;
   /** the template of which template_id is a variant */
@@ -3302,7 +3333,7 @@ export type ChangedEgress = {
   stop_requested?: boolean;
   /** its last stop holds back delete_when */
   stop_keeps?: boolean;
-  /** it was paused for its host's shutdown, and resumes by itself */
+  /** it was paused for its host's shutdown or for a move, and resumes by itself */
   shutdown_pause?: {
     /** when its timeout expires after the resume */
     end_at?: string;
@@ -7429,6 +7460,37 @@ export type Sandbox = {
     health?: "starting" | "healthy" | "unhealthy";
     [field: string]: unknown;
   };
+  /** present while a start is unfinished: its goal */
+  wanted?: {
+    /** a guest with its command, only a guest, or after a stop no guest */
+    state: "command" | "idle" | "stopped";
+    cause: "creation" | "request" | "policy" | "resume" | "rollback" | "lease";
+    /** a boot leaves out the template's own command */
+    boots_idle?: boolean;
+    /** the timeout from the boot on */
+    timeout_s?: number;
+    /** the paused sandbox has yet to boot from its disk */
+    resumes?: boolean;
+    /** the networks that the sandbox has yet to join, and the role of its creator */
+    joins?: {
+      networks: Array<{
+        /** besides the sandbox's name and host name */
+        aliases?: Array<string>;
+        /** default: the first free address */
+        address?: string;
+        /** further names of other members, which only this sandbox sees */
+        links?: Array<{
+          name: string;
+          alias: string;
+        }>;
+        /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+        name_server?: boolean;
+        name: string;
+      }>;
+      role?: "read" | "use" | "write" | "admin";
+    };
+    [field: string]: unknown;
+  };
   /** absent: amd64 */
   architecture?: string;
   /** the template of which template_id is a variant */
@@ -7477,7 +7539,7 @@ export type Sandbox = {
   stop_requested?: boolean;
   /** its last stop holds back delete_when */
   stop_keeps?: boolean;
-  /** it was paused for its host's shutdown, and resumes by itself */
+  /** it was paused for its host's shutdown or for a move, and resumes by itself */
   shutdown_pause?: {
     /** when its timeout expires after the resume */
     end_at?: string;
