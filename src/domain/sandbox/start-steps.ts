@@ -92,6 +92,13 @@ function isStartRetried(
   return !isRequested && (mayPass || step !== "launch");
 }
 
+/**
+ * Reports whether a start that is given up powers off the guest that it has booted. A guest that has
+ * refused the command stays, with the error in its row, so that its user can look for the cause.
+ */
+export const undoesBoot = (info: SandboxInfo, failure: StartFailure): boolean =>
+  failure.step !== "launch" && !isStartRetried(info, failure);
+
 /** Returns the fields that change after a failed step. */
 export function toFailureFields(
   info: SandboxInfo,

@@ -45,6 +45,7 @@ test("volumes, tmpfs and writable folders nest on a read-only root at each kind 
   await check("restart");
   await sh(sandboxId, "echo new > /new/path/note");
   await on.driver.pause({ sandboxId, isDiskOnly: true });
+  expect(await on.driver.paused()).toMatchObject([{ sandboxId, isDiskOnly: true }]);
   await on.driver.resume({ sandboxId, guest: { ...on.guest, options } });
   await check("resume");
   expect(await sh(sandboxId, "cat /new/path/note")).toBe("new\n");

@@ -20,6 +20,7 @@ import {
   toStartedMain,
   toWantedOfCreation,
   toWantedOfRollback,
+  undoesBoot,
   wantsRestart,
   withPurposeSettings,
   withoutFields,
@@ -298,7 +299,7 @@ export class SandboxStarts {
         // A mount may need the locks of the same volumes.
         if (step !== "stop" && step !== "boot") attempt.unlockDisks?.();
         await this.#steps[step](attempt, wanted, info).catch(async (error: unknown) => {
-          if (isStored) await this.#fail(id, { step, error, isRequested: options.isRequested });
+          if (isStored) await this.#fail(attempt, { step, error, isRequested: options.isRequested });
           throw error;
         });
         attempt.done.add(step);
@@ -425,8 +426,14 @@ export class SandboxStarts {
     void sandboxes.save(id);
   }
 
-  async #fail(id: string, failure: StartFailure): Promise<void> {
+  async #fail({ id, done }: Attempt, failure: StartFailure): Promise<void> {
     const { sandboxes, clock } = this.#deps;
+    const failed = sandboxes.find(id);
+    if (failed !== undefined && done.has("boot") && undoesBoot(failed, failure)) {
+      const [undone] = await Promise.allSettled([sandboxes.powerOff(id)]);
+      // The guest stays, so the queue continues its start.
+      if (undone.status === "rejected") return;
+    }
     await sandboxes
       .note(id, (info) => toFailureFields(info, failure, clock.now()))
       .catch(ignoreMissing);

@@ -5,6 +5,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { AbsentDeletions } from "../ownership/copies/absent-deletions.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
 import { type RpcClient, createRpcClient, serveRpc } from "../rpc/rpc.ts";
+import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { CleanupPlans, PlannedVolume } from "../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
@@ -23,6 +24,7 @@ export const volumeCleanupProtocol = defineProtocol({
 
 interface CleanupDeps extends NodeDeps<"queues" | "random" | "transport" | "members"> {
   readonly cleanupPlans: CleanupPlans;
+  readonly sandboxes: Pick<Sandboxes, "listByVolume">;
   readonly absentDeletions: Pick<AbsentDeletions, "findVolume" | "deleteVolume">;
   readonly volumeService: Pick<NodeVolumes, "find" | "delete">;
 }
@@ -54,7 +56,9 @@ export class VolumeCleanup {
   }
 
   async #deleteUnlessNeeded({ key, created_at }: PlannedVolume): Promise<void> {
-    const { volumeService, absentDeletions } = this.#deps;
+    const { volumeService, absentDeletions, sandboxes } = this.#deps;
+    // A failed creation keeps its row until the driver has removed its guest.
+    const mayBecomeFree = sandboxes.listByVolume(key).some(({ status }) => status === "STARTING");
     try {
       const found = await volumeService.find(key);
       if (created_at !== undefined && found.created_at !== created_at) return;
@@ -62,8 +66,8 @@ export class VolumeCleanup {
       if (absent !== undefined) await absentDeletions.deleteVolume(absent);
       else await this.#client.call(found.node_id, "delete", { key });
     } catch (error) {
-      if (!isAppError(error, "volume_not_found") && !isAppError(error, "volume_in_use"))
-        throw error;
+      const isNeeded = isAppError(error, "volume_in_use") && !mayBecomeFree;
+      if (!isNeeded && !isAppError(error, "volume_not_found")) throw error;
     }
   }
 }

@@ -166,6 +166,8 @@ export interface DriverSandbox {
   readonly note?: string;
   /** Its record cannot be read: template, ports and timings are blank and mean nothing. */
   readonly hasLostRecord?: true;
+  /** Only in the result of `paused`: no memory is saved, so `resume` boots the sandbox. */
+  readonly isDiskOnly?: true;
 }
 
 export interface Sighting {

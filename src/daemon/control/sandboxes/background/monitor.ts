@@ -67,7 +67,10 @@ export async function explainSighting(
     return [{ type: "restart" }, timed, { type: "update", fields }];
   }
   const noted: SandboxEvent = { type: "update", fields: { note: sighting?.found.note } };
-  if (sighting?.kind === "paused") return isSaved(info) ? [noted] : [{ type: "pause" }, noted];
+  if (sighting?.kind === "paused") {
+    const mode = sighting.found.isDiskOnly && "filesystem";
+    return isSaved(info) ? [noted] : [{ type: "pause", mode }, noted];
+  }
   if (info.status === "STOPPED") return [noted];
   const { sandbox_id } = info;
   const end = await readExit(context, sandbox_id);
@@ -140,7 +143,11 @@ export async function refreshSandboxes(context: SandboxContext): Promise<void> {
     await sandbox.lock("update", async () => {
       if (sandbox.isForeign && (await checkForeign(context, sandbox))) return;
       if (state.kind === "starting") return undoStart(context, sandbox);
-      await sandbox.record(...(await explainSighting(context, info, sightings.get(id))));
+      const sighting = sightings.get(id);
+      const fields = sighting?.kind === "running" && !hasProcess(info) && sandbox.lostBoot;
+      const events = await explainSighting(context, { ...info, ...fields }, sighting);
+      if (fields) events.unshift({ type: "update", fields });
+      await sandbox.record(...events);
     });
   }
   await Promise.all(registry.all().flatMap((one) => (one.isUnsaved ? one.save() : [])));

@@ -35,6 +35,11 @@ const START_BYTES = 2 * 1_048_576;
 /** A disk or a network that comes late may fail the first attempts after a boot. */
 const MAX_FAILED_RESUMES = 5;
 
+function noteLostBoot(sandbox: Sandbox, error: unknown): void {
+  const { wanted, main, lease } = sandbox.info;
+  if (isAppError(error, "driver_unavailable")) sandbox.lostBoot = { wanted, main, lease };
+}
+
 const addBootHint =
   (sandboxId: string) =>
   (error: unknown): never => {
@@ -118,6 +123,7 @@ export async function resumeSandbox(
     const found = await driver
       .resume({ sandboxId, guest, boots }, { signal })
       .catch(async (error: unknown) => {
+        noteLostBoot(sandbox, error);
         if (isBooting) await setWanted(info.wanted);
         if (boots || !driver.capabilities.restart) throw error;
         return addBootHint(sandboxId)(error);
@@ -200,6 +206,7 @@ export async function bootStopped(
       );
     }).finally(() => disk.release());
   } catch (error) {
+    noteLostBoot(sandbox, error);
     await sandbox.record(
       { type: "cancel" },
       { type: "update", fields: { note: info.note, main: info.main, lease: undefined } },

@@ -57,6 +57,8 @@ export async function stopSandbox(
       ...(order.endsStart && { wanted: toWantedAfterStop(info) }),
     };
     sandbox.note({ type: "update", fields });
+    if (info.status === "STOPPED" && sandbox.lostBoot?.wanted !== undefined)
+      sandbox.lostBoot.wanted = { state: "stopped", cause: "request" };
     sandbox.stops++;
     await sandbox.trySave();
     return info;

@@ -10,7 +10,7 @@ import { mapInBatches } from "./batches.ts";
 import { RecordCache } from "./record-cache.ts";
 import { recoverFolders, type OwnerDeps } from "./recovery.ts";
 import { findDriver, foldersIn, withoutRecord } from "./sandbox-folders.ts";
-import { isPaused, readVmRecord, VM_RECORD, type VmRecord } from "./vm-folder.ts";
+import { isPaused, isPausedDiskOnly, readVmRecord, VM_RECORD, type VmRecord } from "./vm-folder.ts";
 
 /** When the record is unreadable, only the process and the id are known. */
 export type Living = Pick<VmRecord, "process" | "sandbox"> & { readonly record?: VmRecord };
@@ -123,6 +123,15 @@ export class SandboxIndex {
     return found;
   }
 
+  async #readRecorded(name: string): Promise<DriverSandbox | undefined> {
+    const dir = this.path(name);
+    const [record, isDiskOnly] = await Promise.all([
+      readVmRecord(dir),
+      isPausedDiskOnly(dir).catch(() => false),
+    ]);
+    return record && { ...record.sandbox, ...(isDiskOnly && { isDiskOnly }) };
+  }
+
   async #withoutProcess(
     only: string | undefined,
     isWanted: (dir: string) => Promise<boolean>,
@@ -134,7 +143,7 @@ export class SandboxIndex {
     const names = all.filter((name) => !living.has(name));
     const wanted = await mapInBatches(names, (name) => isWanted(this.path(name)));
     for (const name of names.filter((_, at) => wanted[at])) {
-      const recorded = this.#paused.get(name) ?? (await readVmRecord(this.path(name)))?.sandbox;
+      const recorded = this.#paused.get(name) ?? (await this.#readRecorded(name));
       const { pid: _ended, ...sandbox } =
         recorded?.sandboxId === name ? recorded : withoutRecord(name, VM_RECORD);
       onFound?.(sandbox);

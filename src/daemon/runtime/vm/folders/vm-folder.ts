@@ -174,6 +174,9 @@ export const hasSavedMemory = (vmDir: string): Promise<boolean> => exists(join(v
 export const isPaused = async (vmDir: string): Promise<boolean> =>
   (await hasSavedMemory(vmDir)) || exists(join(vmDir, PAUSED_DISK));
 
+export const isPausedDiskOnly = async (vmDir: string): Promise<boolean> =>
+  (await exists(join(vmDir, PAUSED_DISK))) && !(await hasSavedMemory(vmDir));
+
 /** Removes what only the ended process of a paused sandbox needed. */
 export async function tidyPaused({ logFile }: VmFormat, vmDir: string): Promise<void> {
   if (!(await hasSavedMemory(vmDir))) return;
