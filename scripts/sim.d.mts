@@ -17,4 +17,4 @@ export function runFresh(
   jobs: number,
 ): Promise<{ failed?: Found; totals: Readonly<Record<string, number>> }>;
 /** Names of the mutants that were not noticed. */
-export function runMutants(jobs: number): Promise<string[]>;
+export function runMutants(jobs: number, mutants: readonly object[]): Promise<string[]>;

@@ -76,11 +76,11 @@ async function pool(jobs, work) {
 }
 
 /** Checks that the simulation notices every mutant. @returns the missed ones */
-export async function runMutants(jobs) {
+export async function runMutants(jobs, mutants) {
   const missed = [];
   await pool(
     jobs,
-    MUTANTS.map((mutant) => async () => {
+    mutants.map((mutant) => async () => {
       const { ran, found } = await runSeeds(mutant.scenario, mutant.first ?? 1, mutant.seeds, {
         mutant,
       });
@@ -158,7 +158,7 @@ const USAGE = `npm run sim -- [options]: the cluster's protocols in simulation
   --seeds K        so many fresh seeds
   --seed N         one seed again, in each scenario or in that of --scenario
   --scenario S     one of ${SCENARIOS.join(", ")}, operations, disasters, identity, scheduling, ondemand, moves, durable, volumes, bases, starts, starts/KIND, start-races, fleet, fleet-successors, fleet3, fleet4, fleet5, fleet20
-  --mutants        every known mutant, each of which must be noticed
+  --mutants        every known mutant, or those of --scenario, each of which must be noticed
   --model N        so many sequences of operations against a model
   --jobs J         processes at once (default: one for each core)`;
 
@@ -186,8 +186,9 @@ async function main() {
   }
   const jobs = Number(values.jobs ?? cpus().length);
   if (values.mutants) {
-    const missed = await runMutants(jobs);
-    console.log(`\n${MUTANTS.length - missed.length} of ${MUTANTS.length} mutants were noticed`);
+    const mutants = MUTANTS.filter(({ scenario }) => scenario.startsWith(values.scenario ?? ""));
+    const missed = await runMutants(jobs, mutants);
+    console.log(`\n${mutants.length - missed.length} of ${mutants.length} mutants were noticed`);
     return missed.length === 0 ? 0 : 1;
   }
   if (values.model !== undefined) {

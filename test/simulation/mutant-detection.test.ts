@@ -3,7 +3,10 @@ import { cpus } from "node:os";
 import { expect, it } from "vitest";
 import { runMutants } from "../../scripts/sim.mjs";
 import { scaled } from "../support/time-scale.ts";
+import { MUTANTS } from "./mutants.mjs";
 
 it("the simulation notices every deliberate mistake", { timeout: scaled(1_200_000) }, async () => {
-  expect(await runMutants(cpus().length)).toEqual([]);
+  // all-starts.test.ts runs the other mutants.
+  const mutants = MUTANTS.filter(({ scenario }) => !scenario.startsWith("starts/"));
+  expect(await runMutants(cpus().length, mutants)).toEqual([]);
 });

@@ -11,7 +11,7 @@ import { START_KINDS, SUBJECT, type StartKind } from "./kinds.ts";
 /** Time for the writes that follow a response. */
 const AFTERMATH_MS = 200;
 /** The daemon stores the wanted state before these calls. */
-const ACTS = new RegExp(`^before (driver.restart|guest.launch) ${SUBJECT}$`);
+const ACTS = new RegExp(`^before (driver.restart|driver.resume|guest.launch) ${SUBJECT}$`);
 
 interface Fault {
   readonly name: string;
@@ -23,6 +23,14 @@ interface Fault {
 }
 
 const killDaemon = (client: Client) => client.killDaemon();
+function dieInStop(client: Client): void {
+  const { machine } = client.node;
+  machine.onStep = (step) => {
+    if (!/^before guest.(kill|signal)Main/.test(step)) return;
+    machine.onStep = undefined;
+    client.killDaemon();
+  };
+}
 const CHANGES = /^after (write sandbox|driver\.(?!guest)|guest.launch)/;
 const DAEMON: Fault = { name: "the daemon dies", steps: /./, cause: killDaemon };
 const POWER: Fault = {
@@ -45,6 +53,7 @@ const FAULTS: readonly Fault[] = [
   },
   { name: "a stop arrives", steps: CHANGES, stops: true },
   { name: "the daemon dies and a stop follows", steps: CHANGES, cause: killDaemon, stops: true },
+  { name: "a stop arrives that the daemon does not survive", steps: /^after driver.(restart|resume|rollback)/, cause: dieInStop, stops: true },
 ];
 
 interface History {
@@ -60,7 +69,8 @@ function listAllowed(client: Client, kind: StartKind, history: History): GuestSt
   const { before, steps, fault, response, stop } = history;
   if (stop === "done") return kind.wanted === "absent" ? ["stopped", "absent"] : ["stopped"];
   const allowed = [kind.wanted];
-  const isStored = fault === DAEMON && before !== "absent" && steps.some((step) => ACTS.test(step));
+  if (stop === "cut off") allowed.push("stopped");
+  const isStored = fault === DAEMON && !kind.isAtomic && before !== "absent" && steps.some((step) => ACTS.test(step));
   if (response !== "done" && !kind.isAutomatic && !isStored) {
     allowed.push(before);
     if (kind.replacesGuest) allowed.push("stopped");
@@ -85,10 +95,12 @@ async function runStart(
   const isRemovedAtEnd = client.sandboxes.listLocal(SUBJECT)[0]?.delete_when !== undefined;
   machine.launches.clear();
   client.sim.world.note("the start begins");
+  let isReached = false;
   let stopping: Promise<Response> | undefined;
   machine.onStep = (step) => {
     if (steps.push(step) - 1 !== at) return;
     machine.onStep = undefined;
+    isReached = true;
     fault?.cause?.(client);
     if (fault?.stops)
       stopping = client.attempt(() =>
@@ -99,13 +111,13 @@ async function runStart(
   if (fault === undefined && response === "failed") throw new Error("the start fails");
   await client.until(
     "the start",
-    () => machine.onStep === undefined || client.observe(SUBJECT) === kind.wanted,
+    () => isReached || client.observe(SUBJECT) === kind.wanted,
   );
   await client.sleep(AFTERMATH_MS);
-  if (fault !== undefined && machine.onStep !== undefined)
+  if (fault !== undefined && !isReached)
     throw new Error("the step was not reached");
-  machine.onStep = undefined;
   const history = { before, steps, fault, response, stop: await stopping };
+  machine.onStep = undefined;
 
   await settle(client, () => {
     const [state, allowed] = [client.observe(SUBJECT), listAllowed(client, kind, history)];
@@ -117,11 +129,16 @@ async function runStart(
     if (kind.isShort && launches === 0 && allowed.length === 1 && !fault?.stops)
       return "the command has not run";
     if (!kind.isShort && kind.wanted !== "command" && launches > 0) return "the command has run";
+    // A guest that does not respond keeps the disk, and serves the volume.
+    if (kind.takesDisk && fault === undefined && !machine.vms.get(SUBJECT)?.volumes?.length)
+      return "the sandbox has not taken the disk";
     if (state === "absent" || kind.networks === undefined) return undefined;
     const { networks } = client.core.guests.readConfig(SUBJECT);
     return networks?.length === kind.networks.length ? undefined : "the sandbox lacks a network";
   });
-  if (before !== kind.wanted && client.observe(SUBJECT) === before && !kind.isAutomatic) {
+  // A power cut also ends the original of a fork.
+  const isRepeatable = !kind.isAutomatic && fault !== POWER;
+  if (isRepeatable && before !== kind.wanted && client.observe(SUBJECT) === before) {
     if ((await client.attempt(start)) !== "done") throw new Error("the start cannot be repeated");
     await settle(
       client,

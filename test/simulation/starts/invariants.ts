@@ -22,6 +22,7 @@ function* checkSandbox(client: Client, info: SandboxInfo): Generator<string> {
   const { sandbox_id: id, status, main, lease, delete_when, stop_keeps } = info;
   const state = client.observe(id);
   if (status !== STATUS[state]) yield `${id} says ${status}, and is ${state}`;
+  if (info.wanted !== undefined && state !== "paused") yield `the start of ${id} does not end`;
   if (lease !== undefined && state !== "paused") yield `${id} keeps a lease that nobody holds`;
   if (state === "stopped" && delete_when !== undefined && stop_keeps !== true)
     yield `${id} has stopped, and is not deleted`;

@@ -16,13 +16,17 @@ export const SUBJECT = "subject";
 const OTHER = "other";
 
 export interface StartKind {
-  /** Runs without faults. @returns the function that causes the start */
+  /** Sets the scene. @returns the function that causes the start */
   prepare(client: Client): Promise<() => Promise<unknown>>;
   readonly wanted: GuestState;
   /** No client waits for the start, so the daemon must complete it after any fault. */
   readonly isAutomatic?: boolean;
   /** The start ends a guest, so a failure may leave the sandbox stopped. */
   readonly replacesGuest?: boolean;
+  /** The start takes the named volume's disk from a guest that runs no command. */
+  readonly takesDisk?: boolean;
+  /** A single call of the driver does everything, so no wanted state is stored. */
+  readonly isAtomic?: boolean;
   /** The command ends by itself, and must have run once. */
   readonly isShort?: boolean;
   /** The networks that the sandbox is in, if it exists. */
@@ -52,6 +56,14 @@ const pause =
   (mode: PauseMode): Step =>
   ({ sandboxes, context }, id) =>
     sandboxes.pause(id, { mode }, context());
+/** The daemon dies before it has stored the pause. */
+const pauseAndDie: Step = async (client, id) => {
+  client.node.machine.onStep = (step) => {
+    if (step === `after driver.pause ${id}`) client.killDaemon();
+  };
+  await client.attempt(() => pause("filesystem")(client, id));
+  await client.awaitDaemon();
+};
 const resume =
   (boot?: boolean): Step =>
   ({ sandboxes, context }, id) =>
@@ -139,7 +151,7 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   "pending-shared": after([runHolder, create(FULL)], start),
   "pending-reader": after([create(READER)], start),
   "pending-takes-disk": after([onOther(create(SHARED)), create(SHARED)], start, {
-    replacesGuest: true,
+ takesDisk: true,    replacesGuest: true,
   }),
   "pending-rm": after([create({ ...ANONYMOUS, delete_when: "stopped", lastsMs: 30 })], start, {
     wanted: "absent",
@@ -151,7 +163,7 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   "stopped-idle": after([create(), start, stop], startIdle, { wanted: "idle" }),
   "stopped-named": after([create({ volumes: [NAMED] }), start, stop], startAttached),
   "stopped-shared": after([...RUN_FULL, stop], start),
-  "stopped-takes-disk": after([create(SHARED), start, stop, onOther(create(READER), start)], start),
+  "stopped-takes-disk": after([create(SHARED), start, stop, onOther(create(READER), start)], start, { takesDisk: true }),
   "stopped-rm": after([create({ ...ANONYMOUS, delete_when: "stopped" }), start, stop], start),
   "stopped-short": after([create({ lastsMs: 30 }), stop], start, {
     wanted: "stopped",
@@ -159,9 +171,10 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   }),
   "stopped-leased": after([create(), start, stop, keepLease], start, { replacesGuest: true }),
 
-  resume: after([...RUN_FULL, pause("full")], resume()),
+  resume: after([...RUN_FULL, pause("full")], resume(), { isAtomic: true }),
   "resume-boot": after([...RUN_FULL, pause("full")], resume(true)),
   "resume-disk": after([create(), start, pause("filesystem")], resume()),
+  "resume-unrecorded": after([create(), start, pauseAndDie], resume()),
 
   policy: after([create({ restart: "always" }), start], endCommand, AUTOMATIC),
   "policy-shared": after(
