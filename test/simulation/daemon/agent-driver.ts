@@ -164,7 +164,9 @@ export function withAgents(machine: Machine, base: RuntimeDriver): RuntimeDriver
     watchExits: (listener) => void (worker.onExit = listener),
     exitStatus: async (id) => stopped.get(id)?.exit ?? { reason: "unknown" },
     paused: async () =>
-      [...paused.values()].map(({ sandbox, memory }) => memory ? sandbox : { ...sandbox, isDiskOnly: true }),
+      [...paused.values()].map(({ sandbox, memory }) =>
+        memory ? sandbox : { ...sandbox, isDiskOnly: true },
+      ),
     ended: async () => [...stopped.values()].map(({ sandbox }) => sandbox),
   };
 }

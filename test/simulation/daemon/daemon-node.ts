@@ -126,9 +126,9 @@ export class DaemonNode extends SimNode {
       move: true,
       runsGuests: machine.runsGuests,
     };
-    const base = { ...plain, capabilities, moves };
+    const movable = { ...plain, capabilities, moves };
     const driver = {
-      driver: machine.hasAgents ? withAgents(machine, base) : base,
+      driver: machine.hasAgents ? withAgents(machine, movable) : movable,
       forwarder: machine.hasAgents ? simForwarder : undefined,
       checkpointFiles,
       detail: () => "simulated",

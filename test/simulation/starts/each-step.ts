@@ -53,7 +53,12 @@ const FAULTS: readonly Fault[] = [
   },
   { name: "a stop arrives", steps: CHANGES, stops: true },
   { name: "the daemon dies and a stop follows", steps: CHANGES, cause: killDaemon, stops: true },
-  { name: "a stop arrives that the daemon does not survive", steps: /^after driver.(restart|resume|rollback)/, cause: dieInStop, stops: true },
+  {
+    name: "a stop arrives that the daemon does not survive",
+    steps: /^after driver.(restart|resume|rollback)/,
+    cause: dieInStop,
+    stops: true,
+  },
 ];
 
 interface History {
@@ -70,7 +75,11 @@ function listAllowed(client: Client, kind: StartKind, history: History): GuestSt
   if (stop === "done") return kind.wanted === "absent" ? ["stopped", "absent"] : ["stopped"];
   const allowed = [kind.wanted];
   if (stop === "cut off") allowed.push("stopped");
-  const isStored = fault === DAEMON && !kind.isAtomic && before !== "absent" && steps.some((step) => ACTS.test(step));
+  const isStored =
+    fault === DAEMON &&
+    !kind.isAtomic &&
+    before !== "absent" &&
+    steps.some((step) => ACTS.test(step));
   if (response !== "done" && !kind.isAutomatic && !isStored) {
     allowed.push(before);
     if (kind.replacesGuest) allowed.push("stopped");
@@ -109,13 +118,9 @@ async function runStart(
   };
   const response = await client.attempt(start);
   if (fault === undefined && response === "failed") throw new Error("the start fails");
-  await client.until(
-    "the start",
-    () => isReached || client.observe(SUBJECT) === kind.wanted,
-  );
+  await client.until("the start", () => isReached || client.observe(SUBJECT) === kind.wanted);
   await client.sleep(AFTERMATH_MS);
-  if (fault !== undefined && !isReached)
-    throw new Error("the step was not reached");
+  if (fault !== undefined && !isReached) throw new Error("the step was not reached");
   const history = { before, steps, fault, response, stop: await stopping };
   machine.onStep = undefined;
 

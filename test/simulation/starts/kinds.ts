@@ -151,7 +151,8 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   "pending-shared": after([runHolder, create(FULL)], start),
   "pending-reader": after([create(READER)], start),
   "pending-takes-disk": after([onOther(create(SHARED)), create(SHARED)], start, {
- takesDisk: true,    replacesGuest: true,
+    takesDisk: true,
+    replacesGuest: true,
   }),
   "pending-rm": after([create({ ...ANONYMOUS, delete_when: "stopped", lastsMs: 30 })], start, {
     wanted: "absent",
@@ -163,7 +164,11 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   "stopped-idle": after([create(), start, stop], startIdle, { wanted: "idle" }),
   "stopped-named": after([create({ volumes: [NAMED] }), start, stop], startAttached),
   "stopped-shared": after([...RUN_FULL, stop], start),
-  "stopped-takes-disk": after([create(SHARED), start, stop, onOther(create(READER), start)], start, { takesDisk: true }),
+  "stopped-takes-disk": after(
+    [create(SHARED), start, stop, onOther(create(READER), start)],
+    start,
+    { takesDisk: true },
+  ),
   "stopped-rm": after([create({ ...ANONYMOUS, delete_when: "stopped" }), start, stop], start),
   "stopped-short": after([create({ lastsMs: 30 }), stop], start, {
     wanted: "stopped",
@@ -177,6 +182,11 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   "resume-unrecorded": after([create(), start, pauseAndDie], resume()),
 
   policy: after([create({ restart: "always" }), start], endCommand, AUTOMATIC),
+  "policy-after-lease": after(
+    [create({ restart: "unless-stopped" }), start, stop, keepLease, start],
+    endCommand,
+    AUTOMATIC,
+  ),
   "policy-shared": after(
     [runHolder, create({ ...FULL, restart: "on-failure" }), start],
     endCommand,

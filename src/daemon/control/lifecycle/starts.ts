@@ -299,7 +299,8 @@ export class SandboxStarts {
         // A mount may need the locks of the same volumes.
         if (step !== "stop" && step !== "boot") attempt.unlockDisks?.();
         await this.#steps[step](attempt, wanted, info).catch(async (error: unknown) => {
-          if (isStored) await this.#fail(attempt, { step, error, isRequested: options.isRequested });
+          if (isStored)
+            await this.#fail(attempt, { step, error, isRequested: options.isRequested });
           throw error;
         });
         attempt.done.add(step);
@@ -400,7 +401,9 @@ export class SandboxStarts {
       sandboxes.running(id);
       if (info.wanted?.state === "stopped")
         throw new AppError("wrong_status", `sandbox ${id} is being stopped`);
-      return { fields: { main: toStartedMain(info.main, main_command, timestampNow(clock)) } };
+      const main = toStartedMain(info.main, main_command, timestampNow(clock));
+      // In the guest of a lease, the last stop still holds back the restart policy.
+      return { fields: { main, stop_requested: undefined } };
     });
     await networkMembers.announceStart(id);
     return { ...fromMainCommand(main_command), main: true };
