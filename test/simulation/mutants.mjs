@@ -484,7 +484,7 @@ export const MUTANTS = [
     file: "src/daemon/control/lifecycle/starts.ts",
     find: "toWantedOfRollback);\n    await sandboxes.save(id);",
     replace: "toWantedOfRollback);",
-    scenario: "starts/rollback-pending",
+    scenario: "starts/rollback-again",
     seeds: 1,
   },
   {

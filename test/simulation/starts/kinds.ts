@@ -200,6 +200,8 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   "host-shutdown": after([create(FULL), start, shutDown], reboot, AUTOMATIC),
 
   rollback: after([create({ networks: NETWORKS }), snapshot("full"), start], rollBack),
+  // After a crash, the job cannot tell whether a rollback to the present snapshot has happened.
+  "rollback-again": after([create(), snapshot("full"), start, rollBack], rollBack),
   "rollback-disk": after([create(ANONYMOUS), start, snapshot("filesystem")], rollBack, {
     replacesGuest: true,
   }),
