@@ -23,8 +23,9 @@ import {
 } from "../../../domain/index.ts";
 import { assertHostStays } from "./admission/host-stopping.ts";
 import type { SandboxContext } from "./context.ts";
-import { explainSighting, giveUpMissing, noteExit, surveyHost } from "./background/monitor.ts";
+import { explainSighting, giveUpMissing, noteExit } from "./background/monitor.ts";
 import { markForResume } from "./operations/host-shutdown.ts";
+import { surveyHost } from "./operations/host-survey.ts";
 import { suspendGuest } from "./operations/pause.ts";
 import { networkFacts } from "./operations/sandbox-network.ts";
 import type { SandboxRow } from "./state/sandbox-row.ts";

@@ -8,7 +8,6 @@ import {
   hasProcess,
   isAsleep,
   isBuildGuest,
-  surveyDriver,
   timestampNow,
   withoutUndefined,
   deriveWanted,
@@ -17,21 +16,11 @@ import {
   type SandboxEvent,
   type SandboxInfo,
   type Sighting,
-  type SurveyScope,
 } from "../../../../domain/index.ts";
 import type { SandboxContext } from "../context.ts";
 import { deleteLocally, undoStart } from "../operations/deletion.ts";
+import { surveyHost } from "../operations/host-survey.ts";
 import type { Sandbox } from "../state/sandbox.ts";
-
-/** Like `surveyDriver`, but cheap for a driver whose sandboxes have not changed. */
-export function surveyHost(
-  { driver, sightings }: SandboxContext,
-  scope: SurveyScope = { paused: true, ended: true },
-): Promise<ReadonlyMap<string, Sighting>> {
-  const take = driver.takeSurveyChanges?.bind(driver);
-  if (take === undefined) return surveyDriver(driver, scope);
-  return sightings.read(({ isFull }) => take({ ...scope, isFull }));
-}
 
 async function readExit({ driver, clock }: SandboxContext, id: string): Promise<SandboxEnd> {
   const at = timestampNow(clock);

@@ -11,8 +11,8 @@ import {
   type SandboxEvent,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
-import { surveyHost } from "../background/monitor.ts";
 import type { SandboxContext } from "../context.ts";
+import { surveyHost } from "./host-survey.ts";
 import { pauseLocally, suspendGuest } from "./pause.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 
