@@ -20,7 +20,8 @@ type Message =
     }
   | { kind: "end"; layer: number; error: SerializedError | undefined };
 
-export function createPipe(memory: SharedArrayBuffer): { writing: PipeEnd; reading: PipeEnd } {
+export function createPipe(bytes: number): { writing: PipeEnd; reading: PipeEnd } {
+  const memory = new SharedArrayBuffer(bytes);
   const { port1, port2 } = new MessageChannel();
   return { writing: { memory, port: port1 }, reading: { memory, port: port2 } };
 }

@@ -21,7 +21,6 @@ import type { Ext4Writer, LayerData } from "./ext4/writer.ts";
 import { METADATA_VERSION, type LayerMetadata, type SavedMetadata } from "./layer-metadata.ts";
 import type { LayerRun } from "./layers/layer-stream.ts";
 import type { OverlayCounts } from "./layers/overlay.ts";
-import type { RecentTree } from "./recent-tree.ts";
 
 const LENGTH_BYTES = 4;
 
@@ -103,30 +102,24 @@ export class LayerStates {
    * @returns their number
    * @throws AppError artifact_corrupt
    */
-  async restore(run: LayerRun, recent: RecentTree): Promise<number> {
+  async restore(run: LayerRun): Promise<number> {
     const layers = this.#input.states.map((state, layer) =>
       explainDamage(layer, () => this.#readLayer(state, layer)),
     );
     const { metadata } = this.#input;
-    if (metadata === undefined) this.#restoreTree(run, layers, recent);
-    else {
-      recent.clear();
-      await this.#restoreMetadata(run, layers, metadata);
-    }
+    if (metadata === undefined) this.#restoreTree(run, layers);
+    else await this.#restoreMetadata(run, layers, metadata);
     // Every run begins by giving the root its default metadata, which belongs to no layer.
     this.tree.takeLog();
     await this.#writer.resume();
     return this.layerBytes.length;
   }
 
-  #restoreTree(run: LayerRun, layers: readonly Layer[], recent: RecentTree): void {
-    const checksums = layers.map(({ header }) => header.checksum);
-    const inTree = recent.restore(this.#writer, checksums);
+  #restoreTree(run: LayerRun, layers: readonly Layer[]): void {
     for (const [at, layer] of layers.entries()) {
-      if (at >= inTree) this.#replay(at, layer);
+      this.#replay(at, layer);
       this.#adoptLayer(run, layer);
     }
-    if (layers.length > inTree) recent.keep(this.#writer, checksums);
   }
 
   /** From the first state without metadata on, replays the logs and saves the states again. */

@@ -16,7 +16,6 @@ import { listLayerKeys } from "./layer-keys.ts";
 import { LAYER_LIMITS, type LayerLimits } from "../../formats/tar/limits.ts";
 import { evenPieces, ownMemory } from "../../formats/compression/pieces.ts";
 import { withLocationInMessage } from "../../formats/image-error.ts";
-import { RecentTree } from "./recent-tree.ts";
 import type { RunHooks, RunRequest, RunResult } from "./rootfs-run.ts";
 import { ThreadBuild, type ThreadBuildInput } from "./thread-build.ts";
 
@@ -38,7 +37,6 @@ export interface RootfsBuilderDeps {
 export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBuilder> {
   const entry = deps.threadEntry === undefined ? THREAD_ENTRY : deps.threadEntry;
   const limits = { ...LAYER_LIMITS, ...deps.limits };
-  const recentTree = new RecentTree();
 
   async function attempt(
     image: ResolvedImage,
@@ -64,9 +62,7 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
     const input = { request, image, meter, signal, hooks };
     const cores = deps.cores ?? usableCores();
     const work =
-      entry === null
-        ? buildHere(input, recentTree)
-        : new ThreadBuild({ ...input, cores, entry }).run();
+      entry === null ? buildHere(input) : new ThreadBuild({ ...input, cores, entry }).run();
     const result = await work.catch((error: unknown) => {
       throw withLocationInMessage(error, image);
     });
@@ -106,17 +102,13 @@ export function createRootfsBuilder(deps: RootfsBuilderDeps): Required<RootfsBui
   };
 }
 
-async function buildHere(
-  input: Omit<ThreadBuildInput, "cores" | "entry">,
-  recentTree: RecentTree,
-): Promise<RunResult> {
+async function buildHere(input: Omit<ThreadBuildInput, "cores" | "entry">): Promise<RunResult> {
   const { request, image, meter, signal } = input;
   const { layerContent } = await import("./layers/layer-content.ts");
   const { runBuild } = await import("./rootfs-run.ts");
   const hooks: RunHooks = {
     ...input.hooks,
     signal,
-    recentTree,
     openContent: (index, facts) => {
       const blob = image.openLayer(index, { signal, onBytes: meter.onBytes });
       return layerContent(facts, evenPieces(blob, ownMemory()), ownMemory());

@@ -25,7 +25,6 @@ import { Overlay } from "./layers/overlay.ts";
 import { Ext4Writer } from "./ext4/writer.ts";
 import { PackOutput } from "./ext4/pack-output.ts";
 import { readPackages } from "./packages/read-packages.ts";
-import type { RecentTree } from "./recent-tree.ts";
 
 /**
  * Everything that determines a build, except the layers' bytes. It is sent to the thread as it is.
@@ -54,7 +53,6 @@ export interface RunHooks extends PackedBuildHooks {
   openContent(index: number, facts: LayerFacts): AsyncIterable<Piece>;
   /** Called for every piece, so it must be cheap. */
   onProgress(progress: RunProgress): void;
-  readonly recentTree: RecentTree;
   readonly signal?: AbortSignal;
 }
 
@@ -100,7 +98,7 @@ export async function runBuild(request: RunRequest, hooks: RunHooks): Promise<Ru
       signal: hooks.signal,
       onPiece: () => report("UNPACKING"),
     };
-    let completedLayers = (await states?.restore(run, hooks.recentTree)) ?? 0;
+    let completedLayers = (await states?.restore(run)) ?? 0;
     const restoredBytes = overlay.counts.bytes;
     for (const layer of request.layers.slice(completedLayers)) {
       await applyLayer(run, completedLayers, hooks.openContent(completedLayers, layer));

@@ -9,7 +9,7 @@ import type { Worker } from "node:worker_threads";
 import type { PackedBuildHooks, ResolvedImage } from "../../domain/index.ts";
 import { AppError } from "../../domain/core.ts";
 import type { BuildMeter } from "./build-meter.ts";
-import { returnMemory, returnThread, takeMemory, takeThread } from "./build-threads.ts";
+import { returnThread, takeThread } from "./build-threads.ts";
 import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "../../formats/compression/pieces.ts";
 import { imageError } from "../../formats/image-error.ts";
@@ -46,7 +46,6 @@ export class ThreadBuild {
   readonly #decoders: Decoder[] = [];
   /** Errors of the source by layer. They would lose their class and cause between threads. */
   readonly #sourceErrors = new Map<unknown, Error>();
-  readonly #memories: SharedArrayBuffer[] = [];
   #tree: Worker | undefined;
   #nextLayer: number;
   #treeFailed = false;
@@ -82,14 +81,7 @@ export class ThreadBuild {
         returnThread(worker, entry, role, bytes);
       const decoders = this.#decoders.map((decoder) => stopDecoder(decoder, result && reuse));
       await Promise.all([this.#tree && result && reuse(this.#tree, "tree"), ...decoders]);
-      if (result !== undefined) this.#memories.forEach(returnMemory);
     }
-  }
-
-  #openPipe(bytes: number): ReturnType<typeof createPipe> {
-    const memory = takeMemory(bytes);
-    this.#memories.push(memory);
-    return createPipe(memory);
   }
 
   /** Starts all threads, and returns the tree thread. */
@@ -103,10 +95,7 @@ export class ThreadBuild {
     };
     const plan = planThreads(request.layers, cores, this.#nextLayer);
     const contents = Array.from({ length: plan.decoders }, () => {
-      const [to, from] = [
-        this.#openPipe(plan.blobPipeBytes),
-        this.#openPipe(plan.contentPipeBytes),
-      ];
+      const [to, from] = [createPipe(plan.blobPipeBytes), createPipe(plan.contentPipeBytes)];
       const ends = { blobs: to.reading, contents: from.writing };
       const worker = spawn({ role: "decoder", layers: plan.layers, ...ends }, Object.values(ends));
       const idle = new Promise((resolve) => worker.once("message", resolve));

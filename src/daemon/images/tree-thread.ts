@@ -1,14 +1,11 @@
 /** Applies the decoders' output to the tree in the order of the layers, and writes the image. */
 import { PipeReader } from "./layer-pipe.ts";
 import { verifyContent } from "./layers/layer-content.ts";
-import { RecentTree } from "./recent-tree.ts";
 import { serializeError, type FromThread, type TreeInput } from "./rootfs-messages.ts";
 import { runBuild, type RunHooks, type RunProgress } from "./rootfs-run.ts";
 
 /** Bytes between two progress messages, which gives some dozens per second. */
 const PROGRESS_BYTES = 8 * 1024 * 1024;
-
-const recentTree = new RecentTree();
 
 export async function runTree(
   { request, contents, diffIds }: TreeInput,
@@ -17,7 +14,6 @@ export async function runTree(
   const reader = new PipeReader(contents);
   let last: RunProgress | undefined;
   const hooks: RunHooks = {
-    recentTree,
     openContent: (layer) => verifyContent(reader.read(layer), diffIds[layer] ?? ""),
     onEntries: (entries) => say({ kind: "entries", entries }),
     onState: (layer, state) => say({ kind: "state", layer, state }),

@@ -3,7 +3,7 @@
  * neighbouring nodes. Another conversion decodes only the pages whose nodes it uses.
  */
 import type { NodeKind } from "../rootfs-tree.ts";
-import { Ext4Node, copyNodes, directoryEntries } from "./node.ts";
+import { Ext4Node, directoryEntries } from "./node.ts";
 import { BlockReader, BlockWriter, encodeBlock } from "./value-blocks.ts";
 
 const PAGE_NODES = 256;
@@ -25,7 +25,7 @@ export type NodePage = readonly [page: number, block: Buffer];
 export class NodeTable {
   /** The number of directory entries. */
   entries = 0;
-  #nodes: (Ext4Node | undefined)[];
+  readonly #nodes: (Ext4Node | undefined)[];
   /** By page: the blocks that are not decoded yet, oldest first. */
   readonly #unloaded = new Map<number, Buffer[]>();
   /** Nodes from this index on are new, so their changes need no tracking. */
@@ -95,12 +95,6 @@ export class NodeTable {
     this.entries = totals.entries;
     // Callers have the root already, so they would not load its page.
     this.#load(0);
-  }
-
-  /** Replaces all nodes by copies of these. The root stays the same object. */
-  adoptCopies(nodes: readonly Ext4Node[]): void {
-    this.#nodes = copyNodes(nodes, this.at(0));
-    this.entries = nodes.reduce((sum, node) => sum + (node.children?.size ?? 0), 0);
   }
 
   #markEntry(directory: Ext4Node, name: string, node: Ext4Node): void {

@@ -40,26 +40,3 @@ export const directoryEntries = (node: Ext4Node): Map<string, number> => {
   if (node.children === undefined) throw new TypeError("not a directory");
   return node.children;
 };
-
-/**
- * Copies a tree. Metadata and extents are shared, because changes replace them.
- * @param nodes all nodes by their `index`
- * @param root becomes the copy of the first node
- */
-export function copyNodes(nodes: readonly Ext4Node[], root?: Ext4Node): Ext4Node[] {
-  return nodes.map((node, index) => {
-    const copy = index === 0 && root !== undefined ? root : new Ext4Node(node.kind, node.metadata);
-    copy.metadata = node.metadata;
-    copy.linkCount = node.linkCount;
-    copy.sizeBytes = node.sizeBytes;
-    copy.target = node.target;
-    copy.device = node.device;
-    copy.extents = node.extents;
-    copy.pathHash = node.pathHash;
-    copy.index = index;
-    copy.parent = node.parent;
-    copy.name = node.name;
-    if (node.children !== undefined) copy.children = new Map(node.children);
-    return copy;
-  });
-}

@@ -17,7 +17,7 @@ import { finishImage } from "./finish.ts";
 import { BLOCK_BYTES, blocksFor } from "../../../formats/ext4/layout.ts";
 import type { Ext4Result } from "./groups.ts";
 import { NodeTable } from "./node-table.ts";
-import { Ext4Node, copyNodes, directoryEntries } from "./node.ts";
+import { Ext4Node, directoryEntries } from "./node.ts";
 
 export interface Ext4Options {
   /** 16 bytes, derived from the content by the caller. */
@@ -34,12 +34,6 @@ export interface LayerData {
   readonly position: AllocatorPosition;
   /** Also the chunks that the layer shares with its neighbours, as they are at its end. */
   readonly chunks: StoredChunks;
-}
-
-/** A tree without its file data. */
-export interface TreeCopy {
-  readonly nodes: readonly Ext4Node[];
-  readonly freed: Allocator["freed"];
 }
 
 const ROOT_METADATA: NodeMetadata = {
@@ -247,18 +241,6 @@ export class Ext4Writer implements RootfsTree {
   adoptLayer({ position, chunks }: LayerData): void {
     this.#allocator.position = position;
     this.#sink.adopt(chunks);
-  }
-
-  /** Call it between two layers. */
-  copyTree(): TreeCopy {
-    return { nodes: copyNodes(this.nodes.list()), freed: [...this.#allocator.freed] };
-  }
-
-  /** Fills an empty tree. `adoptLayer` brings the data of its layers. */
-  adoptTree({ nodes, freed }: TreeCopy): void {
-    assert.equal(this.nodes.count, 1, "only an empty tree adopts a copy");
-    this.nodes.adoptCopies(nodes);
-    this.#allocator.free(freed.map(({ start, length }) => ({ physical: start, length })));
   }
 
   /** Continues after the end of a layer, whose last chunk later files may share. */
