@@ -5,12 +5,11 @@
  * The worker gets a duplicate of the descriptor, which the main thread closes when the worker has
  * responded or ended. So a client that leaves frees no number that the worker still uses.
  */
-import { closeSync, writevSync } from "node:fs";
-import { ServerResponse } from "node:http";
+import { writevSync } from "node:fs";
 import { Socket } from "node:net";
 import { Writable } from "node:stream";
 import { getSystemErrorName } from "node:util";
-import { hasSystemCalls, trySystem } from "../system-calls.ts";
+import { trySystem } from "../system-calls.ts";
 import { freeBuffer } from "../free-buffer.ts";
 
 const F_DUPFD_CLOEXEC = 1_030;
@@ -37,51 +36,8 @@ export const isDirect = <Source extends object, Options = void>(
 ): source is Source & DirectSource<Options> => "writeTo" in source;
 
 /** Returns a negative number on failure. */
-const duplicate = (descriptor: number): number =>
+export const duplicate = (descriptor: number): number =>
   trySystem("fcntl", descriptor, F_DUPFD_CLOEXEC, MIN_DESCRIPTOR) ?? -1;
-
-/** Undefined where bytes are encrypted or multiplexed: TLS, HTTP/2, and other members' requests. */
-function findDescriptor({ socket }: ServerResponse): number | undefined {
-  if (!(socket instanceof Socket) || "encrypted" in socket) return undefined;
-  const descriptor = (socket as { _handle?: { fd?: number } | null })._handle?.fd ?? -1;
-  return descriptor < 0 ? undefined : descriptor;
-}
-
-export const mayLend = (body: object): body is ServerResponse =>
-  body instanceof ServerResponse &&
-  findDescriptor(body as ServerResponse) !== undefined &&
-  hasSystemCalls();
-
-/** Resolves when the kernel has all that was written, or the response is closed. */
-const flush = (response: ServerResponse, first: string): Promise<void> =>
-  new Promise((resolve) => {
-    const done = (): void => {
-      response.off("close", done);
-      resolve();
-    };
-    response.on("close", done).write(first, done);
-  });
-
-/**
- * Sends the head and the body's first text, and lends the connection until `use` has settled.
- * @returns false if the caller has to write the rest itself
- */
-export async function lendConnection(
-  response: ServerResponse,
-  first: string,
-  use: (connection: LentConnection) => Promise<void>,
-): Promise<boolean> {
-  await flush(response, first);
-  const own = findDescriptor(response);
-  const descriptor = own === undefined ? -1 : duplicate(own);
-  if (descriptor < 0) return false;
-  try {
-    await use({ descriptor, isChunked: response.chunkedEncoding });
-    return true;
-  } finally {
-    closeSync(descriptor);
-  }
-}
 
 /** Writes what the kernel takes at once. @returns the rest */
 function writeSome(descriptor: number, parts: readonly Buffer[]): Buffer[] {

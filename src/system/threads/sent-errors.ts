@@ -1,5 +1,5 @@
 /** Sends errors between threads. The structured clone would drop their classes, codes and details. */
-import { AppError, DamagedFile } from "../../domain/index.ts";
+import { AppError, DamagedFile } from "../../domain/core.ts";
 
 /** Errors that the other thread can still send back as the same object. */
 const MAX_RETURNABLE = 256;

@@ -33,6 +33,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
     "daemon/http/forward/client.ts",
     "daemon/http/gateway/port-options.ts",
     "daemon/http/kit/bulk-body.ts",
+    "daemon/http/kit/lend-connection.ts",
     "daemon/proxy/connection.ts",
     "daemon/proxy/http1.ts",
     "daemon/proxy/http2.ts",

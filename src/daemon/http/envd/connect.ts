@@ -9,11 +9,8 @@ import { gunzip } from "node:zlib";
 import { z, type ZodType } from "zod";
 import type { Clock } from "../../../domain/index.ts";
 import { HEAD_BYTES, toFrame } from "../../host/connect-frame.ts";
-import {
-  lendConnection,
-  mayLend,
-  type LentConnection,
-} from "../../../system/threads/lent-connection.ts";
+import type { LentConnection } from "../../../system/threads/lent-connection.ts";
+import { lendConnection, mayLend } from "../kit/lend-connection.ts";
 import { single } from "../gateway/target.ts";
 import { SAFE_HEADERS } from "./responses.ts";
 import { RpcError, toRpcError } from "./errors.ts";

@@ -5,7 +5,8 @@ import { PassThrough, Readable, finished as onFinished } from "node:stream";
 import { finished } from "node:stream/promises";
 import { freeBuffer } from "../../../system/free-buffer.ts";
 import { limitLength } from "../../../system/limit-length.ts";
-import { isDirect, lendConnection, mayLend } from "../../../system/threads/lent-connection.ts";
+import { isDirect } from "../../../system/threads/lent-connection.ts";
+import { lendConnection, mayLend } from "./lend-connection.ts";
 
 /** The connection to another member may still need a buffer after it has confirmed the write. */
 const isOnSocket = (response: ServerResponse): boolean => response.socket instanceof Socket;

@@ -1,7 +1,7 @@
 /** Shared by the routes that reach into a guest. */
 import { AppError } from "../../../domain/index.ts";
 import { freeBuffer } from "../../../system/free-buffer.ts";
-import { mayLend } from "../../../system/threads/lent-connection.ts";
+import { mayLend } from "../kit/lend-connection.ts";
 import { isFlushed, sendParts } from "../kit/bulk-body.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";

@@ -8,12 +8,8 @@ import {
   toLine,
   writeProcessEvents,
 } from "../../host/process-events.ts";
-import {
-  type DirectSource,
-  isDirect,
-  lendConnection,
-  mayLend,
-} from "../../../system/threads/lent-connection.ts";
+import { type DirectSource, isDirect } from "../../../system/threads/lent-connection.ts";
+import { lendConnection, mayLend } from "../kit/lend-connection.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { writtenResponse } from "../kit/written-body.ts";
 import { ALIVE_MS, LINES } from "./guest-routes.ts";
