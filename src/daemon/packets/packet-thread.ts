@@ -1,7 +1,7 @@
 /** The entry of the thread through which the packets of private networks pass. */
-import { workerData, type MessagePort } from "node:worker_threads";
+import { workerData } from "node:worker_threads";
 import { realClock } from "../../system/clock.ts";
-import { ThreadLink } from "../../system/threads/thread-link.ts";
+import { linkToParent } from "../../system/threads/linked-thread.ts";
 import { Forwarding } from "./forwarding.ts";
 import { type BatchedPacket, PacketBatches } from "./packet-batches.ts";
 
@@ -10,9 +10,8 @@ export type MainMethods = {
   onOutbound: (batch: readonly BatchedPacket[]) => void;
 };
 
-const { port, path } = workerData as { port: MessagePort; path: string };
-// Each call of the main thread waits for its response, and so gets its error.
-const link = new ThreadLink(port, () => undefined);
+const { path } = workerData as { path: string };
+const link = linkToParent();
 const main = link.connect<MainMethods>();
 const outbound = new PacketBatches((batch) => main.onOutbound(batch));
 const forwarding = new Forwarding(realClock, {

@@ -2,7 +2,7 @@
  * The main thread's side of the packets' thread, which runs while this node has members of networks.
  * It keeps all settings, so a thread that fails is replaced at the next use.
  */
-import { MessageChannel, Worker } from "node:worker_threads";
+import type { Worker } from "node:worker_threads";
 import {
   AppError,
   type Clock,
@@ -14,7 +14,7 @@ import {
   type SwitchPort,
 } from "../../domain/index.ts";
 import type { Remote } from "../../system/threads/remote.ts";
-import { ThreadLink } from "../../system/threads/thread-link.ts";
+import { startThread } from "../../system/threads/linked-thread.ts";
 import type { PortSettings } from "./forwarding.ts";
 import { PacketBatches } from "./packet-batches.ts";
 import type { MainMethods, ThreadMethods } from "./packet-thread.ts";
@@ -120,22 +120,20 @@ export class ThreadForwarder implements PacketForwarder {
     if (this.#isClosed) throw new AppError("daemon_draining");
     if (this.#thread !== undefined) return this.#thread;
     const { random, log, entry = new URL("./packet-thread.js", import.meta.url) } = this.#deps;
-    const { port1, port2: port } = new MessageChannel();
     // An abstract socket needs no space on the disk, and leaves nothing behind.
     const path = `\0templatecenter-packets-${random.uuid()}`;
-    const worker = new Worker(entry, {
-      name: "packets",
-      execArgv: [],
-      workerData: { port, path },
-      transferList: [port],
-    });
     const onError = (err: unknown) =>
       log.error("the thread of private networks has failed", { err });
-    const link = new ThreadLink(port1, onError);
+    const { worker, link, remote } = startThread<ThreadMethods>(entry, {
+      name: "packets",
+      workerData: { path },
+      onError,
+      toExitError: () =>
+        new AppError("driver_unavailable", "the thread of private networks has ended"),
+    });
     worker.on("error", onError);
     worker.once("exit", () => {
       if (this.#thread?.worker === worker) this.#thread = undefined;
-      link.close(new AppError("driver_unavailable", "the thread of private networks has ended"));
     });
     const own: MainMethods = {
       onWaiting: (sandboxId) => this.#client?.onWaiting(sandboxId),
@@ -144,7 +142,6 @@ export class ThreadForwarder implements PacketForwarder {
       },
     };
     link.serve(own);
-    const remote = link.connect<ThreadMethods>();
     this.#thread = { worker, remote, path, listening: remote.awaitListening() };
     this.#change((thread) => thread.setHeld(this.#held));
     for (const [networkId, nodeIds] of this.#routes)

@@ -1,9 +1,9 @@
 /** The entry of each of the proxy's threads. */
 import { createSecureContext, type SecureContext } from "node:tls";
-import { workerData, type MessagePort } from "node:worker_threads";
+import { workerData } from "node:worker_threads";
 import type { CheckedRequest, ProxyClients } from "../../domain/index.ts";
 import { realClock } from "../../system/clock.ts";
-import { ThreadLink } from "../../system/threads/thread-link.ts";
+import { linkToParent } from "../../system/threads/linked-thread.ts";
 import { type TrustPaths, TrustStore } from "../images/source/trust.ts";
 import { createAuthority } from "./certificates.ts";
 import { ConnectionBudget, type SharedBudget } from "./connection-budget.ts";
@@ -20,14 +20,13 @@ export type MainMethods = {
   warn: (message: string) => void;
 };
 
-const { port, trust, budget, index } = workerData as {
-  port: MessagePort;
+const { trust, budget, index } = workerData as {
   trust: TrustPaths;
   budget: SharedBudget;
   index: number;
 };
 const clock = realClock;
-const link = new ThreadLink(port, ignoreError);
+const link = linkToParent(ignoreError);
 const main = link.connect<MainMethods>();
 const warn = (message: string): void => main.warn.notify(message);
 const store = new TrustStore(trust, { warn });

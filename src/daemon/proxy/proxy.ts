@@ -1,5 +1,5 @@
 /** The main thread's side of the proxy, whose threads start when guests need them. */
-import { MessageChannel, Worker } from "node:worker_threads";
+import type { Worker } from "node:worker_threads";
 import {
   ALL_TRAFFIC,
   AppError,
@@ -12,7 +12,7 @@ import {
   type RequestCheck,
 } from "../../domain/index.ts";
 import type { Remote } from "../../system/threads/remote.ts";
-import { ThreadLink } from "../../system/threads/thread-link.ts";
+import { startThread } from "../../system/threads/linked-thread.ts";
 import type { TrustPaths } from "../images/source/trust.ts";
 import type { ProxyAddress } from "../runtime/network/node-rules.ts";
 import {
@@ -167,18 +167,15 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
     if (this.#isClosed) throw new AppError("daemon_draining");
     if (slot.thread !== undefined) return slot.thread.remote;
     const { clock, log, trust, entry = new URL("./proxy-thread.js", import.meta.url) } = this.#deps;
-    const { port1, port2: port } = new MessageChannel();
-    const worker = new Worker(entry, {
+    const { worker, link, remote } = startThread<ThreadMethods>(entry, {
       name: "proxy",
-      execArgv: [],
-      workerData: { port, trust, budget: this.#budget, index: slot.index },
-      transferList: [port],
+      workerData: { trust, budget: this.#budget, index: slot.index },
+      onError: (err) => log.error("the proxy could not report", { err }),
+      toExitError: () => new AppError("driver_unavailable", "the proxy's thread has ended"),
     });
-    const link = new ThreadLink(port1, (err) => log.error("the proxy could not report", { err }));
     worker.on("error", (err) => log.error("the proxy's thread has failed", { err }));
     worker.once("exit", () => {
       slot.thread = undefined;
-      link.close(new AppError("driver_unavailable", "the proxy's thread has ended"));
       new ConnectionBudget(this.#budget, slot.index).clear();
       for (const token of slot.tokens) this.#filters.get(token)?.onPort(0);
       if (!this.#isClosed)
@@ -190,7 +187,7 @@ export class ThreadProxy implements EgressProxy, ProxyAddress {
       warn: (detail) => log.warn("the proxy has met an error", { detail }),
     };
     link.serve(own);
-    const thread = { worker, remote: link.connect<ThreadMethods>(), isListening: false };
+    const thread = { worker, remote, isListening: false };
     slot.thread = thread;
     thread.remote.refresh("").then(
       () => (thread.isListening = true),

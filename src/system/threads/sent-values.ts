@@ -2,12 +2,21 @@
  * Separates what the structured clone cannot carry from the plain data of a message. The sender
  * lists these parts by their paths, so that the receiver need not search the data.
  */
+import { MessagePort } from "node:worker_threads";
 import { isWholeBuffer } from "../free-buffer.ts";
 
 /** Smaller arrays of bytes are cloned with the message, which costs less than a transfer. */
 const MIN_TRANSFER_BYTES = 16_384;
 
 type Path = readonly (string | number)[];
+export type Transfers = (ArrayBuffer | MessagePort)[];
+
+const moved = new WeakSet<Uint8Array>();
+
+/** Lets the next message take these bytes without a copy. The sender must not use them again. */
+export function markMoved(bytes: Uint8Array): void {
+  moved.add(bytes);
+}
 
 export interface SentValue<Part> {
   readonly data: unknown;
@@ -23,8 +32,8 @@ interface SentBytes {
 export interface SplitOptions<Part> {
   /** Describes a function, or an object that is neither plain data nor bytes. */
   readonly describe: (value: object, owner: unknown) => Part;
-  /** Gets the memory that the message must transfer. */
-  readonly transfers: ArrayBuffer[];
+  /** Gets the memory and the ports that the message must transfer. */
+  readonly transfers: Transfers;
   /** The sender no longer needs its arrays of bytes, so large ones are not copied. */
   readonly movesBytes?: boolean | undefined;
 }
@@ -36,15 +45,20 @@ function isPlain(value: object): boolean {
 
 /** Their content must be plain data. */
 const isCloned = (value: object): boolean =>
-  [Map, Set, Date, SharedArrayBuffer].some((type) => value instanceof type);
+  [Map, Set, Date, Int32Array, SharedArrayBuffer, MessagePort].some(
+    (type) => value instanceof type,
+  );
 
 function toSentBytes(source: Uint8Array, options: SplitOptions<unknown>): SentBytes {
+  const isBuffer = Buffer.isBuffer(source);
+  if (source.buffer instanceof SharedArrayBuffer) return { kind: "bytes", bytes: source, isBuffer };
   const isLarge = source.length >= MIN_TRANSFER_BYTES;
   // The clone of a view would have the view's whole buffer.
-  const mayUse = isWholeBuffer(source) && (!isLarge || options.movesBytes === true);
+  const mayUse =
+    isWholeBuffer(source) && (!isLarge || options.movesBytes === true || moved.has(source));
   const bytes = mayUse ? source : new Uint8Array(source);
   if (isLarge) options.transfers.push(bytes.buffer as ArrayBuffer);
-  return { kind: "bytes", bytes, isBuffer: Buffer.isBuffer(source) };
+  return { kind: "bytes", bytes, isBuffer };
 }
 
 /** Leaves the value unchanged. */
@@ -55,6 +69,7 @@ export function splitValue<Part>(value: unknown, options: SplitOptions<Part>): S
     if (one === null || (typeof one !== "object" && typeof one !== "function")) return one;
     const isArray = Array.isArray(one);
     if (!isArray && !isPlain(one)) {
+      if (one instanceof MessagePort) options.transfers.push(one);
       if (isCloned(one)) return one;
       const isBytes = one instanceof Uint8Array;
       parts.push([[...path], isBytes ? toSentBytes(one, options) : options.describe(one, owner)]);

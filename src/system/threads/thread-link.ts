@@ -4,17 +4,17 @@
  *
  * - as arguments: functions, asynchronous iterables and abort signals, which work until the call ends
  * - as results: functions, asynchronous iterables and promises
- * - as either: objects that are marked with `expose`
+ * - as either: objects that are marked with `expose`, and ports, which are transferred
  *
+ * Bytes are copied, unless they lie in shared memory or are marked with `markMoved`.
  * A function always returns a promise in the other thread. Other objects of classes cannot be used there.
  */
-import type { MessagePort } from "node:worker_threads";
 import { ByteBatches } from "./byte-batches.ts";
 import { HeldObjects, OfferedObjects } from "./references.ts";
 import { RemoteIterator, ServedIterable } from "./remote-iterator.ts";
 import { Exposed, type Remote } from "./remote.ts";
 import { SentErrors, type SentError } from "./sent-errors.ts";
-import { joinValue, splitValue, type SentValue } from "./sent-values.ts";
+import { joinValue, splitValue, type SentValue, type Transfers } from "./sent-values.ts";
 import { createUnusable } from "./unusable.ts";
 
 type Part =
@@ -35,6 +35,13 @@ type Message =
   | readonly ["abort", id: number, signal: number, reason: Value]
   | readonly ["release", id: number, count: number];
 
+/** A `MessagePort` or a `Worker`. */
+interface Port {
+  postMessage(message: Message, transfers?: Transfers): void;
+  on(event: "message", listener: (message: Message) => void): unknown;
+  close?(): void;
+}
+
 interface Pending {
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: unknown) => void;
@@ -53,7 +60,7 @@ const ROOT = 0;
 const ignore = (): void => undefined;
 
 export class ThreadLink {
-  readonly #port: MessagePort;
+  readonly #port: Port;
   readonly #onError: (error: unknown) => void;
   readonly #errors = new SentErrors();
   readonly #offered = new OfferedObjects();
@@ -69,7 +76,7 @@ export class ThreadLink {
   #closeReason: Error | undefined;
 
   /** @param onError gets the failures of calls that have asked for no response */
-  constructor(port: MessagePort, onError: (error: unknown) => void) {
+  constructor(port: Port, onError: (error: unknown) => void) {
     this.#port = port;
     this.#onError = onError;
     port.on("message", (message: Message) => this.#hear(message));
@@ -88,10 +95,15 @@ export class ThreadLink {
   close(reason: Error): void {
     if (this.#closeReason !== undefined) return;
     this.#closeReason = reason;
-    this.#port.close();
+    this.#port.close?.();
     for (const id of [...this.#pending.keys()]) this.#takePending(id)?.reject(reason);
     for (const controller of [...this.#signals.values()].flat()) controller.abort(reason);
     this.#offered.clear();
+  }
+
+  /** Tells a call that the link's end has failed from a call that the other thread has refused. */
+  isCloseReason(error: unknown): boolean {
+    return error !== undefined && error === this.#closeReason;
   }
 
   #createProxy(target: number, path: Path = []): object {
@@ -114,7 +126,7 @@ export class ThreadLink {
       const scope: Scope = { id: ++this.#lastId, cleanups: [], signals: 0 };
       this.#pending.set(scope.id, { resolve, reject, scope });
       try {
-        const transfers: ArrayBuffer[] = [];
+        const transfers: Transfers = [];
         const sent = this.#encode(args, transfers, { scope });
         this.#post(["call", scope.id, target, method, sent], transfers);
       } catch (error) {
@@ -128,11 +140,11 @@ export class ThreadLink {
   }
 
   #notify(target: number, method: Path, args: unknown[]): void {
-    const transfers: ArrayBuffer[] = [];
+    const transfers: Transfers = [];
     this.#post(["call", 0, target, method, this.#encode(args, transfers)], transfers);
   }
 
-  #post(message: Message, transfers?: ArrayBuffer[]): void {
+  #post(message: Message, transfers?: Transfers): void {
     if (this.#closeReason === undefined) this.#port.postMessage(message, transfers);
   }
 
@@ -177,7 +189,7 @@ export class ThreadLink {
   #respond(id: number, result: Promise<unknown>, movesBytes = false): void {
     const send = (outcome: "resolve" | "reject", value: unknown): void => {
       this.#signals.delete(id);
-      const transfers: ArrayBuffer[] = [];
+      const transfers: Transfers = [];
       try {
         this.#post([outcome, id, this.#encode(value, transfers, { movesBytes })], transfers);
       } catch (error) {
@@ -192,7 +204,7 @@ export class ThreadLink {
 
   #encode(
     value: unknown,
-    transfers: ArrayBuffer[],
+    transfers: Transfers,
     { scope, movesBytes }: { scope?: Scope; movesBytes?: boolean } = {},
   ): Value {
     const describe = (part: object, owner: unknown) => this.#describe(part, owner, scope);

@@ -1,9 +1,9 @@
 /** The entry of the brake's thread. Guests fill a margin faster than a busy main thread turns. */
-import { workerData, type MessagePort } from "node:worker_threads";
+import { workerData } from "node:worker_threads";
 import { realClock } from "../../../system/clock.ts";
 import { listGuardedLimits } from "../effects/memory-limits.ts";
 import { readProcFile, usableCores } from "../effects/own-limits.ts";
-import { ThreadLink } from "../../../system/threads/thread-link.ts";
+import { linkToParent } from "../../../system/threads/linked-thread.ts";
 import { Brake } from "./brake.ts";
 import { VmProcesses, type VmSearch } from "./vm-processes.ts";
 
@@ -13,9 +13,8 @@ export type MainMethods = { onShortage: () => void };
 const LIMITS_KEPT_MS = 1_000;
 const REPORT_MS = 100;
 
-const { port, search } = workerData as { port: MessagePort; search: VmSearch };
-// Each call of the main thread waits for its response, and so gets its error.
-const link = new ThreadLink(port, () => undefined);
+const { search } = workerData as { search: VmSearch };
+const link = linkToParent();
 const main = link.connect<MainMethods>();
 let known = { limits: listGuardedLimits(), at: realClock.monotonic() };
 const brake = new Brake({

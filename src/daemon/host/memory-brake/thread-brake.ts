@@ -1,9 +1,9 @@
 /** The main thread's side of the brake. Its thread exists only under a memory limit. */
-import { MessageChannel, Worker } from "node:worker_threads";
+import type { Worker } from "node:worker_threads";
 import { AppError, type Log, type MemoryBrake } from "../../../domain/index.ts";
 import { listGuardedLimits } from "../effects/memory-limits.ts";
 import type { Remote } from "../../../system/threads/remote.ts";
-import { ThreadLink } from "../../../system/threads/thread-link.ts";
+import { startThread } from "../../../system/threads/linked-thread.ts";
 import type { MainMethods, ThreadMethods } from "./brake-thread.ts";
 import type { VmSearch } from "./vm-processes.ts";
 
@@ -46,26 +46,25 @@ export class ThreadBrake implements MemoryBrake {
   }
 
   #start(): void {
-    const { port1, port2: port } = new MessageChannel();
-    const worker = new Worker(new URL("./brake-thread.js", import.meta.url), {
-      name: "memory-brake",
-      execArgv: [],
-      workerData: { port, search: this.#search },
-      transferList: [port],
-      resourceLimits: { maxYoungGenerationSizeMb: 3 },
-    });
     const onError = (err: unknown) =>
       this.#log.error("the thread that watches the memory limit has failed", { err });
-    const link = new ThreadLink(port1, onError);
+    const entry = new URL("./brake-thread.js", import.meta.url);
+    const { worker, link, remote } = startThread<ThreadMethods>(entry, {
+      name: "memory-brake",
+      workerData: { search: this.#search },
+      resourceLimits: { maxYoungGenerationSizeMb: 3 },
+      onError,
+      toExitError: () =>
+        new AppError("internal", "the thread that watches the memory limit has ended"),
+    });
     worker.on("error", onError);
     worker.once("exit", () => {
       this.#thread = undefined;
-      link.close(new AppError("internal", "the thread that watches the memory limit has ended"));
       // The next thread lets the frozen VMs continue.
       if (!this.#isClosed) this.#notify();
     });
     const own: MainMethods = { onShortage: () => this.#notify() };
     link.serve(own);
-    this.#thread = { worker, remote: link.connect<ThreadMethods>() };
+    this.#thread = { worker, remote };
   }
 }
