@@ -2,16 +2,16 @@
  * Reads large files in full on a single worker thread (bulk-thread.ts). The thread starts with the
  * first task and exits after an idle period, so that an idle daemon has no such thread.
  */
-import { MessageChannel, Worker } from "node:worker_threads";
 import {
   AppError,
+  untilAborted,
   type Clock,
-  type FileManifest,
   type HashChunks,
   type ReadManifest,
 } from "../../../domain/index.ts";
 import { runPackTask, type RunPackTask } from "../../../formats/packs/pack-tasks.ts";
-import type { TaskResponse, Task } from "./bulk-thread.ts";
+import { startThread, type LinkedThread } from "../../../system/threads/linked-thread.ts";
+import type { Remote } from "../../../system/threads/remote.ts";
 import { hashChunks, readManifest } from "./file-manifest.ts";
 import { sumFile, type SumFile } from "./file-sum.ts";
 
@@ -42,24 +42,31 @@ export function createBulk(
   if (entry === null) return { readManifest, sumFile, hashChunks, runPackTask };
   const thread = new BulkThread(clock, entry);
   return {
-    readManifest: async (path, { signal, ...range } = {}) =>
-      (await thread.run({ path, range }, signal)) as FileManifest,
-    sumFile: async (path, { signal } = {}) => (await thread.run({ path }, signal)) as string,
-    hashChunks: async (bytes, chunkBytes) =>
+    readManifest: (path, options) =>
+      thread.run(
+        (remote, signal) => remote.readManifest(path, { ...options, signal }),
+        options?.signal,
+      ),
+    sumFile: (path, options) =>
+      thread.run((remote, signal) => remote.sumFile(path, { signal }), options?.signal),
+    hashChunks: (bytes, chunkBytes) =>
       bytes.length <= SMALL_BYTES
         ? hashChunks(bytes, chunkBytes)
-        : ((await thread.run({ bytes, chunkBytes })) as Uint8Array),
-    runPackTask: ((packTask, input, signal) =>
-      thread.run({ packTask, input }, signal)) as RunPackTask,
+        : thread.run((remote) => remote.hashChunks(bytes, chunkBytes)),
+    runPackTask: ((name, input, callerSignal) =>
+      thread.run(
+        (remote, signal) => remote.runPackTask(name, input, signal),
+        callerSignal,
+      )) as RunPackTask,
   };
 }
+
+type Task<T> = (remote: Remote<Bulk>, signal: AbortSignal | undefined) => Promise<T>;
 
 class BulkThread {
   readonly #clock: Clock;
   readonly #entry: URL;
-  #worker: Worker | undefined;
-  /** The error with which the thread crashed, if it did. */
-  #crash: unknown;
+  #thread: LinkedThread<Bulk> | undefined;
   #underWay = 0;
   #idle: { cancel(): void } | undefined;
 
@@ -71,58 +78,47 @@ class BulkThread {
   /**
    * @throws the error of the read, the signal's reason, or AppError internal when the thread dies
    */
-  async run(task: Task, signal?: AbortSignal): Promise<unknown> {
+  async run<T>(task: Task<T>, signal?: AbortSignal): Promise<T> {
     signal?.throwIfAborted();
-    const worker = this.#begin();
-    const { port1: port, port2: theirs } = new MessageChannel();
-    let onAbort: (() => void) | undefined;
+    const remote = this.#begin();
+    // Many tasks may share the caller's signal, so each adds only one listener to it.
+    const cancellation = signal && new AbortController();
     try {
-      return await new Promise((resolve, reject) => {
-        onAbort = () => reject(signal?.reason as Error);
-        signal?.addEventListener("abort", onAbort, { once: true });
-        port.once("message", (response: TaskResponse) => {
-          if ("result" in response) resolve(response.result);
-          else reject(Object.assign(response.error, response.code && { code: response.code }));
-        });
-        port.once("close", () => {
-          const cause = this.#crash;
-          reject(new AppError("internal", "the thread that reads files ended early", { cause }));
-        });
-        worker.postMessage({ ...task, port: theirs }, [theirs]);
-      });
+      // An abort does not wait for the thread, which a slow disk may block.
+      return await untilAborted(task(remote, cancellation?.signal), signal);
     } finally {
-      if (onAbort !== undefined) signal?.removeEventListener("abort", onAbort);
-      // Closing the port cancels an unfinished task.
-      port.close();
+      if (signal?.aborted === true) cancellation?.abort();
       this.#end();
     }
   }
 
-  #begin(): Worker {
+  #begin(): Remote<Bulk> {
+    const { worker, remote } = (this.#thread ??= this.#start());
     this.#underWay++;
     this.#idle?.cancel();
-    this.#worker ??= this.#start();
-    return this.#worker;
+    worker.ref();
+    return remote;
   }
 
-  #start(): Worker {
-    const worker = new Worker(this.#entry, { name: "bulk", execArgv: [] });
-    // Only the ports of unfinished tasks keep the process alive.
-    worker.unref();
-    worker.on("error", (error) => {
-      this.#crash = error;
+  #start(): LinkedThread<Bulk> {
+    const thread = startThread<Bulk>(this.#entry, {
+      name: "bulk",
+      toExitError: (cause) =>
+        new AppError("internal", "the thread that reads files ended early", { cause }),
     });
-    worker.on("exit", () => {
-      if (this.#worker === worker) this.#worker = undefined;
+    thread.worker.once("exit", () => {
+      if (this.#thread === thread) this.#thread = undefined;
     });
-    return worker;
+    return thread;
   }
 
   #end(): void {
     if (--this.#underWay > 0) return;
+    // Only unfinished tasks keep the process alive.
+    this.#thread?.worker.unref();
     this.#idle = this.#clock.after(IDLE_MS, () => {
-      void this.#worker?.terminate();
-      this.#worker = undefined;
+      void this.#thread?.worker.terminate();
+      this.#thread = undefined;
     });
   }
 }
