@@ -176,7 +176,7 @@ test("a damaged record among its neighbours is requested, and the read waits for
   await expect.poll(() => threads.poll(), { ...POLL, interval: 500 }).toEqual([guest]);
   expect(listNeeds()).toEqual([{ kind: "need", digest, indexes: [5], damaged: [5] }]);
   await storeChunks([5]);
-  threads.sendToAll({ kind: "supplied", digest, indexes: [5] });
+  threads.onSupplied(digest, [5]);
   await reading;
 });
 

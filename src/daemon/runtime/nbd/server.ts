@@ -87,7 +87,7 @@ export class NbdServer {
     });
     send({ kind: "hello", identity: this.#identity });
     this.#reportedWaiting = "";
-    this.#threads.sendToAll({ kind: "new-daemon" });
+    this.#threads.onNewDaemon();
   }
 
   #hear(message: ToServer): void {
@@ -95,7 +95,7 @@ export class NbdServer {
       case "attach":
         return this.#attach(message.guest, true);
       case "supplied":
-        return this.#threads.sendToAll(message);
+        return this.#threads.onSupplied(message.digest, message.indexes);
       case "ping":
         if (message.expectsGuests) this.#usedAt = clock.monotonic();
         return this.#report({ kind: "pong" });

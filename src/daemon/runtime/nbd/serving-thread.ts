@@ -1,8 +1,8 @@
 /** Entry point of a further thread of the disk server. */
-import { parentPort, workerData } from "node:worker_threads";
-import { ThreadServer, type ThreadSetup, type ToThread } from "./thread-server.ts";
+import { workerData } from "node:worker_threads";
+import { linkToParent } from "../../../system/threads/linked-thread.ts";
+import { ThreadServer, type MainMethods, type ThreadSetup } from "./thread-server.ts";
 
-const server = new ThreadServer(workerData as ThreadSetup, (message) =>
-  parentPort?.postMessage(message),
-);
-parentPort?.on("message", (message: ToThread) => server.hear(message));
+const link = linkToParent();
+const main = link.connect<MainMethods>();
+link.serve(new ThreadServer(workerData as ThreadSetup, (message) => main.report.notify(message)));

@@ -3,12 +3,12 @@
  * neither wait for another thread nor pay for its memory. A thread that dies or hangs only loses
  * its connections: QEMU sends its unanswered reads again on the next one.
  */
-import { Worker } from "node:worker_threads";
 import { errorText, type CompactManifest } from "../../../domain/core.ts";
 import { usableCores } from "../../host/effects/own-limits.ts";
 import { realClock as clock } from "../../../system/clock.ts";
-import type { FromServer, ServedGuest } from "./messages.ts";
-import { ThreadServer, type FromThread, type ThreadSetup, type ToThread } from "./thread-server.ts";
+import { startThread, type LinkedThread } from "../../../system/threads/linked-thread.ts";
+import type { ServedGuest } from "./messages.ts";
+import { ThreadServer, type MainMethods, type Report, type ThreadSetup } from "./thread-server.ts";
 import { RecordLocations } from "./record-locations.ts";
 
 /** A thread serves about a gigabyte a second, so more would wait for the disk. */
@@ -25,49 +25,33 @@ export interface ServingThreadsOptions {
   /** The chunk store's folder. */
   readonly dir: string;
   /** Gets the messages for the daemon that concern no single connection. */
-  readonly report: (message: FromServer) => void;
+  readonly report: Report;
   /** The compiled serving-thread.ts, for callers that run this file as TypeScript. */
   readonly entry?: string;
   readonly maxThreads?: number;
 }
 
-interface Connection {
-  readonly guest: ServedGuest;
-  readonly report: (message: FromServer) => void;
-  readonly onClosed: (hasRead: boolean) => void;
-}
-
-interface Thread {
-  /** Absent for the main thread. */
-  readonly worker?: Worker;
-  readonly send: (message: ToThread) => void;
-  readonly connections: Map<number, Connection>;
-  waiting: readonly number[];
+interface Thread extends LinkedThread<ThreadServer> {
+  readonly guests: Set<ServedGuest>;
+  /** The response to the last poll. */
+  waitingPids: readonly number[];
   unansweredPolls: number;
   idlePolls: number;
 }
 
-const createThread = (parts: Pick<Thread, "worker" | "send">): Thread => ({
-  ...parts,
-  connections: new Map(),
-  waiting: [],
-  unansweredPolls: 0,
-  idlePolls: 0,
-});
-
 export class ServingThreads {
   readonly #options: ServingThreadsOptions;
   readonly #setup: ThreadSetup;
+  readonly #mainServer: ThreadServer;
+  readonly #mainGuests = new Set<ServedGuest>();
+  /** The threads besides the main thread. */
   readonly #threads = new Set<Thread>();
-  #lastId = 0;
   #diedAt = -Infinity;
 
   constructor(options: ServingThreadsOptions) {
     this.#options = options;
     this.#setup = { dir: options.dir, locations: new RecordLocations().memory };
-    const server = new ThreadServer(this.#setup, (message) => this.#hear(main, message));
-    const main = createThread({ send: (message) => server.hear(message) });
-    this.#threads.add(main);
+    this.#mainServer = new ThreadServer(this.#setup, options.report);
   }
 
   /**
@@ -75,90 +59,111 @@ export class ServingThreads {
    * @param report gets the connection's messages for the daemon
    * @returns whether the VM has read on it
    */
-  serve(guest: ServedGuest, manifest: CompactManifest, report: Connection["report"]) {
-    const thread = [...this.#threads].reduce((best, one) =>
-      one.connections.size < best.connections.size ? one : best,
-    );
-    const id = ++this.#lastId;
-    return new Promise<boolean>((onClosed) => {
-      thread.connections.set(id, { guest, report, onClosed });
-      thread.send({ kind: "serve", id, guest, manifest });
+  async serve(guest: ServedGuest, manifest: CompactManifest, report: Report): Promise<boolean> {
+    const thread = this.#chooseThread();
+    const guests = thread?.guests ?? this.#mainGuests;
+    guests.add(guest);
+    try {
+      const serving = (thread?.remote ?? this.#mainServer).serve(guest, manifest, report);
       this.#addThreadIfNeeded();
-    });
+      return await serving;
+    } catch (error) {
+      if (thread?.link.isCloseReason(error) !== true) throw error;
+      const text = `its thread is replaced: ${errorText(error)}`;
+      report({ kind: "problem", pid: guest.pid, text });
+      return false;
+    } finally {
+      guests.delete(guest);
+    }
   }
 
-  sendToAll(message: Extract<ToThread, { kind: "supplied" | "new-daemon" }>): void {
-    for (const { send } of this.#threads) send(message);
+  onSupplied(digest: string, indexes: readonly number[]): void {
+    this.#mainServer.onSupplied(digest, indexes);
+    for (const { remote } of this.#threads) remote.onSupplied.notify(digest, indexes);
+  }
+
+  onNewDaemon(): void {
+    this.#mainServer.onNewDaemon();
+    for (const { remote } of this.#threads) remote.onNewDaemon.notify();
   }
 
   /** Call this twice a second. @returns the guests that have waited long for a read */
   poll(): ServedGuest[] {
-    for (const thread of this.#threads) {
-      const isIdle = thread.connections.size === 0 && !this.#areBusy(thread);
-      thread.idlePolls = isIdle ? thread.idlePolls + 1 : 0;
-      if (thread.worker !== undefined && thread.idlePolls > MAX_IDLE_POLLS) this.#end(thread);
-      else if (++thread.unansweredPolls > MAX_UNANSWERED_POLLS) this.#lose(thread, "it hung");
-      else thread.send({ kind: "poll" });
-    }
-    return [...this.#threads].flatMap(({ waiting, connections }) =>
-      waiting.flatMap((id) => connections.get(id)?.guest ?? []),
+    for (const thread of this.#threads) this.#pollThread(thread);
+    const main = { guests: this.#mainGuests, waitingPids: this.#mainServer.listWaiting() };
+    return [main, ...this.#threads].flatMap(({ guests, waitingPids }) =>
+      [...guests].filter(({ pid }) => waitingPids.includes(pid)),
     );
   }
 
+  #pollThread(thread: Thread): void {
+    const isIdle = thread.guests.size === 0 && !this.#areBusy(thread);
+    thread.idlePolls = isIdle ? thread.idlePolls + 1 : 0;
+    if (thread.idlePolls > MAX_IDLE_POLLS) return this.#end(thread);
+    if (++thread.unansweredPolls > MAX_UNANSWERED_POLLS) {
+      // A thread that hangs in a system call does not exit, and its guests must not wait for that.
+      thread.link.close(new Error("it hung"));
+      return this.#lose(thread);
+    }
+    thread.remote.listWaiting().then(
+      (pids) => {
+        thread.unansweredPolls = 0;
+        thread.waitingPids = pids;
+      },
+      () => undefined,
+    );
+  }
+
+  /** Returns the thread with the fewest guests, or undefined for the main thread. */
+  #chooseThread(): Thread | undefined {
+    let best: Thread | undefined;
+    for (const thread of this.#threads) {
+      if (thread.guests.size < (best?.guests ?? this.#mainGuests).size) best = thread;
+    }
+    return best;
+  }
+
   #areBusy(except?: Thread): boolean {
-    return [...this.#threads].every(
-      (one) => one === except || one.connections.size >= CONNECTIONS_PER_THREAD,
+    return [{ guests: this.#mainGuests }, ...this.#threads].every(
+      (thread) => thread === except || thread.guests.size >= CONNECTIONS_PER_THREAD,
     );
   }
 
   #addThreadIfNeeded(): void {
-    const { entry, maxThreads = Math.min(MAX_THREADS, usableCores()) } = this.#options;
-    if (this.#threads.size >= maxThreads || !this.#areBusy()) return;
+    const { entry, report, maxThreads = Math.min(MAX_THREADS, usableCores()) } = this.#options;
+    if (1 + this.#threads.size >= maxThreads || !this.#areBusy()) return;
     if (clock.monotonic() - this.#diedAt < RESTART_MS) return;
-    let worker: Worker;
+    let started: LinkedThread<ThreadServer>;
     try {
-      const path = entry ?? new URL("./serving-thread.js", import.meta.url);
-      worker = new Worker(path, { workerData: this.#setup, execArgv: [] });
+      started = startThread(entry ?? new URL("./serving-thread.js", import.meta.url), {
+        workerData: this.#setup,
+        toExitError: (crash) => new Error(crash === undefined ? "it has exited" : errorText(crash)),
+      });
     } catch {
       // The host's limit of threads is reached.
       this.#diedAt = clock.monotonic();
       return;
     }
-    const thread = createThread({ worker, send: (message) => worker.postMessage(message) });
+    const thread: Thread = {
+      ...started,
+      guests: new Set(),
+      waitingPids: [],
+      unansweredPolls: 0,
+      idlePolls: 0,
+    };
     this.#threads.add(thread);
-    worker.on("message", (message: FromThread) => this.#hear(thread, message));
-    worker.on("error", (error) => this.#lose(thread, errorText(error)));
-    worker.once("exit", () => this.#lose(thread, "it has exited"));
-    worker.unref();
-  }
-
-  #hear(thread: Thread, message: FromThread): void {
-    switch (message.kind) {
-      case "closed":
-        thread.connections.get(message.id)?.onClosed(message.hasRead);
-        return void thread.connections.delete(message.id);
-      case "report":
-        if (message.id === undefined) return this.#options.report(message.message);
-        return thread.connections.get(message.id)?.report(message.message);
-      case "waiting":
-        thread.unansweredPolls = 0;
-        thread.waiting = message.ids;
-    }
+    thread.link.serve({ report } satisfies MainMethods);
+    thread.worker.once("exit", () => this.#lose(thread)).unref();
   }
 
   #end(thread: Thread): void {
     this.#threads.delete(thread);
-    void thread.worker?.terminate();
+    void thread.worker.terminate();
   }
 
-  #lose(thread: Thread, reason: string): void {
+  #lose(thread: Thread): void {
     if (!this.#threads.has(thread)) return;
     this.#diedAt = clock.monotonic();
     this.#end(thread);
-    for (const { guest, report, onClosed } of thread.connections.values()) {
-      report({ kind: "problem", pid: guest.pid, text: `its thread is replaced: ${reason}` });
-      onClosed(false);
-    }
-    thread.connections.clear();
   }
 }

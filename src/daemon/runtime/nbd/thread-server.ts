@@ -1,8 +1,8 @@
-/** Serves the guests of one thread of the disk server, and defines the messages of such threads. */
+/** Serves the guests of one thread of the disk server. */
 import { type CompactManifest } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import { GuestDisk } from "./guest-disk.ts";
-import type { FromServer, ServedGuest, ToServer } from "./messages.ts";
+import type { FromServer, ServedGuest } from "./messages.ts";
 import { ReadBuffers } from "./read-buffers.ts";
 import { ServedImage } from "./served-image.ts";
 import { StoredChunks } from "./stored-chunks.ts";
@@ -18,60 +18,47 @@ export interface ThreadSetup {
   readonly locations: SharedArrayBuffer;
 }
 
-export type ToThread =
-  /** Makes one connection to the VM. */
-  | {
-      readonly kind: "serve";
-      readonly id: number;
-      readonly guest: ServedGuest;
-      readonly manifest: CompactManifest;
-    }
-  | Extract<ToServer, { kind: "supplied" }>
-  | { readonly kind: "new-daemon" }
-  | { readonly kind: "poll" };
-
-export type FromThread =
-  | { readonly kind: "closed"; readonly id: number; readonly hasRead: boolean }
-  /** For the daemon. `id` is absent if the message concerns no single connection. */
-  | { readonly kind: "report"; readonly id?: number; readonly message: FromServer }
-  /** Responds to a `poll`, with the connections that have waited long for a read. */
-  | { readonly kind: "waiting"; readonly ids: readonly number[] };
+/** Passes a message on to the daemon. */
+export type Report = (message: FromServer) => void;
+export type MainMethods = { report: Report };
 
 export class ThreadServer {
-  readonly #send: (message: FromThread) => void;
+  readonly #report: Report;
   readonly #chunks: StoredChunks;
   readonly #buffers = new ReadBuffers();
-  readonly #disks = new Map<number, GuestDisk>();
+  readonly #disks = new Map<GuestDisk, ServedGuest>();
   /** By digest. */
   readonly #images = new Map<string, { readonly image: ServedImage; connections: number }>();
 
-  constructor({ dir, locations }: ThreadSetup, send: (message: FromThread) => void) {
+  /** @param report gets the messages that concern no single connection */
+  constructor({ dir, locations }: ThreadSetup, report: Report) {
     this.#chunks = new StoredChunks(dir, new RecordLocations(locations));
-    this.#send = send;
+    this.#report = report;
   }
 
-  hear(message: ToThread): void {
-    switch (message.kind) {
-      case "serve":
-        return void this.#serve(message);
-      case "supplied":
-        return this.#images.get(message.digest)?.image.onSupplied(message.indexes);
-      case "new-daemon":
-        for (const { image } of this.#images.values()) image.onNewDaemon();
-        return;
-      case "poll": {
-        const latest = clock.monotonic() - WAITING_MS;
-        const waiting = [...this.#disks].filter(([, disk]) => disk.waitingSince <= latest);
-        return this.#send({ kind: "waiting", ids: waiting.map(([id]) => id) });
-      }
-    }
+  onSupplied(digest: string, indexes: readonly number[]): void {
+    this.#images.get(digest)?.image.onSupplied(indexes);
   }
 
-  async #serve({ id, guest, manifest }: Extract<ToThread, { kind: "serve" }>): Promise<void> {
+  onNewDaemon(): void {
+    for (const { image } of this.#images.values()) image.onNewDaemon();
+  }
+
+  /** Returns the process ids of the guests that have waited long for a read. */
+  listWaiting(): number[] {
+    const latest = clock.monotonic() - WAITING_MS;
+    return [...this.#disks].flatMap(([disk, { pid }]) => (disk.waitingSince <= latest ? pid : []));
+  }
+
+  /**
+   * Makes one connection to the VM, and serves it until it closes.
+   * @returns whether the VM has read on it
+   */
+  async serve(guest: ServedGuest, manifest: CompactManifest, report: Report): Promise<boolean> {
     const { digest } = guest;
     const onNeed = (message: FromServer) => {
       // The daemon would fetch for a guest that has ended, and nothing would stop it.
-      if (served.connections > 0) this.#send({ kind: "report", message });
+      if (served.connections > 0) this.#report(message);
     };
     const served: { image: ServedImage; connections: number } = this.#images.get(digest) ?? {
       image: new ServedImage(digest, manifest, this.#chunks, onNeed),
@@ -79,15 +66,11 @@ export class ThreadServer {
     };
     this.#images.set(digest, served);
     served.connections++;
-    const disk = new GuestDisk(guest, {
-      image: served.image,
-      buffers: this.#buffers,
-      report: (message) => this.#send({ kind: "report", id, message }),
-    });
-    this.#disks.set(id, disk);
+    const disk = new GuestDisk(guest, { image: served.image, buffers: this.#buffers, report });
+    this.#disks.set(disk, guest);
     const hasRead = await disk.serve();
-    this.#disks.delete(id);
+    this.#disks.delete(disk);
     if (--served.connections === 0) this.#images.delete(digest);
-    this.#send({ kind: "closed", id, hasRead });
+    return hasRead;
   }
 }
