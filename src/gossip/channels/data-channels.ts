@@ -4,29 +4,31 @@
  * it.
  */
 import { setMaxListeners } from "node:events";
-import { Worker } from "node:worker_threads";
 import {
   AppError,
+  errorText,
+  withTimeLimit,
   type ChunkManifest,
   type Clock,
   type Log,
   type PackTarget,
   type Random,
 } from "../../domain/index.ts";
+import { startThread, type LinkedThread } from "../../system/threads/linked-thread.ts";
+import type { Remote } from "../../system/threads/remote.ts";
 import { decodeFailure, encodeFailure, unreachable } from "../ports/failure.ts";
 import type { PeerId } from "../ports/ports.ts";
 import type {
-  Call,
   ChunkFile,
-  ChunkTable,
   Fetched,
-  FromThread,
   Invitation,
+  MainMethods,
   Outcome,
-  ThreadError,
+  Pack,
+  Reply,
   ThreadOptions,
-  ToThread,
 } from "./messages.ts";
+import type { ThreadMethods } from "./thread.ts";
 
 /** The thread exits after this long without connections, open files and calls. */
 const IDLE_MS = 60_000;
@@ -34,15 +36,14 @@ const KEY_BYTES = 32;
 /** Limits the thread's heap; buffers do not count. */
 const THREAD_HEAP_MB = 64;
 
-/** Appends the bytes of these chunks to the response, after its head. @throws errors of the disk */
-export type Pack = (file: ChunkFile, indexes: readonly number[]) => Promise<ChunkTable>;
+type Thread = LinkedThread<ThreadMethods>;
 type Serve = (from: PeerId, body: Uint8Array, pack: Pack) => Promise<Uint8Array>;
 
 /** Thrown when this node's disk refuses a chunk. */
 export class DiskFault extends Error {
   readonly code: string | undefined;
 
-  constructor({ message, code }: ThreadError) {
+  constructor({ message, code }: Pick<NodeJS.ErrnoException, "message" | "code">) {
     super(message);
     this.code = code;
   }
@@ -130,19 +131,14 @@ export function openDataChannels(
   });
 }
 
-interface PendingRequest {
-  readonly resolve: (result: unknown) => void;
-  readonly reject: (error: unknown) => void;
-}
-
 class ThreadDataChannels implements DataChannels {
   readonly #deps: DataChannelsDeps;
-  readonly #calls = new Map<number, PendingRequest>();
   readonly #open = new Set<number>();
   readonly #sinks = new Map<number, string | PackTarget>();
-  #worker: Worker | undefined;
+  #thread: Thread | undefined;
   #port: Promise<number | undefined> = Promise.resolve(undefined);
   #connections = 0;
+  #openCalls = 0;
   #next = 1;
   #serve: Serve = () =>
     Promise.reject(new AppError("not_found", "no handler for data channel requests is set"));
@@ -166,7 +162,7 @@ class ThreadDataChannels implements DataChannels {
     const key = Buffer.from(random.bytes(KEY_BYTES)).toString("hex");
     const id = random.uuid();
     // The thread must know the key before the peer gets it.
-    await this.#call({ kind: "invite", id, key, peer });
+    await this.#call((remote) => remote.invite(id, key, peer));
     return { port, id, key };
   }
 
@@ -174,7 +170,7 @@ class ThreadDataChannels implements DataChannels {
     const channel = this.#next++;
     this.#open.add(channel);
     try {
-      await this.#call({ kind: "connect", channel, invitation });
+      await this.#call((remote) => remote.openChannel(channel, invitation));
     } catch (error) {
       this.#open.delete(channel);
       throw unreachable(peer, "did not accept a data channel", error);
@@ -193,7 +189,7 @@ class ThreadDataChannels implements DataChannels {
     this.#sinks.set(sink, wanted);
     const target = typeof wanted === "string" ? wanted : wanted.ticket;
     try {
-      await this.#call({ kind: "open", sink, manifest, target });
+      await this.#call((remote) => remote.openSink(sink, target, manifest));
     } catch (error) {
       this.#sinks.delete(sink);
       throw error;
@@ -204,23 +200,22 @@ class ThreadDataChannels implements DataChannels {
       get isOpen() {
         return sinks.has(sink);
       },
-      copy: async (from, pairs) =>
-        (await this.#call({ kind: "copy", sink, from, pairs })) as readonly Outcome[],
+      copy: (from, pairs) => this.#call((remote) => remote.copy(sink, from, pairs)),
       close: async () => {
         if (!sinks.has(sink)) return;
-        await this.#call({ kind: "close", sink }).finally(() => sinks.delete(sink));
+        await this.#call((remote) => remote.closeSink(sink)).finally(() => sinks.delete(sink));
       },
     };
   }
 
   drop(peer: PeerId): void {
-    this.#post({ kind: "drop", peer });
+    this.#thread?.remote.drop.notify(peer);
   }
 
   async close(): Promise<void> {
     this.#closed = true;
     this.#idle?.cancel();
-    await this.#worker?.terminate();
+    await this.#thread?.worker.terminate();
   }
 
   async #fetch(
@@ -231,75 +226,66 @@ class ThreadDataChannels implements DataChannels {
     { requested, timeoutMs, signal }: Parameters<DataChannel["fetch"]>[2],
   ): Promise<Fetched> {
     signal.throwIfAborted();
-    let settle: (error: unknown) => void = () => undefined;
-    const cut = new Promise<never>((_, reject) => (settle = reject));
-    const onAbort = () => settle(signal.reason);
     // Each request of a fetch adds a listener, and there may be many at once.
     setMaxListeners(0, signal);
-    signal.addEventListener("abort", onAbort, { once: true });
-    const timer = this.#deps.clock.after(timeoutMs, () => {
+    const toError = () => {
       // Closes the data channel, because anything that still arrives on it is too late.
-      this.#post({ kind: "hang_up", channel });
-      settle(unreachable(peer, `did not respond within ${timeoutMs} ms`));
-    });
-    const message = { kind: "fetch", channel, sink: sink.number, body, requested } as const;
+      this.#thread?.remote.closeChannel.notify(channel);
+      return unreachable(peer, `did not respond within ${timeoutMs} ms`);
+    };
+    const limit = { clock: this.#deps.clock, ms: timeoutMs, signal, toError };
     try {
-      return (await Promise.race([this.#call(message), cut])) as Fetched;
+      return await withTimeLimit(
+        this.#call((remote) => remote.fetchChunks(channel, sink.number, body, requested)),
+        limit,
+      );
     } catch (error) {
       if (error instanceof ChannelError) throw error.toAppError(peer);
       throw error;
-    } finally {
-      timer.cancel();
-      signal.removeEventListener("abort", onAbort);
     }
   }
 
   /* ---- the thread ---------------------------------------------------------------------------- */
 
-  #start(): Worker {
+  #start(): Thread {
     if (this.#closed) throw new AppError("daemon_draining", "the daemon is stopping");
     this.#usedAt = this.#deps.clock.monotonic();
-    if (this.#worker !== undefined) return this.#worker;
+    if (this.#thread !== undefined) return this.#thread;
     const { entry, host, ports, log } = this.#deps;
-    const options: ThreadOptions = { host, ports };
-    const worker = new Worker(entry, {
-      workerData: options,
-      resourceLimits: { maxOldGenerationSizeMb: THREAD_HEAP_MB },
+    const thread = startThread<ThreadMethods>(entry, {
       name: "lanes",
-      execArgv: [],
+      resourceLimits: { maxOldGenerationSizeMb: THREAD_HEAP_MB },
+      toExitError: () => new Error("the data channel thread has exited"),
     });
-    worker.unref();
-    this.#worker = worker;
-    let ready: (port: number | undefined) => void = () => undefined;
-    this.#port = new Promise((resolve) => (ready = resolve));
-    worker.on("message", (message: FromThread) => {
-      if (message.kind !== "ready") return this.#hear(message);
-      const { port, reason } = message;
-      if (port === undefined) log.warn("no port for data channels", { host, ports, reason });
-      ready(port);
+    this.#thread = thread;
+    const { worker, link, remote } = thread;
+    const own: MainMethods = {
+      respond: (peer, body, pack) => this.#respond(thread, peer, body, pack),
+      onEntries: (sink, entries) => {
+        const target = this.#sinks.get(sink);
+        if (typeof target === "object") target.onEntries(entries);
+      },
+      onChannelClosed: (channel) => this.#open.delete(channel),
+      onConnections: (count) => (this.#connections = count),
+    };
+    link.serve(own);
+    this.#port = remote.listen({ host, ports }).catch((error: unknown) => {
+      if (!link.isCloseReason(error))
+        log.warn("no port for data channels", { host, ports, reason: errorText(error) });
+      return undefined;
     });
     worker.on("error", (err) => log.error("the data channel thread failed", { err }));
-    worker.once("exit", () => {
-      ready(undefined);
-      this.#ended(worker);
-    });
+    worker.once("exit", () => this.#ended(thread));
     this.#endWhenIdle();
-    return worker;
+    return thread;
   }
 
-  #ended(worker: Worker): void {
-    if (this.#worker !== worker) return;
-    this.#worker = undefined;
+  #ended(thread: Thread): void {
+    if (this.#thread !== thread) return;
+    this.#thread = undefined;
     this.#connections = 0;
     this.#open.clear();
     this.#sinks.clear();
-    const waiting = [...this.#calls.values()];
-    this.#calls.clear();
-    const error = new ChannelError({
-      reason: "channel",
-      message: "the data channel thread has exited",
-    });
-    for (const { reject } of waiting) reject(error);
   }
 
   #endWhenIdle(): void {
@@ -307,85 +293,57 @@ class ThreadDataChannels implements DataChannels {
     this.#idle?.cancel();
     this.#idle = clock.after(IDLE_MS, () => {
       const isUsed =
-        this.#connections + this.#open.size + this.#sinks.size + this.#calls.size > 0 ||
+        this.#connections + this.#open.size + this.#sinks.size + this.#openCalls > 0 ||
         clock.monotonic() - this.#usedAt < IDLE_MS / 2;
       if (isUsed) return this.#endWhenIdle();
-      const worker = this.#worker;
-      this.#worker = undefined;
-      void worker?.terminate();
+      void this.#thread?.worker.terminate();
+      this.#thread = undefined;
     });
-  }
-
-  /** Sends a message to the thread if it runs; a new thread would have no use for it. */
-  #post(message: ToThread): void {
-    this.#worker?.postMessage(message);
   }
 
   /** @throws ChannelError, DiskFault */
-  async #call(message: Call): Promise<unknown> {
-    const worker = this.#start();
-    const call = this.#next++;
-    return new Promise((resolve, reject) => {
-      this.#calls.set(call, { resolve, reject });
-      worker.postMessage({ ...message, call } satisfies ToThread);
-    });
-  }
-
-  #hear(message: Exclude<FromThread, { kind: "ready" }>): void {
-    switch (message.kind) {
-      case "done":
-        this.#calls.get(message.call)?.resolve(message.result);
-        return void this.#calls.delete(message.call);
-      case "failed": {
-        const { call, error } = message;
-        const thrown = error.reason === "disk" ? new DiskFault(error) : new ChannelError(error);
-        this.#calls.get(call)?.reject(thrown);
-        return void this.#calls.delete(call);
-      }
-      case "entries": {
-        const target = this.#sinks.get(message.sink);
-        if (typeof target === "object") target.onEntries(message.entries);
-        return;
-      }
-      case "channel_closed":
-        return void this.#open.delete(message.channel);
-      case "connections":
-        this.#connections = message.count;
-        return;
-      case "request":
-        return void this.#respond(message);
+  async #call<T>(call: (remote: Remote<ThreadMethods>) => Promise<T>): Promise<T> {
+    const { remote } = this.#start();
+    this.#openCalls++;
+    try {
+      return await call(remote);
+    } catch (thrown) {
+      const error = thrown as Error;
+      if (error.name !== "DiskFault") throw new ChannelError(error);
+      throw new DiskFault(error.cause instanceof Error ? error.cause : error);
+    } finally {
+      this.#openCalls--;
     }
   }
 
-  async #respond({
-    requestId,
-    peer,
-    body,
-  }: Extract<FromThread, { kind: "request" }>): Promise<void> {
-    const pack: Pack = async (file, indexes) => {
-      const table = await this.#call({ kind: "pack", requestId, file, indexes });
-      return table as ChunkTable;
-    };
+  async #respond({ link }: Thread, peer: PeerId, body: Uint8Array, pack: Pack): Promise<Reply> {
+    this.#usedAt = this.#deps.clock.monotonic();
+    const packWhileOpen: Pack = (file, indexes) =>
+      pack(file, indexes).catch((error: unknown) => {
+        // The handler would take the thread's exit for damage of the file.
+        if (link.isCloseReason(error)) return [];
+        throw error;
+      });
     try {
-      const head = await this.#serve(peer, body, pack);
-      this.#post({ kind: "respond", requestId, head });
+      return { head: await this.#serve(peer, body, packWhileOpen) };
     } catch (error) {
-      this.#post({ kind: "refuse", requestId, body: encodeFailure(error) });
+      return { failure: encodeFailure(error) };
     }
   }
 }
 
 /** An error of the data channel or the peer, not of this node's disk. */
 class ChannelError extends Error {
-  readonly #error: ThreadError;
+  /** The peer's own error, still encoded (`PeerError`). */
+  readonly #body: Uint8Array | undefined;
 
-  constructor(error: ThreadError) {
-    super(error.message);
-    this.#error = error;
+  constructor({ message, body }: { message: string; body?: Uint8Array }) {
+    super(message);
+    this.#body = body;
   }
 
   toAppError(peer: PeerId): AppError {
-    const { body, message } = this.#error;
-    return body === undefined ? unreachable(peer, message, this) : decodeFailure(peer, body);
+    const body = this.#body;
+    return body === undefined ? unreachable(peer, this.message, this) : decodeFailure(peer, body);
   }
 }

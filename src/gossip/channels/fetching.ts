@@ -17,7 +17,7 @@ const MAX_RESPONSE_BYTES = 16 * 1024 * 1024;
 export class ChannelFault extends Error {}
 
 /** The peer's error response, still encoded. */
-export class PeerError extends Error {
+class PeerError extends Error {
   readonly body: Uint8Array;
 
   constructor(body: Uint8Array) {

@@ -1,8 +1,8 @@
 /** The serving side of data channels, in their thread: sends chunks from disk to the connection. */
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import { Deflater, zlibCompressor } from "./compression.ts";
-import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead } from "./frames.ts";
-import type { ChunkFile, ChunkTable, FromThread, ThreadOptions } from "./messages.ts";
+import { RESPONSE, FrameAssembler, FAILURE, REQUEST, frameHead, type Frame } from "./frames.ts";
+import type { ChunkFile, ChunkTable, MainMethods, ThreadOptions } from "./messages.ts";
 import { readChunks } from "./sinks.ts";
 import { IDLE_MS, TLS } from "./tls.ts";
 
@@ -17,24 +17,18 @@ const MAX_QUEUED_BYTES = 8 * 1024 * 1024;
 /** Number of files for which the server remembers whether their chunks compress. */
 const MAX_DEFLATERS = 64;
 
-interface OpenRequest {
-  readonly socket: TLSSocket;
-  readonly number: number;
-  readonly parts: Uint8Array[];
-}
+type Listener = Pick<MainMethods, "respond" | "onConnections">;
 
 export class ChannelServer {
-  readonly #say: (message: FromThread) => void;
+  readonly #listener: Listener;
   readonly #invited = new Map<string, { readonly peer: string; readonly key: Buffer }>();
   readonly #peers = new WeakMap<TLSSocket, string>();
   readonly #sockets = new Map<TLSSocket, string>();
-  readonly #requests = new Map<number, OpenRequest>();
   readonly #deflaters = new Map<string, Deflater>();
   #server: Server | undefined;
-  #next = 1;
 
-  constructor(say: (message: FromThread) => void) {
-    this.#say = say;
+  constructor(listener: Listener) {
+    this.#listener = listener;
   }
 
   get connections(): number {
@@ -90,34 +84,32 @@ export class ChannelServer {
   }
 
   /**
-   * Reads chunks, compresses them if that saves bytes, and buffers them for the response. @throws
-   * disk errors
+   * Reads chunks, compresses them if that saves bytes, and adds them to the parts of a response.
+   * @throws disk errors
    */
-  async pack(requestId: number, file: ChunkFile, indexes: readonly number[]): Promise<ChunkTable> {
-    const request = this.#requests.get(requestId);
-    if (request === undefined) return [];
-    await waitForDrain(request.socket);
+  async #pack(
+    socket: TLSSocket,
+    parts: Uint8Array[],
+    file: ChunkFile,
+    indexes: readonly number[],
+  ): Promise<ChunkTable> {
+    if (socket.destroyed) return [];
+    await waitForDrain(socket);
     const chunks = await readChunks(file, indexes);
     const deflater = this.#getDeflater(file.path);
     const packed = await Promise.all(chunks.map((chunk) => deflater.deflate(chunk)));
-    request.parts.push(...packed.map(({ bytes }) => bytes));
+    parts.push(...packed.map(({ bytes }) => bytes));
     return packed.map(({ bytes, deflated }, n) => [indexes[n] as number, bytes.length, deflated]);
   }
 
-  respond(requestId: number, head: Uint8Array): void {
-    const { parts = [] } = this.#requests.get(requestId) ?? {};
-    this.#end(requestId, RESPONSE, [head, ...parts]);
-  }
-
-  refuse(requestId: number, body: Uint8Array): void {
-    this.#end(requestId, FAILURE, [body]);
-  }
-
-  #end(requestId: number, kind: number, parts: readonly Uint8Array[]): void {
-    const request = this.#requests.get(requestId);
-    this.#requests.delete(requestId);
-    if (request === undefined || request.socket.destroyed) return;
-    const { socket, number } = request;
+  async #respond(socket: TLSSocket, peer: string, { number, body }: Frame): Promise<void> {
+    const chunks: Uint8Array[] = [];
+    const reply = await this.#listener.respond(peer, Uint8Array.from(body), (file, indexes) =>
+      this.#pack(socket, chunks, file, indexes),
+    );
+    if (socket.destroyed) return;
+    const [kind, parts] =
+      "head" in reply ? [RESPONSE, [reply.head, ...chunks]] : [FAILURE, [reply.failure]];
     const length = parts.reduce((sum, part) => sum + part.length, 0);
     socket.cork();
     socket.write(frameHead(kind, number, length));
@@ -146,20 +138,15 @@ export class ChannelServer {
     socket.on("error", () => undefined);
     socket.once("close", () => {
       this.#sockets.delete(socket);
-      for (const [requestId, request] of this.#requests) {
-        if (request.socket === socket) this.#requests.delete(requestId);
-      }
       this.#reportCount();
     });
+    let openRequests = 0;
     socket.on("data", (bytes: Buffer) => {
       try {
-        frames.push(bytes, ({ kind, number, body }) => {
-          if (kind !== REQUEST) return;
-          const open = [...this.#requests.values()].filter((one) => one.socket === socket);
-          if (open.length >= MAX_OPEN_REQUESTS) throw new RangeError("too many requests");
-          const requestId = this.#next++;
-          this.#requests.set(requestId, { socket, number, parts: [] });
-          this.#say({ kind: "request", requestId, peer, body: Uint8Array.from(body) });
+        frames.push(bytes, (frame) => {
+          if (frame.kind !== REQUEST) return;
+          if (++openRequests > MAX_OPEN_REQUESTS) throw new RangeError("too many requests");
+          void this.#respond(socket, peer, frame).then(() => openRequests--);
         });
       } catch {
         socket.destroy();
@@ -169,7 +156,7 @@ export class ChannelServer {
   }
 
   #reportCount(): void {
-    this.#say({ kind: "connections", count: this.#sockets.size });
+    this.#listener.onConnections(this.#sockets.size);
   }
 
   #getDeflater(path: string): Deflater {

@@ -8,7 +8,10 @@ import { PackWriter } from "../../formats/packs/pack-writer.ts";
 import type { ChunkFile, Outcome, SinkTarget } from "./messages.ts";
 
 /** An error of this node's disk, not of a peer. */
-export class DiskFault extends Error {}
+export class DiskFault extends Error {
+  /** The main thread gets the name, but not the class. */
+  override readonly name = "DiskFault";
+}
 
 const chunkLength = (file: { sizeBytes: number; chunkSizeBytes: number }, index: number): number =>
   Math.min(file.chunkSizeBytes, file.sizeBytes - index * file.chunkSizeBytes);

@@ -315,5 +315,5 @@ export class DemandFetcher implements ChunkFetcher {
 
 function toDiskFault(error: unknown): never {
   const code = error instanceof Error && "code" in error ? { code: String(error.code) } : {};
-  throw new DiskFault({ reason: "disk", message: errorText(error), ...code });
+  throw new DiskFault({ message: errorText(error), ...code });
 }

@@ -17,8 +17,7 @@ import {
   type ChunkManifest,
 } from "../../domain/index.ts";
 import type { Clock } from "../../domain/index.ts";
-import type { ChunkFile } from "../channels/messages.ts";
-import type { Pack } from "../channels/data-channels.ts";
+import type { ChunkFile, Pack } from "../channels/messages.ts";
 import type { Members, PeerId } from "../ports/ports.ts";
 import { createThrottle } from "../ports/throttle.ts";
 import { Deflater, type Compressor } from "../channels/compression.ts";

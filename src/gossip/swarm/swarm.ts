@@ -29,7 +29,8 @@ import {
   type SwarmView,
 } from "../../domain/index.ts";
 import { ConnectionPool } from "../channels/connection-pool.ts";
-import type { DataChannels, Pack } from "../channels/data-channels.ts";
+import type { DataChannels } from "../channels/data-channels.ts";
+import type { Pack } from "../channels/messages.ts";
 import type { Liveness, Deps, PeerId, Swarm } from "../ports/ports.ts";
 import type { Compressor } from "../channels/compression.ts";
 import { DemandHolders } from "./demand-holders.ts";
