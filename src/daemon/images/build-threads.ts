@@ -1,12 +1,12 @@
 /**
  * Starts the threads of builds, and keeps them for a moment after a build.
- * Each loads its code, and then waits for a `ThreadInput`. An image that adds a small layer to a
+ * Each loads its code, and then waits for a call. An image that adds a small layer to a
  * known base takes less time than a new thread needs to start and to compile its code.
  */
-import { Worker } from "node:worker_threads";
-import type { ThreadInput } from "./rootfs-messages.ts";
-
-type Role = ThreadInput["role"];
+import { AppError } from "../../domain/core.ts";
+import { imageError } from "../../formats/image-error.ts";
+import { startThread, type LinkedThread } from "../../system/threads/linked-thread.ts";
+import type { Role, ThreadMethods } from "./rootfs-messages.ts";
 
 /** Null if this file runs as TypeScript (under vitest), which a thread could not load. */
 export const THREAD_ENTRY = import.meta.url.endsWith(".js")
@@ -28,54 +28,66 @@ const IDLE_MS = 3_000;
 /** V8 does not count the shared memory of past builds when it decides to collect garbage. */
 const REUSE = { maxBuilds: 50, maxBytes: 256 * 1024 ** 2 } as const;
 
-interface IdleThread {
+export interface BuildThread extends LinkedThread<ThreadMethods> {
   readonly entry: URL;
   readonly role: Role;
-  readonly timer: NodeJS.Timeout;
+  readonly exited: Promise<unknown>;
+  readonly used: { builds: number; bytes: number };
 }
 
-const idle = new Map<Worker, IdleThread>();
-const used = new WeakMap<Worker, { builds: number; bytes: number }>();
-
-const removeListeners = (worker: Worker): Worker =>
-  worker.removeAllListeners("message").removeAllListeners("error").removeAllListeners("exit");
+/** The idle threads, with the timers that end them. */
+const idle = new Map<BuildThread, NodeJS.Timeout>();
 
 /** Lets the first threads of the next build start while the caller still loads its own code. */
 export function startThreadsEarly(): void {
   if (THREAD_ENTRY === null) return;
   for (const role of ["decoder", "tree"] as const) {
-    keepIdle(takeThread(THREAD_ENTRY, role), THREAD_ENTRY, role);
+    keepIdle(takeThread(THREAD_ENTRY, role));
   }
 }
 
-function keepIdle(worker: Worker, entry: URL, role: Role): void {
-  // The next build then starts another thread, and reports its error.
-  const forget = () => idle.delete(worker);
-  const timer = setTimeout(() => forget() && void worker.terminate(), IDLE_MS).unref();
-  removeListeners(worker).on("error", forget).on("exit", forget).unref();
-  idle.set(worker, { entry, role, timer });
+function keepIdle(thread: BuildThread): void {
+  const { worker, link } = thread;
+  const timer = setTimeout(() => idle.delete(thread) && void worker.terminate(), IDLE_MS).unref();
+  // The last build's listener would keep that build in memory.
+  link.serve({});
+  worker.unref();
+  idle.set(thread, timer);
 }
 
-export function takeThread(entry: URL, role: Role): Worker {
-  for (const [worker, thread] of idle) {
+export function takeThread(entry: URL, role: Role): BuildThread {
+  for (const [thread, timer] of idle) {
     if (thread.role !== role || thread.entry.href !== entry.href) continue;
-    idle.delete(worker);
-    clearTimeout(thread.timer);
-    removeListeners(worker).ref();
-    return worker;
+    idle.delete(thread);
+    clearTimeout(timer);
+    thread.worker.ref();
+    return thread;
   }
-  const options = { workerData: role, resourceLimits: HEAPS[role], name: role, execArgv: [] };
-  return new Worker(entry, options);
+  const options = { workerData: role, resourceLimits: HEAPS[role], name: role, toExitError };
+  const started = startThread<ThreadMethods>(entry, options);
+  const exited = new Promise((resolve) => started.worker.once("exit", resolve));
+  const thread = { ...started, entry, role, exited, used: { builds: 0, bytes: 0 } };
+  // If an idle thread fails, the next build starts another thread, and reports its error.
+  void exited.then(() => idle.delete(thread));
+  return thread;
 }
 
 /** Takes back a thread that has finished a build, which has read that many bytes. */
-export async function returnThread(worker: Worker, entry: URL, role: Role, bytes: number) {
-  const before = used.get(worker) ?? { builds: 0, bytes: 0 };
-  const now = { builds: before.builds + 1, bytes: before.bytes + bytes };
-  used.set(worker, now);
+export async function returnThread(thread: BuildThread, bytes: number): Promise<void> {
+  const { worker, used } = thread;
+  used.builds++;
+  used.bytes += bytes;
   // A thread that has ended has no id.
   const isUsable =
-    worker.threadId >= 0 && now.builds < REUSE.maxBuilds && now.bytes < REUSE.maxBytes;
-  if (isUsable) keepIdle(worker, entry, role);
+    worker.threadId >= 0 && used.builds < REUSE.maxBuilds && used.bytes < REUSE.maxBytes;
+  if (isUsable) keepIdle(thread);
   else await worker.terminate();
+}
+
+function toExitError(crash: unknown): AppError {
+  if (crash === undefined) return new AppError("internal", "the build thread ended early");
+  if (crash instanceof Error && "code" in crash && crash.code === "ERR_WORKER_OUT_OF_MEMORY") {
+    return imageError("out_of_memory", "the image has too many entries for the memory of a build");
+  }
+  return new AppError("internal", "the build thread crashed", { cause: crash });
 }

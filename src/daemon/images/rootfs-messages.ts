@@ -1,11 +1,17 @@
-/** Messages between the daemon's main thread and the threads of a build. */
+/** Calls between the daemon's main thread and the threads of a build. */
 import type { MessagePort } from "node:worker_threads";
-import type { ErrorCode, ErrorMeta, LayerState, PackageQuery } from "../../domain/index.ts";
+import type {
+  ErrorCode,
+  ErrorMeta,
+  PackageList,
+  PackageQuery,
+  PackedBuildHooks,
+} from "../../domain/index.ts";
 import { AppError, ERRORS, isAppError } from "../../domain/core.ts";
 import type { LayerFacts } from "./layers/layer-content.ts";
 import type { RunProgress, RunRequest, RunResult } from "./rootfs-run.ts";
 
-/** Parts of an error that can be sent between threads, which would lose its class and cause. */
+/** Parts of an error that can be sent through a pipe, which would lose its class and cause. */
 export interface SerializedError {
   readonly code: ErrorCode;
   readonly message: string;
@@ -14,13 +20,6 @@ export interface SerializedError {
   readonly cause?: { readonly message: string; readonly stack: string };
 }
 
-export type FromThread =
-  | { readonly kind: "progress"; readonly progress: RunProgress }
-  | { readonly kind: "entries"; readonly entries: Uint8Array }
-  | { readonly kind: "state"; readonly layer: number; readonly state: LayerState }
-  | { readonly kind: "done"; readonly result: RunResult }
-  | { readonly kind: "failed"; readonly error: SerializedError };
-
 /** One end of a pipe (layer-pipe.ts). */
 export interface PipeEnd {
   readonly memory: SharedArrayBuffer;
@@ -28,14 +27,12 @@ export interface PipeEnd {
 }
 
 export interface DecoderInput {
-  readonly role: "decoder";
   readonly layers: readonly LayerFacts[];
   readonly blobs: PipeEnd;
   readonly contents: PipeEnd;
 }
 
 export interface TreeInput {
-  readonly role: "tree";
   readonly request: RunRequest;
   /** One pipe from each decoder. */
   readonly contents: readonly PipeEnd[];
@@ -43,12 +40,20 @@ export interface TreeInput {
   readonly diffIds: readonly string[];
 }
 
-export interface PackagesInput {
-  readonly role: "packages";
-  readonly query: PackageQuery;
+export type Role = "decoder" | "tree" | "packages";
+
+export interface ThreadMethods {
+  decode(input: DecoderInput): Promise<void>;
+  buildTree(input: TreeInput): Promise<RunResult>;
+  listPackages(query: PackageQuery): Promise<PackageList | undefined>;
+  /** Lets the thread exit when its pipes are closed and its child processes have ended. */
+  exitWhenDone(): void;
 }
 
-export type ThreadInput = DecoderInput | TreeInput | PackagesInput;
+/** What the main thread serves to the tree thread during a build. */
+export interface TreeListener extends PackedBuildHooks {
+  readonly onProgress: (progress: RunProgress) => void;
+}
 
 export function serializeError(error: unknown): SerializedError {
   const inner = error instanceof AppError ? error.cause : error;
@@ -65,6 +70,9 @@ export function deserializeError(parts: SerializedError): AppError {
   const cause = parts.cause && Object.assign(new Error(parts.cause.message), parts.cause);
   return new AppError(code, parts.message, { meta: parts.meta, cause });
 }
+
+/** Gives a failure the form that it would have after a pipe. */
+export const toBuildError = (error: unknown): AppError => deserializeError(serializeError(error));
 
 /** Keeps only values that can be sent between threads. */
 const plainMeta = (meta: ErrorMeta): ErrorMeta => JSON.parse(JSON.stringify(meta)) as ErrorMeta;

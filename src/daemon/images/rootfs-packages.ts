@@ -1,8 +1,7 @@
 /** Lists the packages in a root filesystem that a guest has written, in a thread of its own. */
-import { once } from "node:events";
+import { untilAborted } from "../../domain/core.ts";
 import type { PackageList, PackageQuery } from "../../domain/index.ts";
 import { THREAD_ENTRY, returnThread, takeThread } from "./build-threads.ts";
-import type { PackagesInput } from "./rootfs-messages.ts";
 
 /**
  * @returns undefined if the packages are those of `query.since`
@@ -17,12 +16,11 @@ export async function listRootfsPackages(
   }
   const thread = takeThread(THREAD_ENTRY, "packages");
   try {
-    thread.postMessage({ role: "packages", query } satisfies PackagesInput);
-    const [list] = (await once(thread, "message", { signal })) as [PackageList | undefined];
-    await returnThread(thread, THREAD_ENTRY, "packages", 0);
+    const list = await untilAborted(thread.remote.listPackages(query), signal);
+    await returnThread(thread, 0);
     return list;
   } catch (error) {
-    await thread.terminate();
+    await thread.worker.terminate();
     throw error;
   }
 }

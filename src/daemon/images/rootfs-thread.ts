@@ -1,24 +1,21 @@
 /** Entry point of a build's threads (see thread-build.ts). Each loads only the code of its role. */
 import { parentPort, workerData } from "node:worker_threads";
-import type { DecoderInput, PackagesInput } from "./rootfs-messages.ts";
+import { linkToParent } from "../../system/threads/linked-thread.ts";
+import type { Role, ThreadMethods, TreeListener } from "./rootfs-messages.ts";
 
-const input = <T>() => new Promise<T>((resolve) => parentPort?.once("message", resolve));
+const load = {
+  decoder: () => import("./decoder-thread.ts"),
+  tree: () => import("./tree-thread.ts"),
+  packages: () => import("./packages/file-packages.ts"),
+};
+// A thread may start before its work is known. A rejection ends the thread.
+void load[workerData as Role]();
 
-async function run(): Promise<void> {
-  if (workerData === "decoder") {
-    const { runDecoder } = await import("./decoder-thread.ts");
-    for (let next; (next = await input<DecoderInput | null>()) !== null;) {
-      await runDecoder(next);
-      parentPort?.postMessage("idle");
-    }
-  } else if (workerData === "packages") {
-    const { answerQuery } = await import("./packages/file-packages.ts");
-    for (;;) parentPort?.postMessage(await answerQuery((await input<PackagesInput>()).query));
-  } else {
-    const { runTree } = await import("./tree-thread.ts");
-    for (;;) await runTree(await input(), (...message) => parentPort?.postMessage(...message));
-  }
-}
-
-// A rejection ends the thread with an `error` event.
-void run();
+const link = linkToParent();
+const methods: ThreadMethods = {
+  decode: async (input) => (await load.decoder()).runDecoder(input),
+  buildTree: async (input) => (await load.tree()).runTree(input, link.connect<TreeListener>()),
+  listPackages: async (query) => (await load.packages()).answerQuery(query),
+  exitWhenDone: () => parentPort?.unref(),
+};
+link.serve(methods);

@@ -5,16 +5,19 @@
  * lowest damaged layer is reported, whichever thread is faster.
  */
 import { rm } from "node:fs/promises";
-import type { Worker } from "node:worker_threads";
 import type { PackedBuildHooks, ResolvedImage } from "../../domain/index.ts";
-import { AppError } from "../../domain/core.ts";
+import { isAppError, untilAborted, withTimeLimit } from "../../domain/core.ts";
+import { realClock as clock } from "../../system/clock.ts";
 import type { BuildMeter } from "./build-meter.ts";
-import { returnThread, takeThread } from "./build-threads.ts";
+import { returnThread, takeThread, type BuildThread } from "./build-threads.ts";
 import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "../../formats/compression/pieces.ts";
-import { imageError } from "../../formats/image-error.ts";
-import type { FromThread, PipeEnd, ThreadInput } from "./rootfs-messages.ts";
-import { deserializeError, serializeError } from "./rootfs-messages.ts";
+import {
+  toBuildError,
+  type PipeEnd,
+  type TreeInput,
+  type TreeListener,
+} from "./rootfs-messages.ts";
 import type { RunRequest, RunResult } from "./rootfs-run.ts";
 import { planThreads } from "./thread-plan.ts";
 
@@ -32,11 +35,10 @@ export interface ThreadBuildInput {
 }
 
 interface Decoder {
-  readonly worker: Worker;
+  readonly thread: BuildThread;
   readonly blobs: PipeEnd;
-  /** Resolves when it waits for another build. */
-  readonly idle: Promise<unknown>;
-  readonly exited: Promise<unknown>;
+  /** Resolves when the thread has finished with this build, or has died. */
+  readonly done: Promise<void>;
 }
 
 export class ThreadBuild {
@@ -46,7 +48,7 @@ export class ThreadBuild {
   readonly #decoders: Decoder[] = [];
   /** Errors of the source by layer. They would lose their class and cause between threads. */
   readonly #sourceErrors = new Map<unknown, Error>();
-  #tree: Worker | undefined;
+  #tree: BuildThread | undefined;
   #nextLayer: number;
   #treeFailed = false;
 
@@ -57,19 +59,19 @@ export class ThreadBuild {
   }
 
   async run(): Promise<RunResult> {
-    const { request, entry } = this.#input;
+    const { request, signal } = this.#input;
     const bytes = request.layers
       .slice(this.#nextLayer)
       .reduce((sum, one) => sum + one.sizeBytes, 0);
     let result: RunResult | undefined;
     try {
-      result = await new Promise<RunResult>((resolve, reject) => {
-        this.#tree = this.#start(reject);
-        this.#follow(this.#tree, resolve, reject);
+      const building = new Promise<RunResult>((resolve, reject) => {
+        this.#buildTree(this.#startDecoders(reject)).then(resolve, reject);
       });
+      result = await untilAborted(building, signal);
       return result;
     } catch (error) {
-      await this.#tree?.terminate();
+      await this.#tree?.worker.terminate();
       // A thread that fails removes its file. A thread that is terminated or crashes can't.
       const isLeft = this.#tree !== undefined && !this.#treeFailed;
       const { output } = request;
@@ -77,54 +79,44 @@ export class ThreadBuild {
       throw error;
     } finally {
       this.#stop.abort();
-      const reuse = (worker: Worker, role: ThreadInput["role"]) =>
-        returnThread(worker, entry, role, bytes);
+      const reuse = (thread: BuildThread) => returnThread(thread, bytes);
       const decoders = this.#decoders.map((decoder) => stopDecoder(decoder, result && reuse));
-      await Promise.all([this.#tree && result && reuse(this.#tree, "tree"), ...decoders]);
+      await Promise.all([this.#tree && result && reuse(this.#tree), ...decoders]);
     }
   }
 
-  /** Starts all threads, and returns the tree thread. */
-  #start(onCrash: (error: Error) => void): Worker {
+  #startDecoders(onCrash: (error: unknown) => void): TreeInput {
     const { request, entry, cores } = this.#input;
-    const spawn = (input: ThreadInput, ends: readonly PipeEnd[]) => {
-      const worker = takeThread(entry, input.role);
-      const ports = ends.map(({ port }) => port);
-      worker.postMessage(input, ports);
-      return worker.on("error", (error) => onCrash(crashError(error)));
-    };
     const plan = planThreads(request.layers, cores, this.#nextLayer);
     const contents = Array.from({ length: plan.decoders }, () => {
       const [to, from] = [createPipe(plan.blobPipeBytes), createPipe(plan.contentPipeBytes)];
       const ends = { blobs: to.reading, contents: from.writing };
-      const worker = spawn({ role: "decoder", layers: plan.layers, ...ends }, Object.values(ends));
-      const idle = new Promise((resolve) => worker.once("message", resolve));
-      const exited = new Promise((resolve) => worker.once("exit", resolve));
-      this.#decoders.push({ worker, idle, exited, blobs: to.writing });
+      const thread = takeThread(entry, "decoder");
+      const done = thread.remote.decode({ layers: plan.layers, ...ends }).catch(onCrash);
+      this.#decoders.push({ thread, done, blobs: to.writing });
       return from.reading;
     });
-    return spawn({ role: "tree", request, contents, diffIds: plan.treeDiffIds }, contents);
+    return { request, contents, diffIds: plan.treeDiffIds };
   }
 
-  #follow(tree: Worker, resolve: (result: RunResult) => void, reject: (error: Error) => void) {
-    const { signal, meter, hooks } = this.#input;
-    const onAbort = () => reject(signal?.reason as Error);
-    signal?.addEventListener("abort", onAbort, { once: true, signal: this.#stop.signal });
-    tree.on("message", (message: FromThread) => {
-      if (message.kind === "progress") meter.onRun(message.progress);
-      else if (message.kind === "entries") hooks.onEntries(message.entries);
-      else if (message.kind === "state") hooks.onState(message.layer, message.state);
-      else if (message.kind === "done") resolve(message.result);
-      else {
-        this.#treeFailed = true;
-        const { error } = message;
-        reject(this.#sourceErrors.get(error.meta["source_layer"]) ?? deserializeError(error));
-      }
-    });
-    tree.on("exit", (code) => {
-      reject(new AppError("internal", `the build thread ended early with code ${code}`));
-    });
+  async #buildTree(input: TreeInput): Promise<RunResult> {
+    const { entry, meter, hooks } = this.#input;
+    const { link, remote } = (this.#tree = takeThread(entry, "tree"));
+    const listener: TreeListener = {
+      onEntries: (entries) => hooks.onEntries(entries),
+      onState: (layer, state) => hooks.onState(layer, state),
+      onProgress: (progress) => meter.onRun(progress),
+    };
+    link.serve(listener);
+    const building = remote.buildTree(input);
     for (const { blobs } of this.#decoders) void this.#feed(blobs);
+    try {
+      return await building;
+    } catch (error) {
+      this.#treeFailed = !link.isCloseReason(error);
+      if (!isAppError(error)) throw error;
+      throw this.#sourceErrors.get(error.meta["source_layer"]) ?? error;
+    }
   }
 
   /** Sends a decoder the lowest unassigned layer, until all layers are assigned. Never rejects. */
@@ -140,10 +132,7 @@ export class ThreadBuild {
         for await (const bytes of evenPieces(source, pipe.lend)) await pipe.write(layer, bytes);
         pipe.end(layer);
       } catch (error) {
-        this.#sourceErrors.set(
-          layer,
-          error instanceof Error ? error : deserializeError(serializeError(error)),
-        );
+        this.#sourceErrors.set(layer, error instanceof Error ? error : toBuildError(error));
         const meta = { source_layer: layer };
         pipe.end(layer, { code: "internal", message: "the image's source failed", meta });
       }
@@ -154,20 +143,12 @@ export class ThreadBuild {
 
 /** @param reuse takes the thread after a successful build; without it, the thread exits */
 async function stopDecoder(
-  { worker, blobs, idle, exited }: Decoder,
-  reuse: ((worker: Worker, role: "decoder") => Promise<void>) | undefined,
+  { thread, blobs, done }: Decoder,
+  reuse: ((thread: BuildThread) => Promise<void>) | undefined,
 ): Promise<void> {
   blobs.port.close();
-  if (reuse === undefined) worker.postMessage(null);
-  const timer = setTimeout(() => void worker.terminate(), DECODER_END_MS);
-  await (reuse === undefined ? exited : Promise.race([idle, exited]));
-  clearTimeout(timer);
-  await reuse?.(worker, "decoder");
-}
-
-function crashError(error: unknown): AppError {
-  if (error instanceof Error && "code" in error && error.code === "ERR_WORKER_OUT_OF_MEMORY") {
-    return imageError("out_of_memory", "the image has too many entries for the memory of a build");
-  }
-  return new AppError("internal", "the build thread crashed", { cause: error });
+  if (reuse === undefined) thread.remote.exitWhenDone.notify();
+  const stopping = (reuse === undefined ? thread.exited : done).then(() => true);
+  const hasStopped = await withTimeLimit(stopping, { clock, ms: DECODER_END_MS });
+  await (hasStopped ? reuse?.(thread) : thread.worker.terminate());
 }
