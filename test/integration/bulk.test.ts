@@ -1,5 +1,13 @@
 import { createHash, randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from "node:fs";
 import { mkdir, open, rename, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,7 +23,7 @@ import { openArtifactStore } from "../../src/storage/index.ts";
 import { compileSource } from "../support/compile.ts";
 import { hashedHere } from "../support/hashed.ts";
 import { realClock } from "../support/real-clock.ts";
-import { recordedLog, createSidecar } from "../support/storage.ts";
+import { recordedLog, createSidecar, waitFor } from "../support/storage.ts";
 
 const compiled = await compileSource("daemon/host/bulk/bulk-thread.ts");
 const dir = mkdtempSync(join(tmpdir(), "tc-bulk-"));
@@ -121,6 +129,22 @@ describe("the thread", () => {
     await own.readManifest(path);
     expect(started.length).toBe(2);
     process.off("worker", onWorker);
+  });
+
+  it("stops reading when its task is aborted", async () => {
+    const huge = join(dir, "huge");
+    writeFileSync(huge, "");
+    truncateSync(huge, 2 ** 40);
+    const isOpen = () =>
+      readdirSync("/proc/self/fd").some(
+        (fd) => statSync(`/proc/self/fd/${fd}`, { throwIfNoEntry: false })?.size === 2 ** 40,
+      );
+    const stop = new AbortController();
+    const reading = bulk.sumFile(huge, { signal: stop.signal });
+    await waitFor(async () => isOpen());
+    stop.abort();
+    await expect(reading).rejects.toBe(stop.signal.reason);
+    await waitFor(async () => !isOpen());
   });
 
   it("reports when it dies during a job; the next job gets a new thread", async () => {

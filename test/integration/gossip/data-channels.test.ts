@@ -4,9 +4,10 @@ import { open, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { connect } from "node:tls";
 import { pathToFileURL } from "node:url";
-import { afterAll, describe, expect, it } from "vitest";
-import { CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
+import { afterAll, describe, expect, it, onTestFinished } from "vitest";
+import { AppError, CHUNK_SIZE_BYTES } from "../../../src/domain/index.ts";
 import {
+  DiskFault,
   createDataChannels,
   type DataChannels,
 } from "../../../src/gossip/channels/data-channels.ts";
@@ -22,6 +23,7 @@ import {
   waitFor,
   withFolder,
 } from "../../support/storage.ts";
+import { scaled } from "../../support/time-scale.ts";
 import { SwarmNet, type SwarmNode } from "../../support/swarm.ts";
 
 const MIB = 1024 * 1024;
@@ -213,6 +215,68 @@ describe("data channels whose thread dies during a transfer", () => {
       await expectBytes(b, "rfs-1", bytes);
       expect(streamed(net)).toBeGreaterThan(MIB);
     }));
+});
+
+describe("a request on a data channel", () => {
+  const chunk = randomBytes(CHUNK_SIZE_BYTES);
+  const toFile = (path: string) => ({
+    path,
+    sizeBytes: chunk.length,
+    chunkSizeBytes: chunk.length,
+  });
+
+  async function connectPair() {
+    const [host, guest] = [createChannels(), createChannels()];
+    onTestFinished(async () => void (await Promise.all([host.close(), guest.close()])));
+    const invitation = { ...(await host.invite("peer-guest"))!, hosts: ["127.0.0.1"] };
+    const channel = await guest.connect("peer-host", invitation);
+    const sink = await guest.open("/dev/full", createManifest(chunk));
+    const request = ({ timeoutMs = scaled(10_000), signal = never } = {}) =>
+      channel.fetch(new Uint8Array(3), sink, { timeoutMs, signal });
+    return { host, channel, sink, request };
+  }
+
+  it("fails with the peer's error, and then no longer counts as open", async () => {
+    const { host, request } = await connectPair();
+    host.serve(() => Promise.reject(new AppError("too_many_requests", "later")));
+    for (let n = 0; n < 520; n++) {
+      await expect(request()).rejects.toMatchObject({
+        code: "too_many_requests",
+        message: "later",
+      });
+    }
+  });
+
+  it("reports a full disk as this node's fault", () =>
+    withFolder(async (root) => {
+      const { sink } = await connectPair();
+      await writeFile(join(root, "chunk"), chunk);
+      const copying = sink.copy(toFile(join(root, "chunk")), [[0, 0]]);
+      await expect(copying).rejects.toBeInstanceOf(DiskFault);
+      await expect(copying).rejects.toMatchObject({ code: "ENOSPC" });
+    }));
+
+  it("leaves the channel open when it is aborted, and closes the channel when it times out", async () => {
+    const { host, channel, request } = await connectPair();
+    const stop = new AbortController();
+    host.serve(() => new Promise(() => stop.abort(new Error("enough"))));
+    await expect(request({ signal: stop.signal })).rejects.toThrow("enough");
+    await expect(request({ timeoutMs: 50 })).rejects.toThrow("did not respond within 50 ms");
+    await waitFor(async () => !channel.isOpen);
+  });
+
+  it("shows its handler no disk error when the serving thread exits", async () => {
+    const { host, request } = await connectPair();
+    const packed = new Promise((resolve) => {
+      host.serve(async (_from, body, pack) => {
+        await host.close();
+        resolve(pack(toFile("/dev/zero"), [0]));
+        return body;
+      });
+    });
+    await expect(request()).rejects.toMatchObject({ code: "peer_unreachable" });
+    expect(await packed).toEqual([]);
+  });
 });
 
 describe("an invitation to a data channel", () => {

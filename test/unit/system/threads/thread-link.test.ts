@@ -1,11 +1,12 @@
 /** What calls between threads carry, over a real pair of ports. */
-import { getEventListeners } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { setImmediate } from "node:timers/promises";
-import { MessageChannel } from "node:worker_threads";
+import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { OfferedObjects } from "../../../../src/system/threads/references.ts";
 import { expose } from "../../../../src/system/threads/remote.ts";
+import { markMoved } from "../../../../src/system/threads/sent-values.ts";
 import { ThreadLink } from "../../../../src/system/threads/thread-link.ts";
 import { AppError, DamagedFile, findFileProblem } from "../../../../src/domain/index.ts";
 
@@ -103,6 +104,34 @@ test("bytes are those of the moment of the call, without the rest of their buffe
     whole.fill("b");
     expect(await response).toEqual(["a".repeat(length), length]);
   }
+});
+
+test("views of shared memory stay shared", async () => {
+  const { remote } = connect({
+    fill: (views: (Uint8Array | Int32Array)[]) => views.forEach((view) => view.fill(7)),
+  });
+  const memory = new SharedArrayBuffer(100_000);
+  const views = [
+    new Int32Array(memory, 0, 1),
+    Buffer.from(memory, 4, 4),
+    new Uint8Array(memory, 8),
+  ];
+  await remote.fill(views);
+  expect(views.map((view) => view.at(-1))).toEqual([7, 7, 7]);
+});
+
+test("ports and marked bytes change their owner, and other bytes stay", async () => {
+  const { remote } = connect({
+    measure: (port: MessagePort, all: Uint8Array[]) =>
+      port.postMessage(all.map(({ length }) => length)),
+  });
+  const { port1, port2 } = new MessageChannel();
+  onTestFinished(() => port1.close());
+  const [moved, kept] = [new Uint8Array(100_000), new Uint8Array(100_000)];
+  markMoved(moved);
+  await remote.measure(port2, [moved, kept]);
+  expect(await once(port1, "message")).toEqual([[100_000, 100_000]]);
+  expect([moved.length, kept.length]).toEqual([0, 100_000]);
 });
 
 test("a returned stream runs at its reader's pace, moves its bytes, and ends with its reader", async () => {
