@@ -1,5 +1,5 @@
 /**
- * Starts the threads of builds, and keeps them for a moment after a build.
+ * Starts the threads of builds, and keeps them and their shared memory for a moment after a build.
  * Each loads its code, and then waits for a call. An image that adds a small layer to a
  * known base takes less time than a new thread needs to start and to compile its code.
  */
@@ -90,4 +90,23 @@ function toExitError(crash: unknown): AppError {
     return imageError("out_of_memory", "the image has too many entries for the memory of a build");
   }
   return new AppError("internal", "the build thread crashed", { cause: crash });
+}
+
+/** The timers that forget the memory of past builds' pipes. */
+const spareMemory = new Map<SharedArrayBuffer, NodeJS.Timeout>();
+
+/** Reused memory needs no new pages, and does not wait for three threads to collect garbage. */
+export function takeMemory(bytes: number): SharedArrayBuffer {
+  for (const [memory, timer] of spareMemory) {
+    if (memory.byteLength !== bytes) continue;
+    spareMemory.delete(memory);
+    clearTimeout(timer);
+    return memory;
+  }
+  return new SharedArrayBuffer(bytes);
+}
+
+/** Call it when no thread reads or writes the memory any more. */
+export function returnMemory(memory: SharedArrayBuffer): void {
+  spareMemory.set(memory, setTimeout(() => spareMemory.delete(memory), IDLE_MS).unref());
 }

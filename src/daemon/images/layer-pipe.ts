@@ -20,8 +20,7 @@ type Message =
     }
   | { kind: "end"; layer: number; error: SerializedError | undefined };
 
-export function createPipe(bytes: number): { writing: PipeEnd; reading: PipeEnd } {
-  const memory = new SharedArrayBuffer(bytes);
+export function createPipe(memory: SharedArrayBuffer): { writing: PipeEnd; reading: PipeEnd } {
   const { port1, port2 } = new MessageChannel();
   return { writing: { memory, port: port1 }, reading: { memory, port: port2 } };
 }

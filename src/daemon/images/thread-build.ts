@@ -9,7 +9,13 @@ import type { PackedBuildHooks, ResolvedImage } from "../../domain/index.ts";
 import { isAppError, untilAborted, withTimeLimit } from "../../domain/core.ts";
 import { realClock as clock } from "../../system/clock.ts";
 import type { BuildMeter } from "./build-meter.ts";
-import { returnThread, takeThread, type BuildThread } from "./build-threads.ts";
+import {
+  returnMemory,
+  returnThread,
+  takeMemory,
+  takeThread,
+  type BuildThread,
+} from "./build-threads.ts";
 import { createPipe, PipeWriter } from "./layer-pipe.ts";
 import { evenPieces } from "../../formats/compression/pieces.ts";
 import {
@@ -48,6 +54,7 @@ export class ThreadBuild {
   readonly #decoders: Decoder[] = [];
   /** Errors of the source by layer. They would lose their class and cause between threads. */
   readonly #sourceErrors = new Map<unknown, Error>();
+  readonly #memories: SharedArrayBuffer[] = [];
   #tree: BuildThread | undefined;
   #nextLayer: number;
   #treeFailed = false;
@@ -82,14 +89,24 @@ export class ThreadBuild {
       const reuse = (thread: BuildThread) => returnThread(thread, bytes);
       const decoders = this.#decoders.map((decoder) => stopDecoder(decoder, result && reuse));
       await Promise.all([this.#tree && result && reuse(this.#tree), ...decoders]);
+      if (result !== undefined) this.#memories.forEach(returnMemory);
     }
+  }
+
+  #openPipe(bytes: number): ReturnType<typeof createPipe> {
+    const memory = takeMemory(bytes);
+    this.#memories.push(memory);
+    return createPipe(memory);
   }
 
   #startDecoders(onCrash: (error: unknown) => void): TreeInput {
     const { request, entry, cores } = this.#input;
     const plan = planThreads(request.layers, cores, this.#nextLayer);
     const contents = Array.from({ length: plan.decoders }, () => {
-      const [to, from] = [createPipe(plan.blobPipeBytes), createPipe(plan.contentPipeBytes)];
+      const [to, from] = [
+        this.#openPipe(plan.blobPipeBytes),
+        this.#openPipe(plan.contentPipeBytes),
+      ];
       const ends = { blobs: to.reading, contents: from.writing };
       const thread = takeThread(entry, "decoder");
       const done = thread.remote.decode({ layers: plan.layers, ...ends }).catch(onCrash);
