@@ -197,8 +197,8 @@ export const MUTANTS = [
   },
   {
     name: "a drained node leaves it to the schedulers to avoid it",
-    file: "src/daemon/control/scheduler/local-starts.ts",
-    find: "if (isDrained() && !despiteDrain) {",
+    file: "src/daemon/control/scheduler/admitted-work.ts",
+    find: "if (members.isDrained(nodeId) && !despiteDrain) {",
     replace: "if (false) {",
     scenario: "scheduling",
     seeds: 20,
