@@ -30,6 +30,7 @@ import {
   type Scenario,
   type Work,
 } from "./simulation.ts";
+import { simulateShutdowns } from "./shutdown/each-step.ts";
 import { simulateStarts } from "./starts/each-step.ts";
 import { startRaces } from "./starts/races.ts";
 
@@ -524,6 +525,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
 export async function simulate(name: string, seed: number): Promise<Outcome> {
   const [group, kind] = name.split("/");
   if (group === "starts") return simulateStarts(kind, seed);
+  if (group === "shutdown") return simulateShutdowns(kind, seed);
   const scenario = SCENARIOS[name];
   if (scenario === undefined) throw new Error(`there is no scenario ${name}`);
   tokens = 0;
