@@ -98,8 +98,11 @@ export class GuestCommands {
     // not replace the sandbox's own command.
     await sandboxes.update(id, ({ info, spec }) => ({
       spec: { ...withEnvironment(spec, request.env), main_command },
-      // The end of a lease must no longer stop the guest.
-      fields: { main: toStartedMain(info.main, request, timestampNow(clock)), lease: undefined },
+      fields: {
+        main: toStartedMain(info.main, request, timestampNow(clock)),
+        // Neither the end of a lease nor the stop before that lease may hold the command back.
+        ...(info.lease && { lease: undefined, stop_requested: undefined }),
+      },
     }));
     return process;
   };
