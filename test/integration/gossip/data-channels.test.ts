@@ -227,7 +227,9 @@ describe("a request on a data channel", () => {
 
   async function connectPair() {
     const [host, guest] = [createChannels(), createChannels()];
-    onTestFinished(async () => void (await Promise.all([host.close(), guest.close()])));
+    onTestFinished(async () => {
+      await Promise.all([host.close(), guest.close()]);
+    });
     const invitation = { ...(await host.invite("peer-guest"))!, hosts: ["127.0.0.1"] };
     const channel = await guest.connect("peer-host", invitation);
     const sink = await guest.open("/dev/full", createManifest(chunk));
