@@ -69,7 +69,7 @@ function bodyFields(body, scope) {
   const json = body.content["application/json"];
   if (json === undefined)
     return [
-      `${comment(`content-type: ${Object.keys(body.content)}`)}stream: AsyncIterable<Uint8Array>;`,
+      `${comment(`content-type: ${Object.keys(body.content)}`)}stream: Uint8Array | AsyncIterable<Uint8Array>;`,
     ];
   return [`body${body.required ? "" : "?"}: ${toType(json.schema, scope)};`];
 }

@@ -58,8 +58,8 @@ interface Call extends CallOptions {
     Record<string, string | number | boolean | readonly string[] | undefined>
   >;
   readonly body?: unknown;
-  /** A body that is streamed instead of `body`; the headers may give its type. */
-  readonly stream?: AsyncIterable<Uint8Array>;
+  /** Replaces `body`; the headers may give its type. Only a Uint8Array can be sent again. */
+  readonly stream?: Uint8Array | AsyncIterable<Uint8Array>;
   /** The daemon has closed a connection that was kept for this request. */
   readonly needsNewConnection?: boolean;
 }
@@ -194,7 +194,7 @@ export function createClient(
       ),
     );
     // A streamed body can't be read a second time.
-    if (retry === undefined || call.stream !== undefined) throw error;
+    if (retry === undefined || isStreamed(call)) throw error;
     const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
     return open(path, call, waitedMs + (await retry(failure, call.signal ?? interrupted)));
   };
@@ -228,6 +228,9 @@ const mayReuseConnection = ({ socketPath }: Target, call: Call): boolean =>
   call.needsNewConnection !== true &&
   call.stream === undefined &&
   (call.method === "GET" || socketPath !== undefined);
+
+const isStreamed = ({ stream }: Call): boolean =>
+  stream !== undefined && !(stream instanceof Uint8Array);
 
 function fillRoute(route: Route, call: Call = {}): [string, Call] {
   const [method, path = ""] = route.split(" ");
@@ -313,8 +316,9 @@ async function exchange(send: Send, options: RequestOptions, call: Call) {
     });
     if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
     sent.setTimeout(silenceMs, () => sent.destroy(new Error(`no data for ${silenceMs / 1_000} s`)));
-    if (call.stream !== undefined) {
-      keepEarlyResponse(sent);
+    if (call.stream !== undefined) keepEarlyResponse(sent);
+    if (call.stream instanceof Uint8Array) sent.end(call.stream);
+    else if (call.stream !== undefined) {
       // The stream's first bytes may wait for the response.
       sent.flushHeaders();
       pipeline(call.stream, sent, (error) => {

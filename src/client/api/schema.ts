@@ -139,7 +139,7 @@ export interface Routes {
         sha256: string;
       };
       /** content-type: application/x-tar */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
     response: {
       sha256: string;
@@ -558,7 +558,7 @@ export interface Routes {
         trust?: string | undefined;
       };
       /** content-type: application/x-tar */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
     response: Imported;
   };
@@ -581,7 +581,7 @@ export interface Routes {
         merge?: boolean | undefined;
       };
       /** content-type: application/x-tar */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
     response: Restored;
   };
@@ -996,7 +996,7 @@ export interface Routes {
         end?: boolean | undefined;
       };
       /** content-type: application/octet-stream */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
     response: undefined;
   };
@@ -1044,7 +1044,7 @@ export interface Routes {
         mode?: string | undefined;
       };
       /** content-type: application/octet-stream */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
     response: undefined;
   };
@@ -1129,7 +1129,7 @@ export interface Routes {
         id: string;
       };
       /** content-type: application/octet-stream */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
     line: Record<string, never>;
   };
@@ -1204,7 +1204,7 @@ export interface Routes {
         protocol?: "tcp" | "udp" | undefined;
       };
       /** content-type: application/octet-stream */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
   };
   /** What a sandbox's command has written, and messages of its kernel */
@@ -1495,7 +1495,7 @@ export interface Routes {
         path: string;
       };
       /** content-type: application/octet-stream */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
   };
   /** Let a sandbox respond to FUSE requests from one of its volumes, for the `folder` of another */
@@ -1509,7 +1509,7 @@ export interface Routes {
         read_only?: boolean | undefined;
       };
       /** content-type: application/octet-stream */
-      stream: AsyncIterable<Uint8Array>;
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
   };
   /** Move a sandbox to another node, with its processes, files and volumes */
