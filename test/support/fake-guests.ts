@@ -110,6 +110,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     attach: () => () => undefined,
     process: unsupported,
     listProcesses: unsupported,
+    kill: unsupported,
     log: async () => ({ position: 0, bytes: Buffer.from(log) }),
   };
 }

@@ -154,6 +154,7 @@ const SANDBOXES = {
   "GET /v1/sandboxes/{id}/processes": hidden(),
   "GET /v1/sandboxes/{id}/processes/{pid}/output": hidden({ ownerFails: "no process runs" }),
   "POST /v1/sandboxes/{id}/processes/{pid}/input": hidden({ body: "input" }),
+  "DELETE /v1/sandboxes/{id}/processes/{pid}": hidden(),
   "PUT /v1/sandboxes/{id}/processes/{pid}": hidden(json({ signal: 9 })),
   "GET /v1/sandboxes/{id}/files": hidden(FILE),
   "GET /v1/sandboxes/{id}/files/info": hidden(FILE),

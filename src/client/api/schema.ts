@@ -1011,6 +1011,16 @@ export interface Routes {
     };
     response: undefined;
   };
+  /** Kill a process and everything that it has started */
+  "DELETE /v1/sandboxes/{id}/processes/{pid}": {
+    request: {
+      params: {
+        id: string;
+        pid: number;
+      };
+    };
+    response: undefined;
+  };
   /** Read a file of a sandbox, or a file or folder as a tar archive */
   "GET /v1/sandboxes/{id}/files": {
     request: {
@@ -1114,6 +1124,8 @@ export interface Routes {
         code: number;
         /** 0 if it exited normally */
         signal: number;
+        /** present if `timeout_s` has ended it */
+        timed_out?: boolean;
       };
       error?: {
         code: string;
@@ -5537,6 +5549,8 @@ export type ProcessEvent = {
     code: number;
     /** 0 if it exited normally */
     signal: number;
+    /** present if `timeout_s` has ended it */
+    timed_out?: boolean;
   };
   error?: {
     code: string;
@@ -8452,6 +8466,8 @@ export type StartProcessRequest = {
     columns: number;
     rows: number;
   } | undefined;
+  /** kills the command and everything that it has started after this time, without the time of pauses; not for a main command */
+  timeout_s?: number | undefined;
   /** makes it the sandbox's main command: its output also goes to the log, the sandbox stops when it exits, and a start of the stopped sandbox runs it again. Its environment, user and folder become the defaults of later commands; a missing folder is created */
   main?: boolean | undefined;
 };

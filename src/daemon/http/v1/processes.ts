@@ -139,6 +139,26 @@ const change = route(
   },
 );
 
+const kill = route(
+  {
+    method: "delete",
+    path: processPath,
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
+    summary: "Kill a process and everything that it has started",
+    tag,
+    responses: {
+      204: { description: "they are killed, or will be when the sandbox resumes, or had ended" },
+    },
+  },
+  async (deps, c) => {
+    await requireGuests(deps, c).kill(param(c), readPid(c));
+    return new Response(null, { status: 204 });
+  },
+);
+
 const path = z.string().startsWith("/", "must be an absolute path").max(4_096);
 
 const read = route(
@@ -324,5 +344,6 @@ const startMain = route(
 
 export const processRoutes: readonly Route[] = [
   ...[start, list, attach, input, change, read, info, listFolder, write, remove, top, startMain],
+  kill,
   leaseRoute,
 ];

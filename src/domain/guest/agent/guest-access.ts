@@ -47,6 +47,8 @@ export interface ProcessOutput {
 export interface ProcessEnd {
   readonly code: number;
   readonly signal: number;
+  /** Present if its timeout has ended it. Named as in the API, whose events have this object. */
+  readonly timed_out?: boolean;
 }
 
 export interface OutputReader {

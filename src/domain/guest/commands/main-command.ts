@@ -18,13 +18,15 @@ const PLACEHOLDER = ["/the main command is too long for release 0.2.0"];
 
 export const graceSchema = z.number().int().min(0).max(3_600);
 
-export const mainRequestSchema = startProcessSchema.omit({ env: true, main: true }).extend({
-  stop_signal: signalSandboxSchema.shape.signal
-    .optional()
-    .describe("begins a stop; default: SIGTERM"),
-  stop_grace_s: graceSchema.optional().describe("default of grace_s in a stop"),
-  health_check: healthCheckSchema.optional(),
-});
+export const mainRequestSchema = startProcessSchema
+  .omit({ env: true, main: true, timeout_s: true })
+  .extend({
+    stop_signal: signalSandboxSchema.shape.signal
+      .optional()
+      .describe("begins a stop; default: SIGTERM"),
+    stop_grace_s: graceSchema.optional().describe("default of grace_s in a stop"),
+    health_check: healthCheckSchema.optional(),
+  });
 export type MainRequest = z.infer<typeof mainRequestSchema>;
 
 export const mainStateSchema = z.looseObject({

@@ -1,6 +1,8 @@
 /** Requests for processes in sandboxes. */
 import { z } from "zod";
 
+const MAX_TIMEOUT_S = 365 * 86_400;
+
 const size = z.number().int().min(1).max(10_000);
 
 export const terminalSchema = z.strictObject({ columns: size, rows: size });
@@ -24,6 +26,15 @@ export const startProcessSchema = z.strictObject({
   working_dir: z.string().max(4_096).optional().describe("the template's by default"),
   stdin: z.boolean().optional().describe("whether input follows; without it there is none"),
   terminal: terminalSchema.optional().describe("runs it in a terminal of this size"),
+  timeout_s: z
+    .number()
+    .positive()
+    .max(MAX_TIMEOUT_S)
+    .optional()
+    .describe(
+      "kills the command and everything that it has started after this time, without the time " +
+        "of pauses; not for a main command",
+    ),
   main: z
     .boolean()
     .optional()
@@ -56,7 +67,11 @@ export const processEventSchema = z.object({
   stdout: z.string().optional(),
   stderr: z.string().optional(),
   exited: z
-    .object({ code: z.number(), signal: z.number().describe("0 if it exited normally") })
+    .object({
+      code: z.number(),
+      signal: z.number().describe("0 if it exited normally"),
+      timed_out: z.boolean().optional().describe("present if `timeout_s` has ended it"),
+    })
     .optional(),
   error: z.object({ code: z.string(), detail: z.string() }).optional(),
 });
