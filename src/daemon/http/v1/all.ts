@@ -25,6 +25,7 @@ import { moveRoutes } from "./moves.ts";
 import { nodeRoutes } from "./nodes.ts";
 import { mainCommandRoutes } from "./main-command.ts";
 import { tunnelRoutes } from "./tunnel.ts";
+import { fileRoutes } from "./files.ts";
 import { processRoutes } from "./processes.ts";
 import { projectRoutes } from "./projects.ts";
 import { resolveRoute } from "./resolve.ts";
@@ -59,6 +60,7 @@ export const ROUTES: readonly Route[] = [
   ...sandboxRoutes,
   ...sandboxBatchRoutes,
   ...processRoutes,
+  ...fileRoutes,
   ...mainCommandRoutes,
   ...sandboxConfigRoutes,
   ...tunnelRoutes,
