@@ -45,6 +45,7 @@ export * from "./guest/egress/network-text.ts";
 export * from "./guest/resources/limits-text.ts";
 export * from "./guest/commands/probe-defaults.ts";
 export * from "./guest/commands/prompt.ts";
+export * from "./guest/commands/attachment-limits.ts";
 export * from "./records/provenance-text.ts";
 export * from "./template/replica.ts";
 export * from "./access/ownership.ts";

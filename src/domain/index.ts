@@ -102,6 +102,8 @@ export * from "./guest/commands/main-command.ts";
 export * from "./guest/egress/network-rules.ts";
 export * from "./guest/egress/network-text.ts";
 export * from "./guest/network/node-network.ts";
+export * from "./guest/commands/attachment-limits.ts";
+export * from "./guest/commands/attachment-messages.ts";
 export * from "./guest/commands/process-requests.ts";
 export * from "./guest/commands/probe-defaults.ts";
 export * from "./guest/commands/prompt.ts";

@@ -33,7 +33,12 @@ export async function* startProcess(
   { stdin, signal }: { stdin?: boolean; signal?: AbortSignal } = {},
 ): AsyncGenerator<ProcessEvent, void> {
   const body = { command: ["/bin/sh", "-c", script], stdin };
-  const input = await api.open(RUN_PROCESS, { params: [id], body, signal });
+  yield* readEvents(await api.open(RUN_PROCESS, { params: [id], body, signal }));
+}
+
+export async function* readEvents(
+  input: NodeJS.ReadableStream,
+): AsyncGenerator<ProcessEvent, void> {
   for await (const line of createInterface({ input })) yield JSON.parse(line) as ProcessEvent;
 }
 

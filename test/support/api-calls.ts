@@ -185,6 +185,10 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
     isEndless: true,
     keep: { pid: "pid" },
   }),
+  post("/v1/sandboxes/{id}/processes/attachment/input", 200, {
+    path: box,
+    body: JSON.stringify({ to: "command", key: "1".repeat(32), position: 0, command: ["echo"] }),
+  }),
   get("/v1/sandboxes/{id}/processes", 200, { path: box }),
   get("/v1/sandboxes/{id}/processes/{pid}/output", 200, {
     path: { ...box, pid: "$pid" },

@@ -151,6 +151,9 @@ const SANDBOXES = {
   "DELETE /v1/sandboxes/{id}": hidden(),
   "PUT /v1/sandboxes/{id}/network": hidden(json()),
   "POST /v1/sandboxes/{id}/processes": hidden(json({ command: ["true"] })),
+  "POST /v1/sandboxes/{id}/processes/attachment/input": hidden({
+    body: JSON.stringify({ to: "command", key: "1".repeat(32), command: ["true"] }),
+  }),
   "GET /v1/sandboxes/{id}/processes": hidden(),
   "GET /v1/sandboxes/{id}/processes/{pid}/output": hidden({ ownerFails: "no process runs" }),
   "POST /v1/sandboxes/{id}/processes/{pid}/input": hidden({ body: "input" }),

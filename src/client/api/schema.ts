@@ -953,6 +953,41 @@ export interface Routes {
     };
     line: BatchEvent;
   };
+  /** Start or follow a process, with input and output that outlast the connection */
+  "POST /v1/sandboxes/{id}/processes/attachment/input": {
+    request: {
+      params: {
+        id: string;
+      };
+      /** content-type: application/octet-stream */
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
+    };
+    line: {
+      started?: {
+        pid: number;
+        sandbox_id: string;
+        /** of the next byte of output; absent if the guest cannot continue an attachment */
+        position?: number;
+      };
+      stdout?: string;
+      stderr?: string;
+      exited?: {
+        code: number;
+        /** 0 if it exited normally */
+        signal: number;
+        /** present if `timeout_s` has ended it */
+        timed_out?: boolean;
+      };
+      error?: {
+        code: string;
+        detail: string;
+        reason?: string;
+      };
+      /** bytes of input that the process has got */
+      input_taken?: number;
+      config?: SandboxConfig;
+    };
+  };
   /** Run a command in a sandbox, and stream its output */
   "POST /v1/sandboxes/{id}/processes": {
     request: {
@@ -1020,6 +1055,56 @@ export interface Routes {
       };
     };
     response: undefined;
+  };
+  /** All processes of a sandbox, whoever has started them */
+  "GET /v1/sandboxes/{id}/top": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    response: {
+      items: Array<ProcessRow>;
+    };
+  };
+  /** Start the main command of a stopped sandbox, or a pending main command, and stream its output */
+  "POST /v1/sandboxes/{id}/main": {
+    request: {
+      params: {
+        id: string;
+      };
+    };
+    line: {
+      started?: {
+        pid: number;
+      };
+      stdout?: string;
+      stderr?: string;
+      exited?: {
+        code: number;
+        /** 0 if it exited normally */
+        signal: number;
+        /** present if `timeout_s` has ended it */
+        timed_out?: boolean;
+      };
+      error?: {
+        code: string;
+        detail: string;
+        reason?: string;
+      };
+      config?: (SandboxConfig) & (unknown);
+    };
+  };
+  /** Give a stopped sandbox a guest without its command, until the request's body ends */
+  "POST /v1/sandboxes/{id}/lease": {
+    request: {
+      params: {
+        id: string;
+      };
+      /** content-type: application/octet-stream */
+      stream: Uint8Array | AsyncIterable<Uint8Array>;
+    };
+    line: Record<string, never>;
   };
   /** Read a file of a sandbox, or a file or folder as a tar archive */
   "GET /v1/sandboxes/{id}/files": {
@@ -1095,55 +1180,6 @@ export interface Routes {
     response: {
       items: Array<SandboxFile>;
     };
-  };
-  /** All processes of a sandbox, whoever has started them */
-  "GET /v1/sandboxes/{id}/top": {
-    request: {
-      params: {
-        id: string;
-      };
-    };
-    response: {
-      items: Array<ProcessRow>;
-    };
-  };
-  /** Start the main command of a stopped sandbox, or a pending main command, and stream its output */
-  "POST /v1/sandboxes/{id}/main": {
-    request: {
-      params: {
-        id: string;
-      };
-    };
-    line: {
-      started?: {
-        pid: number;
-      };
-      stdout?: string;
-      stderr?: string;
-      exited?: {
-        code: number;
-        /** 0 if it exited normally */
-        signal: number;
-        /** present if `timeout_s` has ended it */
-        timed_out?: boolean;
-      };
-      error?: {
-        code: string;
-        detail: string;
-      };
-      config?: SandboxConfig;
-    };
-  };
-  /** Give a stopped sandbox a guest without its command, until the request's body ends */
-  "POST /v1/sandboxes/{id}/lease": {
-    request: {
-      params: {
-        id: string;
-      };
-      /** content-type: application/octet-stream */
-      stream: Uint8Array | AsyncIterable<Uint8Array>;
-    };
-    line: Record<string, never>;
   };
   /** Send a signal to a sandbox's main command */
   "POST /v1/sandboxes/{id}/signal": {
@@ -5555,6 +5591,7 @@ export type ProcessEvent = {
   error?: {
     code: string;
     detail: string;
+    reason?: string;
   };
 };
 

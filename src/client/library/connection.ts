@@ -4,7 +4,7 @@ import { AppError } from "../../domain/core.ts";
 import { realClock } from "../../system/clock.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
+import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
 
 export const SILENT_IO: CliIo = {
   out: () => undefined,

@@ -1,7 +1,6 @@
 /** Runs an agent's commands, with bounded time and output, and remembers those in the background. */
 import { AppError, type Clock, isAppError, withTimeLimit } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
-import { signalNumber } from "../sandboxes/signal-number.ts";
 import { GuestProcess } from "./guest-process.ts";
 import { PendingWork } from "./pending-work.ts";
 import type { ToolCall } from "./tool-call.ts";
@@ -186,10 +185,7 @@ export class AgentCommands {
   }
 
   async #signal(process: GuestProcess, name: NodeJS.Signals): Promise<void> {
-    await process.signal(signalNumber(name)).catch((error: unknown) => {
-      // It has just ended.
-      if (!isAppError(error, "not_found")) throw error;
-    });
+    await process.signal(name);
     await this.#wait(process, SIGNAL_WAIT_MS);
   }
 

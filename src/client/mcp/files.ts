@@ -6,7 +6,7 @@ import { AppError, KeyedLock, errorText, isAppError, toErrorCode } from "../../d
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
-import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
+import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
 import { PendingWork } from "./pending-work.ts";
 import { type Edit, applyEdit } from "./text-edit.ts";
 import type { ToolCall } from "./tool-call.ts";

@@ -1,26 +1,14 @@
 /** Follows one process of a sandbox, and keeps its output and its exit code. */
+import { AppError, type Clock } from "../../domain/index.ts";
+import type { Client } from "../api/client.ts";
 import {
-  AppError,
-  type Clock,
-  type ErrorCode,
-  type ProcessEvent,
-  backoffMs,
-  isAppError,
-} from "../../domain/index.ts";
-import type { Client, StreamedResponse } from "../api/client.ts";
-import { readJsonLines } from "../api/json-lines.ts";
-import { SIGNALLED } from "../sandboxes/process-stream.ts";
+  type ProcessOptions,
+  type RemoteProcess,
+  attachProcess,
+  startProcess,
+} from "../sandboxes/processes/remote-process.ts";
 import { BoundedOutput } from "./bounded-output.ts";
-
-const PROBE_AFTER_MS = 10_000;
-const RETRY = { firstMs: 50, maxMs: 250 };
-/** Enough for a restart of the daemon, or a move of the sandbox. */
-const RECONNECT_MS = 120_000;
-
-type Events = StreamedResponse<ProcessEvent>;
-
-const mayPass = (error: unknown): boolean =>
-  !isAppError(error) || error.row.retryable || error.code === "daemon_unreachable";
+import { signalNumber } from "../sandboxes/signal-number.ts";
 
 export class GuestProcess {
   readonly sandboxId: string;
@@ -39,7 +27,7 @@ export class GuestProcess {
   readonly #clock: Clock;
   readonly #client: Client;
   readonly #leaving = new AbortController();
-  #response: Events | undefined;
+  #process: RemoteProcess | undefined;
   #attaching: Promise<void> | undefined;
 
   constructor(clock: Clock, client: Client, sandboxId: string, pid = 0) {
@@ -51,20 +39,16 @@ export class GuestProcess {
 
   /** @throws AppError when the command cannot be run */
   async start(command: string[], working_dir?: string): Promise<this> {
-    const response = await this.#client.stream("POST /v1/sandboxes/{id}/processes", {
-      params: { id: this.sandboxId },
-      body: { command, working_dir },
-      silenceMs: 0,
-    });
-    await this.#follow(response);
+    const request = { command, working_dir };
+    this.#follow(await startProcess(this.#deps, this.sandboxId, request, this.#options));
     return this;
   }
 
   /** Follows a running process from now on, unless it is followed. @throws AppError not_found */
   async attach(): Promise<void> {
     if (this.isFollowed || this.exitCode !== undefined) return;
-    await (this.#attaching ??= this.#openOutput()
-      .then((response) => this.#follow(response))
+    await (this.#attaching ??= attachProcess(this.#deps, this.sandboxId, this.pid, this.#options)
+      .then((process) => this.#follow(process))
       .finally(() => (this.#attaching = undefined)));
   }
 
@@ -78,103 +62,48 @@ export class GuestProcess {
     return copy;
   }
 
-  /** The signal also reaches the process's group. */
-  async signal(signal: number): Promise<void> {
-    await this.#client.call("PUT /v1/sandboxes/{id}/processes/{pid}", {
-      params: { id: this.sandboxId, pid: this.pid },
-      body: { signal },
-    });
+  /** The signal also reaches the process's group, and SIGKILL everything that it has started. */
+  async signal(name: NodeJS.Signals): Promise<void> {
+    await (name === "SIGKILL" ? this.#process?.kill() : this.#process?.signal(signalNumber(name)));
   }
 
   /** The process continues. */
   leave(): void {
     this.#leaving.abort();
-    this.#response?.destroy();
   }
 
   get output() {
     return { stdout: this.stdout.toString(), stderr: this.stderr.toString() };
   }
 
-  #openOutput(): Promise<Events> {
-    return this.#client.stream("GET /v1/sandboxes/{id}/processes/{pid}/output", {
-      params: { id: this.sandboxId, pid: this.pid },
-      silenceMs: 0,
-      signal: this.#leaving.signal,
-    });
+  get #deps() {
+    return { client: this.#client, clock: this.#clock };
   }
 
-  /** Resolves with the first event. */
-  #follow(response: Events): Promise<void> {
-    this.failure = undefined;
-    return new Promise((resolve, reject) => {
-      const onStarted = () => {
-        this.isFollowed = true;
-        resolve();
-      };
-      this.ended = this.#readToEnd(response, onStarted)
-        .catch((cause: unknown) => {
-          const text = `the connection to sandbox ${this.sandboxId} was lost`;
-          this.failure =
-            cause instanceof AppError
-              ? cause
-              : new AppError("sandbox_unavailable", text, { cause });
-          reject(this.failure);
-        })
-        .finally(() => (this.isFollowed = false));
-    });
-  }
-
-  /** The process outlives its connection, and only a reader gets its exit code. */
-  async #readToEnd(first: Events, onStarted: () => void): Promise<void> {
-    for (let response = first; ; response = await this.#reconnect()) {
-      try {
-        return await this.#read(response, onStarted);
-      } catch (error) {
-        if (!this.isFollowed || this.#leaving.signal.aborted || !mayPass(error)) throw error;
-        this.hasGap = true;
-      }
-    }
-  }
-
-  async #reconnect(): Promise<Events> {
-    const deadline = this.#clock.monotonic() + RECONNECT_MS;
-    for (let attempt = 1; ; attempt++) {
-      await this.#clock.sleep(backoffMs(RETRY, attempt), { signal: this.#leaving.signal });
-      try {
-        return await this.#openOutput();
-      } catch (error) {
-        if (isAppError(error, "not_found")) {
-          const text = `the command has ended while the connection to sandbox ${this.sandboxId} was lost, so its exit code is unknown`;
-          throw new AppError("sandbox_unavailable", text);
-        }
-        if (!mayPass(error) || this.#clock.monotonic() > deadline) throw error;
-      }
-    }
-  }
-
-  async #read(response: Events, onStarted: () => void): Promise<void> {
-    this.#response = response;
-    // A suspended machine misses the end of its connections.
-    response.socket.setKeepAlive(true, PROBE_AFTER_MS);
-    for await (const { started, exited, error, ...event } of readJsonLines<ProcessEvent>(
-      response,
-    )) {
-      if (started !== undefined) {
-        this.pid = started.pid;
-        onStarted();
-      }
-      for (const name of ["stdout", "stderr"] as const) {
-        if (event[name] === undefined) continue;
-        const bytes = Buffer.from(event[name], "base64");
-        this[name].add(bytes);
+  get #options(): ProcessOptions {
+    return {
+      onOutput: (source, bytes) => {
+        this[source].add(bytes);
         this.onOutput?.(bytes);
-      }
-      if (error !== undefined) throw new AppError(error.code as ErrorCode, error.detail);
-      if (exited === undefined) continue;
-      this.exitCode = exited.signal === 0 ? exited.code : SIGNALLED + exited.signal;
-      return;
-    }
-    throw new Error("the output has ended before the process");
+      },
+      onLoss: () => (this.hasGap = true),
+      signal: this.#leaving.signal,
+    };
+  }
+
+  #follow(process: RemoteProcess): void {
+    this.#process = process;
+    this.pid = process.pid;
+    this.hasGap ||= this.failure !== undefined;
+    this.failure = undefined;
+    this.isFollowed = true;
+    const noteFailure = (cause: unknown): void => {
+      const text = `the connection to sandbox ${this.sandboxId} was lost`;
+      this.failure =
+        cause instanceof AppError ? cause : new AppError("sandbox_unavailable", text, { cause });
+    };
+    this.ended = process.ended
+      .then(({ exitCode }) => void (this.exitCode = exitCode), noteFailure)
+      .finally(() => (this.isFollowed = false));
   }
 }

@@ -7,7 +7,7 @@ import { type Client, withCallOptions } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
 import { listAll } from "../api/pages.ts";
 import { applyPolicy, findPolicyExcess, isRestrictive } from "../sandboxes/policy.ts";
-import { NEVER_ABORTED } from "../sandboxes/process-stream.ts";
+import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
 import { AgentCommands } from "./commands.ts";
 import { AgentFiles } from "./files.ts";

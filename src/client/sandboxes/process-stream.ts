@@ -1,19 +1,19 @@
 /** Starts a command in a sandbox, and connects it to this process's input, output and terminal. */
-import type { IncomingMessage } from "node:http";
-import { Readable } from "node:stream";
-import { AppError, type ErrorCode } from "../../domain/core.ts";
-import type { ProcessEvent, StartProcessRequest } from "../../domain/index.ts";
+import { errorText } from "../../domain/core.ts";
+import type { StartProcessRequest } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
-import { readJsonLines } from "../api/json-lines.ts";
-import type { ChangeProcessRequest } from "../api/schema.ts";
+import { plain } from "../api/plain-text.ts";
+import {
+  type ProcessOptions,
+  type RemoteProcess,
+  startProcess,
+} from "./processes/remote-process.ts";
 
-/** Exit codes of shells for a command killed by a signal begin here. */
-export const SIGNALLED = 128;
 /** For a command that gets a terminal although this process has none. */
 const DEFAULT_SIZE = { columns: 80, rows: 24 };
-/** Ctrl-C goes to the command, and must not abort the requests that deliver it. */
-export const { signal: NEVER_ABORTED } = new AbortController();
+/** A shorter interruption is not worth a message. */
+const RECONNECT_NOTICE_MS = 3_000;
 
 export interface ProcessFlags {
   readonly interactive?: boolean;
@@ -24,15 +24,12 @@ export interface ProcessFlags {
 }
 
 interface Connection {
-  readonly sandboxId: string;
   readonly flags: ProcessFlags;
   /**
    * Called when the command runs, with a function that sends it a signal. Returns a function to
    * call at the end.
    */
   readonly forwardSignals: (send: (signal: number) => void) => () => void;
-  /** Disconnects from the command. */
-  readonly signal?: AbortSignal;
   /** Replaces standard input. Its end leaves the command's input open for other clients. */
   readonly sharedInput?: () => AsyncIterable<Uint8Array>;
 }
@@ -44,11 +41,31 @@ export const toProcessFields = (io: CliIo, flags: ProcessFlags) => ({
   terminal: flags.tty === true ? (io.terminal?.size() ?? DEFAULT_SIZE) : undefined,
 });
 
-type WantedProcess = Connection & Pick<StartProcessRequest, "command" | "env" | "main">;
+/** The terminal may be in raw mode, where a line feed does not return the cursor. */
+const warn = (io: CliIo, text: string): void =>
+  io.err(`warning: ${plain(text)}${io.isTty ? "\r" : ""}\n`);
+
+export const toProcessOptions = (io: CliIo, signal: AbortSignal | undefined): ProcessOptions => ({
+  signal,
+  onOutput: (source, bytes) => io.write(bytes, source === "stderr" ? source : undefined),
+  onReconnect(settled) {
+    // A script gets nothing but the command's own errors.
+    if (!io.isTty) return;
+    const text = "the connection to the sandbox was lost; reconnecting";
+    const timer = io.clock.after(RECONNECT_NOTICE_MS, () => warn(io, text));
+    void settled.then(() => timer.cancel());
+  },
+});
+
+interface WantedProcess extends Connection, Pick<StartProcessRequest, "command" | "env" | "main"> {
+  readonly sandboxId: string;
+  /** Disconnects from the command. */
+  readonly signal?: AbortSignal;
+}
 
 /**
  * @returns the command's exit code, or 0 as soon as it runs if it is detached
- * @throws AppError when it cannot be run; sandbox_unavailable when the connection is lost
+ * @throws AppError when it cannot be run; sandbox_unavailable when its end is unknown
  */
 export async function runProcess(
   io: CliIo,
@@ -56,87 +73,34 @@ export async function runProcess(
   wanted: WantedProcess,
 ): Promise<number> {
   const { sandboxId, flags, command, env, main, signal } = wanted;
-  const body = {
-    command,
-    env,
-    main,
-    ...toProcessFields(io, flags),
-  };
-  const response = await client.stream("POST /v1/sandboxes/{id}/processes", {
-    params: { id: sandboxId },
-    body,
-    silenceMs: 0,
-    signal,
-  });
-  return followProcess(io, client, response, wanted);
+  const request = { command, env, main, ...toProcessFields(io, flags) };
+  const options = flags.detach === true ? { signal } : toProcessOptions(io, signal);
+  const process = await startProcess({ client, clock: io.clock }, sandboxId, request, options);
+  if (flags.detach !== true) return followProcess(io, process, wanted);
+  await process.disconnect();
+  return 0;
 }
 
-/** Reads the events of a command until its end. Returns and throws as `runProcess`. */
+/** Passes on input, signals and the terminal's size. Returns and throws as `runProcess`. */
 export async function followProcess(
   io: CliIo,
-  client: Client,
-  response: IncomingMessage,
-  wanted: Connection,
-): Promise<number> {
-  const { sandboxId, flags } = wanted;
-  const leave: (() => void)[] = [];
-  let cause: unknown;
-  try {
-    for await (const event of readJsonLines<ProcessEvent>(response)) {
-      const { started, stdout, stderr, error, exited } = event;
-      if (started !== undefined && flags.detach === true) return 0;
-      if (started !== undefined)
-        leave.push(...attach(io, client, { id: sandboxId, pid: started.pid }, wanted));
-      if (stdout !== undefined) await io.write(Buffer.from(stdout, "base64"));
-      if (stderr !== undefined) await io.write(Buffer.from(stderr, "base64"), "stderr");
-      if (error !== undefined) throw new AppError(error.code as ErrorCode, error.detail);
-      if (exited !== undefined)
-        return exited.signal === 0 ? exited.code : SIGNALLED + exited.signal;
-    }
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== "ECONNRESET") throw error;
-    cause = error;
-  } finally {
-    for (const end of leave) end();
-  }
-  const text = `the connection to sandbox ${sandboxId} was lost`;
-  throw new AppError("sandbox_unavailable", text, { cause });
-}
-
-/** Passes on input, signals and the terminal's size. Returns the cleanup functions. */
-function attach(
-  io: CliIo,
-  client: Client,
-  params: { id: string; pid: number },
+  process: RemoteProcess,
   { flags, forwardSignals, sharedInput }: Connection,
-): (() => void)[] {
-  const signal = NEVER_ABORTED;
-  const change = (body: ChangeProcessRequest) =>
-    void client
-      .call("PUT /v1/sandboxes/{id}/processes/{pid}", { params, body, signal })
-      .catch(() => undefined);
-  const leave = [forwardSignals((number) => change({ signal: number }))];
+): Promise<number> {
+  const warnIfFails = (what: string, sending: Promise<void>): void =>
+    void sending.catch((error: unknown) => warn(io, `${what} was not sent: ${errorText(error)}`));
+  const cleanups = [forwardSignals((number) => warnIfFails("the signal", process.signal(number)))];
   const { terminal } = io;
   if (flags.tty === true && terminal !== undefined) {
-    leave.push(terminal.onResize(() => change({ terminal: terminal.size() })));
-    if (flags.interactive === true) leave.push(terminal.raw());
+    const resize = () => warnIfFails("the terminal's size", process.resize(terminal.size()));
+    cleanups.push(terminal.onResize(resize));
+    if (flags.interactive === true) cleanups.push(terminal.raw());
   }
-  if (flags.interactive === true) {
-    const stream = Readable.from(sharedInput?.() ?? io.stdin());
-    const headers = { "content-type": "application/octet-stream" };
-    const query = { end: sharedInput === undefined };
-    client
-      .call("POST /v1/sandboxes/{id}/processes/{pid}/input", {
-        params,
-        query,
-        stream,
-        headers,
-        signal,
-        silenceMs: 0,
-      })
-      // The command may exit before its input ends.
-      .catch(() => undefined);
-    leave.push(() => stream.destroy());
+  if (flags.interactive === true)
+    void process.feed(sharedInput?.() ?? io.stdin(), { ends: sharedInput === undefined });
+  try {
+    return (await process.ended).exitCode;
+  } finally {
+    for (const cleanUp of cleanups) cleanUp();
   }
-  return leave;
 }

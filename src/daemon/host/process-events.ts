@@ -7,14 +7,18 @@ import {
   type ProcessOutput,
   errorText,
   isAppError,
+  type AttachmentEvent,
 } from "../../domain/index.ts";
 import { toFrame } from "./connect-frame.ts";
 
 export const toLine = (event: object): string => `${JSON.stringify(event)}\n`;
 
-export const toErrorEvent = (error: unknown): ProcessEvent => ({
-  error: { code: isAppError(error) ? error.code : "internal", detail: errorText(error) },
-});
+export function toErrorEvent(error: unknown): ProcessEvent {
+  const detail = errorText(error);
+  if (!isAppError(error)) return { error: { code: "internal", detail } };
+  const { reason } = error.meta;
+  return { error: { code: error.code, detail, ...(typeof reason === "string" && { reason }) } };
+}
 
 type Encoded = string | Buffer;
 
@@ -48,10 +52,12 @@ export interface EventOptions {
   readonly aliveMs: number;
 }
 
-async function readEvent(output: OutputReader, format: EventFormat) {
+async function readEvent(output: OutputReader<AttachmentEvent>, format: EventFormat) {
   try {
     const { done, value } = await output.next();
     if (done === true) return { event: format.toLast({ exited: value }), isLast: true };
+    if (value.from === "input")
+      return { event: toLine({ input_taken: value.taken }), isLast: false };
     const { buffer, byteOffset, length } = value.bytes;
     const base64 = Buffer.from(buffer, byteOffset, length).toString("base64");
     return { event: format.toOutput(value.from, base64), isLast: false };
@@ -72,7 +78,7 @@ const untilWritable = (body: Writable): Promise<void> =>
 /** Ends the body after the last event. If the body closes before, the process loses this reader. */
 export async function writeProcessEvents(
   body: Writable,
-  output: OutputReader,
+  output: OutputReader<AttachmentEvent>,
   { clock, aliveMs, format }: EventOptions & { readonly clock: Clock },
 ): Promise<void> {
   if (body.destroyed) return output.leave();

@@ -11,6 +11,7 @@ import {
   toChecksum,
   VOLUME_PATH,
   type Place,
+  readEvents,
 } from "../guests.ts";
 import { EMPTY, isRunning, reachesVolume } from "../model.ts";
 import { changeNothing, onSandbox } from "../operation.ts";
@@ -41,6 +42,16 @@ const WRITERS: Readonly<Record<string, Writer>> = {
     await api.send(route, { params, query: { end: "true" }, body, type: BINARY });
     await finishProcess(events);
     return toChecksum(body);
+  },
+  async "POST /v1/sandboxes/{id}/processes/attachment/input"(api, route, id, path) {
+    const [content, key] = [randomBytes(BYTES), randomBytes(16).toString("hex")];
+    const first = { to: "command", key, command: ["/bin/sh", "-c", `cat > ${path}`], stdin: true };
+    const lines = [first, { stdin: BYTES, stdin_end: true }].map(
+      (line) => `${JSON.stringify(line)}\n`,
+    );
+    const body = Buffer.concat([Buffer.from(lines.join("")), content]);
+    await finishProcess(readEvents(await api.open(route, { params: [id], body, type: BINARY })));
+    return toChecksum(content);
   },
   async "POST /v1/sandboxes/{id}/ports/{port}"(api, route, id, path) {
     // An interrupted step may have left its listener behind.

@@ -32,6 +32,7 @@ const toProcess = (
   pid: 2,
   command,
   ended,
+  attach: refuse,
   output: () => ({
     async next() {
       const value = await ended;
@@ -91,6 +92,7 @@ export function simAgent(machine: Machine, worker: SimWorker, vm: Vm): GuestAcce
         return toProcess(argv, Promise.resolve({ code: 0, signal: 0 }));
       }),
     mainProcess: () => main,
+    reattach: refuse,
     processes: () => call("processes", () => (main && !memory.exit ? [main] : [])),
     signalMain(number) {
       void call("signalMain", () => {

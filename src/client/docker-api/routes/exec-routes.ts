@@ -2,14 +2,19 @@
 import { randomBytes } from "node:crypto";
 import { z } from "zod";
 import { toErrorCode, toExitCode } from "../../../domain/index.ts";
-import type { Client } from "../../api/client.ts";
 import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
-import { type Attachment, relayProcess, resizeTerminal } from "../containers/attachments.ts";
+import {
+  type Attachment,
+  relayProcess,
+  resizeTerminal,
+  sendOutput,
+} from "../containers/attachments.ts";
 import type { Container } from "../containers/containers.ts";
-import type { EngineRoutes } from "../engine.ts";
+import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, describeStartError, toDockerError } from "../protocol/errors.ts";
 import { RAW_STREAM } from "../protocol/exchange.ts";
 import { toEnvironment, toTerminal } from "../options/sandbox-request.ts";
+import { startProcess } from "../../sandboxes/processes/remote-process.ts";
 
 const MAX_EXECS_KEPT = 10_000;
 /** dockerd's exit code for any command of `exec` that cannot start. */
@@ -43,7 +48,7 @@ interface Exec {
 }
 
 async function runExec(
-  client: Client,
+  { client, io }: Engine,
   exec: Exec,
   attachments: readonly Attachment[],
   size = exec.config.ConsoleSize,
@@ -62,19 +67,13 @@ async function runExec(
   };
   let settle = (): void => undefined;
   exec.started = new Promise((resolve) => (settle = resolve));
-  const onStarted = (pid: number): void => {
-    exec.pid = pid;
-    settle();
-  };
   try {
-    const response = await client.stream("POST /v1/sandboxes/{id}/processes", {
-      params,
-      body,
-      silenceMs: 0,
+    const process = await startProcess({ client, clock: io.clock }, params.id, body, {
+      onOutput: (source, bytes) => sendOutput(attachments, source, bytes),
     });
-    exec.exitCode =
-      (await relayProcess(client, { params, response, onStarted }, attachments)) ??
-      toExitCode(undefined);
+    exec.pid = process.pid;
+    settle();
+    exec.exitCode = (await relayProcess(process, attachments)) ?? toExitCode(undefined);
   } catch (error) {
     const { exitCode, text } = describeStartError(
       toErrorCode(error),
@@ -111,13 +110,13 @@ export function createExecRoutes(): EngineRoutes {
       }
       call.send(201, { Id });
     },
-    async "POST /exec/*/start"({ client }, call, id) {
+    async "POST /exec/*/start"(engine, call, id) {
       const { Detach, Tty, ConsoleSize: size } = await call.json(startSchema);
       const exec = get(id);
       if (exec.started !== undefined)
         throw new DockerError(409, `exec command ${id} has already run`);
       if (Detach) {
-        void runExec(client, exec, [], size);
+        void runExec(engine, exec, [], size);
         await get(id).started;
         if (exec.pid === undefined)
           throw new DockerError(400, `OCI runtime exec failed with exit code ${exec.exitCode}`);
@@ -132,7 +131,7 @@ export function createExecRoutes(): EngineRoutes {
       const detachKeys = parseDetachKeys(DetachKeys);
       call.begin(RAW_STREAM);
       await runExec(
-        client,
+        engine,
         exec,
         [{ call, stdin, stdout, stderr, isTerminal: Tty, endsInput: true, detachKeys }],
         size,

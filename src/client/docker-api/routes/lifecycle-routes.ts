@@ -11,7 +11,7 @@ import {
 import type { Client } from "../../api/client.ts";
 import { readJsonLines } from "../../api/json-lines.ts";
 import { signalNumber } from "../../sandboxes/signal-number.ts";
-import { type Attachment, relayProcess } from "../containers/attachments.ts";
+import { type Attachment, relayProcess, sendOutput } from "../containers/attachments.ts";
 import { unsupported } from "../options/container-config.ts";
 import { toContainerState } from "../containers/container-views.ts";
 import { type Container, toContainer } from "../containers/containers.ts";
@@ -19,6 +19,7 @@ import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, describeStartError, ignoreErrors } from "../protocol/errors.ts";
 import { Exchange } from "../protocol/exchange.ts";
 import { toGrace } from "../options/sandbox-request.ts";
+import { startMainProcess } from "../../sandboxes/processes/remote-process.ts";
 
 const SIGKILL = 9;
 /** A wait outlasts a move, and a restart of a daemon. */
@@ -42,33 +43,19 @@ function takeAttachments({ waiting }: Engine, { id }: Container): Attachment[] {
 
 const endAll = (attachments: Attachment[]) => attachments.forEach(({ call }) => call.end());
 
-/** Resolves when the command runs. @returns the started container, unless the response ends early */
+/** Resolves when the command runs. @returns the started container, unless it is gone */
 async function startMain(engine: Engine, container: Container): Promise<Container | undefined> {
-  const { client } = engine;
-  const { params } = container;
-  const response = await client.stream("POST /v1/sandboxes/{id}/main", {
-    params,
-    headers: { prefer: "return=representation" },
-    silenceMs: 0,
+  const { client, io } = engine;
+  // The clients keep waiting if the start fails.
+  let attachments: Attachment[] | undefined;
+  const getAttachments = () => (attachments ??= takeAttachments(engine, container));
+  const process = await startMainProcess({ client, clock: io.clock }, container.params.id, {
+    onOutput: (source, bytes) => sendOutput(getAttachments(), source, bytes),
   });
-  const attachments = takeAttachments(engine, container);
-  return new Promise((resolve) => {
-    void relayProcess(
-      client,
-      {
-        params,
-        response,
-        onStarted(_pid, config) {
-          resolve(config?.sandbox && toContainer(config.sandbox, config));
-          if (attachments.length === 0) response.destroy();
-        },
-      },
-      attachments,
-    ).then(() => {
-      resolve(undefined);
-      endAll(attachments);
-    });
-  });
+  if (getAttachments().length === 0) void process.disconnect();
+  else void relayProcess(process, getAttachments()).then(() => endAll(getAttachments()));
+  const { config } = process;
+  return config?.sandbox && toContainer(config.sandbox, config);
 }
 
 async function start(engine: Engine, container: Container): Promise<void> {

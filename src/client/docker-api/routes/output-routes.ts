@@ -4,12 +4,18 @@ import { z } from "zod";
 import { isMainRunning } from "../../../domain/index.ts";
 import type { Client } from "../../api/client.ts";
 import { parseDetachKeys } from "../../sandboxes/detach-keys.ts";
-import { type Attachment, relayProcess, resizeTerminal } from "../containers/attachments.ts";
+import {
+  type Attachment,
+  relayProcess,
+  resizeTerminal,
+  sendOutput,
+} from "../containers/attachments.ts";
 import { sendLog } from "../containers/container-log.ts";
 import type { Container } from "../containers/containers.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError } from "../protocol/errors.ts";
 import { Exchange, RAW_STREAM } from "../protocol/exchange.ts";
+import { attachProcess } from "../../sandboxes/processes/remote-process.ts";
 
 /** Undefined if the command has ended. */
 async function findMainProcess(client: Client, { params }: Container) {
@@ -19,22 +25,21 @@ async function findMainProcess(client: Client, { params }: Container) {
 }
 
 async function attachToRunning(
-  client: Client,
+  { client, io }: Engine,
   container: Container,
   attachment: Attachment,
 ): Promise<void> {
   const main = await findMainProcess(client, container);
   if (main === undefined) return;
-  const response = await client.stream("GET /v1/sandboxes/{id}/processes/{pid}/output", {
-    params: main,
+  const process = await attachProcess({ client, clock: io.clock }, main.id, main.pid, {
+    onOutput: (source, bytes) => sendOutput([attachment], source, bytes),
     signal: attachment.call.signal,
-    silenceMs: 0,
   });
-  await relayProcess(client, { params: container.params, response }, [attachment]);
+  await relayProcess(process, [attachment]);
 }
 
 async function attach(engine: Engine, call: Exchange, name: string): Promise<void> {
-  const { client, containers, waiting, events } = engine;
+  const { containers, waiting, events } = engine;
   // dockerode sends a body, which is no input.
   await call.json(z.unknown());
   const container = await containers.get(name);
@@ -62,7 +67,7 @@ async function attach(engine: Engine, call: Exchange, name: string): Promise<voi
   if (call.flag("logs") && sandbox.main?.started_at !== undefined)
     await sendLog(engine, call, container, followsLog);
   if (followsLog || !call.flag("stream")) return;
-  if (!awaitsStart) return attachToRunning(client, container, attachment);
+  if (!awaitsStart) return attachToRunning(engine, container, attachment);
   events.subscribe(call.signal, (event) => {
     // A start through this process has taken the attachment already.
     if (
@@ -71,7 +76,7 @@ async function attach(engine: Engine, call: Exchange, name: string): Promise<voi
       !waiting.get(id)?.delete(attachment)
     )
       return;
-    void attachToRunning(client, container, attachment)
+    void attachToRunning(engine, container, attachment)
       .catch(() => undefined)
       .then(() => call.end());
   });

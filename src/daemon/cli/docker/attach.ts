@@ -4,7 +4,8 @@ import type { Client } from "../../../client/api/client.ts";
 import { untilDetachKeys } from "../../../client/sandboxes/detach-keys.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { catchSignals } from "../sandboxes/catch-signals.ts";
-import { followProcess } from "../../../client/sandboxes/process-stream.ts";
+import { followProcess, toProcessOptions } from "../../../client/sandboxes/process-stream.ts";
+import { attachProcess } from "../../../client/sandboxes/processes/remote-process.ts";
 
 /** @throws ExitCode with the command's exit code; AppError when there is no such command */
 export async function attach(
@@ -28,20 +29,12 @@ export async function attach(
   const { signal, forwardSignals } = signals;
   const sharedInput = () => (flags.tty ? untilDetachKeys(io.stdin(), signals.detach) : io.stdin());
   try {
-    const response = await client.stream("GET /v1/sandboxes/{id}/processes/{pid}/output", {
-      params: { id: sandboxId, pid },
-      signal,
-      silenceMs: 0,
-    });
-    if (flags.tty && io.terminal !== undefined) {
-      const body = { terminal: io.terminal.size() };
-      // The command may have just ended, which its events report.
-      await client
-        .call("PUT /v1/sandboxes/{id}/processes/{pid}", { params: { id: sandboxId, pid }, body })
-        .catch(() => undefined);
-    }
-    const connection = { sandboxId, flags, forwardSignals, sharedInput };
-    throw new ExitCode(await followProcess(io, client, response, connection));
+    const options = toProcessOptions(io, signal);
+    const process = await attachProcess({ client, clock: io.clock }, sandboxId, pid, options);
+    // The command may have just ended with its sandbox, which its events report.
+    if (flags.tty && io.terminal !== undefined)
+      await process.resize(io.terminal.size()).catch(() => undefined);
+    throw new ExitCode(await followProcess(io, process, { flags, forwardSignals, sharedInput }));
   } catch (error) {
     signal.throwIfAborted();
     throw error;

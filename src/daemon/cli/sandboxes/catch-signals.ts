@@ -1,6 +1,6 @@
 /** Passes the signals of this process on to a sandbox's main command. */
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
-import { SIGNALLED } from "../../../client/sandboxes/process-stream.ts";
+import { SIGNALLED } from "../../../client/sandboxes/processes/remote-process.ts";
 
 const SIGINT = 2;
 /** A command may ignore Ctrl-C. After this many, the client leaves. */

@@ -19,11 +19,8 @@ import { json } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
 import { explainCommand, explainStart } from "./image-notices.ts";
 import { catchSignals } from "./catch-signals.ts";
-import {
-  NEVER_ABORTED,
-  runProcess,
-  toProcessFields,
-} from "../../../client/sandboxes/process-stream.ts";
+import { runProcess, toProcessFields } from "../../../client/sandboxes/process-stream.ts";
+import { NEVER_ABORTED } from "../../../client/sandboxes/processes/remote-process.ts";
 import { type CommandFlags, listClientPorts } from "./run-flags.ts";
 import { publishInBackground } from "./sandbox-publish.ts";
 import type { ImageFlags } from "../../../client/sandboxes/run-target.ts";

@@ -47,12 +47,16 @@ export interface SandboxGuests extends TemporaryGuests {
   /** Like `access`, and waits for the host folders of a guest whose command is pending. */
   fileAccess(sandboxId: string): Promise<GuestAccess>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
-  start(sandboxId: string, request: StartProcessRequest): Promise<GuestProcess>;
+  start(
+    sandboxId: string,
+    request: StartProcessRequest,
+    attachmentKey?: string,
+  ): Promise<GuestProcess>;
   /**
    * Boots the sandbox first if it is stopped.
    * @throws AppError as `start`; wrong_status unless the main command is pending
    */
-  startPendingMain(sandboxId: string): Promise<GuestProcess>;
+  startPendingMain(sandboxId: string, attachmentKey?: string): Promise<GuestProcess>;
   /** @throws AppError sandbox_not_found, sandbox_unavailable */
   readConfig(sandboxId: string): SandboxConfig;
   /**
@@ -61,7 +65,7 @@ export interface SandboxGuests extends TemporaryGuests {
    */
   noteUse(idOrName: string, client?: OpenRequest): void;
   /** See `AutoDelete.attach`. */
-  attach(sandboxId: string): () => void;
+  readonly attach: AutoDelete["attach"];
   /** @throws AppError as `access` */
   listProcesses(sandboxId: string): Promise<ProcessInfo[]>;
   /** @throws AppError as `access`; not_found when no such process was started here */
@@ -130,10 +134,10 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
     heldTokens: (sandboxId) => sandboxes.heldTokens(sandboxId),
     findSigner: (signed) => sandboxes.findSigner(signed),
     start,
-    async startPendingMain(idOrName) {
+    async startPendingMain(idOrName, attachmentKey) {
       const id = sandboxes.resolveId(idOrName);
       await releasedContainers.prepare(id);
-      return starts.startMain(id);
+      return starts.startMain(id, attachmentKey);
     },
     readConfig(idOrName) {
       const { info, spec } = sandboxes.read(idOrName);

@@ -81,6 +81,7 @@ export interface StartsDeps extends UnattendedDeps, NodeDeps<"clock" | "queues">
 
 /** One pass over the steps, with what the steps have found. */
 interface Attempt {
+  readonly attachmentKey?: string | undefined;
   readonly id: string;
   readonly done: Set<StartStep>;
   unlockDisks?: () => void;
@@ -163,14 +164,14 @@ export class SandboxStarts {
   }
 
   /** Like `start`, for a caller that reads the main command's output. */
-  startMain(id: string): Promise<GuestProcess> {
+  startMain(id: string, attachmentKey?: string): Promise<GuestProcess> {
     return this.#exclusively(id, async () => {
       await this.#deps.sandboxes.wake(id);
       await this.#store(id, (info) => {
         assertMainStartable(info);
         return { state: "command", cause: "request", boots_idle: true };
       });
-      const { process } = await this.#run(id, { isRequested: true });
+      const { process } = await this.#run(id, { isRequested: true, attachmentKey });
       if (process !== undefined) return process;
       throw new AppError("wrong_status", `sandbox ${id} was stopped or paused during its start`);
     });
@@ -284,9 +285,12 @@ export class SandboxStarts {
   }
 
   /** Executes steps until the start has finished, must wait, or was replaced by a stop. */
-  async #run(id: string, options: { isRequested: boolean; wanted?: Wanted }): Promise<Attempt> {
+  async #run(
+    id: string,
+    options: { isRequested: boolean; wanted?: Wanted; attachmentKey?: string | undefined },
+  ): Promise<Attempt> {
     const { sandboxes } = this.#deps;
-    const attempt: Attempt = { id, done: new Set() };
+    const attempt: Attempt = { id, attachmentKey: options.attachmentKey, done: new Set() };
     const isStored = options.wanted === undefined;
     try {
       for (;;) {
@@ -376,18 +380,20 @@ export class SandboxStarts {
     // two, `connect` finds out whether the command runs.
     launch: async (attempt, _wanted, { main: before }) => {
       const { commands } = this.#deps;
-      const { id, guest } = attempt;
+      const { id, guest, attachmentKey } = attempt;
       assert(guest !== undefined, "a launch follows the connection");
       const request = await this.#markStarted(id);
       await commands.prepareMain(id, guest, request).catch(async (error: unknown) => {
         await this.#markFailed(id, before, error);
         throw error;
       });
-      attempt.process = await commands.launch(id, guest, request).catch(async (error: unknown) => {
-        // Without the guest's response it is unknown whether the command runs.
-        if (isAppError(error) && !error.row.retryable) await this.#markFailed(id, before, error);
-        throw error;
-      });
+      attempt.process = await commands
+        .launch(id, guest, request, attachmentKey)
+        .catch(async (error: unknown) => {
+          // Without the guest's response it is unknown whether the command runs.
+          if (isAppError(error) && !error.row.retryable) await this.#markFailed(id, before, error);
+          throw error;
+        });
     },
 
     adopt: ({ id }) => this.#markStarted(id),

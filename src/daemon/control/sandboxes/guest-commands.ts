@@ -120,6 +120,7 @@ export class GuestCommands {
     id: string,
     guest: GuestAccess,
     request: StartProcessRequest,
+    attachmentKey?: string,
   ): Promise<GuestProcess> {
     const spec = this.defaults(id);
     const env = Object.entries(request.env ?? {}).map(([key, value]) => `${key}=${value}`);
@@ -129,6 +130,7 @@ export class GuestCommands {
       env: [...spec.env, ...env],
       user: request.user ?? spec.user,
       groups,
+      attachmentKey,
       workingDir: request.working_dir ?? spec.workingDir,
       ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
       ...(request.terminal === undefined ? {} : { terminal: request.terminal }),

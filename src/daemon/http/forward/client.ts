@@ -7,7 +7,7 @@ import {
 } from "node:http";
 import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { AppError, type Clock, withTimeLimit } from "../../../domain/index.ts";
+import { AppError, type Clock, withTimeLimit, INTERRUPTED } from "../../../domain/index.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
 import { MAX_MEMBER_HEADER_BYTES } from "../kit/header-limits.ts";
 import { callerHeader, type ForwardedCaller } from "../kit/forwarded-caller.ts";
@@ -103,7 +103,10 @@ export interface MemberRequest extends OutgoingRequest {
 }
 
 export const connectionLost = (nodeId: string, cause: unknown): AppError =>
-  new AppError("peer_unreachable", `node ${nodeId} has cut the connection`, { cause });
+  new AppError("peer_unreachable", `node ${nodeId} has cut the connection`, {
+    cause,
+    meta: { reason: INTERRUPTED },
+  });
 
 /**
  * Sends a request to another member's API, on a connection of its own. Read or destroy the

@@ -1,7 +1,13 @@
 /** The response with the events of a process. Its worker writes them where that is possible. */
 import type { ServerResponse } from "node:http";
-import type { Writable } from "node:stream";
-import type { GuestProcess, OutputReader } from "../../../domain/index.ts";
+import { PassThrough, type Writable } from "node:stream";
+import { finished } from "node:stream/promises";
+import {
+  type AttachmentEvent,
+  type GuestProcess,
+  type OutputReader,
+  isAppError,
+} from "../../../domain/index.ts";
 import {
   type EventOptions,
   toErrorEvent,
@@ -14,45 +20,64 @@ import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { writtenResponse } from "../kit/written-body.ts";
 import { ALIVE_MS, LINES } from "./guest-routes.ts";
 
-type DirectReader = OutputReader & DirectSource<EventOptions>;
+type Events = OutputReader<AttachmentEvent>;
 
 const OPTIONS: EventOptions = { format: "lines", aliveMs: ALIVE_MS };
 
 /** @returns false if only the first line is written */
-async function sendFromWorker(response: ServerResponse, first: string, output: DirectReader) {
+async function sendFromWorker(
+  response: ServerResponse,
+  first: string,
+  events: DirectSource<EventOptions>,
+): Promise<boolean> {
   const writing = new SharedArrayBuffer(1);
-  const leave = () => output.leave();
-  response.on("close", leave);
   try {
-    const isSent = await lendConnection(response, first, (connection) =>
-      output.writeTo({ ...connection, writing }, OPTIONS),
+    return await lendConnection(response, first, (connection) =>
+      events.writeTo({ ...connection, writing }, OPTIONS),
     );
-    if (!isSent) return false;
-    response.end();
   } catch (error) {
-    leave();
+    if (Atomics.load(new Uint8Array(writing), 0) !== 0) response.destroy();
     // After a worker's death between two lines, the client can still learn the reason.
-    if (Atomics.load(new Uint8Array(writing), 0) === 0) response.end(toLine(toErrorEvent(error)));
-    else response.destroy();
-  } finally {
-    response.off("close", leave);
+    else if (isAppError(error)) response.write(toLine(toErrorEvent(error)));
+    return true;
   }
-  return true;
+}
+
+/** Writes the events, and leaves the body open. The process loses this reader if the body closes. */
+export function sendEvents({ clock }: RouteDeps, body: Writable, first: object, events: Events) {
+  let lines: PassThrough | undefined;
+  const leave = (): void => {
+    lines?.destroy();
+    events.leave();
+  };
+  const send = async (): Promise<void> => {
+    if (!isDirect<Events, EventOptions>(events) || !mayLend(body)) body.write(toLine(first));
+    else if (await sendFromWorker(body, toLine(first), events)) return;
+    if (body.destroyed) return events.leave();
+    (lines = new PassThrough()).pipe(body, { end: false });
+    void writeProcessEvents(lines, events, { ...OPTIONS, clock });
+    await finished(lines).catch(() => undefined);
+    lines.unpipe();
+  };
+  body.on("close", leave);
+  const done = send().finally(() => body.off("close", leave));
+  const stop = (): Promise<void> => {
+    leave();
+    return done;
+  };
+  return { done, stop };
 }
 
 /** The process continues without its reader. @param more fields of the first event */
 export function outputResponse(
-  { clock }: RouteDeps,
+  deps: RouteDeps,
   c: AppContext,
   process: GuestProcess,
   more: object = {},
 ): Response {
   const output = process.output();
-  const first = toLine({ started: { pid: process.pid }, ...more });
-  const send = async (body: Writable): Promise<void> => {
-    if (!isDirect<OutputReader, EventOptions>(output) || !mayLend(body)) body.write(first);
-    else if (await sendFromWorker(body, first, output)) return;
-    await writeProcessEvents(body, output, { ...OPTIONS, clock });
-  };
-  return writtenResponse(c, { "content-type": LINES }, (body) => void send(body));
+  const first = { started: { pid: process.pid }, ...more };
+  return writtenResponse(c, { "content-type": LINES }, (body) => {
+    void sendEvents(deps, body, first, output).done.then(() => body.end());
+  });
 }

@@ -22,6 +22,7 @@ import { leaseRoute } from "./leases.ts";
 import { outputResponse } from "./process-output.ts";
 import { Config, readConfigAndState } from "./sandbox-configs.ts";
 import { unlessMissing } from "../scope/project-scope.ts";
+import { attachmentRoute } from "./attachments.ts";
 
 const tag = "sandboxes";
 
@@ -55,7 +56,8 @@ const start = route(
     // Only the program: its arguments may be secrets.
     c.set("object", body.command[0] ?? "");
     const guests = requireGuests(deps, c);
-    if (body.main === true) onResponseEnd(c, guests.attach(param(c)));
+    const detach = body.main === true ? guests.attach(param(c)) : undefined;
+    if (detach !== undefined) onResponseEnd(c, () => detach());
     return outputResponse(deps, c, await guests.start(param(c), body));
   },
 );
@@ -206,6 +208,8 @@ const startMain = route(
 );
 
 export const processRoutes: readonly Route[] = [
+  // Before the route of input, whose pattern matches too.
+  attachmentRoute,
   ...[start, list, attach, input, change, top, startMain],
   kill,
   leaseRoute,

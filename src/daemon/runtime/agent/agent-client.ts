@@ -18,6 +18,7 @@ import {
   type ProcessRow,
   type TerminalSize,
   isAppError,
+  type GuestAttachment,
 } from "../../../domain/index.ts";
 import { joinChunks } from "../../../formats/join-chunks.ts";
 import { installTrust } from "./guest-trust.ts";
@@ -38,6 +39,7 @@ import { GuestError, type StreamEnd, type GuestStream } from "./guest-stream.ts"
 import { readNote, type Note } from "./process-note.ts";
 import { resolvePath, throughLinks, withLinkTargets } from "./protected-links.ts";
 import { SharedOutput } from "./shared-output.ts";
+import { ATTACHMENTS_PROTOCOL, attachProcess, openAttachment } from "./attachments.ts";
 
 const { ENOTDIR, EPERM } = constants.errno;
 const FILE_MODE = 0o644;
@@ -79,10 +81,17 @@ class AgentProcess implements GuestProcess {
   readonly command: readonly string[];
   readonly note: unknown;
   readonly ended: Promise<ProcessEnd | undefined>;
+  readonly #connection: AgentConnection;
   readonly #stream: GuestStream;
   readonly #output: SharedOutput;
 
-  constructor(stream: GuestStream, pid: number, { command, note }: Note) {
+  constructor(
+    connection: AgentConnection,
+    stream: GuestStream,
+    pid: number,
+    { command, note }: Note,
+  ) {
+    this.#connection = connection;
     this.#stream = stream;
     this.#output = new SharedOutput(stream);
     this.pid = pid;
@@ -97,6 +106,10 @@ class AgentProcess implements GuestProcess {
 
   output({ untilPause = false } = {}): OutputReader {
     return this.#output.read(untilPause);
+  }
+
+  attach(key: string): Promise<GuestAttachment> {
+    return attachProcess(this.#connection, this, { key, processStream: this.#stream.id });
   }
 
   write(input: Uint8Array): Promise<boolean> {
@@ -136,7 +149,10 @@ export class AgentClient implements GuestAccess {
         this.#main.template = one.stream;
         continue;
       }
-      this.#processes.set(one.stream, new AgentProcess(one.stream, one.pid, readNote(one.note)));
+      this.#processes.set(
+        one.stream,
+        new AgentProcess(connection, one.stream, one.pid, readNote(one.note)),
+      );
     }
   }
 
@@ -152,7 +168,7 @@ export class AgentClient implements GuestAccess {
   async start(command: GuestCommand): Promise<GuestProcess> {
     if (command.argv.length === 0) throw new AppError("invalid_request", "there is no command");
     const { stream, pid } = await startCommand(this.#connection, command);
-    const process = new AgentProcess(stream, pid, {
+    const process = new AgentProcess(this.#connection, stream, pid, {
       command: command.argv,
       note: command.notes?.[0],
     });
@@ -164,6 +180,11 @@ export class AgentClient implements GuestAccess {
     }
     this.#startTimes.set(process, this.#connection.clock.monotonic());
     return process;
+  }
+
+  async reattach(key: string, position: number): Promise<GuestAttachment | undefined> {
+    assertProtocol(this.#connection, ATTACHMENTS_PROTOCOL, "continuing a lost connection");
+    return openAttachment(this.#connection, { key, position, processStream: 0 });
   }
 
   mainProcess(): GuestProcess | undefined {

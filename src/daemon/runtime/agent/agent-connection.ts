@@ -12,6 +12,7 @@ import {
   withTimeLimit,
   type LogOrigin,
   type Random,
+  INTERRUPTED,
 } from "../../../domain/index.ts";
 import { freeBuffer } from "../../../system/free-buffer.ts";
 import {
@@ -87,6 +88,8 @@ export class AgentConnection implements Sender {
   readonly #pacer = new ReadPacer();
   #wideStreams: GuestStream[] = [];
   #next = 1;
+  /** Counted apart from other streams, so that each process can have its client. */
+  #attachmentCount = 0;
   #untakenLog = 0;
   /** Bytes that the guest has sent and received since `takeTraffic`. */
   #traffic = { sentBytes: 0, receivedBytes: 0 };
@@ -179,6 +182,10 @@ export class AgentConnection implements Sender {
     return this.#isOpen;
   }
 
+  get #isFull(): boolean {
+    return this.#streams.size - this.#attachmentCount >= MAX_STREAMS;
+  }
+
   get isReady(): boolean {
     return this.#isReady;
   }
@@ -251,7 +258,7 @@ export class AgentConnection implements Sender {
    */
   async hold(): Promise<void> {
     if (!this.#isReady || !this.#awaited().some(({ isProcess }) => isProcess)) return;
-    if (this.#streams.size >= MAX_STREAMS) return;
+    if (this.#isFull) return;
     const { started } = this.open(REQUEST.clock);
     this.#held = [];
     if (!(await this.#succeedsInTime(started))) this.release();
@@ -263,7 +270,7 @@ export class AgentConnection implements Sender {
    * @returns false, and holds nothing, when the guest is in use or its agent does not respond
    */
   async holdForSleep(onUse: () => void): Promise<boolean> {
-    if (!this.#isReady || this.#isInUse() || this.#streams.size >= MAX_STREAMS) return false;
+    if (!this.#isReady || this.#isInUse() || this.#isFull) return false;
     const { started } = this.open(REQUEST.clock);
     this.#held = [];
     this.#onUse = onUse;
@@ -453,14 +460,18 @@ export class AgentConnection implements Sender {
     if (!this.#isOpen) throw lostConnectionError();
     const isProbe = this.#isProbing || type === REQUEST.clock;
     if (this.isHeld && (isProbe || this.#onUse === undefined)) {
-      throw new AppError("sandbox_unavailable", "the sandbox is being paused");
+      throw new AppError("sandbox_unavailable", "the sandbox is being paused", {
+        meta: { reason: INTERRUPTED },
+      });
     }
-    if (this.#streams.size >= MAX_STREAMS && type !== REQUEST.hold) {
+    const isAttachment = type === REQUEST.attach;
+    const isFull = isAttachment ? this.#attachmentCount >= MAX_STREAMS : this.#isFull;
+    if (isFull && type !== REQUEST.hold) {
       throw new AppError("too_many_requests", "the sandbox has too many open streams");
     }
     while (this.#streams.has(this.#next)) this.#next++;
     const stream = new GuestStream(this.#next++, this, {
-      isProcess: type === REQUEST.start,
+      isProcess: type === REQUEST.start || isAttachment,
       isAwaited: !WAITING_FOR_GUEST.includes(type),
     });
     const bytes = encode(...payload);
@@ -471,6 +482,10 @@ export class AgentConnection implements Sender {
     } catch (error) {
       this.#streams.delete(stream.id);
       throw error;
+    }
+    if (isAttachment) {
+      this.#attachmentCount++;
+      void stream.over.then(() => this.#attachmentCount--);
     }
     return stream;
   }
@@ -626,4 +641,7 @@ const unfit = (): AppError =>
 const AFTER_TIME = unfit();
 
 export const lostConnectionError = (cause?: Error): AppError =>
-  new AppError("sandbox_unavailable", "the connection to the sandbox was lost", { cause });
+  new AppError("sandbox_unavailable", "the connection to the sandbox was lost", {
+    cause,
+    meta: { reason: INTERRUPTED },
+  });

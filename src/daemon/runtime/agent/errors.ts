@@ -1,6 +1,6 @@
 /** Turns the guest's error numbers into messages for users. */
 import { constants } from "node:os";
-import { AppError } from "../../../domain/index.ts";
+import { AppError, INTERRUPTED } from "../../../domain/index.ts";
 import { GuestError } from "./guest-stream.ts";
 
 const { errno } = constants;
@@ -40,6 +40,12 @@ export function startError(error: unknown, program: string, folder: string): unk
   if (!(error instanceof GuestError)) return error;
   const { errno: number, step } = error;
   const why = describeErrno(number);
+  if (step !== STEP.program && number === errno.EALREADY) {
+    const meta = { reason: INTERRUPTED };
+    return new AppError("sandbox_unavailable", "an earlier request has started this command", {
+      meta,
+    });
+  }
   if (step === STEP.folder) return new AppError("invalid_request", `folder ${folder}: ${why}`);
   if (step !== STEP.program) {
     return new AppError("sandbox_unavailable", `the sandbox cannot start a process: ${why}`);

@@ -39,6 +39,9 @@ export const REQUEST = {
   folder: 24,
   export: 25,
   hold: 26,
+  attach: 27,
+  confirm: 28,
+  release: 29,
 } as const;
 
 export const RESPONSE = {

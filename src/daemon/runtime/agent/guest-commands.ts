@@ -9,11 +9,14 @@ import { findUser } from "./guest-users.ts";
 import { startLongCommand } from "./long-command.ts";
 import { noteFor } from "./process-note.ts";
 import { resolvePath } from "./protected-links.ts";
+import { ATTACHMENTS_PROTOCOL } from "./attachments.ts";
 
 const PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32 } as const;
 /** Agents of earlier releases ignore these flags. */
 const CONTAINER_FLAG = { begins: 64, init: 128, joins: 4_096 } as const;
+/** The key of an attachment follows the flags. */
+const ATTACHED_FLAG = 8_192;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 const IS_FOLDER = 21;
@@ -98,7 +101,9 @@ export async function startCommand(
   const groups = [...new Set([...(command.container ? [user.gid] : []), ...user.groups])];
   for (const name of command.groups ?? [])
     groups.push((await resolveUser(connection, `0:${name}`)).gid);
+  const key = connection.protocol >= ATTACHMENTS_PROTOCOL ? command.attachmentKey : undefined;
   const flags =
+    (key === undefined ? 0 : ATTACHED_FLAG) |
     (command.hasInput === true ? FLAG.input : 0) |
     (terminal === undefined ? 0 : FLAG.terminal) |
     (options.main === true ? FLAG.main : 0) |
@@ -110,7 +115,8 @@ export async function startCommand(
     (options.service === true ? FLAG.service : 0);
   const describe = (startFlags: number, words: readonly string[], variables: readonly string[]) =>
     encode(
-      ...[startFlags, user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
+      ...[startFlags, Buffer.from((startFlags & ATTACHED_FLAG && key) || "", "hex")],
+      ...[user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
       ...[groups.length, ...groups, workingDir || "/"],
       ...[...texts(words), ...texts(variables)],
     );
@@ -140,6 +146,8 @@ export async function startCommand(
   };
   try {
     const stream = await startAnyLength();
+    // The output goes to the attachment.
+    if (key !== undefined) stream.forget();
     return { stream, pid: numberAt(await stream.started, 0) };
   } catch (error) {
     throw startError(error, argv[0] ?? "", workingDir);

@@ -55,6 +55,8 @@ export class GuestStream {
   onPause: ((error: Error) => void) | undefined;
   /** The message is only valid during the call. */
   onMessage: ((message: Buffer) => void) | undefined;
+  /** Called with the bytes of input that the guest has passed on. */
+  onTaken: ((bytes: number) => void) | undefined;
   #isAwaited: boolean;
   readonly #connection: Sender;
   readonly #queue: Output[] = [];
@@ -129,6 +131,7 @@ export class GuestStream {
         break;
       case RESPONSE.taken:
         this.#untaken = Math.max(0, this.#untaken - numberAt(payload, 0));
+        this.onTaken?.(numberAt(payload, 0));
         break;
       case RESPONSE.exited:
         this.#end = { code: numberAt(payload, 0), signal: numberAt(payload, 4), error: 0 };

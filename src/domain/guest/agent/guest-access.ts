@@ -36,6 +36,8 @@ export interface GuestCommand {
    * fits beside the command is kept.
    */
   readonly notes?: readonly object[];
+  /** The guest keeps all output for this attachment, and starts no second command with its key. */
+  readonly attachmentKey?: string | undefined;
 }
 
 export interface ProcessOutput {
@@ -51,11 +53,40 @@ export interface ProcessEnd {
   readonly timed_out?: boolean;
 }
 
-export interface OutputReader {
+export interface OutputReader<Part = ProcessOutput> {
   /** @throws AppError sandbox_unavailable when the connection to the sandbox is lost */
-  next(): Promise<IteratorResult<ProcessOutput, ProcessEnd>>;
+  next(): Promise<IteratorResult<Part, ProcessEnd>>;
   /** Closes this reader. The process continues, and output that nobody reads is discarded. */
   leave(): void;
+}
+
+/** Output, or the number of bytes of input that the process has got. */
+export type AttachmentEvent = ProcessOutput | { readonly from: "input"; readonly taken: number };
+
+/**
+ * One client's input and output of a process. The guest keeps the attachment under the client's key,
+ * so the client can continue it over another connection, and through another daemon.
+ */
+export interface GuestAttachment {
+  readonly pid: number;
+  /** Its client has started the main command. An agent that keeps no attachments does not tell. */
+  readonly hasStartedMain?: boolean | undefined;
+  /** Of the next byte of output. Undefined if the guest's agent is too old to keep attachments. */
+  readonly position: number | undefined;
+  /** The client sends its input from here on. */
+  readonly inputTaken: number;
+  /** Its `leave` ends only this connection. */
+  readonly events: OutputReader<AttachmentEvent>;
+  /** Resolves when the input is copied and the guest can accept more. False after the end. */
+  write(input: Uint8Array): Promise<boolean>;
+  endInput(): void;
+  /** Lets the guest drop the output before the position. */
+  confirm(position: number): void;
+  /**
+   * The client will not return, so the process must not wait for it.
+   * @returns false if the connection to the sandbox is lost
+   */
+  release(): Promise<boolean>;
 }
 
 export interface GuestProcess {
@@ -72,6 +103,11 @@ export interface GuestProcess {
    * @param options.untilPause the reader fails when the sandbox is paused, instead of waiting
    */
   output(options?: { readonly untilPause?: boolean }): OutputReader;
+  /**
+   * Opens the attachment with which the process was started, or adds one from now on.
+   * @throws AppError not_found if the process has ended
+   */
+  attach(key: string): Promise<GuestAttachment>;
   /** Resolves when the input is copied and the guest can accept more. False after the exit. */
   write(input: Uint8Array): Promise<boolean>;
   endInput(): void;
@@ -234,6 +270,12 @@ export interface GuestAccess {
    *   or folder, and for a command that is too long for Linux
    */
   start(command: GuestCommand): Promise<GuestProcess>;
+  /**
+   * Continues an attachment at a position of its output, also after the process's end.
+   * @returns undefined if the guest has never had the key
+   * @throws AppError not_found if it cannot be continued; driver_unsupported for an old agent
+   */
+  reattach(key: string, position: number): Promise<GuestAttachment | undefined>;
   /** Returns the main command if `start` has set one. */
   mainProcess(): GuestProcess | undefined;
   /** Sends a signal to the main command, which is the template's unless `start` has set one. */

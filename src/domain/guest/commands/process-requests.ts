@@ -73,7 +73,9 @@ export const processEventSchema = z.object({
       timed_out: z.boolean().optional().describe("present if `timeout_s` has ended it"),
     })
     .optional(),
-  error: z.object({ code: z.string(), detail: z.string() }).optional(),
+  error: z
+    .object({ code: z.string(), detail: z.string(), reason: z.string().optional() })
+    .optional(),
 });
 export type ProcessEvent = z.infer<typeof processEventSchema>;
 

@@ -4,7 +4,7 @@ import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { Sandboxes } from "../sandboxes.ts";
 
-/** Time that a client has from the sandbox's start until it starts the main command. */
+/** Time that a client has from the sandbox's start until it starts the main command, or to reconnect. */
 const ATTACH_MS = 60_000;
 
 export interface AutoDeleteDeps extends NodeDeps<"queues"> {
@@ -14,7 +14,7 @@ export interface AutoDeleteDeps extends NodeDeps<"queues"> {
 
 export class AutoDelete {
   readonly #sandboxes: AutoDeleteDeps["sandboxes"];
-  readonly #attached = new Set<string>();
+  readonly #attached = new Map<string, Set<object>>();
   readonly #queue: WorkQueue;
 
   constructor({ sandboxes, hub, queues }: AutoDeleteDeps) {
@@ -49,12 +49,17 @@ export class AutoDelete {
    * Notes the client of a sandbox's main command.
    * @returns the function to call when the client has disconnected
    */
-  attach(sandboxId: string): () => void {
+  attach(sandboxId: string): (how?: { readonly mayReturn: boolean }) => void {
     if (this.#find(sandboxId)?.delete_when !== "detached") return () => undefined;
-    this.#attached.add(sandboxId);
+    // A client's new connection may come before the end of its lost one is noticed.
+    const [connection, all] = [{}, this.#attached.get(sandboxId) ?? new Set<object>()];
+    this.#attached.set(sandboxId, all.add(connection));
     this.#queue.forget(sandboxId);
-    return () => {
-      if (this.#attached.delete(sandboxId)) this.#schedule(sandboxId, 0);
+    this.#check(sandboxId);
+    return (how) => {
+      if (this.#attached.get(sandboxId)?.delete(connection) !== true || all.size > 0) return;
+      this.#attached.delete(sandboxId);
+      this.#schedule(sandboxId, how?.mayReturn === true ? ATTACH_MS : 0);
     };
   }
 

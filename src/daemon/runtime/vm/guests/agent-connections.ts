@@ -15,6 +15,7 @@ import {
   type LogTail,
   type Random,
   type Clock,
+  UNRESPONSIVE,
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
@@ -67,7 +68,8 @@ export class AgentConnections {
     this.#deps.log.warn("a sandbox's guest does not respond", fields);
     // Without a handshake no request is under way, and the guest may still need its identity.
     if (!connection.isReady) return;
-    connection.close(unavailable(id, this.note(id)));
+    const { code, message } = unavailable(id, this.note(id));
+    connection.close(new AppError(code, message, { meta: { reason: UNRESPONSIVE } }));
     // The new connection's handshake is answered when the guest recovers.
     this.get(id).catch(() => undefined);
   };

@@ -21,6 +21,7 @@ import type {
   ServedGuest,
   ServedProcess,
 } from "./served-guest.ts";
+import { receiveAttachment } from "./sent-attachment.ts";
 
 class RemoteProcess implements GuestProcess {
   readonly pid: number;
@@ -50,6 +51,8 @@ class RemoteProcess implements GuestProcess {
       leave: () => this.#remote.removeReader.notify(id),
     };
   }
+
+  attach = (key: string) => this.#remote.attach(key).then(receiveAttachment);
 
   write(input: Uint8Array): Promise<boolean> {
     return this.#remote.process.write(input).catch(() => false);
@@ -129,6 +132,8 @@ export class RemoteGuest implements GuestAccess {
     return all.map((sent) => this.#receive(sent));
   };
 
+  reattach: Call<"reattach"> = (...args) =>
+    this.#remote.reattach(...args).then((sent) => sent && receiveAttachment(sent));
   mainProcess: Call<"mainProcess"> = () => this.#main;
   signalMain: Call<"signalMain"> = (number) => this.#remote.client.signalMain.notify(number);
   killMain: Call<"killMain"> = () => this.#remote.client.killMain();

@@ -19,6 +19,7 @@ import {
 import { expose, type Remote } from "../../../../system/threads/remote.ts";
 import type { AgentClient } from "../../agent/agent-client.ts";
 import { ServedLinks } from "./served-links.ts";
+import { sendAttachment } from "./sent-attachment.ts";
 
 /** The main thread chooses the ids of readers, so that a reader exists before the next output. */
 export class ServedProcess {
@@ -34,6 +35,8 @@ export class ServedProcess {
   }
 
   awaitEnd = (): GuestProcess["ended"] => this.process.ended;
+
+  attach = async (key: string) => sendAttachment(await this.process.attach(key), this.#clock);
 
   addReader(id: number, untilPause: boolean): void {
     this.#readers.set(id, this.process.output({ untilPause }));
@@ -117,6 +120,11 @@ export class ServedGuest {
 
   async start(command: GuestCommand): Promise<SentProcess> {
     return this.#send(await this.client.start(command));
+  }
+
+  async reattach(key: string, position: number) {
+    const attachment = await this.client.reattach(key, position);
+    return attachment && sendAttachment(attachment, this.#clock);
   }
 
   async listProcesses() {

@@ -1,6 +1,6 @@
 /** The main thread's side of one worker. Starts the thread when it is needed, also after its death. */
 import { MessageChannel, type MessagePort } from "node:worker_threads";
-import { AppError, isAppError, type Log } from "../../../../domain/index.ts";
+import { AppError, isAppError, type Log, INTERRUPTED } from "../../../../domain/index.ts";
 import type { Remote } from "../../../../system/threads/remote.ts";
 import { ThreadLink } from "../../../../system/threads/thread-link.ts";
 import type { KeyUsers } from "../../disk/shared-locks.ts";
@@ -141,7 +141,11 @@ export class VmWorker {
     const started = { thread, link, remote, ended };
     // Locks are freed only now, because a thread that is ending may still be changing files.
     void thread.exited.then((err) => {
-      this.#disconnect(started, this.#closeReason ?? new AppError("sandbox_unavailable", LOST));
+      this.#disconnect(
+        started,
+        this.#closeReason ??
+          new AppError("sandbox_unavailable", LOST, { meta: { reason: INTERRUPTED } }),
+      );
       if (this.#closeReason !== undefined) return;
       log.error("a thread that runs VMs has ended; another one takes its sandboxes", { err });
       onDeath(this);
