@@ -1,44 +1,17 @@
 /** Sends the build of a Dockerfile to the daemon, and follows it. */
-import { existsSync } from "node:fs";
-import { join, resolve } from "node:path";
 import type { Command } from "commander";
+import { AppError, ERRORS, errorText, type ErrorCode } from "../../../domain/core.ts";
+import type { JobInfo } from "../../../domain/index.ts";
 import {
-  AppError,
-  decodeText,
-  ERRORS,
-  errorText,
-  keepsLoginRegistry,
-  type ErrorCode,
-} from "../../../domain/core.ts";
-import {
-  type BuildStage,
-  type BuildStep,
-  type BuildTemplateRequest,
-  type ImageInspection,
-  type JobInfo,
-  parseSecretUse,
-} from "../../../domain/index.ts";
-import { readTextFile } from "../../../system/text-file.ts";
+  type BuildSettings,
+  planDockerfileBuild,
+} from "../../../client/sandboxes/dockerfile-build.ts";
 import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { hintFor, Interrupted } from "../../../client/api/job-follow.ts";
-import { registryPassword } from "../../../client/sandboxes/image-source.ts";
-import {
-  type NodeArchitectures,
-  OWN_ARCHITECTURE,
-  fetchArchitectures,
-} from "../../../client/api/node-architectures.ts";
-import {
-  inspectParentImages,
-  pinnedDigests,
-  withLocalParents,
-  type ParentImageDeps,
-} from "../../../client/dockerfile/parent-images.ts";
-import type { BuildPlan } from "../../../client/dockerfile/plan.ts";
-import { prepareBuild, type PreparedBuild } from "../../../client/dockerfile/prepare.ts";
+import type { PreparedBuild } from "../../../client/dockerfile/prepare.ts";
 import { plainDisplay, SILENT_DISPLAY, terminalDisplay } from "./build-display.ts";
 import { BuildProgress } from "../../../client/dockerfile/progress.ts";
-import { dependsOnPlatform, translateDockerfile } from "../../../client/dockerfile/translate.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { printJobResult, verifyName } from "../kit/job-result.ts";
 import { followLog } from "../../../client/api/job-lines.ts";
@@ -46,39 +19,15 @@ import { readLabels } from "../kit/pair-files.ts";
 import { readStorageFlags, type StorageFlags } from "../kit/storage-flags.ts";
 import { json } from "../kit/table.ts";
 import { plain } from "../../../client/api/plain-text.ts";
-import { awaitRegistry, createWaitPrinter } from "../../../client/api/registry-wait.ts";
 import { newKey } from "../kit/template-args.ts";
 import { sendUploads, cancelBuild } from "../../../client/dockerfile/build-calls.ts";
 import { setFieldSources } from "../kit/field-sources.ts";
 
-export interface BuildFlags extends StorageFlags {
-  readonly file?: string;
-  readonly name?: string;
-  readonly tag?: string[];
-  readonly buildArg?: string[];
-  readonly secret?: string[];
-  /** False with `--no-secrets`. */
-  readonly secrets: boolean;
-  readonly target?: string;
-  readonly platform?: string;
-  readonly cache: boolean;
+export interface BuildFlags extends BuildSettings, StorageFlags {
+  readonly cpu: number;
   readonly label?: string[];
   readonly labelFile?: string[];
-  readonly cpu: number;
-  readonly memory: number;
-  readonly writableLayerSize?: string;
-  readonly expose?: number[];
-  readonly probe?: number | boolean;
-  readonly idle?: boolean;
-  readonly start?: string;
-  readonly ready?: string;
-  readonly node?: string[];
-  readonly registryUsername?: string;
-  readonly registryPasswordStdin?: boolean;
-  readonly registryPasswordFile?: string;
-  readonly check?: boolean;
   readonly detach?: boolean;
-  readonly quiet?: boolean;
   readonly progress?: string;
   readonly json?: boolean;
 }
@@ -90,42 +39,14 @@ export async function runBuild(
   flags: BuildFlags,
 ): Promise<void> {
   const { io } = context;
-  const onWait = flags.quiet === true ? () => undefined : createWaitPrinter(io);
-  const waiting = { clock: io.clock, signal: io.interrupted, onWait };
-  const inspect: ParentImageDeps["inspect"] = (body) =>
-    context.withClient(command, (client) =>
-      awaitRegistry(waiting, (options) =>
-        client.call("POST /v1/images/inspect", { body, query: { as_parent: true }, ...options }),
-      ),
-    );
-  const dockerfile = await readDockerfile(io, dir, flags);
-  const { platform } = flags;
-  // A check needs no daemon. For a build, a later request reports what is wrong with the daemon.
-  const architectures = platform
-    ? { preferred: [platform], all: [platform] }
-    : await context.withClient(command, fetchArchitectures).catch(() => OWN_ARCHITECTURE);
-  const isChosen = platform !== undefined || architectures.all.length > 1;
-  const [prepared, ...others] = await readForEach(io, architectures, (architecture) =>
-    readBuild(io, dir, flags, { ...dockerfile, architecture }, (image) =>
-      inspect(isChosen ? { ...image, platform: architecture } : image),
-    ),
+  const planned = await planDockerfileBuild(
+    io,
+    (use) => context.withClient(command, use),
+    dir,
+    flags,
   );
-  printNotes(io, flags, prepared);
-  warnAboutSecrets(io, flags, [prepared, ...others]);
-  const isFixed = platform !== undefined || others.length > 0 || dependsOnPlatform(dockerfile.text);
-  const variants = others.map(
-    ({ architecture, files, plan }) =>
-      [
-        architecture,
-        { stages: withSecrets(files.stages, flags.secret), image_changes: plan.image_changes },
-      ] as const,
-  );
-  const body = {
-    ...(await buildRequest(io, flags, prepared)),
-    ...([prepared, ...others].every(({ keepsLogin }) => keepsLogin) && dockerfile.login),
-    ...(isFixed && { platform: prepared.architecture }),
-    ...(others.length > 0 && { variants: Object.fromEntries(variants) }),
-  };
+  const { files, uploads } = planned;
+  const body = { ...planned.body, labels: await readLabels(flags), ...readStorageFlags(flags) };
   const { checkRequest, findLine } = await import("./build-check.ts");
   setFieldSources(io, { nameSource: (path) => findLine(path, body) });
   checkRequest(body);
@@ -134,231 +55,11 @@ export async function runBuild(
     return;
   }
   await context.withClient(command, async (client) => {
-    const { files } = prepared;
-    const uploads = new Map([prepared, ...others].flatMap((one) => [...one.files.uploads]));
     await sendUploads(io, client, uploads, flags.quiet !== true && flags.json !== true);
     const headers = { "idempotency-key": newKey() };
     const job = await client.call("POST /v1/templates/build", { body, headers });
     await showBuild(io, client, { job, files, flags });
   });
-}
-
-interface ReadBuild {
-  readonly architecture: string;
-  readonly plan: BuildPlan;
-  readonly files: PreparedBuild;
-  readonly parents: ReadonlyMap<string, ImageInspection>;
-  readonly keepsLogin: boolean;
-}
-
-/** Names of the Dockerfile that docker and buildah look for, in this order. */
-const FILE_NAMES = ["Dockerfile", "dockerfile", "Containerfile"] as const;
-
-async function readLogin(io: CliIo, flags: BuildFlags): Promise<ParentImageDeps["login"]> {
-  const registry_password = await registryPassword(io, flags);
-  const { registryUsername: registry_username } = flags;
-  return registry_username === undefined ? {} : { registry_username, registry_password };
-}
-
-/**
- * Translates the Dockerfile for each preferred architecture, or else for an emulated one.
- * @throws the first error, if the Dockerfile suits no architecture
- */
-async function readForEach(
-  io: CliIo,
-  { preferred, all }: NodeArchitectures,
-  read: (architecture: string) => Promise<ReadBuild>,
-): Promise<[ReadBuild, ...ReadBuild[]]> {
-  const builds: ReadBuild[] = [];
-  const errors = new Map<string, unknown>();
-  for (const architecture of all) {
-    if (builds.length > 0 && !preferred.includes(architecture)) break;
-    await read(architecture).then(
-      (build) => builds.push(build),
-      (error: unknown) => errors.set(architecture, error),
-    );
-  }
-  const [first, ...others] = builds;
-  if (first === undefined) throw [...errors.values()][0];
-  for (const [architecture, error] of errors)
-    io.err(`warning: not built for ${architecture}: ${plain(errorText(error))}\n`);
-  return [first, ...others];
-}
-
-async function readDockerfile(io: CliIo, dir: string, flags: BuildFlags) {
-  const isTyped = flags.file === "-";
-  if (dir === "-") {
-    const advice = "-f - reads the Dockerfile from standard input, and a folder has its files";
-    throw new AppError("invalid_request", `- is no folder: ${advice}`);
-  }
-  if (isTyped && flags.registryPasswordStdin === true) {
-    const advice = "give the password with --registry-password-file";
-    throw new AppError("invalid_request", `standard input has the Dockerfile: ${advice}`);
-  }
-  const found = FILE_NAMES.find((one) => existsSync(join(dir, one))) ?? FILE_NAMES[0];
-  const path = flags.file ?? join(dir, found);
-  const name = "the file";
-  const text = isTyped
-    ? decodeText(Buffer.from(await io.readStdin()), "standard input")
-    : await readTextFile(path, name);
-  const file = isTyped ? "Dockerfile" : (flags.file ?? found);
-  return {
-    text,
-    file,
-    dockerfile: isTyped ? undefined : resolve(path),
-    login: await readLogin(io, flags),
-  };
-}
-
-/** @throws AppError invalid_request with everything that is wrong, by line; errors of images */
-async function readBuild(
-  io: CliIo,
-  dir: string,
-  flags: BuildFlags,
-  {
-    text,
-    file,
-    dockerfile,
-    login,
-    architecture,
-  }: Awaited<ReturnType<typeof readDockerfile>> & { architecture: string },
-  inspect: ParentImageDeps["inspect"],
-): Promise<ReadBuild> {
-  const options = {
-    file,
-    target: flags.target,
-    buildArgs: buildArguments(io, flags.buildArg),
-    architecture,
-    secretChoice: flags.secrets
-      ? undefined
-      : {
-          allows: (name: string) => namesSecret(flags, name),
-          advise: (name: string) => `give --secret ${name} to allow it`,
-        },
-  };
-  // A check also works without a daemon, or before the parent image is pushed.
-  const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
-  const onUnknown = flags.check === true ? warn : undefined;
-  const parents = await inspectParentImages(text, options, { dir, login, inspect, onUnknown });
-  const written = translateDockerfile(text, { ...options, parents });
-  const plan = withLocalParents(written, parents);
-  const keepsLogin = keepsLoginRegistry(written.stages, plan.stages);
-
-  const files = await prepareBuild(plan, { dir, dockerfile, file });
-  return { architecture, plan, files, parents, keepsLogin };
-}
-
-function printNotes(io: CliIo, { quiet }: BuildFlags, { plan, files }: ReadBuild): void {
-  if (quiet === true) return;
-  for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
-  for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
-}
-
-const namesSecret = ({ secret = [] }: BuildFlags, name: string): boolean =>
-  secret.some((text) => parseSecretUse(text).name.toLowerCase() === name.toLowerCase());
-
-/** Also with `--quiet`: the Dockerfile may be somebody else's. */
-function warnAboutSecrets(io: CliIo, flags: BuildFlags, builds: readonly ReadBuild[]): void {
-  const uses = builds
-    .flatMap(({ plan }) => plan.stages.flatMap(({ steps }) => steps))
-    .flatMap((step) =>
-      step.type === "run" ? (step.secrets ?? []).map(({ name }) => ({ name, at: step.at })) : [],
-    )
-    .filter(({ name }) => !namesSecret(flags, name))
-    .map(({ name, at }) => `${at}: RUN takes the stored secret ${name}, which no --secret names`);
-  for (const use of new Set(uses)) io.err(`warning: ${plain(use)}; --no-secrets withholds it\n`);
-}
-
-function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {
-  return new Map(
-    given.flatMap((text): [string, string][] => {
-      const at = text.indexOf("=");
-      if (at === 0) throw new AppError("invalid_request", `--build-arg ${text} has no name`);
-      const value = at < 0 ? io.env[text] : text.slice(at + 1);
-      return value === undefined ? [] : [[at < 0 ? text : text.slice(0, at), value]];
-    }),
-  );
-}
-
-function withSecrets(stages: BuildStage[], given: readonly string[] = []): BuildStage[] {
-  if (given.length === 0) return stages;
-  if (given.some((text) => /^(id|type)=/.test(text)))
-    throw new AppError(
-      "invalid_request",
-      "--secret takes NAME[=VARIABLE] of `templatecenter secret create`",
-    );
-  const add = (step: BuildStep) =>
-    step.type === "run"
-      ? { ...step, secrets: [...given.map(parseSecretUse), ...(step.secrets ?? [])] }
-      : step;
-  return stages.map((stage) => ({ ...stage, steps: stage.steps.map(add) }));
-}
-
-const MAX_PORTS = 64;
-
-async function buildRequest(
-  io: CliIo,
-  flags: BuildFlags,
-  { plan, files, parents }: ReadBuild,
-): Promise<BuildTemplateRequest> {
-  const ports = new Set([...(flags.expose ?? []), ...(plan.image_changes.exposed_ports ?? [])]);
-  const start = chooseStart(io, flags, plan);
-  const probe = chooseProbe(flags, plan, start);
-  if (probe !== undefined && probe === plan.probe && flags.quiet !== true) {
-    const what = `port ${probe.port}${probe.path ?? ""} must respond`;
-    const { probeAt: at = "" } = plan;
-    io.err(`note: ${at}: HEALTHCHECK is the readiness probe: ${what}; --no-probe leaves it out\n`);
-  }
-  return {
-    display_name: flags.name,
-    tags: flags.tag,
-    labels: await readLabels(flags),
-    stages: withSecrets(files.stages, flags.secret),
-    image_digests: pinnedDigests(
-      parents,
-      files.stages.map(({ image }) => image),
-    ),
-    image_changes: plan.image_changes,
-    start,
-    probe,
-    force: flags.cache ? undefined : true,
-    writable_layer_size: flags.writableLayerSize,
-    cpu: `${flags.cpu}m`,
-    memory: `${flags.memory}Mi`,
-    exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
-    distribution_scope: flags.node,
-    ...readStorageFlags(flags),
-  };
-}
-
-/** Undefined where the image's own command is the main process. */
-function chooseStart(
-  io: CliIo,
-  { idle, start: command, ready, quiet }: BuildFlags,
-  plan: BuildPlan,
-): BuildTemplateRequest["start"] {
-  const isRequested = idle === true || command !== undefined || ready !== undefined;
-  if (!isRequested && !plan.idles) return undefined;
-  if (!isRequested && quiet !== true) {
-    const { entrypoint = [], cmd = [] } = plan.image_changes;
-    const isEmpty = entrypoint.length + cmd.length === 0;
-    const why = isEmpty ? "the image has no command" : "the image's command is a prompt";
-    io.err(`note: ${why}, so sandboxes idle\n`);
-  }
-  return { command, ready };
-}
-
-function chooseProbe(
-  { probe, expose = [] }: BuildFlags,
-  plan: BuildPlan,
-  start: BuildTemplateRequest["start"],
-): BuildPlan["probe"] {
-  if (probe === false) return undefined;
-  if (typeof probe === "number") return { port: probe };
-  // No server responds in a guest that only idles.
-  if (start !== undefined && start.command === undefined) return undefined;
-  const [first] = expose;
-  return plan.probe ?? (first === undefined ? undefined : { port: first });
 }
 
 interface RunningBuild {
