@@ -48,6 +48,7 @@ const EVERYTHING = {
 const VARIANTS: [values: object, standard: string][] = [
   [{}, "baseline"],
   [EVERYTHING, "baseline"],
+  [{ ingress: { enabled: true, hosts: ["a.test", "*.b.test"], tlsSecret: "tls" } }, "baseline"],
   [
     { kvm: { group: 1_000_977, resource: "example.com/kvm" }, resources: { limits: null } },
     "restricted",

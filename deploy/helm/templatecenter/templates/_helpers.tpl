@@ -39,6 +39,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- $full := printf "%s.%s" $host $.Release.Namespace -}}
 {{- $hosts = concat $hosts (list $host $full (printf "%s.svc" $full) (printf "%s.svc.%s" $full $.Values.clusterDomain)) -}}
 {{- end -}}
+{{- if (.Values.ingress).enabled -}}
+{{- $hosts = concat $hosts (.Values.ingress.hosts | default list) -}}
+{{- end -}}
 {{ concat $hosts (.Values.config.allowed_hosts | default list) | join "," }}
 {{- end -}}
 
