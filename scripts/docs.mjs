@@ -3,7 +3,7 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { apiTypes } from "./docs/api-types.mjs";
+import { apiTypes, interactiveRoutes } from "./docs/api-types.mjs";
 import { commandsPage } from "./docs/commands.mjs";
 import { formatJson } from "./docs/format-json.mjs";
 import { differencesPage } from "./docs/docker-differences.mjs";
@@ -31,6 +31,7 @@ const alerts = readFileSync(join(root, "monitoring/alerts.yml"), "utf8");
 const files = {
   "openapi.json": `${formatJson(api)}\n`,
   "src/client/api/schema.ts": apiTypes(api, Object.keys(domain.ERRORS)),
+  "src/client/api/interactive-routes.ts": interactiveRoutes(api),
   "systemd/config.toml": exampleConfig(),
   "docs/reference/alerts.md": alertsPage(alerts),
   "docs/reference/api.md": apiPage(api),

@@ -98,6 +98,16 @@ function routeType({ parameters = [], requestBody, responses }, scopes) {
   ]);
 }
 
+export function interactiveRoutes({ paths }) {
+  const names = Object.keys(paths).filter((path) => paths[path].post?.["x-websocket-protocol"]);
+  return [
+    "/** The routes that are also served over a WebSocket. `npm run docs` writes this file. */",
+    "export const INTERACTIVE_ROUTES: readonly string[] = [",
+    ...names.map((path) => `  "POST ${path}",`),
+    "];\n",
+  ].join("\n");
+}
+
 export function apiTypes({ paths, components }, errorCodes) {
   const routes = Object.entries(paths).flatMap(([path, methods]) =>
     Object.entries(methods).map(([method, route]) => [`${method.toUpperCase()} ${path}`, route]),

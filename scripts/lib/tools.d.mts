@@ -5,6 +5,8 @@ export const CURRENT_RUNC: { readonly dir: string };
 export const ACTIONLINT: { readonly dir: string };
 export const BUILDX: { readonly dir: string };
 export const SEAWEEDFS: { readonly dir: string };
+export const TRAEFIK: { readonly dir: string };
+export const HELM: { readonly dir: string };
 export const CONTAINER_NODE: { readonly dir: string };
 export function addToolsToPath(): void;
 export function findPrograms(...names: string[]): string[];

@@ -15,8 +15,10 @@ import {
   CONTAINER_NODE,
   CURRENT_DOCKER,
   CURRENT_RUNC,
+  HELM,
   KUBERNETES,
   SEAWEEDFS,
+  TRAEFIK,
   findChromium,
   findPrograms,
   guestDir,
@@ -180,6 +182,9 @@ export const NEEDS = {
     packages: [KEYRING, withProgram("openssh-client", "ssh"), withProgram("rsync")],
     provide: unpackSshServer,
   },
+  nginx: { provide: () => addTool(join(unpackPackages(["nginx"]), "usr/sbin/nginx")) },
+  traefik: { provide: (say) => installFromConda(TRAEFIK, say) },
+  helm: { provide: (say) => installFromConda(HELM, say) },
   seaweedfs: { provide: (say) => installFromConda(SEAWEEDFS, say) },
 
   docker: {

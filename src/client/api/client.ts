@@ -2,28 +2,34 @@
  * The HTTP client of the commands. It talks to the daemon's unix socket, or to `--server URL` with
  * a token, and turns an error response back into the AppError that the daemon raised.
  */
+import { setMaxListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import {
   Agent,
   request,
   type AgentOptions,
-  type ClientRequest,
   type IncomingMessage,
   type RequestOptions,
 } from "node:http";
 import { join } from "node:path";
-import { pipeline } from "node:stream";
-import { AppError, errorText, parseBearerToken, isErrorCode } from "../../domain/core.ts";
+import { AppError, NOT_STARTED, isAppError, parseBearerToken } from "../../domain/core.ts";
 import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../system/data-folder.ts";
-import type { ConnectSignal } from "../../system/http-agent.ts";
-import { openSocketAddress } from "../../system/socket-address.ts";
 import { readTextFile } from "../../system/text-file.ts";
-import { AUTHORITY_ERRORS, errorCode } from "../../system/tls-failures.ts";
-import { keepEarlyResponse } from "./early-response.ts";
+import { problemError, unreachable } from "./failures.ts";
+import {
+  ClosedConnection,
+  NotDelivered,
+  exchange,
+  isReset,
+  type Exchange,
+  type Send,
+} from "./http-exchange.ts";
+import { INTERACTIVE_ROUTES } from "./interactive-routes.ts";
+import type { InteractiveTransport } from "./interactive-transport.ts";
 import type { CliIo } from "./io.ts";
 import { withUpgradeAdvice } from "./older-daemon.ts";
-import type { OverloadRetry } from "./retry.ts";
-import { startCommand, REMOTE_HINT } from "./start-hint.ts";
+import { RequestBody } from "./request-body.ts";
+import type { Retry } from "./retry.ts";
 import type {
   CallOptions,
   JsonRoute,
@@ -51,26 +57,20 @@ export interface ConnectionOptions {
 }
 
 /** A request to any route. */
-interface Call extends CallOptions {
+interface Call extends Exchange {
   readonly method?: string;
   readonly params?: Readonly<Record<string, string | number>>;
   readonly query?: Readonly<
     Record<string, string | number | boolean | readonly string[] | undefined>
   >;
-  readonly body?: unknown;
+  readonly isInteractive?: boolean;
   /** Replaces `body`; the headers may give its type. Only a Uint8Array can be sent again. */
   readonly stream?: Uint8Array | AsyncIterable<Uint8Array>;
   /** The daemon has closed a connection that was kept for this request. */
   readonly needsNewConnection?: boolean;
 }
 
-type Send = (
-  options: RequestOptions & ConnectSignal,
-  onResponse: (response: IncomingMessage) => void,
-) => ClientRequest;
-
-/** A connection of an earlier request was closed, and the request can be sent again. */
-class ClosedConnection extends Error {}
+type Read<T> = (response: IncomingMessage) => T | Promise<T>;
 
 /** `line` has no value: it gives `readJsonLines` the type of the lines. */
 export type StreamedResponse<Line> = IncomingMessage & { readonly line?: Line };
@@ -87,7 +87,6 @@ export interface Client {
   close(): void;
 }
 
-const SILENCE_MS = 60_000;
 const CONNECT_MS = 5_000;
 /** Unused connections are closed long before the daemon closes them. */
 const KEEP = { keepAlive: true, maxFreeSockets: 4, timeout: 30_000 };
@@ -158,62 +157,74 @@ async function loadTcpClient({ origin }: Target): Promise<typeof SOCKET_CLIENT> 
 /**
  * Uses node:http: richer HTTP clients take longer to load than most commands take to run.
  * @param interrupted aborts each `call` that has no signal of its own
- * @param retry waits for an overloaded daemon; if absent, the overload error is thrown at once
+ * @param retry waits before a refused request is repeated; if absent, no request is repeated
  */
-export function createClient(
-  target: Target,
-  interrupted?: AbortSignal,
-  retry?: OverloadRetry,
-): Client {
+export function createClient(target: Target, interrupted?: AbortSignal, retry?: Retry): Client {
   const agents: { single?: Agent; keeping?: Agent } = {};
-  let closings = 0;
-  const send = async (path: string, call: Call): Promise<IncomingMessage> => {
+  let interactive: InteractiveTransport | undefined;
+  let closing = new AbortController();
+  let responses = 0;
+  const send = async (path: string, call: Call, closed: AbortSignal): Promise<IncomingMessage> => {
     const http = target.socketPath === undefined ? await loadTcpClient(target) : SOCKET_CLIENT;
     const agent = mayReuseConnection(target, call)
       ? (agents.keeping ??= http.createAgent(KEEP))
       : (agents.single ??= http.createAgent({}));
-    const closingsBefore = closings;
-    return exchange(http.request, requestOptions(target, path, call, agent), call).catch(
-      (error: unknown) => {
-        if (error instanceof ClosedConnection && closings === closingsBefore)
-          return send(path, { ...call, needsNewConnection: true });
-        throw unreachable(target, error, call.signal);
-      },
-    );
+    const options = requestOptions(target, path, call, agent);
+    if (call.isInteractive === true && target.socketPath === undefined) {
+      const { createInteractiveTransport } = await import("./interactive-transport.ts");
+      interactive ??= createInteractiveTransport(target.origin, http.request);
+      return interactive(options, call, closed);
+    }
+    return exchange(http.request, options, call).catch((error: unknown) => {
+      if (!(error instanceof ClosedConnection) || closed.aborted) throw error;
+      return send(path, { ...call, needsNewConnection: true }, closed);
+    });
   };
-  const open = async (path: string, call: Call = {}, waitedMs = 0): Promise<IncomingMessage> => {
-    const response = await send(path, call);
-    const status = response.statusCode ?? 0;
-    if (status < 400) return response;
-    const error = withUpgradeAdvice(
-      problemError(
-        status,
-        await readBody(response).catch((cause: unknown) =>
-          Promise.reject(unreachable(target, cause, call.signal)),
-        ),
-      ),
-    );
-    // A streamed body can't be read a second time.
-    if (retry === undefined || isStreamed(call)) throw error;
-    const failure = { error, retryAfter: response.headers["retry-after"], waitedMs };
-    return open(path, call, waitedMs + (await retry(failure, call.signal ?? interrupted)));
+  const repeat = async <T>(path: string, call: Call, read: Read<T>): Promise<T> => {
+    const [closed, signal] = [closing.signal, call.signal ?? interrupted];
+    // Hundreds of simultaneous requests may share a signal.
+    setMaxListeners(0, closed, signal ?? closed);
+    for (let waitedMs = 0; ;) {
+      let response: IncomingMessage | undefined;
+      try {
+        response = await send(path, call, closed);
+        const { statusCode: status = 0 } = response;
+        if (status < 500) responses++;
+        if (status < 400) return await read(response);
+        throw withUpgradeAdvice(problemError(target, status, await readBody(response)));
+      } catch (thrown) {
+        const cause = thrown instanceof NotDelivered ? thrown.cause : thrown;
+        const error = unreachable(target, cause, call.signal);
+        if (retry === undefined || call.upload?.isConsumed === true || !isAppError(error))
+          throw error;
+        const retryAfter = response?.headers["retry-after"];
+        const isRestart =
+          call.awaitsRestart !== false && mayAwaitRestart(call, thrown, response?.statusCode);
+        if (!closed.aborted)
+          waitedMs += await retry({ error, retryAfter, waitedMs, isRestart, responses }, signal);
+        if (closed.aborted) throw error;
+      }
+    }
+  };
+  const open = async <T>(route: Route, given: Call | undefined, read: Read<T>): Promise<T> => {
+    const [path, call] = fillRoute(route, given);
+    return repeat(path, call, read).finally(() => call.upload?.discard());
   };
   return {
     target,
-    stream: async (route, ...[call]) => open(...fillRoute(route, call)),
-    async call(route, ...[given]) {
-      const [path, call] = fillRoute(route, { ...given, signal: given?.signal ?? interrupted });
-      const response = await open(path, call);
-      const body = await readBody(response).catch((error: unknown) =>
-        Promise.reject(unreachable(target, error, call.signal)),
-      );
-      const type = response.headers["content-type"] ?? "";
-      const isJsonPromised = response.statusCode !== 204 && type.includes("json");
-      // The daemon's tests check its responses against the same schemas.
-      return (body === "" && !isJsonPromised ? undefined : parse(target, body)) as never;
-    },
+    stream: (route, ...[call]) => open(route, call, (response) => response),
+    call: (route, ...[call]) =>
+      open(route, { ...call, signal: call?.signal ?? interrupted }, async (response) => {
+        const body = await readBody(response);
+        const type = response.headers["content-type"] ?? "";
+        const isJsonPromised = response.statusCode !== 204 && type.includes("json");
+        // The daemon's tests check its responses against the same schemas.
+        return (body === "" && !isJsonPromised ? undefined : parse(target, body)) as never;
+      }),
     close() {
-      closings++;
+      // The default reason is a DOMException, which a command would have to load.
+      closing.abort("the client was closed");
+      closing = new AbortController();
       agents.single?.destroy();
       agents.keeping?.destroy();
     },
@@ -229,8 +240,24 @@ const mayReuseConnection = ({ socketPath }: Target, call: Call): boolean =>
   call.stream === undefined &&
   (call.method === "GET" || socketPath !== undefined);
 
-const isStreamed = ({ stream }: Call): boolean =>
-  stream !== undefined && !(stream instanceof Uint8Array);
+/** The request may be repeated although the daemon may have served it. */
+const isIdempotent = ({ method, upload, isInteractive }: Call): boolean =>
+  method === "GET" ||
+  method === "DELETE" ||
+  (method === "PUT" && upload !== undefined) ||
+  // Only its body has an effect, and a consumed stream is never repeated.
+  (isInteractive === true && upload?.isStream === true);
+
+/** Whether a restart of the daemon explains the failure, and a repetition is safe. */
+function mayAwaitRestart(call: Call, thrown: unknown, status: number | undefined): boolean {
+  if (thrown instanceof NotDelivered) return true;
+  if (isAppError(thrown, "daemon_draining"))
+    return thrown.meta["reason"] === NOT_STARTED || isIdempotent(call);
+  // A proxy also returns these statuses if the daemon has ended while it served the request.
+  const isFromProxy =
+    isAppError(thrown, "daemon_unreachable") && (status === 502 || status === 503);
+  return (isFromProxy || isReset(thrown)) && isIdempotent(call);
+}
 
 function fillRoute(route: Route, call: Call = {}): [string, Call] {
   const [method, path = ""] = route.split(" ");
@@ -241,7 +268,9 @@ function fillRoute(route: Route, call: Call = {}): [string, Call] {
       throw new AppError("not_found", `nothing has the ${name} "${value}"`);
     return encodeURIComponent(value);
   };
-  return [path.replaceAll(/\{(\w+)\}/g, fill), { ...call, method }];
+  const upload = call.stream === undefined ? undefined : new RequestBody(call.stream);
+  const isInteractive = INTERACTIVE_ROUTES.includes(route);
+  return [path.replaceAll(/\{(\w+)\}/g, fill), { ...call, method, upload, isInteractive }];
 }
 
 /** Returns a client whose `call` has these options, unless a request has its own. */
@@ -295,85 +324,4 @@ function requestOptions(target: Target, path: string, call: Call, agent: Agent):
     headers,
     agent,
   };
-}
-
-/** Sends one request. Resolves when the response headers have arrived. */
-async function exchange(send: Send, options: RequestOptions, call: Call) {
-  const silenceMs = call.silenceMs ?? SILENCE_MS;
-  const address =
-    options.socketPath === undefined ? undefined : openSocketAddress(options.socketPath);
-  return new Promise<IncomingMessage>((resolve, reject) => {
-    const sent = send(
-      { ...options, socketPath: address?.path, connectSignal: call.signal },
-      resolve,
-    );
-    // Errors after the response headers surface on the body stream.
-    sent.on("error", (error: NodeJS.ErrnoException) => {
-      const isClosed = sent.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code ?? "");
-      // A system call fails only if the daemon has not read the request. Otherwise the socket ends.
-      const mayRepeat = options.method === "GET" || error.syscall !== undefined;
-      reject(isClosed && mayRepeat ? new ClosedConnection(error.message, { cause: error }) : error);
-    });
-    if (call.signal !== undefined) destroyOnAbort(sent, call.signal);
-    sent.setTimeout(silenceMs, () => sent.destroy(new Error(`no data for ${silenceMs / 1_000} s`)));
-    if (call.stream !== undefined) keepEarlyResponse(sent);
-    if (call.stream instanceof Uint8Array) sent.end(call.stream);
-    else if (call.stream !== undefined) {
-      // The stream's first bytes may wait for the response.
-      sent.flushHeaders();
-      pipeline(call.stream, sent, (error) => {
-        if (error) reject(error);
-      });
-    } else sent.end(call.body === undefined ? undefined : JSON.stringify(call.body));
-  }).finally(address?.close);
-}
-
-/** The `signal` option of node:http does the same, but adds 2 ms to a command. */
-function destroyOnAbort(sent: ClientRequest, signal: AbortSignal): void {
-  const destroy = () =>
-    sent.destroy(new Error("the request was aborted", { cause: signal.reason }));
-  if (signal.aborted) return void destroy();
-  signal.addEventListener("abort", destroy, { once: true });
-  sent.once("close", () => signal.removeEventListener("abort", destroy));
-}
-
-function unreachable(target: Target, cause: unknown, signal: AbortSignal | undefined): Error {
-  if (signal?.aborted === true && cause instanceof Error) return cause;
-  return new AppError("daemon_unreachable", `no daemon responds at ${target.name}`, {
-    cause,
-    meta: { hint: connectionHint(target, cause) },
-  });
-}
-
-function connectionHint(target: Target, cause: unknown): string {
-  if (errorText(cause).includes("EACCES"))
-    return "the socket belongs to another user: run as root or join the templatecenter group, or start a daemon of your own";
-  if (AUTHORITY_ERRORS.test(errorCode(cause)))
-    return "to trust the daemon's certificate, set NODE_EXTRA_CA_CERTS to the PEM file of its CA";
-  if (target.socketPath === undefined) return "check the address and that the daemon listens there";
-  return process.platform === "linux"
-    ? `start it with: ${startCommand(target.dataDir)}`
-    : REMOTE_HINT;
-}
-
-/**
- * Turns an error response into its AppError. A body that is not the daemon's problem document
- * becomes `internal`.
- */
-function problemError(status: number, body: string): AppError {
-  let value: Record<string, unknown> = {};
-  try {
-    value = (JSON.parse(body) as Record<string, unknown> | null) ?? {};
-  } catch {
-    // The body is not JSON: the status is all that is known.
-  }
-  const { code, detail, type, title, instance, retryable, status: _status, ...meta } = value;
-  if (typeof code !== "string" || !isErrorCode(code)) {
-    return new AppError("internal", `the server returned ${status} without a known error code`, {
-      meta: { hint: "another service may listen there: check --server" },
-    });
-  }
-  const message = typeof detail === "string" ? detail : undefined;
-  const request = typeof instance === "string" ? { request_id: instance } : {};
-  return new AppError(code, message, { meta: { ...meta, ...request } });
 }

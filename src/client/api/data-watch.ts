@@ -52,7 +52,7 @@ function createRemoteCheck(client: Client, signal: AbortSignal): Check {
   const known = new Set<string | undefined>();
   let checks = 0;
   // A proxy's stored response would hide that the data has changed.
-  const options = { signal, headers: { "cache-control": "no-cache" } };
+  const options = { signal, awaitsRestart: false, headers: { "cache-control": "no-cache" } };
   return async () => {
     const self = await client.call("GET /v1/nodes/{id}", { params: { id: "self" }, ...options });
     if (known.has(self.data_id) && ++checks % LIST_EVERY !== 0) return true;

@@ -1,11 +1,13 @@
 /** Holds a lease of a guest that runs no command. */
 import { PassThrough } from "node:stream";
 import { finished } from "node:stream/promises";
+import { AppError } from "../../domain/core.ts";
 import type { Client } from "./client.ts";
 
 /**
  * Gives a stopped sandbox a guest. The daemon also ends the lease if this process is killed.
- * @returns the function that ends the lease, and resolves when an unused guest has ended
+ * @returns the function that ends the lease, and resolves when an unused guest has ended. It
+ *   throws AppError sandbox_unavailable if the lease was lost before.
  */
 export async function takeLease(client: Client, id: string): Promise<() => Promise<void>> {
   const stream = new PassThrough();
@@ -14,16 +16,22 @@ export async function takeLease(client: Client, id: string): Promise<() => Promi
       params: { id },
       headers: { "content-type": "application/octet-stream" },
       stream,
+      sendsAfterResponse: true,
       silenceMs: 0,
     })
     .catch((error: unknown) => {
       stream.end();
       throw error;
     });
-  // Work that needs the guest reports a lost lease by its own error.
-  const ended = finished(response.resume()).catch(() => undefined);
-  return () => {
+  let cause: unknown;
+  const ended = finished(response.resume()).catch((error: unknown) => void (cause = error));
+  return async () => {
+    if (cause !== undefined) {
+      const text = `the connection that kept the guest of sandbox ${id} running was lost`;
+      throw new AppError("sandbox_unavailable", text, { cause });
+    }
+    // From here on, a lost connection only ends the lease as well.
     stream.end();
-    return ended;
+    await ended;
   };
 }

@@ -14,6 +14,13 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
   /** Milliseconds without a byte after which the call fails; 0: never. */
   readonly silenceMs?: number | undefined;
+  /**
+   * Reads `stream` only after a successful response has begun, so that a refused request can be
+   * repeated. For routes that respond before they read their body.
+   */
+  readonly sendsAfterResponse?: boolean | undefined;
+  /** With false, the call fails at once even if its client waits for a daemon that restarts. */
+  readonly awaitsRestart?: boolean | undefined;
 }
 
 export type RequestOf<R extends Route> = Routes[R]["request"] & CallOptions;

@@ -28,12 +28,15 @@ const PROBE_AFTER_MS = 10_000;
 const BUFFER_BYTES = 1_048_576;
 /** A node that has just restarted may not know a sandbox's node yet. */
 const MAX_MISSES = 3;
+/** Failed connections in a row. A pause or a restart causes fewer, and loses nothing. */
+const FAILURES_BEFORE_WARNING = 5;
 const FINAL: readonly string[] = [
   "sandbox_not_found",
   "not_found",
   "unauthorized",
   "forbidden",
   "driver_unsupported",
+  "config_invalid",
 ];
 
 export interface LinkDeps {
@@ -53,12 +56,20 @@ export interface LinkDeps {
  */
 async function keepConnected(
   { io, client, sandbox, signal }: LinkDeps,
+  path: string,
   onStopped: () => Promise<void>,
   connect: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
+  let failedConnections = 0;
   for (let [failures, misses] = [0, 0]; !signal.aborted;) {
     const [ended, began] = [new AbortController(), io.clock.monotonic()];
     const end = () => ended.abort();
+    const noteFailure = (error: unknown): never => {
+      // A connection that was accepted and broke off later fails with another kind of error.
+      failedConnections = isAppError(error) ? failedConnections + 1 : 0;
+      if (failedConnections === FAILURES_BEFORE_WARNING) warnUnserved({ io }, path)(error);
+      throw error;
+    };
     signal.addEventListener("abort", end);
     try {
       const { status, created_at } = await client.call("GET /v1/sandboxes/{id}", {
@@ -67,9 +78,9 @@ async function keepConnected(
       });
       // Another sandbox may have got the id.
       if (created_at !== sandbox.created_at) return;
-      if (status === "RUNNING") await connect(ended.signal);
+      if (status === "RUNNING") await connect(ended.signal).catch(noteFailure);
       else if (status === "STOPPED") await onStopped();
-      misses = 0;
+      misses = failedConnections = 0;
     } catch (error) {
       misses = FINAL.includes(toErrorCode(error)) ? misses + 1 : 0;
       if (misses >= MAX_MISSES && isAppError(error, "sandbox_not_found")) return;
@@ -89,6 +100,7 @@ const hasEnded = ({ client, sandbox }: LinkDeps): Promise<boolean> =>
     .call("GET /v1/sandboxes/{id}", {
       params: { id: sandbox.sandbox_id },
       signal: AbortSignal.timeout(LAST_CHECK_MS),
+      awaitsRestart: false,
     })
     .then(
       ({ status, created_at }) => status === "STOPPED" || created_at !== sandbox.created_at,
@@ -129,7 +141,7 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
   const locks = new FolderLocks(server, mountName, folder.read_only === true);
   const state = openState(deps.io, mountName, folder.path);
   let isConfigured = false;
-  await keepConnected(deps, locks.release, async (signal) => {
+  await keepConnected(deps, folder.path, locks.release, async (signal) => {
     if (isConfigured) server.dropCaches();
     else
       server.configure(
@@ -143,6 +155,8 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
       params: { id: deps.sandbox.sandbox_id },
       query: { path: folder.path },
       stream: responses,
+      // After a restart, `keepConnected` first checks which sandbox has the id.
+      awaitsRestart: false,
       signal,
       silenceMs: 0,
     });

@@ -34,6 +34,7 @@ export const openTunnel = (
     query: { protocol, from: fromOutside ? "outside" : undefined },
     headers: { "content-type": "application/octet-stream" },
     stream,
+    sendsAfterResponse: true,
     signal,
     silenceMs: 0,
   });

@@ -1,5 +1,11 @@
 /** The part of the composition root that creates the service of each noun. */
-import { AppError, imagePolicy, type ClusterConfig, type Services } from "../../domain/index.ts";
+import {
+  AppError,
+  NOT_STARTED,
+  imagePolicy,
+  type ClusterConfig,
+  type Services,
+} from "../../domain/index.ts";
 import { deleteProject } from "../control/access/project-deletion.ts";
 import { createArtifactService } from "../control/artifacts/artifact-service.ts";
 import { createCollection } from "../control/artifacts/collection.ts";
@@ -122,7 +128,9 @@ export function createControl(
   const { driver, volumeService } = runtime;
   const refuseWhenDraining = (): void => {
     if (isDraining()) {
-      throw new AppError("daemon_draining", "the daemon is stopping and takes no new work");
+      throw new AppError("daemon_draining", "the daemon is stopping and takes no new work", {
+        meta: { reason: NOT_STARTED },
+      });
     }
   };
   const templates = createTemplateReads({

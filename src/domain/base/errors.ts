@@ -193,6 +193,8 @@ export type ErrorCode = keyof typeof ERRORS;
 
 /** `reason` of a `too_many_requests` that came before any work: the request is safe to repeat. */
 export const OVERLOADED = "overloaded";
+/** `reason` of a `daemon_draining` that came before any work. */
+export const NOT_STARTED = "not_started";
 
 /** An invalid field of a request. `pointer` is an RFC 6901 JSON pointer into the body. */
 export interface FieldProblem {

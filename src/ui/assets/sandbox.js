@@ -237,7 +237,11 @@
           socket = next;
         },
         onBytes: (bytes) => terminal.write(bytes),
-        onMessage({ started, exited, error }) {
+        onMessage({ started, exited, error, lostInput }) {
+          if (lostInput) {
+            put(statusLine, `Some input has not reached the shell: ${lostInput.detail}`);
+            return false;
+          }
           if (started) {
             put(
               statusLine,

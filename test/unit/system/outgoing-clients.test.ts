@@ -15,6 +15,7 @@ const CLIENTS: Readonly<Record<string, readonly string[]>> = {
   "opens the connections": ["system/tcp.ts"],
   "uses connectTcp, createAgent, createConnector or createRoute": [
     "client/api/client.ts",
+    "client/api/socket-exchange.ts",
     "daemon/cli/import-cubesandbox/service.ts",
     "daemon/host/tracing/otlp.ts",
     "daemon/images/source/connector.ts",

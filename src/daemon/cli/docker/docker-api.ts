@@ -52,7 +52,7 @@ export function registerDockerApi(program: Command, context: CliContext): void {
       const onReady = () =>
         io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
       const { DataGone, whileDataLasts } = await import("../../../client/api/data-watch.ts");
-      await context.withClient(command, async (client) => {
+      await context.withLastingClient(command, async (client) => {
         const deps = {
           io,
           client: withCallOptions(client, { silenceMs: SILENCE_MS }),

@@ -83,7 +83,7 @@ export function registerMcp(program: Command, context: CliContext): void {
       const folders = toFolders(flags.volume);
       const isImageChosen = command.getOptionValueSource("image") !== "default";
       const { serveMcp } = await import("../../../client/mcp/server.ts");
-      await context.withClient(command, async (client) => {
+      await context.withLastingClient(command, async (client) => {
         const options = {
           ...flags,
           isImageChosen,

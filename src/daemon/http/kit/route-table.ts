@@ -45,7 +45,7 @@ interface Handling {
   /**
    * The handler reads the body as a stream of this media type. Middleware does not read such a
    * body, and only an idle timeout applies. An `interactive` body has no timeout, because a person
-   * may be typing it.
+   * may be typing it, and its route is also served over a WebSocket.
    */
   readonly upload?: { readonly type: string; readonly interactive?: true };
   /** Largest body, if it may exceed the usual limit. */

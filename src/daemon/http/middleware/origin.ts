@@ -10,17 +10,16 @@ import { isChange } from "../kit/route-table.ts";
 export function assertSameOrigin(c: AppContext): void {
   if (!isChange(c.req.method) || listenerKind(c) !== "tcp") return;
   const site = c.req.header("sec-fetch-site");
-  const origin = c.req.header("origin");
   const foreignSite = site !== undefined && site !== "same-origin" && site !== "none";
-  if (foreignSite || (origin !== undefined && !isOwnOrigin(origin, c.req.header("host")))) {
+  if (foreignSite || isForeignOrigin(c.req.header("origin"), c.req.header("host"))) {
     throw new AppError("forbidden", "changes from a page of another site are not allowed");
   }
 }
 
-function isOwnOrigin(origin: string, host: string | undefined): boolean {
+export function isForeignOrigin(origin: string | undefined, host: string | undefined): boolean {
   try {
-    return new URL(origin).host === host?.toLowerCase();
+    return origin !== undefined && new URL(origin).host !== host?.toLowerCase();
   } catch {
-    return false;
+    return true;
   }
 }

@@ -44,8 +44,9 @@ function keepAlive(socket: WebSocket, clock: Clock): void {
   let isThere = true;
   socket.on("pong", () => (isThere = true));
   const beat = (): void => {
-    if (!isThere) return socket.terminate();
-    isThere = false;
+    // A socket that waits for its program to read input reads no pongs either.
+    if (!isThere && !socket.isPaused) return socket.terminate();
+    isThere = socket.isPaused;
     socket.ping();
     timer = clock.after(PING_MS, beat);
   };

@@ -1,7 +1,13 @@
 /** Connects a WebSocket to a shell in a sandbox, over the API's processes. */
 import type { RawData, WebSocket } from "ws";
 import { z } from "zod";
-import { terminalSchema, type Clock, type ProcessEvent } from "../../../domain/index.ts";
+import {
+  errorText,
+  terminalSchema,
+  toErrorCode,
+  type Clock,
+  type ProcessEvent,
+} from "../../../domain/index.ts";
 import type { SandboxApi, SandboxCall, Visitor } from "./sandbox-api.ts";
 import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
@@ -120,22 +126,36 @@ export class TerminalSocket {
     }
   }
 
-  /** Input is one long request, so that the audit trail has one row for it. */
   async #type(bytes: Uint8Array): Promise<void> {
     const { socket } = this.#deps;
     if (this.#pid === undefined || this.#isOver) return;
-    if (this.#input === undefined) {
-      const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
-      this.#input = writable.getWriter();
-      const path = `/processes/${this.#pid}/input`;
-      const contentType = "application/octet-stream";
-      const sent = this.#send({ method: "POST", path, body: readable, contentType });
-      sent.then((response) => response.body?.cancel()).catch(() => undefined);
-    }
+    this.#input ??= this.#openInput(this.#pid);
     // A program that does not read blocks only its own user's input.
     socket.pause();
+    // A write fails when the input's request has ended, whose error the page gets.
     await this.#input.write(bytes).catch(() => undefined);
     socket.resume();
+  }
+
+  /** Input is one long request, so that the audit trail has one row for it. */
+  #openInput(pid: number): WritableStreamDefaultWriter<Uint8Array> {
+    let failWrites: (() => void) | undefined;
+    const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>({
+      start: (controller) => void (failWrites = () => controller.terminate()),
+    });
+    const path = `/processes/${pid}/input`;
+    const contentType = "application/octet-stream";
+    void this.#send({ method: "POST", path, body: readable, contentType })
+      .then((response) => (response.ok ? undefined : readApiError(response)))
+      .catch((error: unknown) => ({ code: toErrorCode(error), detail: errorText(error) }))
+      .then((error) => {
+        // The next key begins another request.
+        this.#input = undefined;
+        failWrites?.();
+        if (error !== undefined && !this.#isOver)
+          sendMessage(this.#deps.socket, { lostInput: error });
+      });
+    return writable.getWriter();
   }
 
   #change(text: string): void {

@@ -4,7 +4,7 @@
  */
 import { createServer, type RequestListener } from "node:http";
 import { createServer as createSecureServer } from "node:https";
-import { AppError, type Clock, type Log } from "../../../domain/index.ts";
+import { AppError, NOT_STARTED, type Clock, type Log } from "../../../domain/index.ts";
 import type { Certificate } from "../../host/tls-certificate.ts";
 import { problem } from "../kit/response.ts";
 import { probeResponse } from "../v1/health.ts";
@@ -64,7 +64,10 @@ export class RestartListener {
     const respond = (target: string, accept: string): Response => {
       const [path, query] = target.split("?", 2);
       if (path !== "/healthz" && path !== "/readyz")
-        return problem(new AppError("daemon_draining", detail), "");
+        return problem(
+          new AppError("daemon_draining", detail, { meta: { reason: NOT_STARTED } }),
+          "",
+        );
       const ok = path === "/healthz" && this.#clock.monotonic() < until;
       const verbose = new URLSearchParams(query).get("verbose");
       const requested = verbose === "" ? verbose : verbose === "true" || verbose === "1";

@@ -21,6 +21,7 @@ import { problem } from "../kit/response.ts";
 import type { HttpApp } from "./app.ts";
 import type { Gateway } from "../gateway/gateway.ts";
 import { serveWithoutUpgrade } from "./plain-request.ts";
+import { createRouteSockets, type RouteSockets } from "./route-sockets.ts";
 import type { Certificate } from "../../host/tls-certificate.ts";
 import type { Bindings, ListenerKind } from "../kit/ports.ts";
 import type { SandboxSockets } from "../page/sandbox-sockets.ts";
@@ -50,6 +51,8 @@ export interface ListenerDeps {
   readonly gateway?: Gateway;
   /** Takes the page's WebSockets. */
   readonly sockets?: SandboxSockets;
+  /** Takes the WebSockets of the API. Members forward those as plain requests. */
+  readonly routeSockets?: RouteSockets;
   readonly clock: Clock;
 }
 
@@ -83,7 +86,8 @@ export interface Listening {
 }
 
 /** @throws AppError config_invalid with the cause when the address or the socket can't be used */
-export async function listen(options: ListenOptions): Promise<Listening> {
+export async function listen(given: ListenOptions): Promise<Listening> {
+  const options = { ...given, routeSockets: createRouteSockets(given.app.findPolicy, given.clock) };
   let { certificate } = options;
   const secure = certificate === undefined ? undefined : createSecureListener(options, certificate);
   const tcp = secure?.server ?? createListener(options, "tcp");
@@ -174,14 +178,14 @@ function createSecureListener(deps: ListenerDeps, certificate: Certificate): Tls
   return secure;
 }
 
-function withUpgrades(
-  server: Server,
-  { gateway, sockets }: ListenerDeps,
-  listener: ListenerKind,
-): Server {
+function withUpgrades(server: Server, deps: ListenerDeps, listener: ListenerKind): Server {
+  const { gateway, sockets, routeSockets } = deps;
+  // The listener's own server may expect TLS.
+  const inMemory = limitHeadersBySize(createServer(OPTIONS, requestListener(deps, listener)));
   return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
     if (gateway?.upgrade(request, socket, head, listener) === true) return;
     if (sockets?.upgrade(request, socket, head) === true) return;
+    if (routeSockets?.upgrade(request, socket, head, inMemory) === true) return;
     serveWithoutUpgrade(server, request, socket, head);
   });
 }
@@ -280,7 +284,7 @@ async function isListening(path: string, clock: Clock): Promise<boolean> {
 
 async function closeAll(
   servers: readonly Server[],
-  { app, clock, log, secure }: ListenOptions & { readonly secure?: TlsListener },
+  { app, clock, log, secure, routeSockets }: ListenOptions & { readonly secure?: TlsListener },
   graceMs: number,
 ): Promise<void> {
   const closed = servers.map(
@@ -299,6 +303,7 @@ async function closeAll(
     log.warn("closed the remaining connections after the grace period", { grace_ms: graceMs });
     for (const server of servers) server.closeAllConnections();
     secure?.destroySessions();
+    routeSockets?.destroy();
   });
   await Promise.all(closed);
   open = false;

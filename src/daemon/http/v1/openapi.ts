@@ -1,6 +1,7 @@
 /** Generates openapi.json from the table of routes. */
 import { OpenAPIHono, z } from "@hono/zod-openapi";
 import { REDACTED } from "../../../domain/index.ts";
+import { BODY_PROTOCOL } from "../../../system/body-socket.ts";
 import type { ResponseSpec, Route, RouteSpec } from "../kit/route.ts";
 import { ROUTES } from "./all.ts";
 import { Problem } from "./schemas.ts";
@@ -84,6 +85,7 @@ function register(app: OpenAPIHono, { spec }: Route): void {
       default: { description: "the error, with its code", content: failure },
     },
     ...describeAccess(spec),
+    ...(spec.upload?.interactive && { "x-websocket-protocol": BODY_PROTOCOL }),
   });
 }
 

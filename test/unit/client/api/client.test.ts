@@ -95,7 +95,10 @@ test.each([
     '{"code":"job_not_found","detail":"no job","instance":"r1","hint":"list"}',
     { code: "job_not_found", message: "no job", meta: { request_id: "r1", hint: "list" } },
   ],
-  [502, "<html>", { code: "internal" }],
+  [502, "<html>", { code: "daemon_unreachable" }],
+  [503, "no server", { code: "daemon_unreachable" }],
+  [504, "", { code: "daemon_unreachable" }],
+  [413, "<html>", { code: "payload_too_large" }],
   [500, "null", { code: "internal" }],
   [500, '{"code":"constructor"}', { code: "internal" }],
   [200, "<html>", { code: "daemon_unreachable" }],
@@ -104,7 +107,7 @@ test.each([
   await expect(client.call("GET /v1/jobs")).rejects.toMatchObject(error);
 });
 
-test("only a request that an overloaded daemon has refused is repeated, and no upload", async () => {
+test("only a request that an overloaded daemon has refused is repeated, and no stream", async () => {
   const reasons = ["overloaded", "overloaded", "quota", "overloaded", "unused"];
   const { target } = await connect((_, response) => {
     response
