@@ -1,9 +1,11 @@
 /** The route that carries one TCP connection, or datagrams, to a port of a sandbox. */
 import { z } from "zod";
 import { AppError, type GuestConnection, listInboundRoutes } from "../../../domain/index.ts";
+import { sendParts } from "../kit/bulk-body.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { count, param, route, type Route } from "../kit/route.ts";
 import { borrowBody } from "../kit/upload.ts";
+import { ownsConnection, writtenResponse } from "../kit/written-body.ts";
 import { BYTES, guestRoute, onResponseEnd, partsResponse, requireGuests } from "./guest-routes.ts";
 
 const portSchema = count(1, 65_535);
@@ -18,7 +20,14 @@ export function relayConnection(c: AppContext, connection: GuestConnection): Res
   onResponseEnd(c, () => connection.close());
   sendInput(borrowBody(c), connection).catch(() => c.env.outgoing?.destroy());
   const headers = { "content-type": BYTES, "x-accel-buffering": "no" };
-  return partsResponse(c, headers, connection.output());
+  const { outgoing } = c.env;
+  if (outgoing === undefined || !ownsConnection(c))
+    return partsResponse(c, headers, connection.output());
+  // Also where no worker can write, because the adapter prints a web stream's failure into the log.
+  return writtenResponse(c, headers, () => {
+    outgoing.flushHeaders();
+    void sendParts(connection.output(), outgoing);
+  });
 }
 
 const tunnel = route(
