@@ -97,6 +97,7 @@ export * from "./guest/driver/guest-groups.ts";
 export * from "./guest/driver/guest-groups-text.ts";
 export * from "./guest/compat/machine-compat.ts";
 export type * from "./guest/agent/guest-access.ts";
+export * from "./guest/agent/guest-users.ts";
 export * from "./guest/agent/links.ts";
 export * from "./guest/commands/main-command.ts";
 export * from "./guest/egress/network-rules.ts";

@@ -1,13 +1,12 @@
 /** Routes of `docker cp`. */
 import { posix } from "node:path";
 import { Readable } from "node:stream";
-import { type ArchiveChange, isAppError } from "../../../domain/index.ts";
+import { type ArchiveChange, findUser, isAppError } from "../../../domain/index.ts";
 import { changeArchive } from "../../../formats/archives.ts";
 import { joinChunks } from "../../../formats/join-chunks.ts";
-import { unsupported } from "../options/container-config.ts";
 import type { Container } from "../containers/containers.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
-import { DockerError, replaceError } from "../protocol/errors.ts";
+import { DockerError, ignoreErrors, replaceError } from "../protocol/errors.ts";
 import { Exchange } from "../protocol/exchange.ts";
 
 /** Bits of Go's FileMode. */
@@ -15,6 +14,7 @@ const MODE = { folder: 2 ** 31, link: 2 ** 27 };
 
 /** docker's client sends each header and each small file as a chunk of its own. */
 const CHUNK_BYTES = 65_536;
+const MAX_ACCOUNT_CHARACTERS = 4 * 1_048_576;
 
 function findContainer({ containers }: Engine, call: Exchange, name: string): Promise<Container> {
   if (call.text("path") === "") throw new DockerError(400, "bad parameter: path cannot be empty");
@@ -77,6 +77,35 @@ const withoutFolder: ArchiveChange = (entry) => {
 const withoutTarget: ArchiveChange = (entry) =>
   entry.kind === "directory" && posix.resolve("/", entry.name) === "/" ? undefined : entry;
 
+/** Blank if the file is missing. The container decides what the path is, so the length is limited. */
+async function readAccounts(
+  { client }: Engine,
+  { signal }: Exchange,
+  { params }: Container,
+  path: string,
+) {
+  const response = await client
+    .stream("GET /v1/sandboxes/{id}/files", { params, query: { path }, signal })
+    .catch(ignoreErrors("file_not_found"));
+  if (response === undefined) return "";
+  let text = "";
+  for await (const part of response.setEncoding("utf8")) {
+    text += part as string;
+    if (text.length > MAX_ACCOUNT_CHARACTERS)
+      throw new DockerError(400, `${path} of the container is too large`);
+  }
+  return text;
+}
+
+/** With `copyUIDGID`, dockerd gives all files to the container's user, if the container has a user. */
+async function findOwner(engine: Engine, call: Exchange, container: Container) {
+  if (!call.flag("copyUIDGID") || !container.config.User) return undefined;
+  const read = (path: string) => readAccounts(engine, call, container, path);
+  const [passwd, group] = await Promise.all([read("/etc/passwd"), read("/etc/group")]);
+  const { uid, gid } = findUser(container.config.User, passwd, group);
+  return { uid, gid };
+}
+
 async function unpack(
   engine: Engine,
   call: Exchange,
@@ -84,8 +113,11 @@ async function unpack(
   name: string,
 ): Promise<void> {
   const { path } = await findFile(engine, call, container, name);
+  const owner = await findOwner(engine, call, container);
+  const change: ArchiveChange = (entry, index) =>
+    withoutTarget(owner ? { ...entry, ...owner } : entry, index);
   // This decompresses the archive, and leaves only the numbers of its owners.
-  const stream = Readable.from(changeArchive(joinChunks(call.request, CHUNK_BYTES), withoutTarget));
+  const stream = Readable.from(changeArchive(joinChunks(call.request, CHUNK_BYTES), change));
   await engine.client
     .call("PUT /v1/sandboxes/{id}/files", {
       params: container.params,
@@ -121,8 +153,6 @@ export const archiveRoutes: EngineRoutes = {
   },
   async "PUT /containers/*/archive"(engine, call, name) {
     const container = await findContainer(engine, call, name);
-    if (call.flag("copyUIDGID") && container.config.User)
-      throw unsupported("copyUIDGID for a container with a user");
     await engine.containers.withGuest(container, () => unpack(engine, call, container, name));
     call.send(200);
   },

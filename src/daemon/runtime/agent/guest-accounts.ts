@@ -1,8 +1,7 @@
 /** The users and groups of a guest, by its own /etc/passwd and /etc/group. */
-import type { GuestAccounts } from "../../../domain/index.ts";
+import { type GuestAccounts, findUser } from "../../../domain/index.ts";
 import { readText } from "./guest-commands.ts";
 import type { AgentConnection } from "./agent-connection.ts";
-import { findUser } from "./guest-users.ts";
 
 /** Names by number. Of several names the first one counts. */
 function parseNames(text: string): ReadonlyMap<string, string> {

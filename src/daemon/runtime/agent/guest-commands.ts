@@ -1,11 +1,15 @@
 /** Starts processes in a guest as container engines do: user, home, path and folder. */
-import { assertCommandSize, type GuestCommand, type GuestUser } from "../../../domain/index.ts";
+import {
+  assertCommandSize,
+  findUser,
+  type GuestCommand,
+  type GuestUser,
+} from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { tryOpen, workOn } from "./file-work.ts";
 import { FRAME_BYTES, REQUEST, encode, texts } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
-import { findUser } from "./guest-users.ts";
 import { startLongCommand } from "./long-command.ts";
 import { noteFor } from "./process-note.ts";
 import { resolvePath } from "./protected-links.ts";

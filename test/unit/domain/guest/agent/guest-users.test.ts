@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { findUser } from "../../../../../src/daemon/runtime/agent/guest-users.ts";
+import { findUser } from "../../../../../src/domain/guest/agent/guest-users.ts";
 
 const PASSWD = [
   "root:x:0:0:root:/root:/bin/sh",

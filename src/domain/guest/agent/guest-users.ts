@@ -1,5 +1,6 @@
 /** Finds users by the image's own /etc/passwd and /etc/group, as container engines do. */
-import { AppError, type GuestUser } from "../../../domain/index.ts";
+import { AppError } from "../../base/errors.ts";
+import type { GuestUser } from "./guest-access.ts";
 
 /** Highest number of a user or group. */
 const MAX_ID = 2 ** 32 - 2;
