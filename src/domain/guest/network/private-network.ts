@@ -5,6 +5,7 @@ import { qualifiedName } from "../../access/ownership.ts";
 import { AppError } from "../../base/errors.ts";
 import { withoutUndefined } from "../../base/fields.ts";
 import { stringMapSchema } from "../../base/schema-fields.ts";
+import { FALLBACK_ADDRESS } from "./proxied-names.ts";
 
 export const MAX_SANDBOX_NETWORKS = 8;
 const MAX_MEMBERS = 250;
@@ -13,7 +14,16 @@ const MAX_RECORD_CHARACTERS = 96 * 1_024;
 /** 2,048 subnets of 256 addresses. */
 const POOL = { first: "10.88.0.0", count: 2_048 };
 export const NETWORK_POOL = `${POOL.first}/13`;
-const PRIVATE = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"];
+/** For a project in which a large subnet, such as 10.0.0.0/8, covers the first pool. */
+const SECOND_POOL = { first: "172.20.0.0", count: 1_024 };
+/** The kernel routes these addresses to no member, or the guest needs them for its way out. */
+const RESERVED = [
+  "0.0.0.0/8",
+  "127.0.0.0/8",
+  "169.254.0.0/16",
+  "224.0.0.0/3",
+  `${FALLBACK_ADDRESS}/32`,
+];
 /** Guests have this subnet for their way out, unless their node has another. */
 export const OUTGOING_SUBNET = "10.0.2.0/24";
 
@@ -48,9 +58,9 @@ function isUsable(subnet: string): boolean {
   const { first, size } = parseSubnet(subnet);
   return (
     first % size === 0 &&
-    size >= 8 &&
-    size <= 65_536 &&
-    PRIVATE.some((one) => subnetsOverlap(one, subnet)) &&
+    size >= 4 &&
+    size <= 2 ** 24 &&
+    !RESERVED.some((one) => subnetsOverlap(one, subnet)) &&
     // Nodes with 0.3.0 assign the first addresses, whichever those are.
     !contains(OUTGOING_SUBNET, first)
   );
@@ -82,7 +92,7 @@ export const createNetworkSchema = z.strictObject({
     .cidrv4()
     .refine(
       isUsable,
-      `must be a private subnet from /16 to /29 that does not begin in ${OUTGOING_SUBNET}`,
+      `must be a subnet from /8 to /30 that does not begin in ${OUTGOING_SUBNET}, and overlaps none of ${RESERVED.join(", ")}`,
     )
     .optional()
     .describe("default: a free /24 of 10.88.0.0/13"),
@@ -238,10 +248,12 @@ export function chooseSubnet(name: string, others: readonly NetworkRecord[]): st
     .split("")
     .reduce((hash, letter) => (hash * 31 + letter.charCodeAt(0)) % POOL.count, 0);
   const taken = others.map(({ subnet }) => parseSubnet(subnet));
-  for (let step = 0; step < POOL.count; step++) {
-    const first = toAddressNumber(POOL.first) + ((start + step) % POOL.count) * 256;
-    if (taken.every((one) => one.first >= first + 256 || one.first + one.size <= first))
-      return `${toAddressText(first)}/24`;
+  for (const pool of [POOL, SECOND_POOL]) {
+    for (let step = 0; step < pool.count; step++) {
+      const first = toAddressNumber(pool.first) + ((start + step) % pool.count) * 256;
+      if (taken.every((one) => one.first >= first + 256 || one.first + one.size <= first))
+        return `${toAddressText(first)}/24`;
+    }
   }
   throw new AppError("no_capacity", "all subnets are taken: delete networks, or name a subnet");
 }

@@ -8,6 +8,7 @@ import {
   type NetworkRecord,
   addMember,
   assertWithinSubnet,
+  chooseSubnet,
   createNetworkSchema,
 } from "../../../../../src/domain/index.ts";
 
@@ -29,6 +30,9 @@ function assign(range: object, address?: string) {
 
 test.each([
   [{}, undefined, "10.0.0.2"],
+  [{ Subnet: "10.0.0.0/8" }, "10.200.0.1", "10.200.0.1"],
+  [{ Subnet: "100.64.0.0/24" }, undefined, "100.64.0.2"],
+  [{ Subnet: "203.0.113.4/30" }, undefined, "203.0.113.6"],
   [{}, "10.0.0.1", "10.0.0.1"],
   [{ Gateway: "10.0.0.254" }, undefined, "10.0.0.1"],
   [{ IPRange: "10.0.5.7/24" }, undefined, "10.0.5.0"],
@@ -51,6 +55,10 @@ test.each([
   [withRange({ Subnet, IPRange: "10.0.0.0/8" }), "the range"],
   [withRange({ Subnet, AuxiliaryAddresses: { a: "10.1.0.1" } }), "the reserved address"],
   [withRange({ Subnet: "10.0.2.0/24" }), "does not begin in"],
+  [withRange({ Subnet: "10.0.0.0/7" }), "from /8 to /30"],
+  [withRange({ Subnet: "127.5.0.0/24" }), "overlaps none of"],
+  [withRange({ Subnet: "198.18.0.0/15" }), "overlaps none of"],
+  [withRange({ Subnet: "239.0.0.0/8" }), "overlaps none of"],
   [{ IPAM: { Config: [{ Subnet }, { Subnet }] } }, "a second IPv4 subnet"],
   [{ Options: { "com.docker.network.driver.mtu": "large" } }, "must be a number"],
   [{ Options: { "com.docker.network.bridge.enable_icc": "false" } }, "enable_icc=false"],
@@ -63,4 +71,9 @@ test("IPv6 gives a warning, and the IPv4 subnet counts", () => {
     request: { subnet: Subnet },
     warnings: [expect.stringContaining("IPv6 has no effect")],
   });
+});
+
+test("a network gets a subnet although another network has all of 10.0.0.0/8", () => {
+  const others = [{ subnet: "10.0.0.0/8" }] as NetworkRecord[];
+  expect(chooseSubnet("shop", others)).toMatch(/^172\.2[0-3]\.\d+\.0\/24$/);
 });
