@@ -92,6 +92,7 @@ export async function simulateScheduler(
     candidates,
     loads: new Loads({ fetchLoad, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn,
+    listMembers: () => [],
     findTemplate: (id) => id,
     assertUsable: () => undefined,
     // A volume has the name of its node.

@@ -76,6 +76,7 @@ export function createScheduling(
     candidates,
     loads: new Loads({ fetchLoad: rpc.load, clock, onSilent: (id) => candidates.avoid(id) }),
     startOn: (target, request, context, options) => rpc.start(target, request, context, options),
+    listMembers: () => state.nodes.all(),
     ...createStartLookups(deps),
     refuseWhenDraining,
   });

@@ -31,6 +31,7 @@ export const FEATURES = [
   "live_voters",
   "absent_deletions",
   "suspensions",
+  "mac_addresses",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */

@@ -5,12 +5,11 @@ import {
   listAllMounts,
   toExitCode,
   wantsRestart,
-  toSubnetAddress,
 } from "../../../domain/index.ts";
 import type { Container } from "./containers.ts";
-import { isOnBridge, listUserNetworks } from "../options/default-bridge.ts";
+import { toBridgeAddress, toEndpoints } from "./endpoint-views.ts";
 import { describeStartError } from "../protocol/errors.ts";
-import { toDockerId, toImageId } from "../protocol/ids.ts";
+import { toImageId } from "../protocol/ids.ts";
 import { toPortKey } from "./published-ports.ts";
 import { toEnvironment } from "../options/sandbox-request.ts";
 
@@ -73,39 +72,6 @@ export const toMounts = ({ sandbox, stored, binds }: Container) =>
     RW: read_only !== true,
   }));
 
-/** Each guest has a bridge of its own, so all with one range have the same address there. */
-const toBridgeAddress = ({ sandbox, config }: Container) =>
-  isMainRunning(sandbox) && isOnBridge(config)
-    ? { IPAddress: toSubnetAddress("guest", sandbox.guest_subnet), IPPrefixLen: 24 }
-    : { IPAddress: "", IPPrefixLen: 0 };
-
-function toEndpoints(container: Container) {
-  const { id, config, stored } = container;
-  const mode = config.HostConfig.NetworkMode?.replace(/^default$/, "") || "bridge";
-  const given = config.NetworkingConfig?.EndpointsConfig ?? {};
-  return Object.fromEntries<{ NetworkID: string; IPAddress: string }>([
-    ...(["bridge", "none"].includes(mode)
-      ? [[mode, { NetworkID: toDockerId(mode), ...toBridgeAddress(container) }] as const]
-      : []),
-    ...listUserNetworks(stored).map(
-      ({ name, network_id, address, subnet, aliases, links }) =>
-        [
-          name,
-          {
-            NetworkID: toDockerId(network_id),
-            EndpointID: id,
-            IPAddress: address,
-            IPPrefixLen: Number(subnet.split("/")[1]),
-            Gateway: "",
-            Aliases: aliases,
-            Links: links?.map((link) => `${link.name}:${link.alias}`) ?? null,
-            DriverOpts: given[name]?.["DriverOpts"] ?? null,
-          },
-        ] as const,
-    ),
-  ]);
-}
-
 const listOpenPorts = ({ sandbox, ports }: Container) =>
   isMainRunning(sandbox) && sandbox.forked_from === undefined ? ports : [];
 
@@ -163,7 +129,6 @@ export function inspectContainer(container: Container, nowMs: number) {
     },
     NetworkSettings: {
       ...toBridgeAddress(container),
-      Gateway: "",
       Ports,
       Networks: toEndpoints(container),
     },

@@ -30,6 +30,7 @@ export const endpointSchema = z
     MacAddress: z.unknown(),
   })
   .partial();
+export type EndpointConfig = z.infer<typeof endpointSchema>;
 const mountSchema = z.looseObject({
   Type: text,
   Source: text.default(""),
@@ -79,6 +80,8 @@ const hostSchema = z
     // A guest's root has all capabilities.
     Privileged: z.boolean(),
     CapAdd: words,
+    // As with runc, they only show in `inspect`.
+    Annotations: pairs,
     // The client writes this file.
     ContainerIDFile: text,
   })
@@ -102,6 +105,7 @@ export const containerConfigSchema = z
     AttachStderr: z.boolean(),
     ExposedPorts: keys,
     Volumes: keys,
+    MacAddress: z.unknown(),
     NetworkDisabled: z.boolean(),
     NetworkingConfig: z.object({ EndpointsConfig: z.record(text, endpointSchema).default({}) }),
     StopSignal: text,
@@ -117,7 +121,7 @@ export type ContainerConfig = z.infer<typeof containerConfigSchema>;
 
 /** They protect or divide the host's kernel, which a guest does not share. */
 export const MEANINGLESS =
-  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode|MacAddress)$/i;
+  /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode)$/i;
 
 /** Clients send most fields, with values that mean nothing. */
 export const isSet = (value: unknown): boolean =>
@@ -146,7 +150,7 @@ export function toJoinRequest({
   DriverOpts: _driver,
   MacAddress: _mac,
   ...endpoint
-}: z.infer<typeof endpointSchema> = {}) {
+}: EndpointConfig = {}) {
   refuseOthers(endpoint, endpointSchema, "an endpoint");
   refuseOthers(endpoint.IPAMConfig, addressSchema, "an endpoint");
   const links = endpoint.Links?.map(parseLink).map(({ name, alias }) => ({
@@ -158,6 +162,21 @@ export function toJoinRequest({
     links: links?.length ? links : undefined,
     address: endpoint.IPAMConfig?.IPv4Address || undefined,
   };
+}
+
+/** Returns the MAC address for eth0, which belongs to the container's first network. */
+export function findMacAddress({
+  MacAddress,
+  HostConfig,
+  NetworkingConfig,
+}: ContainerConfig): string | undefined {
+  const toName = (network = "") => network.replace(/^(default)?$/, "bridge");
+  const [, first] =
+    Object.entries(NetworkingConfig?.EndpointsConfig ?? {}).find(
+      ([name]) => toName(name) === toName(HostConfig.NetworkMode),
+    ) ?? [];
+  const address = [first?.MacAddress, MacAddress].find(isSet);
+  return typeof address === "string" ? address : undefined;
 }
 
 /** @returns warnings @throws DockerError for the first option that can't be honoured */
@@ -173,8 +192,13 @@ export function checkOptions(config: ContainerConfig): string[] {
   });
   const device = findRefusedDevice(host.Devices);
   if (device !== undefined) throw unsupported(device);
-  if (/^(host$|container:)/.test(host.NetworkMode ?? ""))
-    throw unsupported(`the network ${host.NetworkMode}`);
+  if (host.NetworkMode === "host") throw unsupported("the network host");
+  if (host.NetworkMode?.startsWith("container:"))
+    throw new DockerError(
+      400,
+      `${unsupported(`the network ${host.NetworkMode} (compose's network_mode: service:NAME)`).message}, because each container has its own kernel. ` +
+        "To restrict a container's network, use network_mode: none or an internal network, or start docker-api with --allow-out or --http",
+    );
   for (const mount of host.Mounts ?? []) {
     if (!/^(volume|tmpfs|bind)$/.test(mount.Type))
       throw unsupported(`a mount of type ${mount.Type}`);
@@ -184,9 +208,10 @@ export function checkOptions(config: ContainerConfig): string[] {
     refuseOthers(mount.BindOptions, bindOptionsSchema, "a mount");
   }
   for (const endpoint of Object.values(config.NetworkingConfig?.EndpointsConfig ?? {})) {
-    for (const name of ["DriverOpts", "MacAddress"])
-      if (isSet(endpoint[name]))
-        warnings.push(`${name} has no effect: a network passes only IP packets`);
+    if (isSet(endpoint.DriverOpts))
+      warnings.push("DriverOpts has no effect: a network passes only IP packets");
+    if (isSet(endpoint.MacAddress) && endpoint.MacAddress !== findMacAddress(config))
+      warnings.push("MacAddress has no effect in a further network, which passes only IP packets");
   }
   warnings.push(...checkLogOptions(host.LogConfig));
   return warnings;

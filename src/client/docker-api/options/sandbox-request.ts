@@ -15,7 +15,7 @@ import {
 } from "../../../domain/index.ts";
 import { type HostFolder, toGuestFolder } from "../../folders/host-folder.ts";
 import { parseExtraHost } from "../../sandboxes/extra-host.ts";
-import { type ContainerConfig, unsupported } from "./container-config.ts";
+import { type ContainerConfig, findMacAddress, unsupported } from "./container-config.ts";
 import { type ContainerMount, toAnonymousMount } from "./container-mounts.ts";
 import { DockerError } from "../protocol/errors.ts";
 import { toLogOptions } from "./log-options.ts";
@@ -160,6 +160,7 @@ export function toSandboxRequest(
   const { tmpfs, ...options } = toGuestOptions(config);
   const guest = {
     ...options,
+    mac_address: findMacAddress(config)?.toLowerCase().replaceAll("-", ":"),
     tmpfs: tmpfs.map((one) => withBindMode(one, [...binds, ...volumes, ...tmpfs])),
     folders: binds.map(toGuestFolder),
   };

@@ -5,6 +5,7 @@ import { pipeline } from "node:stream/promises";
 import { z } from "zod";
 import {
   type BuildTemplateRequest,
+  PARENT_IMAGE_LABEL,
   fromDockerHealthCheck,
   isMainRunning,
   parseReference,
@@ -85,7 +86,7 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
   const container = await engine.containers.get(call.text("container"));
   const { template_id, variant_of = template_id } = container.sandbox;
   const { config: parent } = await getImage(engine.client, variant_of);
-  const { Config: own } = inspectContainer(container, engine.io.clock.now());
+  const { Config: own, Image: parentId } = inspectContainer(container, engine.io.clock.now());
   const [user, folder] = [given.User || own.User, given.WorkingDir || own.WorkingDir];
   // Each EXPOSE copies the list of UDP ports, so a line for each port of a range would be slow.
   const { runs, rest } = extractPortRuns({ ...own.ExposedPorts, ...given.ExposedPorts });
@@ -105,6 +106,7 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
   ];
   const complete = ({ image_changes: changed = {}, ...request }: BuildTemplateRequest) => ({
     ...request,
+    labels: { [PARENT_IMAGE_LABEL]: parentId },
     image_changes: {
       health_check: fromDockerHealthCheck(given.Healthcheck ?? own.Healthcheck, {}) ?? null,
       stop_signal: given.StopSignal || own.StopSignal,

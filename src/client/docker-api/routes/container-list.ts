@@ -16,6 +16,7 @@ import type { Exchange } from "../protocol/exchange.ts";
 import { toDockerId } from "../protocol/ids.ts";
 import { findImage } from "../images/images.ts";
 import { findVolume } from "./volume-routes.ts";
+import { measureContainers } from "../containers/container-sizes.ts";
 
 type ListDeps = Pick<Engine, "io" | "client" | "containers">;
 
@@ -119,8 +120,9 @@ export async function listContainers(deps: ListDeps, call: Pick<Exchange, "text"
   const candidates = await deps.containers.list(
     (container) => (showsAll || toContainerState(container, nowMs).Running) && mayFit(container),
   );
-  return candidates
-    .filter(fits)
-    .slice(0, limit)
-    .map((container) => summarizeContainer(container, nowMs));
+  const listed = candidates.filter(fits).slice(0, limit);
+  const sizes = call.flag("size") ? await measureContainers(deps.client, listed) : [];
+  return listed.map((container, at) =>
+    Object.assign(summarizeContainer(container, nowMs), sizes[at]),
+  );
 }

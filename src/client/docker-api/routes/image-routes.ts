@@ -41,7 +41,7 @@ const describe = (image: ImageInfo) => ({
 
 export const summarizeImage = (image: ImageInfo, SharedSize = -1) => ({
   ...describe(image),
-  ParentId: "",
+  ParentId: image.parent ?? "",
   Created: Math.floor(Date.parse(image.created_at) / 1_000),
   Labels: image.config.labels,
   SharedSize,
@@ -122,7 +122,7 @@ export const imageRoutes: EngineRoutes = {
     const { config } = image;
     return {
       ...describe(image),
-      Parent: "",
+      Parent: image.parent ?? "",
       Created: image.created_at,
       Architecture: config.architecture,
       Os: config.os,

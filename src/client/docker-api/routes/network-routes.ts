@@ -13,7 +13,9 @@ import {
 import { prepareBridgeLinks } from "../containers/bridge-links.ts";
 import {
   type ContainerConfig,
+  type EndpointConfig,
   endpointSchema,
+  isSet,
   toJoinRequest,
 } from "../options/container-config.ts";
 import { assertMayJoin } from "../containers/container-policy.ts";
@@ -28,6 +30,8 @@ import {
   toNetworkRequest,
 } from "../options/network-options.ts";
 import { compilePrune } from "./prune-routes.ts";
+import { findEndpointConfig } from "../containers/endpoint-views.ts";
+import { BRIDGE_GATEWAY } from "../options/default-bridge.ts";
 
 const connectSchema = z.object({
   Container: z.string(),
@@ -44,14 +48,13 @@ const COMMON = {
   Options: {},
 };
 
-/** Clients inside a container look for published ports at the bridge's gateway. */
 const BUILT_IN = ["bridge", "none"].map((Name) => ({
   ...COMMON,
   Name,
   Id: toDockerId(Name),
   Created: new Date(0).toISOString(),
   Internal: false,
-  IPAM: { Driver: "default", Config: Name === "bridge" ? [{ Gateway: "127.0.0.1" }] : [] },
+  IPAM: { Driver: "default", Config: Name === "bridge" ? [{ Gateway: BRIDGE_GATEWAY }] : [] },
   Containers: {},
   Labels: {},
 }));
@@ -145,6 +148,25 @@ export async function removeNetwork(
   events.publishNetwork("destroy", network);
 }
 
+/** Keeps the options of an endpoint that only `inspect` needs. */
+async function storeEndpoint(
+  { containers }: Engine,
+  id: string,
+  { name, network_id }: NetworkRecord,
+  { IPAMConfig, DriverOpts, MacAddress }: EndpointConfig = {},
+): Promise<void> {
+  // Another request may have stored an endpoint since the caller has read the container.
+  const container = await containers.get(id);
+  const endpoint = { IPAMConfig, DriverOpts, MacAddress };
+  if (!isSet([endpoint, findEndpointConfig(container, name, network_id)])) return;
+  const EndpointsConfig = {
+    ...container.config.NetworkingConfig?.EndpointsConfig,
+    [name]: endpoint,
+  };
+  const config = { ...container.config, NetworkingConfig: { EndpointsConfig } };
+  await containers.store(id, { ...container, config });
+}
+
 async function changeMember(
   engine: Engine,
   call: Exchange,
@@ -155,7 +177,8 @@ async function changeMember(
   const { Container, EndpointConfig } = await call.json(connectSchema);
   const network = await getNetwork(engine, text);
   const { name } = network;
-  const { sandbox, config, stored, name: own } = await containers.get(Container);
+  const container = await containers.get(Container);
+  const { sandbox, config, stored, name: own } = container;
   if (method === "PUT") await assertMayJoin(engine, network);
   if (config.HostConfig.NetworkMode === "none")
     throw new DockerError(400, "a container with the network none cannot be connected to networks");
@@ -172,7 +195,7 @@ async function changeMember(
       params,
       body: toJoinRequest(EndpointConfig),
     });
-  await watch.refresh(sandbox.sandbox_id);
+  await watch.change(container, () => storeEndpoint(engine, params.id, network, EndpointConfig));
   call.send(200);
 }
 

@@ -1,9 +1,11 @@
 /** Routes that describe containers and the cluster. */
+import { hash } from "node:crypto";
 import { ARCHITECTURES, type SandboxStats, labelFilter } from "../../../domain/index.ts";
 import { isSameName } from "../../../formats/oci/reference.ts";
 import { fetchFirstArchitecture } from "../../api/node-architectures.ts";
 import { listAll } from "../../api/pages.ts";
-import { unsupported } from "../options/container-config.ts";
+import { measureContainers } from "../containers/container-sizes.ts";
+import { toProcessTable } from "../containers/process-table.ts";
 import { inspectContainer, toContainerState } from "../containers/container-views.ts";
 import type { EngineEvent } from "../containers/engine-events.ts";
 import { listContainers } from "./container-list.ts";
@@ -21,7 +23,8 @@ async function stats(
   call: Exchange,
   text: string,
 ): Promise<void> {
-  const { id, name, params } = await containers.getAny(text);
+  const { id, name, params, stored } = await containers.getAny(text);
+  const { container: limits, pids_limit } = stored.guest ?? {};
   const measure = async () => await client.call("GET /v1/sandboxes/{id}/stats", { params });
   const first = await measure();
   const toCpu = ({ cpu_ms = 0, cpu_count, at }: SandboxStats) => ({
@@ -41,12 +44,17 @@ async function stats(
       preread: before.at,
       cpu_stats: toCpu(now),
       precpu_stats: toCpu(before),
-      memory_stats: { usage: now.memory_used_bytes, limit: now.memory_total_bytes, stats: {} },
+      memory_stats: {
+        usage: now.container?.memory_bytes ?? now.memory_used_bytes,
+        limit: limits?.memory_bytes ?? now.memory_total_bytes,
+        // Clients subtract these bytes from the usage.
+        stats: { inactive_file: now.container?.inactive_file_bytes },
+      },
       networks: {
         eth0: { rx_bytes: now.network_received_bytes, tx_bytes: now.network_sent_bytes },
       },
       blkio_stats: {},
-      pids_stats: {},
+      pids_stats: { current: now.container?.pids, limit: pids_limit },
     });
     before = now;
   } while (!call.flag("one-shot") && (call.text("stream") === "" || call.flag("stream")));
@@ -87,11 +95,16 @@ async function followEvents({ io: { clock }, events }: Engine, call: Exchange): 
     await clock.sleep(Math.min(until - clock.now(), 60_000), { signal: call.signal });
 }
 
-async function info({ io, client, containers }: Engine) {
+async function info({ io, client, containers, signatures: { origin } }: Engine) {
   // A project's token may not list the nodes.
   const nodes = (await listAll(client, "GET /v1/nodes").catch(ignoreErrors("forbidden"))) ?? [];
   const states = (await containers.list()).map((one) => toContainerState(one, io.clock.now()));
   return {
+    // As for signatures, the machine and the socket identify a docker-api across its restarts.
+    ID: hash("sha256", `${origin.host} ${origin.socket}`).replace(
+      /^(.{8})(.{4})(.{4})(.{4})(.{12}).*/,
+      "$1-$2-$3-$4-$5",
+    ),
     Name: "templatecenter",
     ServerVersion: ENGINE_VERSION,
     Driver: "templatecenter",
@@ -108,11 +121,38 @@ async function info({ io, client, containers }: Engine) {
     Images: (await listImages(client)).length,
     IndexServerAddress: "https://index.docker.io/v1/",
     MemoryLimit: true,
+    CpuCfsPeriod: true,
+    CpuCfsQuota: true,
+    PidsLimit: true,
+    CgroupDriver: "cgroupfs",
+    CgroupVersion: "2",
+    // No profile of seccomp, AppArmor or SELinux applies inside a guest.
+    SecurityOptions: [],
+    SystemTime: new Date(io.clock.now()).toISOString(),
     Debug: false,
     ExperimentalBuild: false,
     Labels: [],
     Runtimes: {},
     Swarm: { LocalNodeState: "inactive" },
+  };
+}
+
+async function describeVersion({ version, client }: Engine) {
+  const Details = {
+    ApiVersion: API_VERSION,
+    MinAPIVersion: "1.24",
+    GoVersion: `none (Node.js ${process.version})`,
+    Os: "linux",
+    Arch: await fetchFirstArchitecture(client),
+  };
+  return {
+    Platform: { Name: `templatecenter ${version}` },
+    Components: [
+      { Name: "Engine", Version: ENGINE_VERSION, Details },
+      { Name: "templatecenter", Version: version },
+    ],
+    Version: ENGINE_VERSION,
+    ...Details,
   };
 }
 
@@ -122,28 +162,21 @@ export const reportRoutes: EngineRoutes = {
     call.begin("text/plain");
     return call.write("OK");
   },
-  "GET /version": async ({ version, client }) => ({
-    Platform: { Name: `templatecenter ${version}` },
-    Version: ENGINE_VERSION,
-    ApiVersion: API_VERSION,
-    MinAPIVersion: "1.24",
-    Os: "linux",
-    Arch: await fetchFirstArchitecture(client),
-  }),
+  "GET /version": describeVersion,
   "GET /info": info,
   "GET /events": followEvents,
   "GET /containers/json": listContainers,
-  "GET /containers/*/json": async ({ io, containers }, _call, name) =>
-    inspectContainer(await containers.getLastKnown(name), io.clock.now()),
+  async "GET /containers/*/json"({ io, client, containers }, call, name) {
+    const container = await containers.getLastKnown(name);
+    const [sizes] = call.flag("size") ? await measureContainers(client, [container]) : [];
+    return { ...inspectContainer(container, io.clock.now()), ...sizes };
+  },
   "GET /containers/*/stats": stats,
-  async "GET /containers/*/top"({ client, containers }, call, name) {
-    if (!["", "-ef"].includes(call.text("ps_args"))) throw unsupported("ps_args");
-    const { items } = await client.call("GET /v1/sandboxes/{id}/top", {
-      params: (await containers.getRunning(name)).params,
-    });
-    return {
-      Titles: ["UID", "PID", "PPID", "CMD"],
-      Processes: items.map((one) => [one.user, one.pid, one.parent_pid, one.command].map(String)),
-    };
+  async "GET /containers/*/top"({ io, client, containers }, call, name) {
+    const container = await containers.getRunning(name);
+    const { params, sandbox } = container;
+    const { items } = await client.call("GET /v1/sandboxes/{id}/top", { params });
+    const context = { nowMs: io.clock.now(), memoryBytes: (sandbox.memory_mib ?? 0) * 2 ** 20 };
+    return toProcessTable(items, call.text("ps_args"), context);
   },
 };

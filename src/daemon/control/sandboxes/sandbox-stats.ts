@@ -76,4 +76,5 @@ const guestFields = (guest: GuestUse) => ({
   disk_used_bytes: guest.diskUsedBytes,
   network_received_bytes: guest.receivedBytes,
   network_sent_bytes: guest.sentBytes,
+  ...(guest.container && { container: guest.container }),
 });

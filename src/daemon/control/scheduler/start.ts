@@ -34,11 +34,13 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
 import { noMemoryError, type Loads } from "./loads.ts";
+import { type ListMembers, assertFieldsKnown } from "./new-fields.ts";
 import type { StartOnNode } from "./scheduler-rpc.ts";
 
 export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
   readonly candidates: Candidates;
   readonly loads: Loads;
+  readonly listMembers: ListMembers;
   readonly startOn: StartOnNode;
   /**
    * Returns the id of a template or snapshot that the caller may run.
@@ -136,6 +138,7 @@ export class Scheduler {
   ): Promise<StartPlan> {
     const { nodeId: self, findTemplate, refuseWhenDraining } = this.#deps;
     refuseWhenDraining();
+    assertFieldsKnown(request, this.#deps.listMembers);
     assertNoProblems(labelProblems(request.labels));
     if (request.network !== undefined) assertNetwork(request.network, "/network");
     if (hasRestartPolicy(request) && request.delete_when !== undefined) {

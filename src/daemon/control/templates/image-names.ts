@@ -1,6 +1,7 @@
 /** Lists, names and removes the images of a project. */
 import {
   AppError,
+  PARENT_IMAGE_LABEL,
   type CallContext,
   type ImageInfo,
   type RemovedImage,
@@ -155,6 +156,7 @@ export class ImageNames {
         names,
         source: findPinnedReference(catalog, template),
         identity: template.image?.identity,
+        parent: template.labels?.[PARENT_IMAGE_LABEL],
         is_booted: isImage(template) ? undefined : true,
         rootfs_digest: artifact.digest || undefined,
         created_at,

@@ -209,6 +209,13 @@ async function applySysctls(
   await runTool(connection, "rmdir", EARLY_PROC);
 }
 
+async function applyMacAddress(connection: AgentConnection, { mac_address }: GuestOptions) {
+  if (mac_address === undefined) return;
+  const problem = await runTool(connection, "ip", "link", "set", "eth0", "address", mac_address);
+  if (problem !== "")
+    throw new AppError("invalid_request", `the guest refuses its MAC address: ${problem}`);
+}
+
 /** @throws AppError invalid_request, file_failed; driver_unsupported for an older agent */
 export async function applyGuestOptions(
   connection: AgentConnection,
@@ -218,6 +225,7 @@ export async function applyGuestOptions(
   // The root may be read-only afterwards. The command's start tries again, and reports a failure.
   if (containerFolder?.startsWith("/") === true)
     await makeFolder(connection, containerFolder).catch(() => undefined);
+  await applyMacAddress(connection, options);
   await applySysctls(connection, options);
   await applyMounts(connection, options);
   await applyLimits(connection, options);

@@ -3,6 +3,7 @@ import { AppError, type ProcessRow } from "../../../domain/index.ts";
 import { AgentConnection } from "./agent-connection.ts";
 import { startCommand } from "./guest-commands.ts";
 import { IDLE } from "./guest-start.ts";
+import { withProcessUse } from "./process-use.ts";
 
 const PS = ["ps", "-o", "pid,ppid,user,args"];
 const MAX_BYTES = 4 * 1_048_576;
@@ -19,7 +20,7 @@ export async function listGuestProcesses(connection: AgentConnection): Promise<P
   const { bytes, end } = await stream.collect(MAX_BYTES);
   if (end.code !== 0)
     throw new AppError("sandbox_unavailable", `the guest's ps has failed with code ${end.code}`);
-  return [...bytes.toString().matchAll(/^ *(\d+) +(\d+) (\S+) +(?:\{[^}\n]*\} )?(.*)$/gm)]
+  const rows = [...bytes.toString().matchAll(/^ *(\d+) +(\d+) (\S+) +(?:\{[^}\n]*\} )?(.*)$/gm)]
     .map(([, pid, parent, user = "", command = ""]) => ({
       pid: Number(pid),
       parent_pid: Number(parent),
@@ -34,4 +35,5 @@ export async function listGuestProcesses(connection: AgentConnection): Promise<P
         (parent_pid === 0 && command === "reaper");
       return pid !== own && !isOurs;
     });
+  return withProcessUse(connection, rows);
 }

@@ -25,12 +25,28 @@ const parseCount = (text: string): number => (/^\d{1,20}\n?$/.test(text) ? Numbe
 /** Of the guest's own card only: bridges of containers would count their traffic again. */
 const NETWORK_COUNTERS = "/sys/class/net/eth0/statistics";
 
+const CONTAINER_GROUP = "/sys/fs/cgroup/commands";
+
+/** Undefined in a guest without a container. */
+async function measureContainer(connection: AgentConnection): Promise<GuestUse["container"]> {
+  const read = (name: string) => readText(connection, `${CONTAINER_GROUP}/${name}`);
+  const memory = await read("memory.current");
+  if (memory === "") return undefined;
+  const [pids, stat] = await Promise.all([read("pids.current"), read("memory.stat")]);
+  return {
+    pids: parseCount(pids),
+    memory_bytes: parseCount(memory),
+    inactive_file_bytes: parseCount(/^inactive_file (\d+)$/m.exec(stat)?.[1] ?? ""),
+  };
+}
+
 export async function measureGuest(connection: AgentConnection): Promise<GuestUse> {
-  const [meminfo, received, sent, { bytes: disk }] = await Promise.all([
+  const [meminfo, received, sent, { bytes: disk }, container] = await Promise.all([
     readText(connection, "/proc/meminfo"),
     readText(connection, `${NETWORK_COUNTERS}/rx_bytes`),
     readText(connection, `${NETWORK_COUNTERS}/tx_bytes`),
     workOn(connection, "d", "/"),
+    measureContainer(connection),
   ]);
   const blocks = (at: number): number =>
     disk.length >= at + 8 ? Number(disk.readBigUInt64LE(at)) : 0;
@@ -40,5 +56,6 @@ export async function measureGuest(connection: AgentConnection): Promise<GuestUs
     diskUsedBytes: Math.max(0, blocks(0) - blocks(8)),
     receivedBytes: parseCount(received),
     sentBytes: parseCount(sent),
+    ...(container && { container }),
   };
 }

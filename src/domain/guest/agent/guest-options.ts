@@ -47,6 +47,13 @@ export const guestOptionsSchema = z
   .strictObject({
     hostname: word.max(64).describe("default: the sandbox's id"),
     domain_name: word.max(64),
+    mac_address: z
+      .string()
+      .regex(
+        /^(?!(00:){5}00)[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/,
+        "must be a unicast address such as 02:42:ac:11:00:02",
+      )
+      .describe("of eth0"),
     hosts: z
       .array(z.strictObject({ name: word, address }))
       .max(128)

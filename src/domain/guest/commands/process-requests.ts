@@ -107,5 +107,17 @@ export const processRowSchema = z.object({
   parent_pid: z.number(),
   user: z.string(),
   command: z.string(),
+  use: z
+    .object({
+      name: z.string().describe("of its program"),
+      state: z.string().describe("the kernel's letter, such as R or S"),
+      terminal: z.string().optional(),
+      cpu_ms: z.number(),
+      elapsed_ms: z.number().describe("since its start"),
+      virtual_bytes: z.number(),
+      resident_bytes: z.number(),
+    })
+    .optional()
+    .describe("absent if the process has just ended"),
 });
 export type ProcessRow = z.infer<typeof processRowSchema>;

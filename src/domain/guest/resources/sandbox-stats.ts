@@ -20,6 +20,14 @@ export const sandboxStatsSchema = z.object({
   disk_host_bytes: bytes.optional().describe("its own files on the host"),
   network_received_bytes: bytes.optional(),
   network_sent_bytes: bytes.optional(),
+  container: z
+    .object({
+      pids: z.number().describe("processes and threads"),
+      memory_bytes: bytes.describe("with cached files"),
+      inactive_file_bytes: bytes.describe("the cached files that the kernel would drop first"),
+    })
+    .optional()
+    .describe("with `guest.container`: the use of its cgroup"),
 });
 export type SandboxStats = z.infer<typeof sandboxStatsSchema>;
 
@@ -51,6 +59,7 @@ export interface GuestUse {
   readonly memoryCacheBytes: number;
   readonly diskTotalBytes: number;
   readonly diskUsedBytes: number;
+  readonly container?: SandboxStats["container"];
   readonly receivedBytes: number;
   readonly sentBytes: number;
 }
