@@ -24,6 +24,7 @@ import { joinChunks } from "../../../formats/join-chunks.ts";
 import { installTrust } from "./guest-trust.ts";
 import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
 import { assertProtocol } from "./guest-options.ts";
+import { awaitStartup } from "./command-startup.ts";
 import { listGuestProcesses } from "./guest-processes.ts";
 import { toDeviceLink } from "./mount-plan.ts";
 import { acceptPort, connectPort, toConnection } from "./port-connection.ts";
@@ -167,6 +168,7 @@ export class AgentClient implements GuestAccess {
 
   async start(command: GuestCommand): Promise<GuestProcess> {
     if (command.argv.length === 0) throw new AppError("invalid_request", "there is no command");
+    if (command.container !== undefined) await awaitStartup(this.#connection);
     const { stream, pid } = await startCommand(this.#connection, command);
     const process = new AgentProcess(this.#connection, stream, pid, {
       command: command.argv,

@@ -6,7 +6,7 @@ import { withTimeLimit } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import type { CommandLog } from "./command-log.ts";
 import { REQUEST } from "./frames.ts";
-import { readText } from "./guest-commands.ts";
+import { awaitStartup, isGuestBusy } from "./command-startup.ts";
 
 /**
  * In each turn the agent reads its pipes, responds to requests, and then sends the log. The turn of
@@ -22,15 +22,9 @@ const MAX_STARTUP_MS = 1_000;
 /** The log of a guest that does not respond must stay readable. */
 const MAX_FLUSH_MS = 3_000;
 
-/** Reports whether a program runs or waits for the disk. The agent is the first running program. */
-async function isGuestBusy(connection: AgentConnection): Promise<boolean> {
-  const stat = await readText(connection, "/proc/stat");
-  const [, running, blocked] = /^procs_running (\d+)\nprocs_blocked (\d+)/m.exec(stat) ?? [];
-  return Number(running) + Number(blocked) > 1;
-}
-
 async function fetchOutput(connection: AgentConnection, log: CommandLog, signal: AbortSignal) {
   // Scripts read the log right after a start, and expect what a short command prints.
+  await awaitStartup(connection);
   while (connection.commandAgeMs < MAX_STARTUP_MS && (await isGuestBusy(connection)));
   const limit = log.end + MAX_PENDING_BYTES;
   while (!signal.aborted && log.end < limit) {
