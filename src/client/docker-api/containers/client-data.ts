@@ -13,6 +13,8 @@ export const clientDataSchema = z.object({
   /** Present if the image has an id apart from its template's. */
   imageId: z.string().optional(),
   entrypointLength: z.number(),
+  /** Names of the sandbox's variables that come from links, and are no part of its configuration. */
+  linkVariables: z.array(z.string()).optional(),
   /** Of the docker-api that has created it, which alone opens its machine to the container. */
   signature: z.string().optional(),
   /** Where that docker-api has run, for messages. Containers of 0.3.0 lack it. */

@@ -72,6 +72,9 @@ export const toMounts = ({ sandbox, stored, binds }: Container) =>
     RW: read_only !== true,
   }));
 
+export const listOwnVariables = ({ stored, linkVariables = [] }: Container) =>
+  Object.entries(toEnvironment(stored.env)).filter(([name]) => !linkVariables.includes(name));
+
 const listOpenPorts = ({ sandbox, ports }: Container) =>
   isMainRunning(sandbox) && sandbox.forked_from === undefined ? ports : [];
 
@@ -108,10 +111,7 @@ export function inspectContainer(container: Container, nowMs: number) {
       OpenStdin: false,
       ...config,
       Hostname: config.Hostname || sandbox.sandbox_id,
-      Env: [
-        ...Object.entries(toEnvironment(stored.env)).map((entry) => entry.join("=")),
-        ...(config.Env ?? []),
-      ],
+      Env: [...listOwnVariables(container).map((entry) => entry.join("=")), ...(config.Env ?? [])],
       Entrypoint: entrypointLength === 0 ? null : command.slice(0, entrypointLength),
       Cmd: command.slice(entrypointLength),
       Labels: labels,

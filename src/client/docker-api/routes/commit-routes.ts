@@ -95,6 +95,10 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
     ...(user ? [`USER ${quote(user)}`] : []),
     // This instruction boots a guest.
     ...(folder && folder !== parent.working_dir ? [`WORKDIR ${quote(folder)}`] : []),
+    // These variables may have the passwords of another container, and no instruction removes a variable.
+    ...(container.linkVariables?.length
+      ? [`ENV ${container.linkVariables.map((name) => `${quote(name)}=""`).join(" ")}`]
+      : []),
     ...Object.entries(toEnvironment(given.Env)).map(
       ([name, value]) => `ENV ${name}=${quote(value)}`,
     ),

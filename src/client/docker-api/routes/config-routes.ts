@@ -1,4 +1,5 @@
 /** Routes that create a container, and change its configuration. */
+import { randomBytes } from "node:crypto";
 import {
   ANY_NODE,
   type ImageInfo,
@@ -37,6 +38,7 @@ import { findPlatform, getContainerImage } from "../images/images.ts";
 import { listStartNetworks } from "./network-routes.ts";
 import { planPorts } from "../containers/published-ports.ts";
 import {
+  toEnvironment,
   toLimits,
   toRestart,
   toSandboxRequest,
@@ -44,6 +46,7 @@ import {
   withImageDefaults,
 } from "../options/sandbox-request.ts";
 import { findVolume } from "./volume-routes.ts";
+import { listLinkVariables } from "../containers/link-variables.ts";
 
 const describeConflict = (name: string): string =>
   `Conflict. The container name "/${name}" is already in use. You have to remove (or rename) that container to be able to reuse that name.`;
@@ -137,16 +140,25 @@ async function startSandbox(
   if (mounts.binds.length > 0)
     checkClientDataSize({ ...planned, binds: mounts.binds }, signatures.origin);
   const request = toSandboxRequest(given, image, mounts);
-  const name = call.text("name").replace(/^\//, "");
+  const links = networks?.find((one) => one.name === LINKS_NETWORK)?.links;
+  // A link's variables contain the container's name, so the name cannot be the later id.
+  const name =
+    call.text("name").replace(/^\//, "") ||
+    (links ? `linked-${randomBytes(6).toString("hex")}` : "");
+  const linkVariables = await listLinkVariables(engine.containers, name, links);
+  for (const own of Object.keys(toEnvironment([...image.config.env, ...Env])))
+    linkVariables.delete(own);
   if (name !== "" && mounts.volumes.length > 0) await refuseTakenName(engine, name);
   const data = clientDataSchema.parse({
     ...planned,
+    linkVariables: links && [...linkVariables.keys()],
     ports: await ports.choose(planned),
     binds: mounts.binds,
   });
   const limits = toLimits(given.HostConfig);
   const body = await applyPolicy(client, engine.policy, {
     ...request,
+    env: { ...Object.fromEntries(linkVariables), ...request.env },
     platform: findPlatform(call),
     name: name || undefined,
     networks,
