@@ -30,6 +30,7 @@ import type { Signatures } from "./signatures.ts";
 const UNREACHABLE_RETRY_MS = 5_000;
 /** Longest time for which a new sandbox's event waits for the response to a creation. */
 const MAX_HOLD_MS = 1_000;
+const VOLUME_CHECK_PAUSES_MS = [0, 1_000, 10_000];
 
 interface WatchDeps {
   readonly io: CliIo;
@@ -166,10 +167,32 @@ export class ContainerWatch {
       this.#expected.delete(sandbox_id);
     } else this.#known.set(sandbox_id, now);
     events.publishChanges(before, now);
+    if (status === "DELETED") void this.#publishDeletedVolumes(now);
     if (status === "STOPPED" || status === "DELETED") folders.close(sandbox_id);
     else folders.open(now);
     if (!isMainRunning(now.sandbox)) return ports.close(sandbox_id);
     await ports.open(now).catch((error: unknown) => this.#onFailure(sandbox_id, error));
+  }
+
+  /** The daemon deletes anonymous volumes after their sandbox, and has no event for volumes. */
+  async #publishDeletedVolumes({ sandbox: { mounts = [] } }: Container): Promise<void> {
+    const { io, client, events } = this.#deps;
+    const names = new Set(mounts.flatMap(({ name, anonymous }) => (anonymous ? name : [])));
+    for (const pauseMs of VOLUME_CHECK_PAUSES_MS) {
+      if (names.size === 0) return;
+      await io.clock.sleep(pauseMs);
+      for (const name of names)
+        await client
+          .call("GET /v1/volumes/{name}", { params: { name } })
+          .catch((error: unknown) => {
+            if (!isAppError(error, "volume_not_found")) return;
+            names.delete(name);
+            const isPublished = events.history.some(
+              ({ id, action }) => id === name && action === "destroy",
+            );
+            if (!isPublished) events.publishVolume("destroy", name);
+          });
+    }
   }
 
   #takeResponse(now: Container): Promise<void> {

@@ -1,6 +1,7 @@
-/** Turns changes of containers and networks into docker's events, and keeps the latest. */
+/** Turns requests and the changes of containers into docker's events, and keeps the latest. */
 import {
   type Clock,
+  type ImageInfo,
   type NetworkRecord,
   findMainEnd,
   isMainRunning,
@@ -9,15 +10,23 @@ import {
 import { listActions } from "./container-changes.ts";
 import type { Container } from "./containers.ts";
 import { listUserNetworks } from "../options/default-bridge.ts";
-import { toDockerId } from "../protocol/ids.ts";
+import { toDockerId, toImageId } from "../protocol/ids.ts";
+import { toMounts } from "./container-views.ts";
 
 const MAX_EVENTS_KEPT = 1_000;
 
+type Attributes = Readonly<Record<string, string>>;
+
+/** What an event says about its container. */
+export type EventSubject = Pick<Container, "id" | "name" | "labels"> & {
+  readonly config: { readonly Image: string };
+};
+
 export interface EngineEvent {
-  readonly type: "container" | "network";
+  readonly type: "container" | "network" | "volume" | "image";
   readonly action: string;
   readonly id: string;
-  readonly attributes: Readonly<Record<string, string>>;
+  readonly attributes: Attributes;
   readonly atMs: number;
 }
 
@@ -52,6 +61,46 @@ export class EngineEvents {
     this.#publish({ type: "network", action, id: toDockerId(network_id), attributes });
   }
 
+  publishVolume(action: string, name: string, details: Attributes = {}): void {
+    this.#publish({
+      type: "volume",
+      action,
+      id: name,
+      attributes: { driver: "local", ...details },
+    });
+  }
+
+  /** @param name default: the image's id */
+  publishImage(action: string, { identity, template_id, config }: ImageInfo, name?: string): void {
+    const id = identity?.id ?? toImageId(template_id);
+    this.#publish({
+      type: "image",
+      action,
+      id,
+      attributes: { ...config.labels, name: name ?? id },
+    });
+  }
+
+  /** Unlike the other events of an image, this event has the reference as its id. */
+  publishPull({ config }: ImageInfo, reference: string): void {
+    const name = reference.replace(/(:[^/:@]+)?(@.*)?$/, "");
+    this.#publish({
+      type: "image",
+      action: "pull",
+      id: reference,
+      attributes: { ...config.labels, name },
+    });
+  }
+
+  publishPrune(type: EngineEvent["type"], reclaimedBytes = 0): void {
+    this.#publish({
+      type,
+      action: "prune",
+      id: "",
+      attributes: { reclaimed: String(reclaimedBytes) },
+    });
+  }
+
   /** For docker, a container is connected to its networks only while it runs. */
   publishChanges(before: Container | undefined, now: Container): void {
     let connected = before && isMainRunning(before.sandbox) ? listNetworks(before) : [];
@@ -66,19 +115,37 @@ export class EngineEvents {
     for (const action of listActions(before?.sandbox, now.sandbox)) {
       if (action === "start") connect(listNetworks(now));
       if (action === "die") connect([]);
-      this.#publishContainer(action, now);
+      if (action === "start" || action === "die") this.#publishMounts(action, now);
+      this.publishContainer(action, now, {
+        ...(action === "die" && { exitCode: String(toExitCode(findMainEnd(now.sandbox))) }),
+        ...(action === "rename" && { oldName: `/${before?.name ?? ""}` }),
+      });
     }
     connect(isMainRunning(now.sandbox) ? listNetworks(now) : []);
   }
 
-  #publishContainer(action: string, { id, name, labels, config, sandbox }: Container): void {
-    const attributes = {
-      ...labels,
-      name,
-      image: config.Image,
-      ...(action === "die" && { exitCode: String(toExitCode(findMainEnd(sandbox))) }),
-    };
+  publishContainer(
+    action: string,
+    { id, name, labels, config }: EventSubject,
+    details: Attributes = {},
+  ): void {
+    const attributes = { ...labels, name, image: config.Image, ...details };
     this.#publish({ type: "container", action, id, attributes });
+  }
+
+  #publishMounts(action: "start" | "die", container: Container): void {
+    for (const { Name, Destination, RW } of toMounts(container)) {
+      if (Name === undefined) continue;
+      const details = action === "start" && {
+        destination: Destination,
+        propagation: "",
+        "read/write": String(RW),
+      };
+      this.publishVolume(details ? "mount" : "unmount", Name, {
+        container: container.id,
+        ...details,
+      });
+    }
   }
 
   #publish(fields: Omit<EngineEvent, "atMs">): void {

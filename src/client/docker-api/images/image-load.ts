@@ -83,7 +83,7 @@ async function loadEntry(
     loaded.identity?.id === identity.id;
   if (isReplaced && !identity.unverified) {
     await publishImage(engine, loaded.template_id, known.names);
-    await removeImage(client, known.template_id, {}).catch(
+    await removeImage(engine, known.template_id, {}).catch(
       ignoreErrors("image_not_found", "template_protected", "template_in_use"),
     );
   }
@@ -119,6 +119,7 @@ export async function loadImages(engine: Engine, call: Exchange, dir: string): P
       return load();
     });
     await publishImage(engine, image.template_id, names);
+    engine.events.publishImage("load", image);
     for (const name of names) await call.line({ stream: `Loaded image: ${shortName(name)}\n` });
     if (names.length === 0)
       await call.line({ stream: `Loaded image ID: ${getIdentity(image).id}\n` });

@@ -6,11 +6,13 @@ import {
   type ImageTemplateRequest,
   type JobInfo,
   type RemoveImageOptions,
+  type RemovedImage,
   isAppError,
   measureSharing,
   toDockerHealthCheck,
   toPartedImage,
 } from "../../../domain/index.ts";
+import { isSameName } from "../../../formats/oci/reference.ts";
 import type { Client } from "../../api/client.ts";
 import { requireReady } from "../../api/job-follow.ts";
 import { watchJob } from "../../api/job-watch.ts";
@@ -72,15 +74,21 @@ export async function getImage(client: Client, text: string): Promise<ImageInfo>
   return image;
 }
 
+/** Adds the default tag, as docker's events do. */
+export const toFullName = ({ names }: ImageInfo, text: string): string =>
+  shortName(names.find((name) => isSameName(name, text)) ?? text);
+
 /** Gives the template of an ended job its names. */
 export async function publishImage(
-  { client }: Engine,
+  { client, events }: Engine,
   templateId: string,
   names: readonly string[],
 ): Promise<ImageInfo> {
   for (const name of names)
     await client.call("PUT /v1/images", { body: { name, image: templateId } });
-  return getImage(client, templateId);
+  const image = await getImage(client, templateId);
+  for (const name of names) events.publishImage("tag", image, toFullName(image, name));
+  return image;
 }
 
 export interface PullProgress {
@@ -173,12 +181,23 @@ export const toDockerConfig = (config: ImageInfo["config"]) => ({
   Healthcheck: config.health_check && toDockerHealthCheck(config.health_check),
 });
 
+export function publishRemoval(
+  { events }: Engine,
+  image: ImageInfo,
+  { untagged, deleted }: RemovedImage,
+): void {
+  untagged.forEach(() => events.publishImage("untag", image));
+  if (deleted !== undefined) events.publishImage("delete", image);
+}
+
 /** @param name one of its names, or its template's id */
-export async function removeImage(client: Client, name: string, options: RemoveImageOptions) {
+export async function removeImage(engine: Engine, name: string, options: RemoveImageOptions) {
+  const { client } = engine;
   const [image] = await listImages(client, name);
   const { untagged, deleted } = await client.call("DELETE /v1/images", {
     query: { name, ...options },
   });
+  if (image !== undefined) publishRemoval(engine, image, { untagged, deleted });
   return [
     ...untagged.map((one) => ({ Untagged: shortName(one) })),
     ...(deleted === undefined ? [] : [{ Deleted: image?.identity?.id ?? toImageId(deleted) }]),

@@ -46,7 +46,7 @@ export async function listRemovables(engine: Engine): Promise<Removable[]> {
       key: `image ${template_id}`,
       labels,
       remove: () =>
-        removeImage(client, template_id, { all_names: true }).catch(
+        removeImage(engine, template_id, { all_names: true }).catch(
           ignoreErrors("image_not_found"),
         ),
     })),

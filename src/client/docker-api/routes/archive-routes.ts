@@ -145,6 +145,7 @@ export const archiveRoutes: EngineRoutes = {
       signal: call.signal,
       silenceMs: 0,
     });
+    engine.events.publishContainer("archive-path", container);
     call.begin("application/x-tar", headers);
     for await (const bytes of call.text("path").endsWith("/.")
       ? changeArchive(archive, withoutFolder)
@@ -154,6 +155,7 @@ export const archiveRoutes: EngineRoutes = {
   async "PUT /containers/*/archive"(engine, call, name) {
     const container = await findContainer(engine, call, name);
     await engine.containers.withGuest(container, () => unpack(engine, call, container, name));
+    engine.events.publishContainer("extract-to-dir", container);
     call.send(200);
   },
 };

@@ -135,6 +135,10 @@ async function commit(engine: Engine, call: Exchange, dir: string): Promise<void
     if (!isMainRunning(container.sandbox) || isMainRunning(now.sandbox)) throw error;
     return withTemplate(engine, now, build);
   });
+  engine.events.publishContainer("commit", container, {
+    comment: call.text("comment"),
+    imageID: toImageId(templateId),
+  });
   call.send(201, { Id: toImageId(templateId) });
 }
 
@@ -150,11 +154,14 @@ export async function importImage(engine: Engine, call: Exchange, dir: string): 
   const build = toBuild(dir, ["FROM scratch", "ADD root.tar /", ...changes]);
   // As in docker, each import is a new image.
   const complete = (request: BuildTemplateRequest) => ({ ...request, force: true });
-  await call.line({
-    status: toImageId(
-      await buildImage(engine, call, { ...build, parents: new Map(), names, complete }),
-    ),
+  const templateId = await buildImage(engine, call, {
+    ...build,
+    parents: new Map(),
+    names,
+    complete,
   });
+  engine.events.publishImage("import", await getImage(engine.client, templateId));
+  await call.line({ status: toImageId(templateId) });
 }
 
 export const commitRoutes: EngineRoutes = {

@@ -5,6 +5,7 @@ import {
   type ImageInfo,
   type RunSandboxRequest,
   isAppError,
+  listVolumeNames,
 } from "../../../domain/index.ts";
 import { toHostFolder } from "../../sandboxes/mounts.ts";
 import { applyPolicy } from "../../sandboxes/policy.ts";
@@ -72,10 +73,12 @@ async function resolveMounts(
     if (other.binds.length > 0) signatures.assertSignedHere(other);
     inherited.push(...inheritMounts(other, mode));
   }
+  const existing = new Set(inherited.map(({ name }) => name));
   const mounts = await Promise.all(
     listMounts(host, inherited).map(async (mount) => {
       if (mount.bind !== undefined || mount.anonymous === true) return mount;
       const volume = await findVolume(client, mount.name);
+      if (volume !== undefined) existing.add(volume.name);
       return volume && isBindVolume(volume) ? toBind(signatures, volume, mount) : mount;
     }),
   );
@@ -85,6 +88,7 @@ async function resolveMounts(
       throw unsupported(`a bind of docker's socket ${name}`);
   }
   return {
+    existing,
     volumes: mounts.filter(({ bind }) => bind === undefined),
     binds: mounts
       .filter(({ bind }) => bind !== undefined)
@@ -174,6 +178,8 @@ async function startSandbox(
     client_data: formatClientData(data),
   });
   const sandbox = await runSandbox(engine, call, body).catch(nameConflict(name));
+  for (const volume of listVolumeNames(sandbox))
+    if (!mounts.existing.has(volume)) engine.events.publishVolume("create", volume);
   return toCreatedContainer(sandbox, data, request);
 }
 
@@ -205,7 +211,7 @@ async function create(engine: Engine, call: Exchange): Promise<void> {
   call.send(201, { Id: id, Warnings: warnings.concat(sandbox.warning ?? []) });
 }
 
-async function update({ containers }: Engine, call: Exchange, name: string) {
+async function update({ containers, events }: Engine, call: Exchange, name: string) {
   const container = await containers.get(name);
   const { Image, HostConfig: before } = container.config;
   const given = await call.json(containerConfigSchema.shape.HostConfig);
@@ -227,6 +233,7 @@ async function update({ containers }: Engine, call: Exchange, name: string) {
     { ...container, config },
     { restart: toRestart(given) },
   );
+  events.publishContainer("update", container);
   return { Warnings };
 }
 

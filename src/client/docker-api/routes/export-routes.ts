@@ -208,6 +208,7 @@ async function save(
       }),
     );
     await writeFile(join(dir, Config), config);
+    engine.events.publishImage("save", image);
     manifest.push({
       Config,
       Layers: [layer],
@@ -230,14 +231,12 @@ async function save(
 
 export const exportRoutes: EngineRoutes = {
   async "GET /containers/*/export"(engine, call, name) {
-    for await (const bytes of exportContainer(
-      engine,
-      await engine.containers.get(name),
-      call.signal,
-    )) {
+    const container = await engine.containers.get(name);
+    for await (const bytes of exportContainer(engine, container, call.signal)) {
       if (!call.hasResponded) call.begin("application/x-tar");
       await call.write(bytes);
     }
+    engine.events.publishContainer("export", container);
   },
   "GET /containers/*/changes": listChanges,
   "GET /images/get": (engine, call) =>

@@ -22,6 +22,7 @@ import {
   removeImage,
   shortName,
   toDockerConfig,
+  toFullName,
   withErrorLine,
 } from "../images/images.ts";
 import { checkLogin, loginSchema } from "../images/logins.ts";
@@ -85,6 +86,7 @@ async function pull(engine: Engine, call: Exchange): Promise<void> {
       `manifest for ${shortName(name)} not found: No such image`,
     ),
   );
+  engine.events.publishPull(image, toFullName(image, name));
   if (image.source !== undefined)
     await report({ status: `Digest: ${image.source.replace(/.*@/, "")}` });
   await report({ status: `Status: ${outcome} for ${shortName(name)}` });
@@ -158,12 +160,12 @@ export const imageRoutes: EngineRoutes = {
     ]);
     call.send(201);
   },
-  async "DELETE /images/*"({ client }, call, text) {
-    const { template_id, names } = await getImage(client, text);
+  async "DELETE /images/*"(engine, call, text) {
+    const { template_id, names } = await getImage(engine.client, text);
     const name = names.find((one) => isSameName(one, text)) ?? template_id;
     const conflict = (why: string) =>
       `conflict: unable to delete ${text} (must be forced) - image is ${why}`;
-    return removeImage(client, name, { force: call.flag("force") })
+    return removeImage(engine, name, { force: call.flag("force") })
       .catch(replaceError("template_in_use", 409, conflict("being used by a container")))
       .catch(replaceError("name_ambiguous", 409, conflict("referenced in multiple repositories")));
   },

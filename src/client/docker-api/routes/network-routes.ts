@@ -250,6 +250,7 @@ export const dockerNetworkRoutes: EngineRoutes = {
         ignoreErrors("network_in_use", "network_not_found"),
       );
     }
+    engine.events.publishPrune("network");
     return { NetworksDeleted };
   },
 };

@@ -7,7 +7,7 @@ import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, ignoreErrors } from "../protocol/errors.ts";
 import { Exchange } from "../protocol/exchange.ts";
 import { compileFilters, isTrue, readFilters } from "../protocol/filters.ts";
-import { getIdentity, listImages, shortName } from "../images/images.ts";
+import { getIdentity, listImages, publishRemoval, shortName } from "../images/images.ts";
 import { listVolumes, removeVolume } from "./volume-routes.ts";
 
 interface Prunable {
@@ -51,6 +51,7 @@ export const pruneRoutes: EngineRoutes = {
       result.ContainersDeleted.push(id);
       result.SpaceReclaimed += disk_host_bytes;
     }
+    engine.events.publishPrune("container", result.SpaceReclaimed);
     return result;
   },
   async "POST /images/prune"(engine, call) {
@@ -74,6 +75,14 @@ export const pruneRoutes: EngineRoutes = {
       ...untagged.map((name) => ({ Untagged: shortName(name) })),
       ...(deleted === undefined ? [] : [{ Deleted: dockerIds.get(deleted) }]),
     ]);
+    for (const removed of images) {
+      const image = unused.find(
+        ({ template_id, names }) =>
+          template_id === removed.deleted || names.includes(removed.untagged[0] ?? ""),
+      );
+      if (image !== undefined) publishRemoval(engine, image, removed);
+    }
+    engine.events.publishPrune("image", freed_bytes);
     return { ImagesDeleted, SpaceReclaimed: freed_bytes };
   },
   async "POST /volumes/prune"(engine, call) {
@@ -89,6 +98,7 @@ export const pruneRoutes: EngineRoutes = {
         ignoreErrors("volume_in_use", "volume_not_found", "peer_unreachable"),
       );
     }
+    engine.events.publishPrune("volume");
     // Volumes share their layers, which a collector removes later.
     return { VolumesDeleted, SpaceReclaimed: 0 };
   },

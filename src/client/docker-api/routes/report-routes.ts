@@ -65,13 +65,25 @@ const isAbout =
   ({ type, id, attributes }: EngineEvent, value: string): boolean =>
     type === wanted && (id.startsWith(value) || attributes["name"] === value);
 
+/** A filter without a tag matches all tags of its repository. */
+function isAboutImage({ type, id, attributes }: EngineEvent, value: string): boolean {
+  const names = type === "image" ? [id, attributes["name"]] : [attributes["image"]];
+  return names.some(
+    (name) =>
+      name !== undefined &&
+      (isSameName(name, value) || [name, name.replace(/:[^/:]+$/, "")].includes(value)),
+  );
+}
+
 async function followEvents({ io: { clock }, events }: Engine, call: Exchange): Promise<void> {
   const fits = compileFilters<EngineEvent>(call, {
     type: ({ type }, value) => value === type,
     event: ({ action }, value) => action === value || action.startsWith(`${value}:`),
     container: isAbout("container"),
     network: isAbout("network"),
-    image: ({ attributes }, value) => isSameName(attributes["image"] ?? "", value),
+    volume: isAbout("volume"),
+    image: isAboutImage,
+    scope: (_event, value) => value === "local",
     label: ({ attributes }, value) => labelFilter(value)(attributes),
   });
   const [since, until = Infinity] = [call.time("since"), call.time("until")];
@@ -80,6 +92,7 @@ async function followEvents({ io: { clock }, events }: Engine, call: Exchange): 
     if (atMs < (since ?? 0) || atMs > until || !fits(event)) return;
     void call.line({
       ...(type === "container" && { status: action, id, from: attributes["image"] }),
+      ...(type === "image" && { status: action, id }),
       Type: type,
       Action: action,
       Actor: { ID: id, Attributes: attributes },
@@ -172,10 +185,11 @@ export const reportRoutes: EngineRoutes = {
     return { ...inspectContainer(container, io.clock.now()), ...sizes };
   },
   "GET /containers/*/stats": stats,
-  async "GET /containers/*/top"({ io, client, containers }, call, name) {
+  async "GET /containers/*/top"({ io, client, containers, events }, call, name) {
     const container = await containers.getRunning(name);
     const { params, sandbox } = container;
     const { items } = await client.call("GET /v1/sandboxes/{id}/top", { params });
+    events.publishContainer("top", container);
     const context = { nowMs: io.clock.now(), memoryBytes: (sandbox.memory_mib ?? 0) * 2 ** 20 };
     return toProcessTable(items, call.text("ps_args"), context);
   },

@@ -63,9 +63,13 @@ export async function listVolumes(engine: Engine) {
 }
 
 /** @throws AppError volume_in_use, volume_not_found; peer_unreachable if the use is unknown */
-export async function removeVolume(engine: Engine, name: string): Promise<void> {
-  const query = { if_unused: true };
+export async function removeVolume(
+  engine: Engine,
+  name: string,
+  query = { if_unused: true },
+): Promise<void> {
   await engine.client.call("DELETE /v1/volumes/{name}", { params: { name }, query });
+  engine.events.publishVolume("destroy", name);
 }
 
 async function remove(engine: Engine, name: string): Promise<void> {
@@ -74,8 +78,7 @@ async function remove(engine: Engine, name: string): Promise<void> {
   if (users.length > 0)
     throw new DockerError(409, `remove ${name}: volume is in use - [${users.join(", ")}]`);
   // Unlike pruning, a request that names the volume also deletes it on a node that is down.
-  if (unreachable) await engine.client.call("DELETE /v1/volumes/{name}", { params: { name } });
-  else await removeVolume(engine, name);
+  await removeVolume(engine, name, { if_unused: unreachable !== true });
 }
 
 export const volumeRoutes: EngineRoutes = {
@@ -92,7 +95,7 @@ export const volumeRoutes: EngineRoutes = {
     };
   },
   "GET /volumes/*": ({ client }, _call, name) => inspect(client, name),
-  async "POST /volumes/create"({ client, signatures }, call) {
+  async "POST /volumes/create"({ client, signatures, events }, call) {
     const { Name, Driver, DriverOpts, Labels } = await call.json(createSchema);
     if (Driver && Driver !== "local") throw unsupported(`the volume driver ${Driver}`);
     const { name, labels } = Name
@@ -102,7 +105,7 @@ export const volumeRoutes: EngineRoutes = {
     const fields = hasOptions ? toBindVolumeFields(signatures, name, DriverOpts) : { owner: OWNER };
     await client
       .call("POST /v1/volumes", { body: { name, labels, ...fields } })
-      .catch(ignoreErrors("volume_already_exists"));
+      .then(() => events.publishVolume("create", name), ignoreErrors("volume_already_exists"));
     call.send(201, await inspect(client, name));
   },
   async "DELETE /volumes/*"(engine, call, name) {
