@@ -22,7 +22,8 @@ const TABLE = {
   host: {
     subject: "the host's network and devices, a bind of a socket, another container's namespaces",
     reference: "are given to the container",
-    product: "are refused by name",
+    product:
+      "are refused by name; [other means](../use/docker.md#restricting-a-containers-network) restrict a container's network",
     step: /--network host|--device|docker\.sock|--(pid|network) container:/,
     error: /not supported|socket/,
   },
@@ -157,3 +158,67 @@ export const isLeftOut = (step: string): boolean => accepts(step, (error) => err
 
 export const isAcceptedRefusal = (step: string, message: string): boolean =>
   accepts(step, (error) => error?.test(message) === true);
+
+/** Differences in values that the test does not compare. */
+export const UNCOMPARED: readonly Difference[] = [
+  {
+    subject: "`MacAddress` in a container's first network",
+    reference: "differs between containers",
+    product: "is the same for all containers that choose no address",
+  },
+  {
+    subject: "`MacAddress` in further networks",
+    reference: "is set",
+    product:
+      "has no effect, and is blank while the container runs: these interfaces pass only IP packets",
+  },
+  {
+    subject: "an endpoint's `Gateway`",
+    reference: "leads to the host",
+    product:
+      "is the address from which the clients of published ports come; on the default bridge it is `127.0.0.1`, where these ports listen",
+  },
+  {
+    subject: "`SizeRw`",
+    reference: "counts the changed files",
+    product: "counts the sandbox's own files on its host",
+  },
+  {
+    subject: "an image's `Parent`",
+    reference: "is set by commits and by the classic builder",
+    product: "is set by commits",
+  },
+  {
+    subject: "the variables of links in a committed image",
+    reference: "are absent",
+    product: "are blank",
+  },
+  {
+    subject: "the engine's `ID` and `GoVersion`",
+    reference: "belong to dockerd",
+    product: "follow from the machine and socket of `docker-api`, and name the version of Node.js",
+  },
+  {
+    subject: "`stats`",
+    reference: "measures the container's cgroup",
+    product:
+      "measures memory and processes in the cgroup, the processor time of the whole VM, and the traffic outside private networks; has no block I/O",
+  },
+  {
+    subject: "`top`",
+    reference: "takes all options of `ps`, and shows the host's process ids",
+    product:
+      "takes `-ef` (with four columns), `aux`, `ax` and the common columns of `-o`, and shows the container's process ids",
+  },
+  {
+    subject:
+      "events of images, of creating and removing volumes and networks, and of requests such as `exec` and `kill`",
+    reference: "reach all clients",
+    product: "reach the clients of the `docker-api` that got the request",
+  },
+  {
+    subject: "events for a health check's `exec`, and for the `SIGKILL` after a stop's timeout",
+    reference: "are sent",
+    product: "are not sent",
+  },
+];
