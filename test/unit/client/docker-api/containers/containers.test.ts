@@ -188,7 +188,10 @@ describe("the list of containers", () => {
     const client = { call } as unknown as Client;
     const rows = await listContainers(
       { io, client, containers: new Containers(client, undefined, signatures) },
-      { text: (name) => (name === "filters" ? JSON.stringify(filters) : ""), flag: () => true },
+      {
+        text: (name) => (name === "filters" ? JSON.stringify(filters) : ""),
+        flag: (name: string) => name === "all",
+      },
     );
     return { fetched, rows: rows.map(({ Names, State }) => `${Names.join()} ${State}`) };
   }
