@@ -69,7 +69,7 @@ test.each([
   { name: "kept-late", flags: "", areEventsLate: true },
 ])("a run takes five requests, and has each event once: $name", async (given) => {
   const { name, flags, areEventsLate } = given;
-  const actions = ["create", "start", "die", ...(flags === "" ? [] : ["destroy"])];
+  const actions = ["create", "attach", "start", "die", ...(flags === "" ? [] : ["destroy"])];
   requests.length = 0;
   if (areEventsLate) events?.pause();
   // The command outlasts the response to its start, as it waits for its input.

@@ -10,6 +10,7 @@ import {
   sendOutput,
 } from "../containers/attachments.ts";
 import type { Container } from "../containers/containers.ts";
+import type { EventSubject } from "../containers/engine-events.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, describeStartError, toDockerError } from "../protocol/errors.ts";
 import { RAW_STREAM } from "../protocol/exchange.ts";
@@ -37,7 +38,8 @@ const execSchema = z.object({
 const startSchema = z.object({ Detach: option, Tty: option, ConsoleSize });
 
 interface Exec {
-  readonly container: Pick<Container, "id" | "params">;
+  readonly id: string;
+  readonly container: EventSubject & Pick<Container, "params">;
   readonly config: z.infer<typeof execSchema>;
   /** The container is of an earlier release, whose exit codes of `exec` were those of `run`. */
   readonly hasCodesOfRun: boolean;
@@ -47,8 +49,12 @@ interface Exec {
   exitCode?: number;
 }
 
+/** As in dockerd's events, a space follows the program even without arguments. */
+const describeCommand = ([program = "", ...args]: readonly string[]): string =>
+  `${program} ${args.join(" ")}`;
+
 async function runExec(
-  { client, io }: Engine,
+  { client, io, events }: Engine,
   exec: Exec,
   attachments: readonly Attachment[],
   size = exec.config.ConsoleSize,
@@ -67,6 +73,9 @@ async function runExec(
   };
   let settle = (): void => undefined;
   exec.started = new Promise((resolve) => (settle = resolve));
+  events.publishContainer(`exec_start: ${describeCommand(config.Cmd)}`, exec.container, {
+    execID: exec.id,
+  });
   try {
     const process = await startProcess({ client, clock: io.clock }, params.id, body, {
       onOutput: (source, bytes) => sendOutput(attachments, source, bytes),
@@ -84,6 +93,10 @@ async function runExec(
     for (const { call, isTerminal } of attachments)
       await call.output("stdout", Buffer.from(`OCI runtime exec failed: ${text}\r\n`), isTerminal);
   }
+  events.publishContainer("exec_die", exec.container, {
+    execID: exec.id,
+    exitCode: String(exec.exitCode),
+  });
   settle();
 }
 
@@ -98,12 +111,16 @@ export function createExecRoutes(): EngineRoutes {
     return exec;
   };
   return {
-    async "POST /containers/*/exec"({ containers }, call, name) {
+    async "POST /containers/*/exec"({ containers, events }, call, text) {
       const config = await call.json(execSchema);
-      const { id, params, stored } = await containers.getRunning(name);
+      const { id, name, labels, params, stored, config: own } = await containers.getRunning(text);
+      const container = { id, name, labels, params, config: { Image: own.Image } };
       const Id = randomBytes(32).toString("hex");
       const hasCodesOfRun = stored.guest?.container === undefined;
-      execs.set(Id, { container: { id, params }, config, hasCodesOfRun });
+      execs.set(Id, { id: Id, container, config, hasCodesOfRun });
+      events.publishContainer(`exec_create: ${describeCommand(config.Cmd)}`, container, {
+        execID: Id,
+      });
       for (const [oldest, exec] of execs) {
         if (execs.size <= MAX_EXECS_KEPT) break;
         if (!isRunning(exec)) execs.delete(oldest);
@@ -113,8 +130,13 @@ export function createExecRoutes(): EngineRoutes {
     async "POST /exec/*/start"(engine, call, id) {
       const { Detach, Tty, ConsoleSize: size } = await call.json(startSchema);
       const exec = get(id);
-      if (exec.started !== undefined)
-        throw new DockerError(409, `exec command ${id} has already run`);
+      if (exec.started !== undefined) {
+        const message = `exec command ${id} ${isRunning(exec) ? "is already running" : "has already run"}`;
+        if (Detach) throw new DockerError(409, message);
+        // Compose starts its commands twice, and relies on dockerd putting this error into the stream.
+        call.begin(RAW_STREAM);
+        return call.output("stdout", Buffer.from(`${message}\r\n`), Tty);
+      }
       if (Detach) {
         void runExec(engine, exec, [], size);
         await get(id).started;

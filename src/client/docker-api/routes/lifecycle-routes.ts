@@ -22,6 +22,7 @@ import { toGrace } from "../options/sandbox-request.ts";
 import { startMainProcess } from "../../sandboxes/processes/remote-process.ts";
 
 const SIGKILL = 9;
+const SIGTERM = 15;
 /** A wait outlasts a move, and a restart of a daemon. */
 const WAIT_RETRY = { times: 60, pauseMs: 500 };
 
@@ -111,12 +112,19 @@ async function startUnread(engine: Engine, name: string): Promise<boolean> {
   }
 }
 
+/** Precedes the request, so that the event comes before that of the container's end. */
+function publishKill(events: Engine["events"], container: Container, signal: number): void {
+  if (isMainRunning(container.sandbox))
+    events.publishContainer("kill", container, { signal: String(signal) });
+}
+
 async function stop(
-  { containers, watch }: Engine,
+  { containers, events, watch }: Engine,
   container: Container,
   request: StopSandboxRequest,
 ): Promise<void> {
   if (container.sandbox.status === "PAUSED") await containers.post(container, "resume", {});
+  publishKill(events, container, request.signal ?? container.stored.main?.stop_signal ?? SIGTERM);
   await containers.post(container, "stop", request).catch(ignoreErrors("sandbox_not_found"));
   await watch.refresh(container.sandbox.sandbox_id);
 }
@@ -214,16 +222,19 @@ export const lifecycleRoutes: EngineRoutes = {
     // Compose removes a container only after a successful stop.
     if (container.sandbox.unreachable === true && COMPOSE_LABEL in container.labels)
       return call.send(304);
-    return toContainerState(container, engine.io.clock.now()).Running
-      ? stop(engine, container, readStop(call))
-      : call.send(304);
+    if (!toContainerState(container, engine.io.clock.now()).Running) return call.send(304);
+    await stop(engine, container, readStop(call));
+    engine.events.publishContainer("stop", container);
   },
   async "POST /containers/*/restart"(engine, call, name) {
     const container = await engine.containers.get(name);
     assertStartable(engine, container);
-    if (isMainRunning(container.sandbox))
+    if (isMainRunning(container.sandbox)) {
       await stop(engine, container, { ...readStop(call), keep: true });
+      engine.events.publishContainer("stop", container);
+    }
     await start(engine, await engine.containers.get(container.id));
+    engine.events.publishContainer("restart", container);
   },
   async "POST /containers/*/kill"(engine, call, name) {
     const { signal = SIGKILL } = readStop(call);
@@ -233,9 +244,9 @@ export const lifecycleRoutes: EngineRoutes = {
         409,
         `cannot kill container: ${name}: container ${container.id} is not running`,
       );
-    await (signal === SIGKILL
-      ? stop(engine, container, { signal })
-      : engine.containers.post(container, "signal", { signal }));
+    if (signal === SIGKILL) return stop(engine, container, { signal });
+    publishKill(engine.events, container, signal);
+    await engine.containers.post(container, "signal", { signal });
   },
   async "POST /containers/*/pause"({ containers, watch }, _call, name) {
     const container = await containers.getRunning(name);
@@ -247,7 +258,7 @@ export const lifecycleRoutes: EngineRoutes = {
       throw new DockerError(409, `Container ${container.id} is not paused`);
     await watch.change(container, () => containers.post(container, "resume", {}));
   },
-  async "DELETE /containers/*"({ io, containers, watch }, call, name) {
+  async "DELETE /containers/*"({ io, containers, events, watch }, call, name) {
     if (call.flag("link")) throw unsupported("a link");
     const container = await containers.getLastKnown(name);
     const { Running, Status } = toContainerState(container, io.clock.now());
@@ -256,6 +267,7 @@ export const lifecycleRoutes: EngineRoutes = {
         409,
         `cannot remove container "/${container.name}": container is ${Status}: stop the container before removing or force remove`,
       );
+    publishKill(events, container, SIGKILL);
     const volumes = call.flag("v") || container.config.HostConfig.AutoRemove === true;
     await watch.change(container, () => containers.delete(container.sandbox, { volumes }));
   },

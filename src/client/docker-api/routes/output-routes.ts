@@ -59,6 +59,7 @@ async function attach(engine: Engine, call: Exchange, name: string): Promise<voi
     endsInput: StdinOnce,
     detachKeys: parseDetachKeys(call.text("detachKeys")),
   };
+  events.publishContainer("attach", container);
   const awaitsStart = call.flag("stream") && !isMainRunning(sandbox);
   if (awaitsStart) waiting.set(id, (waiting.get(id) ?? new Set()).add(attachment));
   call.begin(RAW_STREAM);
@@ -94,8 +95,10 @@ export const outputRoutes: EngineRoutes = {
     call.begin(RAW_STREAM);
     await sendLog(engine, call, container, call.flag("follow"));
   },
-  async "POST /containers/*/resize"({ client, containers }, call, name) {
-    const main = await findMainProcess(client, await containers.getRunning(name));
+  async "POST /containers/*/resize"({ client, containers, events }, call, name) {
+    const container = await containers.getRunning(name);
+    const main = await findMainProcess(client, container);
+    events.publishContainer("resize", container, { height: call.text("h"), width: call.text("w") });
     return main === undefined ? call.send(200) : resizeTerminal(client, main, call);
   },
 };
