@@ -3690,6 +3690,8 @@ export type CommitTemplateRequest = {
       /** default: the sandbox's id */
       hostname?: string | undefined;
       domain_name?: string | undefined;
+      /** of eth0 */
+      mac_address?: string | undefined;
       /** added to /etc/hosts */
       hosts?: ReadonlyArray<{
         name: string;
@@ -4246,6 +4248,8 @@ export type CreateTemplateRequest = {
     /** default: the sandbox's id */
     hostname?: string | undefined;
     domain_name?: string | undefined;
+    /** of eth0 */
+    mac_address?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
       name: string;
@@ -4714,6 +4718,8 @@ export type Image = {
     /** the id is not the digest of its configuration */
     unverified?: boolean;
   };
+  /** after `docker commit`: the id of the container's image */
+  parent?: string;
   /** its command already runs: POST /v1/images/template gives a template for containers */
   is_booted?: boolean;
   /** of its file system */
@@ -5600,6 +5606,19 @@ export type ProcessRow = {
   parent_pid: number;
   user: string;
   command: string;
+  /** absent if the process has just ended */
+  use?: {
+    /** of its program */
+    name: string;
+    /** the kernel's letter, such as R or S */
+    state: string;
+    terminal?: string;
+    cpu_ms: number;
+    /** since its start */
+    elapsed_ms: number;
+    virtual_bytes: number;
+    resident_bytes: number;
+  };
 };
 
 export type Project = {
@@ -5858,6 +5877,8 @@ export type RenderedRequest = {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
+      /** of eth0 */
+      mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -6117,6 +6138,8 @@ export type RenderedRequest = {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
+      /** of eth0 */
+      mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -6521,6 +6544,8 @@ export type ResolveResult = {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
+      /** of eth0 */
+      mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
@@ -6966,6 +6991,8 @@ export type RunBatchRequest = {
     /** default: the sandbox's id */
     hostname?: string | undefined;
     domain_name?: string | undefined;
+    /** of eth0 */
+    mac_address?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
       name: string;
@@ -7238,6 +7265,8 @@ export type RunSandboxRequest = {
     /** default: the sandbox's id */
     hostname?: string | undefined;
     domain_name?: string | undefined;
+    /** of eth0 */
+    mac_address?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
       name: string;
@@ -7711,6 +7740,8 @@ export type SandboxConfig = {
     /** default: the sandbox's id */
     hostname?: string;
     domain_name?: string;
+    /** of eth0 */
+    mac_address?: string;
     /** added to /etc/hosts */
     hosts?: Array<{
       name: string;
@@ -7895,6 +7926,8 @@ export type SandboxRequest = {
     /** default: the sandbox's id */
     hostname?: string;
     domain_name?: string;
+    /** of eth0 */
+    mac_address?: string;
     /** added to /etc/hosts */
     hosts?: Array<{
       name: string;
@@ -8108,6 +8141,15 @@ export type SandboxStats = {
   disk_host_bytes?: number;
   network_received_bytes?: number;
   network_sent_bytes?: number;
+  /** with `guest.container`: the use of its cgroup */
+  container?: {
+    /** processes and threads */
+    pids: number;
+    /** with cached files */
+    memory_bytes: number;
+    /** the cached files that the kernel would drop first */
+    inactive_file_bytes: number;
+  };
 };
 
 export type SandboxTimeoutRequest = {
@@ -8268,6 +8310,8 @@ export type Snapshot = {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
+      /** of eth0 */
+      mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
         name: string;
