@@ -218,6 +218,7 @@ export * from "./sandbox/released-containers.ts";
 export * from "./sandbox/sandbox.ts";
 export * from "./sandbox/state.ts";
 export * from "./sandbox/start-steps.ts";
+export * from "./sandbox/unconfirmed-boot.ts";
 export * from "./sandbox/wanted.ts";
 export * from "./sandbox/wanted-changes.ts";
 export * from "./sandbox/snapshot.ts";

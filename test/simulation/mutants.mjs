@@ -328,7 +328,7 @@ export const MUTANTS = [
   {
     name: "a guest that a move has left paused stays paused",
     file: "src/daemon/control/sandboxes/hand-over.ts",
-    find: "[markForResume(info), ...events]",
+    find: "[markForResume(info, { for_move: true }), ...events]",
     replace: "events",
     scenario: "shutdown/move-failed",
     seeds: 2,
@@ -466,8 +466,8 @@ export const MUTANTS = [
   {
     name: "an interrupted stop leaves the guest of a start",
     file: "src/domain/sandbox/start-steps.ts",
-    find: 'guest === "running" ? "stop" : "finish"',
-    replace: '"finish"',
+    find: 'if (state === "stopped" && guest === "running") return "stop";',
+    replace: "",
     scenario: "starts/resume-disk",
     seeds: 1,
   },
@@ -538,8 +538,8 @@ export const MUTANTS = [
   {
     name: "a finished start keeps its wanted state",
     file: "src/daemon/control/lifecycle/starts.ts",
-    find: "await this.#finish(id, wanted);",
-    replace: "return attempt;",
+    find: "isStored) await this.#finish(id, wanted);",
+    replace: "isStored) return attempt;",
     scenario: "starts/pending",
     seeds: 1,
   },

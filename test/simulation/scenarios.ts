@@ -31,6 +31,7 @@ import {
   type Work,
 } from "./simulation.ts";
 import { simulateShutdowns } from "./shutdown/each-step.ts";
+import { simulateConflicts } from "./starts/conflicts.ts";
 import { simulateStarts } from "./starts/each-step.ts";
 import { startRaces } from "./starts/races.ts";
 
@@ -525,6 +526,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
 export async function simulate(name: string, seed: number): Promise<Outcome> {
   const [group, kind] = name.split("/");
   if (group === "starts") return simulateStarts(kind, seed);
+  if (group === "start-conflicts") return simulateConflicts(kind, seed);
   if (group === "shutdown") return simulateShutdowns(kind, seed);
   const scenario = SCENARIOS[name];
   if (scenario === undefined) throw new Error(`there is no scenario ${name}`);

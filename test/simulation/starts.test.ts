@@ -7,3 +7,9 @@ test("a restart policy runs the command once, whichever step a fault interrupts"
   expect(found, JSON.stringify(found)).toBeUndefined();
   expect(totals["cases"]).toBeGreaterThan(40);
 });
+
+test("starts and stops that cannot end as requested lose neither memory nor commands", async () => {
+  const { found, totals } = await runSeeds("start-conflicts", 1, 1);
+  expect(found, JSON.stringify(found)).toBeUndefined();
+  expect(totals["cases"]).toBeGreaterThan(5);
+});

@@ -33,6 +33,14 @@ export function assertStartable({ sandbox_id, status, main }: SandboxInfo): void
   throw new AppError("wrong_status", `sandbox ${sandbox_id} is ${status}, not STOPPED${advice}`);
 }
 
+/** Like `assertStartable`, and refuses to take the command from an unfinished start. */
+export function assertIdleStartable(info: SandboxInfo): void {
+  assertStartable(info);
+  if (info.wanted?.state !== "command") return;
+  const what = `sandbox ${info.sandbox_id} is being started with its command: stop it first`;
+  throw new AppError("wrong_status", what);
+}
+
 /** Like `assertStartable`, and refuses a sandbox without a main command. */
 export function assertMainStartable(info: SandboxInfo): void {
   const { sandbox_id, status, main } = info;

@@ -220,6 +220,10 @@ export const sandboxSchema = z.looseObject({
     .object({
       end_at: z.string().optional().describe("when its timeout expires after the resume"),
       failures: z.number().int().optional().describe("failed attempts to resume it"),
+      for_move: z
+        .boolean()
+        .optional()
+        .describe("a move has paused it, so its restart policy does not boot it"),
     })
     .optional()
     .describe("it was paused for its host's shutdown or for a move, and resumes by itself"),

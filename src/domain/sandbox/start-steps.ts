@@ -1,6 +1,7 @@
 /** Decides the steps of a sandbox's start. `control/lifecycle/starts.ts` executes them. */
 import { isAppError } from "../base/errors.ts";
 import type { SandboxInfo } from "./sandbox.ts";
+import { isBootUnconfirmed } from "./unconfirmed-boot.ts";
 import { abandonStart, countRestart } from "./wanted-changes.ts";
 import type { Wanted } from "./wanted.ts";
 
@@ -40,11 +41,12 @@ export interface Observed {
 export function nextStep(wanted: Wanted, observed: Observed): StartStep | "wait" | "finish" {
   const { state, cause } = wanted;
   const { guest, main, done } = observed;
+  if (state === "stopped" && guest === "running") return "stop";
   if (wanted.joins !== undefined) return "join";
   if (done.has("launch") || done.has("adopt")) return "finish";
   if (guest === "stopping") return "wait";
   if (guest === "paused") return wanted.resumes === true ? "resume" : "wait";
-  if (state === "stopped") return guest === "running" ? "stop" : "finish";
+  if (state === "stopped") return "finish";
 
   // A creation and a rollback bring their own guest. One boot is enough for an attempt, because
   // a guest may end by itself at once.
@@ -77,11 +79,9 @@ export interface StartFailure {
  * Reports whether the node continues a start after a failed step.
  * @param info the sandbox after that step
  */
-function isStartRetried(
-  { status, main, wanted }: SandboxInfo,
-  { step, error, isRequested }: StartFailure,
-): boolean {
-  if (wanted?.state === "stopped") return true;
+function isStartRetried(info: SandboxInfo, { step, error, isRequested }: StartFailure): boolean {
+  const { status, main, wanted } = info;
+  if (wanted?.state === "stopped" || isBootUnconfirmed(info)) return true;
   const mayPass = isAppError(error) && error.row.retryable;
   // The restart policy has its own delays, and its own limit of attempts.
   if (status === "STOPPED" || step === "resume")
@@ -105,11 +105,15 @@ export function toFailureFields(
   failure: StartFailure,
   nowMs: number,
 ): Partial<SandboxInfo> {
-  if (isStartRetried(info, failure)) return {};
+  const { step, error } = failure;
   const wanted = abandonStart(info);
+  // Only a user can bring a network back, or make room in it.
+  if (step === "join" && isAppError(error) && !error.row.retryable)
+    return { wanted: wanted && { ...wanted, join_error: error.message } };
+  if (isStartRetried(info, failure)) return {};
   if (info.wanted?.cause !== "policy") return { wanted };
   // A command that ends at once fails the boot, and uses up an attempt like any other end.
-  const count = isAppError(failure.error, "restore_failed") && countRestart(info, nowMs);
+  const count = isAppError(error, "restore_failed") && countRestart(info, nowMs);
   // Only the start itself can have stopped the guest, because a user's stop replaces the start.
   return { wanted, stop_requested: undefined, ...count };
 }

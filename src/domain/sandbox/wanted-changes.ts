@@ -4,6 +4,7 @@ import { withoutUndefined } from "../base/fields.ts";
 import { wantsRestart } from "./restart-policy.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
+import { isBootUnconfirmed } from "./unconfirmed-boot.ts";
 import type { Wanted } from "./wanted.ts";
 
 /**
@@ -28,7 +29,7 @@ export const replaceStart = (info: SandboxInfo, wanted: Wanted): Wanted =>
 
 /** A stop replaces an unfinished start, whose guest must not stay without its command. */
 export const toWantedAfterStop = (info: SandboxInfo): Wanted | undefined =>
-  info.wanted === undefined || info.status === "STOPPED"
+  info.wanted === undefined || (info.status === "STOPPED" && !isBootUnconfirmed(info))
     ? abandonStart(info)
     : replaceStart(info, { state: "stopped", cause: "request" });
 
@@ -51,9 +52,10 @@ export const countRestart = ({ restart_count = 0 }: SandboxInfo, nowMs: number) 
 /** Returns the fields that change when a stopped sandbox has booted. */
 export function toBootFields(
   stopped: SandboxInfo,
-  { cause }: Wanted,
+  { state, cause }: Wanted,
   nowMs: number,
 ): Partial<SandboxInfo> {
+  if (state === "stopped") return {};
   if (cause === "lease") return { stop_keeps: undefined };
   const released = { stop_keeps: undefined, stop_requested: undefined };
   // A start on request resets the policy's count, and a restart must not renew the timeout.

@@ -7,7 +7,7 @@ import {
   type PacketForwarder,
   type ProcessEnd,
 } from "../../../src/domain/index.ts";
-import { endGuest, launchCommand } from "./guest.ts";
+import { endGuest, launchCommand, readProgram } from "./guest.ts";
 import type { Machine, Vm } from "./machine.ts";
 import type { SimWorker } from "./worker.ts";
 
@@ -96,6 +96,7 @@ export function simAgent(machine: Machine, worker: SimWorker, vm: Vm): GuestAcce
     processes: () => call("processes", () => (main && !memory.exit ? [main] : [])),
     signalMain(number) {
       void call("signalMain", () => {
+        if (memory.command && readProgram(memory.command).ignoresSignals) return;
         // The process that keeps an idle guest alive ignores the signal.
         if (memory.command ?? memory.runsTemplateCommand) endGuest(machine, vm, 128 + number);
       }).catch(ignore);

@@ -1,5 +1,5 @@
 /** What runs in a simulated guest that has an agent. Reports a command that must not have started. */
-import type { DriverExit } from "../../../src/domain/index.ts";
+import { AppError, type DriverExit } from "../../../src/domain/index.ts";
 import type { Machine, Vm } from "./machine.ts";
 
 /** Plain data, because pauses, snapshots, forks and moves copy it. */
@@ -24,9 +24,13 @@ export interface Program {
   readonly networkCount: number;
   /** Without it, the command runs until it gets a signal. */
   readonly lastsMs?: number | undefined;
+  /** Only SIGKILL ends the command. */
+  readonly ignoresSignals?: boolean | undefined;
 }
 
 export const toCommand = (program: Program): string[] => ["program", JSON.stringify(program)];
+
+export const readProgram = (command: readonly string[]) => JSON.parse(command[1] ?? "") as Program;
 
 export const bootMemory = (machine: Machine, runsTemplateCommand: boolean): GuestMemory => ({
   bootId: `${machine.host.name}-${++machine.lastPid}`,
@@ -40,7 +44,8 @@ export function launchCommand(machine: Machine, vm: Vm, command: readonly string
   const { events, host, launches } = machine;
   const { sandboxId: id, volumes = [] } = vm.sandbox;
   const memory = vm.memory!;
-  const { paths, networkCount, lastsMs } = JSON.parse(command[1] ?? "") as Program;
+  if (command[0] !== "program") throw new AppError("command_not_found");
+  const { paths, networkCount, lastsMs } = readProgram(command);
   if (memory.command !== undefined) events.fail(`the command of ${id} runs twice in one boot`);
   const mounted = [...volumes.map(({ mountPath }) => mountPath), ...memory.servedPaths];
   for (const path of paths) {

@@ -35,9 +35,9 @@ export class SimWorker {
     const machine = this.#machine;
     const [clock, { chance }] = [machine.host.clock(), machine.host.world];
     const before = this.#deaths;
-    const assertAlive = (toleratedDeaths: number) => {
+    const assertAlive = (toleratedDeaths: number, meta = {}) => {
       if (this.#deaths - before > toleratedDeaths)
-        throw new AppError(lostCode, `the worker has ended during ${name}`);
+        throw new AppError(lostCode, `the worker has ended during ${name}`, { meta });
     };
     await clock.sleep(chance.between(1, maxMs), { signal });
     await machine.passStep(`before ${name}`);
@@ -46,7 +46,7 @@ export class SimWorker {
     const result = await effect();
     await clock.sleep(chance.between(1, 5));
     await machine.passStep(`after ${name}`);
-    assertAlive(isConcluded ? 1 : 0);
+    assertAlive(isConcluded ? 1 : 0, { may_have_succeeded: isConcluded });
     return result;
   }
 

@@ -3,7 +3,7 @@
  * its hosts at each step. A seed gives the same run up to the shutdown.
  */
 import type { Vm } from "../daemon/machine.ts";
-import { Simulation, type Outcome } from "../simulation.ts";
+import { simulateCases, type Case } from "../case-series.ts";
 import { createStartScenario, type Client, type GuestState } from "../starts/client.ts";
 import { settle } from "../starts/invariants.ts";
 import { SUBJECT } from "../starts/kinds.ts";
@@ -132,42 +132,26 @@ async function runCase(first: Client, kind: ShutdownKind, steps: string[], shutd
   await Promise.all(hosts.clients.map((host) => settle(host, findProblem)));
 }
 
-/** Yields the outcome of each case. */
-async function* runCases(name: string, seed: number): AsyncGenerator<Outcome> {
-  const kind = SHUTDOWN_KINDS[name];
-  if (kind === undefined)
-    throw new Error(`${name} is not among ${Object.keys(SHUTDOWN_KINDS).join(", ")}`);
-  const run = async (title: string, steps: string[], shutdown?: Shutdown) => {
+function* listCases(kind: ShutdownKind, seed: number): Generator<Case> {
+  const toCase = (title: string, steps: string[], shutdown?: Shutdown) => {
     const script = async (client: Client) => {
       await runCase(client, kind, steps, shutdown);
       for (const { node } of listClients(client)) node.machine.onStep = undefined;
     };
-    const outcome = await new Simulation(createStartScenario(script, kind.hosts && 3), seed).run();
-    const violation = outcome.violation && `${name}, ${title}: ${outcome.violation}`;
-    return { ...outcome, violation };
+    return { title, scenario: createStartScenario(script, kind.hosts && 3) };
   };
   const steps: string[] = [];
-  yield await run("without a shutdown", steps);
+  yield toCase("without a shutdown", steps);
   for (const [at, step] of steps.entries()) {
     // The steps before a kind's own fault are those of the kind without that fault.
     if (kind.fault && at < steps.indexOf(kind.fault.step)) continue;
     for (const hosts of kind.hosts ?? [["a"]]) {
       const lingerMs = (seed + at) % 2 === 0 ? 0 : LINGER_MS;
       const title = `shutdown of ${hosts.join()} over ${lingerMs} ms at step ${at} (${step})`;
-      yield await run(title, [], { at, hosts, lingerMs });
+      yield toCase(title, [], { at, hosts, lingerMs });
     }
   }
 }
 
-/** Ends at the first violation. @param kind without it, all kinds */
-export async function simulateShutdowns(kind: string | undefined, seed: number): Promise<Outcome> {
-  let [cases, traceHash] = [0, 0];
-  for (const name of kind === undefined ? Object.keys(SHUTDOWN_KINDS) : [kind]) {
-    for await (const outcome of runCases(name, seed)) {
-      if (outcome.violation !== undefined) return outcome;
-      cases++;
-      traceHash = (traceHash ^ outcome.traceHash) >>> 0;
-    }
-  }
-  return { counts: { cases }, traceHash, trace: [] };
-}
+export const simulateShutdowns = (kind: string | undefined, seed: number) =>
+  simulateCases(SHUTDOWN_KINDS, kind, seed, listCases);

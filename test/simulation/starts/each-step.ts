@@ -3,7 +3,7 @@
  * fault at each step. A seed gives the same run up to the fault.
  */
 import { hasRestartPolicy } from "../../../src/domain/index.ts";
-import { Simulation, type Outcome } from "../simulation.ts";
+import { simulateCases, type Case } from "../case-series.ts";
 import { createStartScenario, type Client, type GuestState, type Response } from "./client.ts";
 import { deleteAll, settle } from "./invariants.ts";
 import { START_KINDS, SUBJECT, type StartKind } from "./kinds.ts";
@@ -31,6 +31,12 @@ function dieInStop(client: Client): void {
     client.killDaemon();
   };
 }
+const loseResult = ({ node }: Client) => node.machine.worker?.kill(2);
+function loseResultAndDie(client: Client): void {
+  loseResult(client);
+  client.sim.world.after(AFTERMATH_MS / 2, () => client.killDaemon());
+}
+const BOOTS = /^after driver.(restart|resume)/;
 const CHANGES = /^after (write sandbox|driver\.(?!guest)|guest.launch)/;
 const DAEMON: Fault = { name: "the daemon dies", steps: /./, cause: killDaemon };
 const POWER: Fault = {
@@ -49,8 +55,10 @@ const FAULTS: readonly Fault[] = [
   {
     name: "the worker dies repeatedly",
     steps: /^after driver.(restart|resume|remove)/,
-    cause: ({ node }) => node.machine.worker?.kill(2),
+    cause: loseResult,
   },
+  { name: "a result is lost and the daemon dies", steps: BOOTS, cause: loseResultAndDie },
+  { name: "a result is lost and a stop follows", steps: BOOTS, cause: loseResult, stops: true },
   { name: "a stop arrives", steps: CHANGES, stops: true },
   { name: "the daemon dies and a stop follows", steps: CHANGES, cause: killDaemon, stops: true },
   {
@@ -134,6 +142,10 @@ async function runStart(
     if (kind.isShort && launches === 0 && allowed.length === 1 && !fault?.stops)
       return "the command has not run";
     if (!kind.isShort && kind.wanted !== "command" && launches > 0) return "the command has run";
+    if (kind.reportsLaunch && response === "done" && launches === 0)
+      return "the request has succeeded without the command";
+    if (launches > 0 && state !== "absent" && !client.core.guests.readConfig(SUBJECT).main)
+      return "the command is not stored";
     // A guest that does not respond keeps the disk, and serves the volume.
     if (kind.takesDisk && fault === undefined && !machine.vms.get(SUBJECT)?.volumes?.length)
       return "the sandbox has not taken the disk";
@@ -155,38 +167,19 @@ async function runStart(
   await deleteAll(client);
 }
 
-/** Yields the outcome of each case. */
-async function* runCases(name: string, seed: number): AsyncGenerator<Outcome> {
-  const kind = START_KINDS[name];
-  if (kind === undefined)
-    throw new Error(`${name} is not among ${Object.keys(START_KINDS).join(", ")}`);
-  const run = async (title: string, steps: string[], fault?: Fault, at?: number) => {
-    const scenario = createStartScenario((client) => runStart(client, kind, steps, fault, at));
-    const outcome = await new Simulation(scenario, seed).run();
-    return {
-      ...outcome,
-      violation: outcome.violation && `${name}, ${title}: ${outcome.violation}`,
-    };
-  };
+function* listCases(kind: StartKind): Generator<Case> {
+  const toCase = (title: string, steps: string[], fault?: Fault, at?: number) => ({
+    title,
+    scenario: createStartScenario((client) => runStart(client, kind, steps, fault, at)),
+  });
   const steps: string[] = [];
-  yield await run("without a fault", steps);
+  yield toCase("without a fault", steps);
   for (const fault of FAULTS) {
     for (const [at, step] of steps.entries()) {
-      if (fault.steps.test(step))
-        yield await run(`${fault.name} ${step} (step ${at})`, [], fault, at);
+      if (fault.steps.test(step)) yield toCase(`${fault.name} ${step} (step ${at})`, [], fault, at);
     }
   }
 }
 
-/** Ends at the first violation. @param kind without it, all kinds */
-export async function simulateStarts(kind: string | undefined, seed: number): Promise<Outcome> {
-  let [cases, traceHash] = [0, 0];
-  for (const name of kind === undefined ? Object.keys(START_KINDS) : [kind]) {
-    for await (const outcome of runCases(name, seed)) {
-      if (outcome.violation !== undefined) return outcome;
-      cases++;
-      traceHash = (traceHash ^ outcome.traceHash) >>> 0;
-    }
-  }
-  return { counts: { cases }, traceHash, trace: [] };
-}
+export const simulateStarts = (kind: string | undefined, seed: number) =>
+  simulateCases(START_KINDS, kind, seed, listCases);

@@ -38,6 +38,7 @@ function* checkSandbox(client: Client, info: SandboxInfo): Generator<string> {
     yield `${id} says that its command runs, and is idle`;
   if (state !== "command") return;
   if (main.pending === true) yield `${id} says that its command is pending, and runs it`;
+  if (client.core.guests.readConfig(id).main?.health_check === undefined) return;
   const isProbed = client.sim.world.now - (memory.probedAt ?? -Infinity) < 2 * HEALTH_INTERVAL_MS;
   if (!isProbed || main.health !== "healthy") yield `${id} gets no health checks`;
 }

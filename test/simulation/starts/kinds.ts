@@ -1,5 +1,6 @@
 /** Every way in which a sandbox gets a guest or its command. */
 import type { PauseMode } from "../../../src/domain/index.ts";
+import { toCommand } from "../daemon/guest.ts";
 import type { Client, GuestState } from "./client.ts";
 import {
   NAMED,
@@ -29,6 +30,8 @@ export interface StartKind {
   readonly isAtomic?: boolean;
   /** The command ends by itself, and must have run once. */
   readonly isShort?: boolean;
+  /** The request may succeed only if the main command has started. */
+  readonly reportsLaunch?: boolean;
   /** The networks that the sandbox is in, if it exists. */
   readonly networks?: ContainerOptions["networks"];
 }
@@ -51,6 +54,8 @@ const start: Step = ({ sandboxes, context }, id) => sandboxes.start(id, {}, cont
 const startIdle: Step = ({ sandboxes, context }, id) =>
   sandboxes.start(id, { idle: true }, context());
 const startAttached: Step = ({ core }, id) => core.guests.startPendingMain(id);
+const startAsProcess: Step = ({ core }, id) =>
+  core.guests.start(id, { command: toCommand({ paths: [], networkCount: 0 }), main: true });
 const stop: Step = ({ sandboxes, context }, id) => sandboxes.stop(id, { keep: true }, context());
 const pause =
   (mode: PauseMode): Step =>
@@ -123,6 +128,7 @@ const creation = (options: ContainerOptions, ...steps: Step[]) =>
   after([...steps, plan(options)], create(options), { wanted: "idle", networks: options.networks });
 
 const AUTOMATIC = { isAutomatic: true };
+const LAUNCHING = { reportsLaunch: true };
 const RUN_FULL = [runHolder, create(FULL), start];
 
 export const START_KINDS: Readonly<Record<string, StartKind>> = {
@@ -147,8 +153,8 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
   ),
   fork: after([onOther(create(ANONYMOUS), start)], fork),
 
-  pending: after([create()], startAttached),
-  "pending-shared": after([runHolder, create(FULL)], start),
+  pending: after([create()], startAttached, LAUNCHING),
+  "pending-shared": after([runHolder, create(FULL)], start, LAUNCHING),
   "pending-reader": after([create(READER)], start),
   "pending-takes-disk": after([onOther(create(SHARED)), create(SHARED)], start, {
     takesDisk: true,
@@ -159,11 +165,13 @@ export const START_KINDS: Readonly<Record<string, StartKind>> = {
     isShort: true,
   }),
 
-  stopped: after([create(), start, stop], start),
+  process: after([create({ main: undefined })], startAsProcess, LAUNCHING),
+
+  stopped: after([create(), start, stop], start, LAUNCHING),
   "stopped-plain": after([createPlain, stop], start),
   "stopped-idle": after([create(), start, stop], startIdle, { wanted: "idle" }),
   "stopped-named": after([create({ volumes: [NAMED] }), start, stop], startAttached),
-  "stopped-shared": after([...RUN_FULL, stop], start),
+  "stopped-shared": after([...RUN_FULL, stop], start, LAUNCHING),
   "stopped-takes-disk": after(
     [create(SHARED), start, stop, onOther(create(READER), start)],
     start,

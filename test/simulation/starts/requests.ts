@@ -1,6 +1,6 @@
 /** The requests from which the scenarios for starts are made. */
 import type { MountRequest, RunSandboxRequest } from "../../../src/domain/index.ts";
-import { toCommand } from "../daemon/guest.ts";
+import { toCommand, type Program } from "../daemon/guest.ts";
 import type { Client } from "./client.ts";
 
 export const HEALTH_INTERVAL_MS = 2_000;
@@ -15,13 +15,14 @@ export const toAnonymous = (name: string): MountRequest => ({
   create: {},
 });
 
-export type ContainerOptions = Partial<RunSandboxRequest> & { readonly lastsMs?: number };
+export type ContainerOptions = Partial<RunSandboxRequest> &
+  Pick<Program, "lastsMs" | "ignoresSignals">;
 
 /** Creates what a container needs. @returns the request for it, with a pending main command */
 export async function planContainer(
   { core: { services }, node, context }: Client,
   sandbox_id: string,
-  { lastsMs, ...options }: ContainerOptions = {},
+  { lastsMs, ignoresSignals, ...options }: ContainerOptions = {},
 ): Promise<RunSandboxRequest> {
   const { networks = [], volumes = [], mounts = volumes } = options;
   for (const { name } of networks) {
@@ -37,7 +38,7 @@ export async function planContainer(
     node: "self",
     idle: true,
     main: {
-      command: toCommand({ paths, networkCount: networks.length, lastsMs }),
+      command: toCommand({ paths, networkCount: networks.length, lastsMs, ignoresSignals }),
       health_check: { command: ["check"], interval_ms: HEALTH_INTERVAL_MS },
     },
     ...options,

@@ -2,7 +2,13 @@
  * Temporary guests. A lease keeps a guest that runs no command: the guest of a stopped sandbox, or
  * a sandbox with a `purpose`. The end of the last lease stops or deletes that guest.
  */
-import { KeyedLock, type SandboxInfo, isAppError, withTimeLimit } from "../../../domain/index.ts";
+import {
+  KeyedLock,
+  type SandboxInfo,
+  isAppError,
+  isBootUnconfirmed,
+  withTimeLimit,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
@@ -112,7 +118,7 @@ export class GuestLeases {
       if (info === undefined || this.isLeased(id)) return;
       const { purpose, lease, status, main } = info;
       if (purpose !== undefined) return sandboxes.remove(id, "the node, after its last lease");
-      if (status === "PAUSED") return;
+      if (status === "PAUSED" || isBootUnconfirmed(info)) return;
       if (status === "RUNNING" && (lease !== undefined || (alsoPending && main?.pending === true)))
         await sandboxes.powerOff(id);
       if (lease === undefined) return;

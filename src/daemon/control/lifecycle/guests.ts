@@ -85,7 +85,7 @@ export interface SandboxGuests extends TemporaryGuests {
 }
 
 interface GuestsDeps extends Pick<TemporaryGuests, "openVolume"> {
-  readonly starts: Pick<SandboxStarts, "startMain" | "lease">;
+  readonly starts: Pick<SandboxStarts, "startMain" | "replaceMain" | "lease">;
   readonly releasedContainers: Pick<ReleasedContainers, "prepare">;
   readonly driver: RuntimeDriver;
   readonly sandboxes: Sandboxes;
@@ -106,7 +106,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
     starts,
     releasedContainers,
   } = deps;
-  const { access, defaults, start } = commands;
+  const { access, defaults } = commands;
   const fileAccess = async (idOrName: string): Promise<GuestAccess> => {
     const guest = await access(idOrName);
     const { info, spec } = sandboxes.read(idOrName);
@@ -133,7 +133,10 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
     tokens: (idOrName, recipient) => sandboxes.tokens(idOrName, recipient),
     heldTokens: (sandboxId) => sandboxes.heldTokens(sandboxId),
     findSigner: (signed) => sandboxes.findSigner(signed),
-    start,
+    start: (idOrName, request, attachmentKey) =>
+      request.main === true
+        ? starts.replaceMain(sandboxes.resolveId(idOrName), request, attachmentKey)
+        : commands.start(idOrName, request, attachmentKey),
     async startPendingMain(idOrName, attachmentKey) {
       const id = sandboxes.resolveId(idOrName);
       await releasedContainers.prepare(id);

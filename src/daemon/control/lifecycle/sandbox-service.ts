@@ -44,7 +44,10 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     if (found !== undefined) return found;
     throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(id)} not found`);
   };
-  /** A sandbox with `delete_when` may have left the first list without being in the second list yet. */
+  /**
+   * Returns the sandbox after an operation. `delete_when` may be deleting the sandbox, which is then
+   * briefly neither among the existing nor among the ended sandboxes.
+   */
   const readAgain = (before: SandboxInfo): SandboxInfo =>
     sandboxes.list([before.sandbox_id])[0] ??
     sandboxes.findEnded(before.sandbox_id) ?? { ...before, status: "DELETED" };

@@ -4,24 +4,30 @@
  * move or a failure has interrupted.
  */
 import assert from "node:assert/strict";
+import { isDeepStrictEqual } from "node:util";
 import {
   AppError,
+  assertBootConfirmed,
+  assertIdleStartable,
   assertMainStartable,
   assertStartable,
   errorText,
   fromMainCommand,
   isAppError,
+  isBootUnconfirmed,
   nextStep,
   replaceStart,
   sandboxKeys,
   timestampNow,
   toErrorCode,
   toFailureFields,
+  toMainCommand,
   toStartedMain,
   toWantedOfCreation,
   toWantedOfRollback,
   undoesBoot,
   wantsRestart,
+  withEnvironment,
   withPurposeSettings,
   withoutFields,
   withoutUndefined,
@@ -86,6 +92,8 @@ interface Attempt {
   readonly done: Set<StartStep>;
   unlockDisks?: () => void;
   lacksDisk?: boolean;
+  /** False if a stop has come before the boot. */
+  hasBooted?: boolean;
   guest?: GuestAccess;
   hasCommand?: boolean;
   process?: GuestProcess;
@@ -152,14 +160,26 @@ export class SandboxStarts {
 
   /** Starts a stopped sandbox, or its pending command. @throws AppError as `SandboxService.start` */
   async start(id: string, { idle, timeout_s }: StartSandboxRequest): Promise<void> {
+    const { sandboxes } = this.#deps;
     const state = idle === true ? "idle" : "command";
     const wanted: Wanted = { state, cause: "request", boots_idle: idle, timeout_s };
     await this.#exclusively(id, async () => {
       await this.#store(id, (info) => {
-        assertStartable(info);
+        if (idle === true) assertIdleStartable(info);
+        else assertStartable(info);
         return wanted;
       });
-      leaveOutput(await this.#run(id, { isRequested: true }));
+      const launches = idle !== true && sandboxes.read(id).spec.main_command !== undefined;
+      const attempt = await this.#run(id, { isRequested: true });
+      leaveOutput(attempt);
+      const { status, wanted: left } = sandboxes.find(id) ?? {};
+      // A short command may have stopped the sandbox again.
+      const hasStarted = launches
+        ? attempt.done.has("launch")
+        : attempt.hasBooted === true || status === "RUNNING";
+      const isDelayed = left?.state === state && left.cause === "request";
+      if (!hasStarted && !isDelayed)
+        throw new AppError("wrong_status", `sandbox ${id} was stopped during its start`);
     });
   }
 
@@ -174,6 +194,30 @@ export class SandboxStarts {
       const { process } = await this.#run(id, { isRequested: true, attachmentKey });
       if (process !== undefined) return process;
       throw new AppError("wrong_status", `sandbox ${id} was stopped or paused during its start`);
+    });
+  }
+
+  /** Stores a new main command for a running guest, and starts it. @throws AppError as `SandboxGuests.start` */
+  replaceMain(
+    id: string,
+    request: StartProcessRequest,
+    attachmentKey?: string,
+  ): Promise<GuestProcess> {
+    const { sandboxes, commands } = this.#deps;
+    return this.#exclusively(id, async () => {
+      await this.#join(sandboxes.read(id).info);
+      const guest = await commands.access(id);
+      await commands.prepareMain(id, guest, request);
+      const { wanted, undo } = await this.#storeMain(id, guest, request);
+      const process = await commands
+        .launch(id, guest, request, attachmentKey)
+        .catch(async (error: unknown) => {
+          // A command that cannot start must not replace the sandbox's own command.
+          if (isRefusal(error)) await undo();
+          throw error;
+        });
+      await this.#finish(id, wanted);
+      return process;
     });
   }
 
@@ -262,19 +306,65 @@ export class SandboxStarts {
     }
   }
 
-  /** @param decide runs under the sandbox's lock, and returns undefined if no start is wanted */
+  /**
+   * Sets the wanted state, and reports whether `decide` has returned such a state.
+   * @param decide runs under the sandbox's lock
+   */
   async #store(id: string, decide: (info: SandboxInfo) => Wanted | undefined): Promise<boolean> {
     const { sandboxes } = this.#deps;
     let isStored = false;
     const { status } = await sandboxes.note(id, (info) => {
       const wanted = decide(info);
       if (wanted === undefined) return {};
+      assertBootConfirmed(info);
       isStored = true;
       return { wanted: replaceStart(info, wanted) };
     });
-    // Each step that changes a running guest first writes the row, which saves most starts a write.
+    // A running guest needs no write yet: `launch` and `stop` write the row before they change the guest.
     if (status !== "RUNNING") await sandboxes.save(id);
     return isStored;
+  }
+
+  /** Writes the command, its start and the wanted state at once, so that a crash leaves all or none. */
+  async #storeMain(id: string, guest: GuestAccess, request: StartProcessRequest) {
+    const { sandboxes, clock } = this.#deps;
+    const main_command = toMainCommand(request);
+    const wanted: Wanted = { state: "command", cause: "request", boots_idle: true };
+    let before = sandboxes.running(id);
+    await sandboxes.update(id, () => {
+      const { info, spec } = (before = this.#requireLaunchable(id));
+      // The queue may have completed an interrupted request, which its client now repeats.
+      const isRepeated =
+        isDeepStrictEqual(spec.main_command, main_command) && info.main?.started_at !== undefined;
+      if (isRepeated && guest.mainProcess() !== undefined)
+        throw new AppError("wrong_status", `sandbox ${id} runs this main command already`);
+      const main = toStartedMain(info.main, request, timestampNow(clock));
+      return {
+        spec: { ...withEnvironment(spec, request.env), main_command },
+        // Neither the end of a lease nor the stop before that lease may hold the command back.
+        fields: {
+          main,
+          wanted,
+          ...(info.lease && { lease: undefined, stop_requested: undefined }),
+        },
+      };
+    });
+    const undo = () =>
+      sandboxes.update(id, ({ info, spec }) => {
+        const { main, lease, stop_requested } = before.info;
+        const { containers, main_command } = before.spec;
+        // A stop may have replaced the wanted state meanwhile.
+        const start = info.wanted === wanted && {
+          wanted: before.info.wanted,
+          lease,
+          stop_requested,
+        };
+        return {
+          spec: withoutUndefined({ ...spec, containers, main_command }),
+          fields: { main, ...start },
+        };
+      });
+    return { wanted, undo };
   }
 
   async #storeRollback(id: string): Promise<void> {
@@ -297,6 +387,7 @@ export class SandboxStarts {
         const info = sandboxes.findRow(id)?.info;
         const wanted = options.wanted ?? info?.wanted;
         if (info === undefined || info.status === "DELETED" || wanted === undefined) return attempt;
+        assertBootConfirmed(info);
         const step = nextStep(wanted, this.#observe(attempt));
         if (step === "finish" && isStored) await this.#finish(id, wanted);
         if (step === "finish" || step === "wait") return attempt;
@@ -332,15 +423,7 @@ export class SandboxStarts {
     StartStep,
     (attempt: Attempt, wanted: Wanted, info: SandboxInfo) => Promise<unknown>
   > = {
-    join: async ({ id }, { joins }, { started_by: actor = "", token_id, project }) => {
-      const { networkMembers, sandboxes } = this.#deps;
-      const caller = { actor, role: joins?.role, token_id, project };
-      for (const network of joins?.networks ?? [])
-        await networkMembers.join(id, network.name, network, { requestId: id, actor, caller });
-      await sandboxes.note(id, ({ wanted }) => ({
-        wanted: wanted && withoutFields(wanted, "joins"),
-      }));
-    },
+    join: (_attempt, _wanted, info) => this.#join(info),
 
     take_disks: async (attempt, { cause }, info) => {
       const { disks, sandboxes } = this.#deps;
@@ -350,13 +433,17 @@ export class SandboxStarts {
       if (info.lease) await sandboxes.update(attempt.id, () => ({ fields: { lease: undefined } }));
     },
 
-    stop: async ({ id }, { state }) => {
-      await this.#deps.sandboxes.save(id);
-      await this.#deps.sandboxes.powerOff(id, { keep: state !== "stopped" });
+    stop: async ({ id }, { state, grace_s }) => {
+      const { sandboxes } = this.#deps;
+      await sandboxes.save(id);
+      await (state === "stopped" ? sandboxes.completeStop(id, grace_s) : sandboxes.powerOff(id));
     },
 
-    boot: ({ id }, wanted) =>
-      this.#deps.sandboxes.boot(id, { wanted, announceUse: this.#deps.disks.announceUse }),
+    boot: async (attempt, wanted) => {
+      const { sandboxes, disks } = this.#deps;
+      const info = await sandboxes.boot(attempt.id, { wanted, announceUse: disks.announceUse });
+      attempt.hasBooted = info.status === "RUNNING";
+    },
 
     resume: ({ id }, { timeout_s }) =>
       this.#deps.sandboxes.lifecycle.resume(id, { boot: true, timeout_s }),
@@ -390,8 +477,7 @@ export class SandboxStarts {
       attempt.process = await commands
         .launch(id, guest, request, attachmentKey)
         .catch(async (error: unknown) => {
-          // Without the guest's response it is unknown whether the command runs.
-          if (isAppError(error) && !error.row.retryable) await this.#markFailed(id, before, error);
+          if (isRefusal(error)) await this.#markFailed(id, before, error);
           throw error;
         });
     },
@@ -399,14 +485,33 @@ export class SandboxStarts {
     adopt: ({ id }) => this.#markStarted(id),
   };
 
+  async #join(info: SandboxInfo): Promise<void> {
+    const { networkMembers, sandboxes } = this.#deps;
+    const { sandbox_id: id, started_by: actor = "", token_id, project } = info;
+    const joins = info.wanted?.joins;
+    if (joins === undefined) return;
+    const caller = { actor, role: joins.role, token_id, project };
+    for (const network of joins.networks ?? [])
+      await networkMembers.join(id, network.name, network, { requestId: id, actor, caller });
+    await sandboxes.note(id, ({ wanted }) => ({
+      wanted: wanted && withoutFields(wanted, "joins", "join_error"),
+    }));
+  }
+
+  /** Call this under the sandbox's lock. @throws AppError wrong_status */
+  #requireLaunchable(id: string) {
+    const { sandboxes } = this.#deps;
+    const row = sandboxes.running(id);
+    if (row.info.wanted?.state !== "stopped" && !sandboxes.isStopping(id)) return row;
+    throw new AppError("wrong_status", `sandbox ${id} is being stopped`);
+  }
+
   async #markStarted(id: string): Promise<StartProcessRequest> {
     const { sandboxes, networkMembers, clock } = this.#deps;
     const { main_command } = sandboxes.running(id).spec;
     assert(main_command !== undefined, "only a stored command is started");
-    await sandboxes.update(id, ({ info }) => {
-      sandboxes.running(id);
-      if (info.wanted?.state === "stopped")
-        throw new AppError("wrong_status", `sandbox ${id} is being stopped`);
+    await sandboxes.update(id, () => {
+      const { info } = this.#requireLaunchable(id);
       const main = toStartedMain(info.main, main_command, timestampNow(clock));
       // In the guest of a lease, the last stop still holds back the restart policy.
       return { fields: { main, stop_requested: undefined } };
@@ -464,8 +569,11 @@ export class SandboxStarts {
   }
 
   #isInterrupted(id: string): boolean {
-    const { wanted, status, lease } = this.#deps.sandboxes.findRow(id)?.info ?? {};
+    const info = this.#deps.sandboxes.findRow(id)?.info;
+    if (info === undefined || isBootUnconfirmed(info)) return false;
+    const { wanted, status, lease } = info;
     if (wanted === undefined || this.#busy.has(id) || this.#creations.has(wanted)) return false;
+    if (wanted.join_error !== undefined) return false;
     if (status === "PAUSED") return wanted.resumes === true || wanted.joins !== undefined;
     return lease === undefined && (status === "RUNNING" || status === "STOPPED");
   }
@@ -473,6 +581,9 @@ export class SandboxStarts {
 
 /** Without a reader, the command's output goes only to the log. */
 const leaveOutput = ({ process }: Attempt): void => process?.output().leave();
+
+/** After any other error, the guest's response is missing, and the command may be running. */
+const isRefusal = (error: unknown): boolean => isAppError(error) && !error.row.retryable;
 
 function ignoreMissing(error: unknown): void {
   if (!isAppError(error, "sandbox_not_found")) throw error;

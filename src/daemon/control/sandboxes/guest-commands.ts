@@ -1,11 +1,7 @@
 /** Runs commands in this node's sandboxes, with the template's user, folder and environment. */
 import {
   fromMainCommand,
-  timestampNow,
   toGuestSpec,
-  toMainCommand,
-  toStartedMain,
-  withEnvironment,
   withNodeCertificates,
   type GuestAccess,
   type GuestProcess,
@@ -13,7 +9,6 @@ import {
   type SandboxRequest,
   type StartProcessRequest,
 } from "../../../domain/index.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
 import { listNodeCertificates, type NodeTrustDeps } from "../deps/node-guest.ts";
 import type { Sandboxes } from "./sandboxes.ts";
 
@@ -39,7 +34,7 @@ export interface AccessOptions {
   readonly resumes?: boolean;
 }
 
-interface CommandDeps extends NodeTrustDeps, NodeDeps<"clock"> {
+interface CommandDeps extends NodeTrustDeps {
   readonly sandboxes: Sandboxes;
   readonly packets: { connect(sandboxId: string): Promise<void> };
   readonly servedMounts: { place(sandboxId: string): Promise<void> };
@@ -85,26 +80,14 @@ export class GuestCommands {
     };
   };
 
-  /** See `SandboxGuests.start`. */
-  start = async (idOrName: string, request: StartProcessRequest): Promise<GuestProcess> => {
-    const { sandboxes, clock } = this.#deps;
-    const id = sandboxes.resolveId(idOrName);
-    const guest = await this.access(id);
-    if (request.main !== true) return this.launch(id, guest, request);
-    const main_command = toMainCommand(request);
-    await this.prepareMain(id, guest, request);
-    const process = await this.launch(id, guest, request);
-    // The command is stored only after it has started, so that a command that cannot start does
-    // not replace the sandbox's own command.
-    await sandboxes.update(id, ({ info, spec }) => ({
-      spec: { ...withEnvironment(spec, request.env), main_command },
-      fields: {
-        main: toStartedMain(info.main, request, timestampNow(clock)),
-        // Neither the end of a lease nor the stop before that lease may hold the command back.
-        ...(info.lease && { lease: undefined, stop_requested: undefined }),
-      },
-    }));
-    return process;
+  /** See `SandboxGuests.start`. `control/lifecycle` starts main commands. */
+  start = async (
+    idOrName: string,
+    request: StartProcessRequest,
+    attachmentKey?: string,
+  ): Promise<GuestProcess> => {
+    const id = this.#deps.sandboxes.resolveId(idOrName);
+    return this.launch(id, await this.access(id), request, attachmentKey);
   };
 
   /** Waits for the host folders that a main command needs, and creates its working folder. */

@@ -294,7 +294,7 @@ export class SandboxHandOver {
   async #explain(info: SandboxInfo, sighting: Sighting | undefined): Promise<SandboxEvent[]> {
     const events = await explainSighting(this.#context, info, sighting);
     const isLeftPaused = hasProcess(info) && sighting?.kind === "paused";
-    return isLeftPaused ? [markForResume(info), ...events] : events;
+    return isLeftPaused ? [markForResume(info, { for_move: true }), ...events] : events;
   }
 
   #require(sandboxId: string): Sandbox {

@@ -7,6 +7,7 @@ import {
   hasRestartPolicy,
   isAsleep,
   timestampNow,
+  toWantedAfterStop,
   withStopNote,
   type DiskUser,
   type LogPart,
@@ -105,7 +106,10 @@ export class Sandboxes {
           fields: {
             ...settings,
             ...(isHeld && { stop_requested: true }),
-            ...(isHeld && sandbox.info.wanted?.cause === "policy" && { wanted: undefined }),
+            ...(isHeld &&
+              sandbox.info.wanted?.cause === "policy" && {
+                wanted: toWantedAfterStop(sandbox.info),
+              }),
             ...(spec && { has_config: true }),
           },
         },
@@ -256,12 +260,13 @@ export class Sandboxes {
   stop = (id: string, request: StopSandboxRequest): Promise<void> =>
     this.#stop(id, { ...request, endsStart: true });
 
-  /**
-   * Powers a guest off at once, for the node's own purposes.
-   * @param options.keep holds back the sandbox's `delete_when`
-   */
-  powerOff = (id: string, { keep = true } = {}): Promise<void> =>
-    this.#stop(id, { grace_s: 0, keep, endsStart: false });
+  /** Powers a guest off at once, for the node's own purposes, and holds back its `delete_when`. */
+  powerOff = (id: string): Promise<void> =>
+    this.#stop(id, { grace_s: 0, keep: true, endsStart: false });
+
+  /** Completes a user's stop that a crash or a shutdown has interrupted. */
+  completeStop = (id: string, grace_s = 0): Promise<void> =>
+    this.#stop(id, { grace_s, isSignalled: true, endsStart: false });
 
   async #stop(id: string, order: StopOrder): Promise<void> {
     await stopSandbox(this.#context, this.#registry.require(id), order, () => this.openGuest(id));

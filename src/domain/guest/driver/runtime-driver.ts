@@ -435,7 +435,8 @@ export interface RuntimeDriver {
    * @param input.isIdle leaves out the sandbox's command
    * @param options.withSpace runs the steps that write much, such as a boot; most starts have none
    * @throws AppError sandbox_not_found when it has not ended; sandbox_unavailable when its disk
-   *   cannot be used; restore_failed, and it stays stopped with its disk
+   *   cannot be used; restore_failed, and it stays stopped with its disk; driver_unavailable, with
+   *   `may_have_succeeded` if only a later survey can tell the result, as for `resume`
    */
   restart?(
     input: {

@@ -132,11 +132,7 @@ export async function refreshSandboxes(context: SandboxContext): Promise<void> {
     await sandbox.lock("update", async () => {
       if (sandbox.isForeign && (await checkForeign(context, sandbox))) return;
       if (state.kind === "starting") return undoStart(context, sandbox);
-      const sighting = sightings.get(id);
-      const fields = sighting?.kind === "running" && !hasProcess(info) && sandbox.lostBoot;
-      const events = await explainSighting(context, { ...info, ...fields }, sighting);
-      if (fields) events.unshift({ type: "update", fields });
-      await sandbox.record(...events);
+      await sandbox.record(...(await explainSighting(context, info, sightings.get(id))));
     });
   }
   await Promise.all(registry.all().flatMap((one) => (one.isUnsaved ? one.save() : [])));
@@ -184,7 +180,8 @@ async function recoverSandbox(
     // As in docker, `always` obeys a stop only until the daemon's next start. A rollback also sets
     // `stop_keeps`, and after its failure only the user starts the sandbox.
     const startsAgain = status === "STOPPED" && restart === "always" && stop_keeps !== true;
-    if (stop_requested && (status === "RUNNING" || startsAgain)) {
+    const isStopGivenUp = status === "RUNNING" && sandbox.info.wanted?.state !== "stopped";
+    if (stop_requested && (isStopGivenUp || startsAgain)) {
       const fields = { stop_requested: undefined, stop_keeps: undefined };
       await sandbox.record({ type: "update", fields });
     }

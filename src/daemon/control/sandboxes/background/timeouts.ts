@@ -15,6 +15,7 @@ import {
   isListed,
   timestampNow,
   withTimeLimits,
+  pickFields,
   timeoutFields,
   withoutTimeLimits,
   withoutUndefined,
@@ -55,7 +56,7 @@ export async function changeTimeout(
   if (request.idle !== true) assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
   const fields = {
     ...timeoutFields(info, request, clock.now()),
-    shutdown_pause: info.shutdown_pause && {},
+    shutdown_pause: info.shutdown_pause && pickFields(info.shutdown_pause, ["for_move"]),
   };
   const changed = await sandbox.commit({ type: "update", fields });
   sandbox.idleTimer.restart();

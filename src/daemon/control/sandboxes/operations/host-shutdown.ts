@@ -8,6 +8,7 @@ import {
   withoutTimeLimits,
   withoutUndefined,
   isAppError,
+  replaceStart,
   type SandboxEvent,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
@@ -18,14 +19,24 @@ import type { Sandbox } from "../state/sandbox.ts";
 
 /** Time for all copies of durable sandboxes. Their holders may be shutting down too. */
 const COPY_MS = 30_000;
-/** Time for the stops that are under way. A guest that takes longer is paused. */
+/** Time for the stops that are under way. A longer stop continues after the boot. */
 const STOP = { waitMs: 30_000, pollMs: 100 };
 
 /** Makes a running sandbox resume by itself after its next pause, with its present deadline. */
-export const markForResume = (info: SandboxInfo): SandboxEvent => ({
+export const markForResume = (
+  info: SandboxInfo,
+  mark?: SandboxInfo["shutdown_pause"],
+): SandboxEvent => ({
   type: "update",
-  fields: { shutdown_pause: withoutUndefined({ end_at: withoutTimeLimits(info).end_at }) },
+  fields: { shutdown_pause: withoutUndefined({ ...mark, end_at: withoutTimeLimits(info).end_at }) },
 });
+
+/** Leaves the rest of a stop to the next daemon. */
+function markForStop({ clock }: SandboxContext, { info, graceEndsAt = 0 }: Sandbox): SandboxEvent {
+  const grace_s = Math.max(0, Math.ceil((graceEndsAt - clock.monotonic()) / 1_000));
+  const wanted = replaceStart(info, { state: "stopped", cause: "request", grace_s });
+  return { type: "update", fields: { wanted } };
+}
 
 /** The state of a moving sandbox does not tell whether its guest has a process. */
 const isMoving = ({ state }: Sandbox): boolean =>
@@ -39,6 +50,7 @@ async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal:
     return;
   }
   if (!hasProcess(sandbox.info)) return;
+  if (sandbox.stops > 0) sandbox.note(markForStop(context, sandbox));
   // The mark is written before the pause, because the host may go down between the pause and the
   // next write.
   await sandbox.record(markForResume(sandbox.info));
@@ -56,7 +68,7 @@ async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal:
   }
 }
 
-/** Runs work under the sandbox's lock. A stop goes first, because the stop must not be undone. */
+/** Runs work under the sandbox's lock. A stop goes first, because a client waits for its end. */
 async function lockAfterStop(
   { clock }: SandboxContext,
   sandbox: Sandbox,

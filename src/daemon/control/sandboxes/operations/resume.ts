@@ -1,12 +1,15 @@
 /** Gives a process to a sleeping, paused or stopped sandbox, whose lock the caller holds. */
 import {
   AppError,
+  UNCONFIRMED_BOOT,
+  assertBootConfirmed,
   assertCapability,
   assertNoDurableSharing,
   assertTimeoutAllowed,
   originSnapshotId,
   findMainEnd,
   isAppError,
+  mayHaveSucceeded,
   refuseEvent,
   timeoutFields,
   unsupportedError,
@@ -17,6 +20,7 @@ import {
   wantsRestart,
   type ResumeSandboxRequest,
   type ResumedSandbox,
+  type SandboxEvent,
   type SandboxInfo,
   type WithSpace,
   type Wanted,
@@ -35,10 +39,7 @@ const START_BYTES = 2 * 1_048_576;
 /** A disk or a network that comes late may fail the first attempts after a boot. */
 const MAX_FAILED_RESUMES = 5;
 
-function noteLostBoot(sandbox: Sandbox, error: unknown): void {
-  const { wanted, main, lease } = sandbox.info;
-  if (isAppError(error, "driver_unavailable")) sandbox.lostBoot = { wanted, main, lease };
-}
+const NOTE_UNCONFIRMED: SandboxEvent = { type: "update", fields: { note: UNCONFIRMED_BOOT } };
 
 const addBootHint =
   (sandboxId: string) =>
@@ -106,6 +107,7 @@ export async function resumeSandbox(
     throw new AppError("wrong_status", what, { meta: { hint } });
   }
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
+  assertBootConfirmed(info);
   const guest = toNodeGuest(context, sandbox.requireSpec());
   assertCapability(driver, boots ? "restart" : "pause");
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
@@ -123,8 +125,8 @@ export async function resumeSandbox(
     const found = await driver
       .resume({ sandboxId, guest, boots }, { signal })
       .catch(async (error: unknown) => {
-        noteLostBoot(sandbox, error);
-        if (isBooting) await setWanted(info.wanted);
+        if (isBooting && mayHaveSucceeded(error)) await sandbox.record(NOTE_UNCONFIRMED);
+        else if (isBooting) await setWanted(info.wanted);
         if (boots || !driver.capabilities.restart) throw error;
         return addBootHint(sandboxId)(error);
       });
@@ -133,7 +135,7 @@ export async function resumeSandbox(
   return { sandbox: sandbox.info, resumed: true };
 }
 
-/** Does nothing unless the sandbox was paused for its host's shutdown. */
+/** Does nothing unless the sandbox was paused for its host's shutdown, or left paused by a move. */
 export async function resumeAfterShutdown(
   context: SandboxContext,
   sandbox: Sandbox,
@@ -148,7 +150,10 @@ export async function resumeAfterShutdown(
   };
   const boot = failures >= MAX_FAILED_RESUMES || info.pause_mode === "filesystem";
   // Only a restart policy allows that the sandbox loses its processes, and runs its command again.
-  if (failures > MAX_FAILED_RESUMES || (boot && !hasRestartPolicy(info))) return setMark(undefined);
+  // A move is no reason for that loss, because another node may be able to run the memory.
+  const mayBoot =
+    hasRestartPolicy(info) && pause.for_move !== true && info.wanted?.state !== "stopped";
+  if (failures > MAX_FAILED_RESUMES || (boot && !mayBoot)) return setMark(undefined);
   await resumeSandbox(context, sandbox, { boot }, signal).catch(async (error: unknown) => {
     if (isAppError(error, "restore_failed")) await setMark({ ...pause, failures: failures + 1 });
     throw error;
@@ -206,10 +211,10 @@ export async function bootStopped(
       );
     }).finally(() => disk.release());
   } catch (error) {
-    noteLostBoot(sandbox, error);
+    const fields = { note: info.note, main: info.main, lease: undefined };
     await sandbox.record(
       { type: "cancel" },
-      { type: "update", fields: { note: info.note, main: info.main, lease: undefined } },
+      mayHaveSucceeded(error) ? NOTE_UNCONFIRMED : { type: "update", fields },
     );
     throw error;
   }

@@ -22,6 +22,8 @@ const POWER_OFF_MS = 60_000;
 export interface StopOrder extends StopSandboxRequest {
   /** False if the guest ends for a start's or a lease's own purposes. */
   readonly endsStart: boolean;
+  /** An interrupted stop has sent the signal. Many programs take a second signal as an order to abort. */
+  readonly isSignalled?: boolean;
 }
 
 /** Resolves with false if the sandbox still runs after the time. */
@@ -57,8 +59,6 @@ export async function stopSandbox(
       ...(order.endsStart && { wanted: toWantedAfterStop(info) }),
     };
     sandbox.note({ type: "update", fields });
-    if (info.status === "STOPPED" && sandbox.lostBoot?.wanted !== undefined)
-      sandbox.lostBoot.wanted = { state: "stopped", cause: "request" };
     sandbox.stops++;
     await sandbox.trySave();
     return info;
@@ -67,11 +67,12 @@ export async function stopSandbox(
     await endGuest(context, sandbox, order, openGuest);
   } catch (error) {
     const fields = { stop_requested: undefined, wanted: before.wanted };
-    if (isAppError(error, "wrong_status"))
+    const isLeftToNextDaemon = context.isHostStopping && before.status === "RUNNING";
+    if (isAppError(error, "wrong_status") && !isLeftToNextDaemon)
       await sandbox.run("update", () => sandbox.record({ type: "update", fields }));
     throw error;
   } finally {
-    sandbox.stops--;
+    if (--sandbox.stops === 0) sandbox.graceEndsAt = undefined;
   }
   await flushIfKept(context, sandbox);
 }
@@ -88,7 +89,7 @@ async function flushIfKept({ driver }: SandboxContext, sandbox: Sandbox): Promis
 async function endGuest(
   context: SandboxContext,
   sandbox: Sandbox,
-  request: StopSandboxRequest,
+  request: StopOrder,
   openGuest: () => Promise<GuestAccess>,
 ): Promise<void> {
   const { sandbox_id: id, status, main } = sandbox.info;
@@ -100,7 +101,9 @@ async function endGuest(
   try {
     guest = await openGuest();
     if (grace_s > 0 && main?.pending !== true && !idles(spec)) {
-      guest.signalMain(signal);
+      if (request.isSignalled !== true) guest.signalMain(signal);
+      const endsAt = context.clock.monotonic() + grace_s * 1_000;
+      sandbox.graceEndsAt = Math.min(endsAt, sandbox.graceEndsAt ?? endsAt);
       if (await awaitEnd(context, sandbox, grace_s * 1_000)) return;
       guest = await openGuest();
     }

@@ -126,12 +126,12 @@ export class Sandbox implements SandboxModel {
    * of the guest's exit needs.
    */
   stops = 0;
+  /** When the first of these requests kills the command, by the monotonic clock. */
+  graceEndsAt: number | undefined;
   /** The sandbox was started by a driver that this daemon does not use now. */
   isForeign = false;
   /** A process that has exited while the sandbox was arriving. */
   exitedPid: number | undefined;
-  /** The fields of a boot whose result the driver has lost. They apply if a survey finds the guest. */
-  lostBoot: Pick<SandboxInfo, "wanted" | "main" | "lease"> | undefined;
   /** The ref of the snapshot that the sandbox will run on after a rollback or its arrival. */
   targetRef: ObservedRef | undefined;
   readonly #deps: SandboxDeps;
@@ -386,7 +386,6 @@ export class Sandbox implements SandboxModel {
     const hasNewTimeout = was.idle_timeout_s !== info.idle_timeout_s;
     const isNewRun = was.status !== info.status || before.state.kind === "arriving";
     if (hasNewTimeout || isNewRun) this.idleTimer.restart();
-    if (next.state.kind === "running") this.lostBoot = undefined;
     if (before.state.kind === "arriving") this.targetRef = undefined;
     if (next.state.kind === "deleted" && info.end !== undefined) this.#deps.ended.keep(info);
     this.#parent.reindex(this);

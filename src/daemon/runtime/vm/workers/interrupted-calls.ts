@@ -2,7 +2,13 @@
  * Routes the operations that change whether a sandbox runs. Their callers take a failure to mean
  * that nothing has changed, so after a worker's death the next thread finds out what has happened.
  */
-import type { DriverSandbox, DriverSleep, RuntimeDriver } from "../../../../domain/index.ts";
+import {
+  AppError,
+  errorText,
+  type DriverSandbox,
+  type DriverSleep,
+  type RuntimeDriver,
+} from "../../../../domain/index.ts";
 import type { Assignments, SandboxWork } from "./assignments.ts";
 import { isLostCall } from "./vm-worker.ts";
 
@@ -21,13 +27,16 @@ async function useOrConclude<T>(
   try {
     return await assignments.use(sandboxId, work);
   } catch (error) {
-    for (let attempts = 0; isLostCall(error) && attempts < MAX_ATTEMPTS; attempts++) {
+    if (!isLostCall(error)) throw error;
+    for (let attempts = 0; attempts < MAX_ATTEMPTS; attempts++) {
       const [outcome] = await Promise.allSettled([assignments.use(sandboxId, conclude)]);
       if (outcome.status === "rejected") continue;
       if (outcome.value !== undefined) return outcome.value;
-      break;
+      throw error;
     }
-    throw error;
+    throw new AppError("driver_unavailable", errorText(error), {
+      meta: { may_have_succeeded: true },
+    });
   } finally {
     release();
   }
