@@ -336,9 +336,10 @@ export async function startNode(
     nodeId: NODE,
     clock: sandboxClock,
     reserveBytes: 0,
+    getReclaimer: () => sandboxes.reclaimer,
     available: () => Promise.resolve(fake.freeMemory),
   });
-  const sandboxes = new Sandboxes({
+  const sandboxes: Sandboxes = new Sandboxes({
     ...more,
     cleanupPlans: new CleanupPlans({ catalog, random, log, inventory: { findVolumes: () => [] } }),
     queues: new WorkQueues({ clock: sandboxClock, log }),

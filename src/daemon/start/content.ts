@@ -30,7 +30,7 @@ export function createMerges(
     layers,
     list,
     findProject,
-    isMoving: (key) => [...state.outgoingMoves].some((move) => move.hasDisk(key)),
+    isMoving: (key) => state.getUpperLayers().moves.isMoving(key),
     describe(key) {
       const volume = isAbsolute(key) ? volumes.findByPath(key) : undefined;
       return volume === undefined ? `sandbox ${key}` : `volume ${volumeKey(volume)}`;

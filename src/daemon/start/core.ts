@@ -5,7 +5,6 @@
 import { parseNodeLabel, type HostIsolation } from "../../domain/index.ts";
 import type { SharedPort } from "../../gossip/index.ts";
 import { createNodeFact } from "../control/cluster/node-fact.ts";
-import { isInSync } from "../control/records/agreement.ts";
 import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
@@ -16,6 +15,7 @@ import type { HistoryHost } from "./history.ts";
 import type { Runtime } from "./runtime.ts";
 import { createControl, type Control } from "./services.ts";
 import type { Closers, State } from "./state.ts";
+import type { UpperLayers } from "./upper-layers.ts";
 import { recoverArtifacts, startWorkers } from "./workers.ts";
 import { createDiskUse } from "../control/cluster/disk-use.ts";
 import { createDiskRpc, type DiskRpc } from "../control/disk/disk-rpc.ts";
@@ -39,7 +39,7 @@ export interface HostDeps extends HostLoad, HistoryHost {
   readonly diskCleanup?: DiskCleanup;
 }
 
-export interface Core extends Control {
+export interface Core extends Control, Pick<UpperLayers, "findHoldings"> {
   readonly diskRpc: DiskRpc;
   /** Also measures who uses the disk. */
   readonly fullMeter: Pick<DiskMeter, "measure">;
@@ -58,7 +58,7 @@ export interface Core extends Control {
 export function createCore(state: State, runtime: Runtime, work: Work, host: HostDeps): Core {
   const { config, log, clock, cluster } = state;
   const diskUse = createDiskUse(state, runtime, work);
-  const { fullMeter } = diskUse;
+  const { fullMeter, findHoldings } = diskUse;
   const own = createLocalDisk({ ...state, meter: fullMeter, diskCleanup: host.diskCleanup });
   const diskRpc = createDiskRpc({ ...state, own });
   const publishNode = createNodeFact({
@@ -86,7 +86,6 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
       unused_ttl_ms: config.retention_unused_ttl_ms,
       grace_ms: config.retention_grace_ms,
     },
-    isFilled: () => isFilled(state),
     unpublishedAddresses: () => cluster.unpublishedAddresses(),
     auditHead: () => state.auditTrail.publishedHead(),
   });
@@ -96,6 +95,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     ...control,
     diskRpc,
     fullMeter,
+    findHoldings,
     publishNode,
     async recover() {
       await state.accessTokens.load();
@@ -136,15 +136,4 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     pauseForShutdown: runtime.sandboxes.pauseForShutdown,
     alive: () => clock.monotonic() - lastRound < 4 * ROUND_MS,
   };
-}
-
-/**
- * True when this node is in sync with the cluster, or standalone, and every template that it should
- * hold is ready here.
- */
-function isFilled({ coverage, nodes, cluster }: State): boolean {
-  if (!isInSync({ cluster }) || !nodes.all().some((node) => node.node_id === nodes.self))
-    return false;
-  const { ready = 0, wanted = 0 } = coverage.read().get(nodes.self) ?? {};
-  return !coverage.isBehind() && ready >= wanted;
 }

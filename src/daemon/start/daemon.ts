@@ -28,7 +28,7 @@ import { keepUploads } from "../control/builds/upload-copies.ts";
 import { openApiTokens } from "./api-tokens.ts";
 import { openBackups } from "./backups.ts";
 import { createBuilds, createSteps } from "./builds.ts";
-import { createCore } from "./core.ts";
+import { createCore, type Core } from "./core.ts";
 import { openDataId } from "./data-id.ts";
 import { createDebugReport } from "./debug.ts";
 import { withRoomForDeletions } from "../control/pruning/room-for-deletions.ts";
@@ -91,7 +91,7 @@ export async function startDaemon(deps: DaemonDeps): Promise<Daemon> {
 
 async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const { config, clock, metrics, version } = deps;
-  const base = await openState(deps, opened);
+  const base = await openState(deps, () => core, opened);
   const { uploads, uploadService } = await openUploads(base);
   const images = await openImages(base, uploads);
   const state = { ...base, imageSupply: images.imageSupply };
@@ -110,7 +110,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const channel = createSecretChannel(deps);
   opened.push(async () => channel?.discovery.close());
   const disk = createDisk(state, runtime, work, steps.stepCache);
-  const core = createCore(state, runtime, work, {
+  const core: Core = createCore(state, runtime, work, {
     diskCleanup: disk.diskCleanup,
     dataId: await openDataId(deps),
     sharedPort: channel?.discovery.sharedPort,

@@ -110,12 +110,15 @@ export function createDisk(
     /** Call this after the recovery. Nothing is removed until then. */
     start(opened: Closers): void {
       isStarted = true;
-      state.space.onShort(
+      const unsubscribe = state.space.onShort(
         (bytes) => evictions.reclaim(bytes),
         () => evictions.expectedBytes(),
       );
       merges?.queue.start();
-      opened.push(async () => merges?.queue.stop());
+      opened.push(
+        async () => unsubscribe(),
+        async () => merges?.queue.stop(),
+      );
     },
   };
 }

@@ -11,7 +11,7 @@ export function createMoves(
   { sandboxes, replicas, driver, memory, transfers, diskHolders }: Runtime,
   scheduling: Pick<MovesDeps, "starts" | "fetchLoad" | "findVolumeNode">,
 ): Moves {
-  const { records, store, dirs } = state;
+  const { dirs } = state;
   return new Moves({
     ...forModule(state, "moves"),
     sandboxes,
@@ -21,18 +21,6 @@ export function createMoves(
     ...transfers,
     memory,
     ...scheduling,
-    async fetchRootfs(artifact, options) {
-      const { artifact_id, digest } = artifact;
-      const isOnDemand =
-        driver.capabilities.onDemand &&
-        store.find(artifact_id)?.digest !== digest &&
-        [...records.list("template")].some(
-          (one) => one.artifact_id === artifact_id && one.on_demand,
-        );
-      await (isOnDemand
-        ? state.chunks.prepare(artifact, options)
-        : state.swarm.fetch(artifact, options));
-    },
     snapshots: {
       listStranded: () => listStranded(state),
       rescue: (id, signal) => rescueSnapshot(state, id, signal),

@@ -40,13 +40,16 @@ import {
   type SelectedDriver,
 } from "../runtime/drivers.ts";
 import { openRuntimeRefs, type RuntimeRefs } from "../control/refs/runtime-refs.ts";
-import { MemoryAdmission } from "../control/sandboxes/admission/memory-admission.ts";
+import {
+  MemoryAdmission,
+  type Reclaimer,
+} from "../control/sandboxes/admission/memory-admission.ts";
 import { EndedSandboxes } from "../control/sandboxes/state/ended.ts";
 import { createSandboxRpc, type SandboxRpc } from "../control/sandboxes/cluster/sandbox-rpc.ts";
 import { Sandboxes } from "../control/sandboxes/sandboxes.ts";
 import { createVolumeService, type NodeVolumes } from "../control/volumes/volume-service.ts";
 import { type Egress, createEgress } from "./egress.ts";
-import { NodeNetworkWatcher } from "./guest-network.ts";
+import { NodeNetworkWatcher } from "../host/guest-network.ts";
 import type { Closers, HostState, State } from "./state.ts";
 import type { Work } from "./builds.ts";
 import { CompatScanWorker } from "../control/replicas/compat-scan.ts";
@@ -119,6 +122,7 @@ function assertReplica({ facts }: Pick<State, "facts">, templateId: string): voi
 
 function createMemoryAdmission(
   { config, clock, nodeId }: State,
+  getReclaimer: () => Reclaimer,
   available: DriverDeps["availableMemory"] = () => Promise.resolve(Infinity),
 ): MemoryAdmission {
   const { memory_reserve: wanted } = config;
@@ -127,6 +131,7 @@ function createMemoryAdmission(
   return new MemoryAdmission({
     nodeId,
     available,
+    getReclaimer,
     reserveBytes,
     totalBytes: usableMemory(),
     clock,
@@ -136,7 +141,7 @@ function createMemoryAdmission(
 export async function openRuntime(state: HostState, opened: Closers): Promise<Runtime> {
   const { config, log, clock, random, bulk } = state;
   const { sandboxes: sandboxesDir, templates: templatesDir } = state.dirs;
-  const nodeNetwork = new NodeNetworkWatcher({ config, catalog: state.catalog, clock });
+  const nodeNetwork = new NodeNetworkWatcher(state);
   opened.push(async () => nodeNetwork.stop());
   await nodeNetwork.start();
   log.info("the guests' network is set", { guest_network: nodeNetwork.current().mode });
@@ -229,9 +234,9 @@ export async function createRuntime(
   const { config, metrics, catalog, dirs, mounts } = state;
   const refDeps = { ...forModule(state, "refs"), nodeIp };
   const refs = await openRuntimeRefs(refDeps, state.takeReadRefs?.());
-  const memory = createMemoryAdmission(state, availableMemory);
+  const memory = createMemoryAdmission(state, () => sandboxes.reclaimer, availableMemory);
   const cleanupPlans = new CleanupPlans(forModule(state, "mounts"));
-  const sandboxes = new Sandboxes({
+  const sandboxes: Sandboxes = new Sandboxes({
     ...forModule(state, "sandboxes"),
     ended: new EndedSandboxes({ ...state, dir: dirs.ended }),
     refs,
@@ -240,6 +245,7 @@ export async function createRuntime(
     memory,
     memoryBrake,
     cleanupPlans,
+    getDurabilityHooks: () => state.getUpperLayers().durability.sandboxHooks,
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
     cpuCount: usableCores(),

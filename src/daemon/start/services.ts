@@ -56,7 +56,7 @@ import { createMoves } from "./moves.ts";
 import { createRemovalWork } from "./removals.ts";
 import { createSnapshotWork, type Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
-import { guestNetworkMode } from "./guest-network.ts";
+import { guestNetworkMode } from "../host/guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
 import type { MembershipActions, SharedPort, Transport } from "../../gossip/index.ts";

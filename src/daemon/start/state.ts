@@ -83,14 +83,14 @@ import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
 import { assertKnownFormats } from "./formats.ts";
 import { followCertificates } from "../host/certificates.ts";
-import { isolatesGuests, markNewDataFolder } from "./guest-network.ts";
+import { isolatesGuests, markNewDataFolder } from "../host/guest-network.ts";
 import { migrate } from "./migrations/migrate.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
 import { readRefsAhead, type RefsAhead } from "./refs-ahead.ts";
 import { createCatchUp } from "../control/records/catch-up.ts";
 import { listOwnRecords } from "../control/cluster/own-records.ts";
 import { ImageDamage } from "../control/artifacts/image-damage.ts";
-import type { OutgoingMove } from "../control/ownership/moves/outgoing-move.ts";
+import type { UpperLayers } from "./upper-layers.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -152,8 +152,6 @@ export interface ClusterState {
   /** Requests to other members about jobs. */
   readonly jobRpc: JobRpc;
   readonly holderRpc: HolderRpc;
-  /** The moves that are sending disks from this node. */
-  readonly outgoingMoves: Set<OutgoingMove>;
   readonly accessTokens: AccessTokens;
   readonly projects: Projects;
   readonly quotas: Quotas;
@@ -166,6 +164,7 @@ export interface ClusterState {
 /** What is open before the node can convert images. */
 export interface BaseState extends DaemonDeps, AllNodeDeps, DiskState, ClusterState {
   readonly jobLog: JobLog;
+  readonly getUpperLayers: () => UpperLayers;
   readonly takeReadRefs?: RefsAhead["take"];
 }
 
@@ -219,8 +218,8 @@ export interface HostDeps {
   readonly content: ContentStore;
   readonly folders: Folders;
   readonly meter: DiskMeter;
-  /** Absent where no sandbox can have a volume. */
-  readonly volumes?: Volumes;
+  readonly volumes: Volumes;
+  readonly getUpperLayers: () => UpperLayers;
   /** Used where there are no `chunkFiles`. */
   readonly chunks?: ChunkStore;
   readonly chunkFiles?: OpenedChunkFiles;
@@ -234,6 +233,7 @@ export interface HostDeps {
 
 export async function openState(
   deps: DaemonDeps,
+  getUpperLayers: () => UpperLayers,
   opened: Closers,
 ): Promise<Omit<HostState, "imageSupply">> {
   const { config, log, clock, random, bulk } = deps;
@@ -300,7 +300,8 @@ export async function openState(
   const locks = new NodeLocks();
   const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, locks, random });
   const images = createVolumeImages(layeredDisks, volumeFileSystem);
-  const volumes = new Volumes({ folders, images, dirs, clock, log });
+  const getCopyHooks = () => getUpperLayers().durability.volumeHooks;
+  const volumes = new Volumes({ folders, images, dirs, clock, log, getCopyHooks });
   await volumes.load();
   const dataChannels = openDataChannels({
     p2p_listen: config.p2p_listen,
@@ -318,7 +319,7 @@ export async function openState(
   const own = { dirs, catalog, membership, chunkFiles, bucket, content, ...disk };
   const state: BaseState = createState(
     deps,
-    { ...own, compress: zlibCompressor, dataChannels },
+    { ...own, compress: zlibCompressor, dataChannels, getUpperLayers },
     opened,
   );
   return { ...state, content, locks, layeredDisks, spareSpace, takeReadRefs: readAhead.take };
@@ -328,8 +329,7 @@ export async function openState(
 export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): BaseState {
   const { config, log, clock, random, metrics } = deps;
   const { dirs, catalog, membership, store, folders, meter, compress, dataChannels } = host;
-  const { pins = noPins, mounts = noMounts, preexisting } = host;
-  const { volumes = new Volumes({ folders, dirs, clock, log }) } = host;
+  const { pins = noPins, mounts = noMounts, preexisting, volumes, getUpperLayers } = host;
   const queues = new WorkQueues({
     clock,
     log: log.child({ module: "work" }),
@@ -450,7 +450,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     auditTrail.stop();
   });
   const templateSizes = new TemplateSizes(node);
-  const quotas = new Quotas({ ...node, projects, inventory, templateSizes });
+  const findHoldings = () => getUpperLayers().findHoldings();
+  const quotas = new Quotas({ ...node, projects, inventory, templateSizes, findHoldings });
   return {
     ...node,
     jobLog,
@@ -470,7 +471,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     inventory,
     jobRpc,
     holderRpc,
-    outgoingMoves: new Set(),
+    getUpperLayers,
     ...provenanceServices,
     chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
     ...(chunkServices && { chunkServices }),

@@ -16,7 +16,7 @@ import {
   type BaseState,
 } from "../../../src/daemon/start/state.ts";
 import { createBuilds, type Work } from "../../../src/daemon/start/builds.ts";
-import { createCore } from "../../../src/daemon/start/core.ts";
+import { createCore, type Core } from "../../../src/daemon/start/core.ts";
 import { createRuntime, type Runtime } from "../../../src/daemon/start/runtime.ts";
 import { storageFrom, type ClusterConfig } from "../../../src/domain/index.ts";
 import { FileContentStore } from "../../../src/storage/index.ts";
@@ -107,7 +107,7 @@ export class DaemonNode extends SimNode {
       bulk: createBulk(host.clock()),
     };
     const closers: Closers = [];
-    const baseState = this.#state(deps, await this.openStored(deps), closers);
+    const baseState = this.#state(deps, await this.openStored(deps), () => core, closers);
     const images = createImages(baseState, {
       source: simSource(machine),
       builder: simBuilder(machine, this.#settings.builds),
@@ -136,7 +136,7 @@ export class DaemonNode extends SimNode {
     };
     const runtime = await createRuntime(state, driver);
     const work = createBuilds(state, images, { steps: simSteps });
-    const core = createCore(state, runtime, work, {
+    const core: Core = createCore(state, runtime, work, {
       isDraining: () => this.isDraining,
       restart: (reason) => this.restart(reason),
       address: () => "",
@@ -190,7 +190,12 @@ export class DaemonNode extends SimNode {
     this.host.world.note(`${this.name} wants a restart: ${reason}`);
   }
 
-  #state(deps: DaemonDeps, stored: Stored, closers: Closers): BaseState {
+  #state(
+    deps: DaemonDeps,
+    stored: Stored,
+    getUpperLayers: () => Core,
+    closers: Closers,
+  ): BaseState {
     const { machine } = this;
     const store = new SimStore(machine);
     const layout = Object.fromEntries(
@@ -208,7 +213,8 @@ export class DaemonNode extends SimNode {
       ...stored,
       store,
       chunks: simChunks(machine, () => this.#peers().map((one) => (one as DaemonNode).machine)),
-      volumes: this.#volumes(deps),
+      volumes: this.#volumes(deps, getUpperLayers),
+      getUpperLayers,
       // Stays empty, because simulated guests have no layers.
       content: new FileContentStore("/data", deps.log),
       folders: {
@@ -242,7 +248,7 @@ export class DaemonNode extends SimNode {
     return createState(deps, hostDeps, closers);
   }
 
-  #volumes({ clock, log, random }: DaemonDeps): Volumes {
+  #volumes({ clock, log, random }: DaemonDeps, getCore: () => Core): Volumes {
     const { volumeFiles: files, moveFiles } = this.machine;
     const write = async (path: string, text: string) => {
       await clock.sleep(5);
@@ -251,6 +257,7 @@ export class DaemonNode extends SimNode {
       await this.machine.passStep(`after write ${extname(path)} of a volume`);
     };
     return new Volumes({
+      getCopyHooks: () => getCore().durability.volumeHooks,
       dirs: { volumes: "/volumes", "volume-snapshots": "/volumes/snapshots" },
       clock,
       log,

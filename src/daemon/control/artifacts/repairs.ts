@@ -51,7 +51,7 @@ export const toRegistry = ({ source_image_ref }: ArtifactRecord): string =>
 export class Repairs {
   readonly #deps: RepairDeps;
   readonly #runs = new SharedRuns();
-  readonly #damaged: ImageDamage["found"];
+  readonly #damage: ImageDamage;
   /** When each source was tried last, so that all get their turn. */
   readonly #turns = new WeakMap<ArtifactRecord, number>();
   readonly #listeners = new Set<(digest: string, event: RepairEvent) => void>();
@@ -59,21 +59,21 @@ export class Repairs {
 
   constructor(deps: RepairDeps) {
     this.#deps = deps;
-    this.#damaged = deps.imageDamage.found;
+    this.#damage = deps.imageDamage;
     // A withdrawn holding is all that an earlier run leaves of the damage that it has found.
     const packed = new Set(deps.store.packed?.list());
     for (const { artifact_id, digest } of packed.size === 0 ? [] : this.#listHeld()) {
       if (!packed.has(digest)) continue;
       const entry = deps.catalog.get(deps.facts.nodeId, "holding", artifact_id);
-      if (entry !== undefined && entry.value === undefined) this.#damaged.set(digest, undefined);
+      if (entry !== undefined && entry.value === undefined) this.#damage.noteDamaged(digest);
     }
   }
 
   stop = (): Promise<void> => this.#runs.stop();
-  listDamaged = (): string[] => [...this.#damaged.keys()];
+  listDamaged = (): string[] => this.#damage.listConfirmed();
   isRepairing = (digest: string): boolean => this.#runs.has(digest);
-  findFailure = (digest: string): string | undefined => this.#damaged.get(digest);
-  isDamaged = (digest: string): boolean => this.#deps.imageDamage.isDamaged(digest);
+  findFailure = (digest: string): string | undefined => this.#damage.findFailure(digest);
+  isDamaged = (digest: string): boolean => this.#damage.isDamaged(digest);
 
   watch(listener: (digest: string, event: RepairEvent) => void): () => void {
     this.#listeners.add(listener);
@@ -92,7 +92,7 @@ export class Repairs {
   async recheck(signal: AbortSignal): Promise<void> {
     for (const digest of this.listDamaged()) {
       const held = this.#deps.store.findDigest(digest);
-      if (held === undefined) this.#damaged.delete(digest);
+      if (held === undefined) this.#damage.forget(digest);
       else if (held.isPacked === true && (await this.hasAllChunks(digest, signal)))
         await this.#noteIntact(digest);
     }
@@ -128,10 +128,10 @@ export class Repairs {
     if (corrupt_chunks === undefined) return this.#noteIntact(digest);
     log.error("an artifact is damaged on this disk", { digest, corrupt_chunks });
     const isPacked = store.findDigest(digest)?.isPacked === true;
-    const isNew = !this.#damaged.has(digest);
+    const isNew = !this.#damage.isConfirmed(digest);
     const others = isNew && isPacked ? await this.#findIncomplete(signal) : [];
     const found = isNew ? new Set([digest, ...others]) : [];
-    for (const one of found) this.#damaged.set(one, undefined);
+    for (const one of found) this.#damage.noteDamaged(one);
     if (isNew) this.#emit(digest, "damaged");
     try {
       await this.#fetchLost(digest, isPacked, signal);
@@ -139,8 +139,8 @@ export class Repairs {
       await this.recheck(signal);
     } catch (error) {
       signal.throwIfAborted();
-      if (!this.#damaged.has(digest)) return;
-      this.#damaged.set(digest, errorText(error));
+      if (!this.#damage.isConfirmed(digest)) return;
+      this.#damage.noteFailedRepair(digest, errorText(error));
       for (const { artifact_id } of this.#findHeld(digest)) {
         if (facts.get("holding", artifact_id) === undefined) continue;
         // A disk that damages files may refuse this write too. The next attempt repeats it.
@@ -151,7 +151,7 @@ export class Repairs {
     } finally {
       // Not earlier, because one repair usually serves them all.
       for (const one of others)
-        if (one !== digest && this.#damaged.has(one)) this.#emit(one, "damaged");
+        if (one !== digest && this.#damage.isConfirmed(one)) this.#emit(one, "damaged");
     }
   }
 
@@ -159,7 +159,7 @@ export class Repairs {
     const found: string[] = [];
     for (const digest of this.#deps.store.packed?.list() ?? []) {
       signal.throwIfAborted();
-      if (this.#damaged.has(digest)) continue;
+      if (this.#damage.isConfirmed(digest)) continue;
       // The image may have been removed meanwhile.
       if (!(await this.hasAllChunks(digest).catch(() => true))) found.push(digest);
     }
@@ -168,7 +168,7 @@ export class Repairs {
 
   async #noteIntact(digest: string): Promise<void> {
     const { facts } = this.#deps;
-    if (!this.#damaged.delete(digest)) return;
+    if (!this.#damage.forget(digest)) return;
     this.#emit(digest, "repaired");
     for (const { artifact_id, ext4_size_bytes: size_bytes } of this.#findHeld(digest)) {
       if (facts.get("holding", artifact_id)?.complete === true) continue;
@@ -221,7 +221,7 @@ export class Repairs {
   #listDamagedOthers(digest: string): ArtifactRecord[] {
     const turnOf = (source: ArtifactRecord) => this.#turns.get(source) ?? 0;
     return this.#listHeld()
-      .filter((one) => one.digest !== digest && this.#damaged.has(one.digest))
+      .filter((one) => one.digest !== digest && this.#damage.isConfirmed(one.digest))
       .sort((a, b) => turnOf(a) - turnOf(b) || a.data_bytes - b.data_bytes);
   }
 
@@ -232,7 +232,7 @@ export class Repairs {
     const common = (other: ArtifactRecord) => countCommonParts(other, damaged);
     // The lost chunks are in none of the layers that an intact image has.
     const intactParts = this.#listHeld()
-      .filter(({ digest }) => held.has(digest) && !this.#damaged.has(digest))
+      .filter(({ digest }) => held.has(digest) && !this.#damage.isConfirmed(digest))
       .reduce((most, one) => Math.max(most, common(one)), 0);
     return [...records.list("artifact")]
       .filter((one) => one.status === "READY" && !held.has(one.digest) && common(one) > intactParts)

@@ -16,7 +16,6 @@ import type { Uploads } from "../builds/uploads.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { Inventory } from "../inventory/inventory.ts";
-import type { Quotas } from "../quotas/quotas.ts";
 import type { ReplicasWorker } from "../replicas/replicas.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
@@ -25,7 +24,6 @@ interface DiskUseDeps extends NodeDeps<"nodeId" | "clock" | "records"> {
   readonly volumes: Pick<Volumes, "list" | "usedBytes">;
   readonly inventory: Pick<Inventory, "saved">;
   readonly meter: DiskMeter;
-  readonly quotas: Pick<Quotas, "start">;
 }
 
 interface Guests {
@@ -124,10 +122,10 @@ export function createDiskUse(deps: DiskUseDeps, guests: Guests, builds: Builds)
   return {
     /** Also measures who uses the disk, which a reservation of space need not wait for. */
     fullMeter: { measure: () => deps.meter.measure(isStarted ? measureConsumers : undefined) },
+    findHoldings: () => (isStarted ? holdings : undefined),
     /** Call this when the node has found the sandboxes of its last run. */
     start(): void {
       isStarted = true;
-      deps.quotas.start(holdings.sum, holdings);
     },
   };
 }

@@ -17,8 +17,10 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskMeter } from "../disk/meter.ts";
+import { isInSync, type AgreementDeps } from "../records/agreement.ts";
+import type { createCoverage } from "../replicas/coverage.ts";
 
-export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
+export interface NodeFactDeps extends AgreementDeps, NodeDeps<"clock" | "log" | "facts" | "nodes"> {
   readonly driver: RuntimeDriver;
   /** Reason why this driver was chosen. */
   readonly driverDetail: () => string;
@@ -46,8 +48,7 @@ export interface NodeFactDeps extends NodeDeps<"clock" | "log" | "facts"> {
   readonly unpublishedAddresses: () => readonly string[];
   /** End of this node's audit trail, for others to note. */
   readonly auditHead: () => Promise<AuditHead | undefined>;
-  /** True when this node has READY replicas of all its templates. */
-  readonly isFilled: () => boolean;
+  readonly coverage: ReturnType<typeof createCoverage>;
 }
 
 /**
@@ -122,7 +123,7 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
       features: [...FEATURES],
       record_level: RECORD_LEVEL,
       // Once a node has had all templates, it does not count as new again when it lacks one.
-      warm: last?.warm === true || deps.isFilled(),
+      warm: last?.warm === true || hasAllReplicas(deps),
       cpu_count: deps.cpuCount,
       memory_bytes: deps.memoryBytes,
       storage: await deps.meter.measure(),
@@ -132,4 +133,12 @@ export function createNodeFact(deps: NodeFactDeps): () => Promise<NodeFact> {
     }
     return fact;
   };
+}
+
+/** A node that is not in sync with its cluster does not know yet which templates it should hold. */
+function hasAllReplicas({ coverage, nodes, cluster }: NodeFactDeps): boolean {
+  if (!isInSync({ cluster }) || !nodes.all().some((node) => node.node_id === nodes.self))
+    return false;
+  const { ready = 0, wanted = 0 } = coverage.read().get(nodes.self) ?? {};
+  return !coverage.isBehind() && ready >= wanted;
 }

@@ -60,14 +60,14 @@ export interface Space {
    */
   assertWritable(): Promise<void>;
   /**
-   * Sets the function that frees space when there is too little. It resolves when it has freed what
-   * it can.
+   * Subscribes to shortages. A write waits until `reclaim` has freed what it can.
    * @param expected returns the most bytes that `reclaim` may free later, but cannot free yet
+   * @returns the function that unsubscribes
    */
   onShort(
     reclaim: (bytes: number) => Promise<void>,
     expected?: () => number | Promise<number>,
-  ): void;
+  ): () => void;
   /** Tries to free the space for a build of that size, and reserves nothing. */
   makeRoom(bytes: number): Promise<Room>;
 }
@@ -133,8 +133,7 @@ const isAboveThreshold = (storage: NodeStorage, what?: BigWrite): boolean =>
 
 export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
   const held = new Set<{ readonly bytes: number; left: number }>();
-  let expected: (() => number | Promise<number>) | undefined;
-  let reclaim: ((bytes: number) => Promise<void>) | undefined;
+  const subscribers = new Set<Parameters<Space["onShort"]>>();
 
   const available = (storage: NodeStorage, what?: BigWrite): number =>
     Math.max(
@@ -167,22 +166,25 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
   const measureAfterReclaim = async (bytes: number, what?: BigWrite): Promise<NodeStorage> => {
     const storage = await meter.measure();
     const short = missingBytes(bytes, storage, what);
-    if (short <= 0 || reclaim === undefined) return storage;
+    if (short <= 0 || subscribers.size === 0) return storage;
     log.debug("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
-    await reclaim(short);
+    for (const [reclaim] of subscribers) await reclaim(short);
     return meter.measure();
   };
 
   return {
-    onShort: (...handlers) => void ([reclaim, expected] = handlers),
+    onShort(...subscriber) {
+      subscribers.add(subscriber);
+      return () => void subscribers.delete(subscriber);
+    },
     async makeRoom(bytes) {
       const storage = await measureAfterReclaim(bytes, "build");
       if (storage.mode === "unknown") return { availableBytes: Infinity, expectedBytes: Infinity };
       const isRefusing = isAboveThreshold(storage);
       const availableBytes = isRefusing ? 0 : available(storage);
       // Not every neighbour reports its writes, and what it has written may be evicted after it.
-      const reserved = [...held].reduce((sum, one) => sum + one.bytes, 0);
-      const freed = reserved + ((await expected?.()) ?? 0);
+      let freed = [...held].reduce((sum, one) => sum + one.bytes, 0);
+      for (const [, expected] of subscribers) freed += (await expected?.()) ?? 0;
       const { total_bytes: total, free_bytes } = storage;
       const free = Math.min(total, free_bytes + freed);
       const staysFull = freed === 0 || 100 * (1 - free / total) >= meter.thresholds.deleteOnly;

@@ -38,15 +38,16 @@ export interface QuotaDeps extends NodeDeps<"clock" | "transport" | "members"> {
   readonly projects: { find(name: string): Quota | undefined; read(name: string): Promise<Quota> };
   readonly inventory: Pick<Inventory, "projectSandboxes" | "projectVolumes">;
   readonly templateSizes: Pick<TemplateSizes, "list">;
+  /** Returns undefined until the node has found the sandboxes of its last run. */
+  readonly findHoldings: () => OwnHoldings | undefined;
 }
 
-/**
- * Lists what a project has on this node, besides templates and snapshots. One holding may stand for
- * many objects of a kind, but not for one whose key is claimed: that and its claim count once.
- */
-export type OwnHoldings = (project: string, claimedKeys: ReadonlySet<string>) => readonly Holding[];
-
-export interface OwnDisk {
+export interface OwnHoldings {
+  /**
+   * Lists what a project has on this node, besides templates and snapshots. One holding may stand for
+   * many objects of a kind, but not for one whose key is claimed: that and its claim count once.
+   */
+  sum(project: string, claimedKeys: ReadonlySet<string>): readonly Holding[];
   /** Brings the sizes in the project's holdings up to date. Never rejects. */
   measure(project: string): Promise<unknown>;
   /** Removes that much of the project's cached build steps. @returns the freed bytes */
@@ -73,8 +74,6 @@ export class Quotas {
   readonly #client: RpcClient<typeof quotaProtocol.methods>;
   readonly #claims = new Map<string, ProjectClaims>();
   #ticket = 0;
-  #ownHoldings: OwnHoldings | undefined;
-  #ownDisk: OwnDisk | undefined;
 
   constructor(deps: QuotaDeps) {
     this.#deps = deps;
@@ -82,21 +81,15 @@ export class Quotas {
       report: async ({ project, ticket }) => {
         this.#ticket = Math.max(this.#ticket, ticket);
         // A question without a ticket is about the present use, and not about a claim.
-        if (ticket === 0 || this.#limitsDisk(project)) await this.#ownDisk?.measure(project);
+        if (ticket === 0 || this.#limitsDisk(project)) await deps.findHoldings()?.measure(project);
         return this.#ownReport(project);
       },
       dropCache: async ({ project, bytes }) => ({
-        freed_bytes: (await this.#ownDisk?.dropCache(project, bytes)) ?? 0,
+        freed_bytes: (await deps.findHoldings()?.dropCache(project, bytes)) ?? 0,
       }),
     };
     this.#client = createRpcClient(deps, quotaProtocol, handlers);
     serveRpc(deps.transport, quotaProtocol, handlers);
-  }
-
-  /** Call this when the node has found the sandboxes of its last run. */
-  start(ownHoldings: OwnHoldings, ownDisk?: OwnDisk): void {
-    this.#ownHoldings = ownHoldings;
-    this.#ownDisk = ownDisk;
   }
 
   /** The project's limits as this node knows them; none without a project. */
@@ -190,7 +183,7 @@ export class Quotas {
 
   /** Asks the other nodes, and measures this node meanwhile. Never rejects. */
   async #measure(project: string, ticket: number): Promise<Reports> {
-    const own = this.#ownDisk?.measure(project);
+    const own = this.#deps.findHoldings()?.measure(project);
     return (await Promise.all([this.#askOthers(project, ticket), own]))[0];
   }
 
@@ -205,7 +198,7 @@ export class Quotas {
   ): Promise<Reports> {
     const others = await this.#measure(project, ticket);
     const limit = findLimit(this.limits(project), "disk_bytes");
-    if (limit === undefined || this.#ownHoldings === undefined) return others;
+    if (limit === undefined || this.#deps.findHoldings() === undefined) return others;
     const { self } = this.#deps.members;
     const { disk_bytes: wanted } = this.#total(project, [
       ...others.byNode.values(),
@@ -300,7 +293,8 @@ export class Quotas {
 
   /** @throws AppError sandbox_unavailable until this node knows its sandboxes */
   #ownReport(project: string, added: readonly Holding[] = []): NodeReport {
-    if (this.#ownHoldings === undefined) {
+    const holdings = this.#deps.findHoldings();
+    if (holdings === undefined) {
       throw new AppError("sandbox_unavailable", "the node is still looking for its sandboxes");
     }
     const claims = this.#claimsOf(project);
@@ -309,7 +303,7 @@ export class Quotas {
       .filter(({ id }) => recent.has(id))
       .map(({ id, bytes }) => templateHolding(id, bytes));
     const keys = new Set([...claims.listGranted(), ...added].map(({ key }) => key));
-    return claims.report([...this.#ownHoldings(project, keys), ...written, ...added]);
+    return claims.report([...holdings.sum(project, keys), ...written, ...added]);
   }
 
   /** Never rejects. */

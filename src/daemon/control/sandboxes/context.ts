@@ -10,7 +10,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import type { SandboxDurability } from "./durability-hooks.ts";
+import type { DurabilityHooks, SandboxDurability } from "./durability-hooks.ts";
 import type { MemoryAdmission } from "./admission/memory-admission.ts";
 import type { PoolDemand } from "./pools/pool-demand.ts";
 import type { SandboxRegistry } from "./state/registry.ts";
@@ -32,6 +32,8 @@ export interface SandboxesDeps
     "has" | "get" | "imagePath" | "usedBytes" | "assertNotHeld" | "assertIntact" | "copies"
   >;
   readonly cleanupPlans: Pick<CleanupPlans, "withAnonymousVolumes" | "awaitCleanup">;
+  /** Absent where no sandbox can be durable. */
+  readonly getDurabilityHooks?: () => DurabilityHooks;
   readonly memory: MemoryAdmission;
   /** Absent for a driver that runs no VMs of its own. */
   readonly memoryBrake?: MemoryBrake | undefined;

@@ -19,24 +19,26 @@ export interface DurabilityHooks {
 
 /** Calls the hooks for durable sandboxes only. */
 export class SandboxDurability {
-  #hooks: DurabilityHooks | undefined;
+  readonly #getHooks: (() => DurabilityHooks) | undefined;
 
-  attach(hooks: DurabilityHooks): void {
-    this.#hooks = hooks;
+  constructor(getHooks?: () => DurabilityHooks) {
+    this.#getHooks = getHooks;
   }
 
   /** Returns undefined for a sandbox that is not durable. */
   of({ durable }: Pick<SandboxInfo, "durable">): DurabilityHooks | undefined {
     if (durable !== true) return undefined;
-    if (this.#hooks !== undefined) return this.#hooks;
+    if (this.#getHooks !== undefined) return this.#getHooks();
     throw new AppError("driver_unsupported", "this node has no durable sandboxes");
   }
 
   /** Adds the latest checkpoint and the warnings about durability, which the row does not store. */
   describe(info: SandboxInfo): SandboxInfo {
     if (info.durable !== true) return info;
-    const checkpoint = this.#hooks?.describe(info);
-    const warning = [info.warning ?? [], this.#hooks?.listWarnings(info) ?? []].flat().join("; ");
+    const checkpoint = this.#getHooks?.().describe(info);
+    const warning = [info.warning ?? [], this.#getHooks?.().listWarnings(info) ?? []]
+      .flat()
+      .join("; ");
     return { ...info, ...(checkpoint && { checkpoint }), ...(warning && { warning }) };
   }
 }

@@ -50,12 +50,10 @@ const toRef = (info: SandboxInfo, binding_type: string) => ({
 });
 
 export class SandboxHandOver {
-  readonly durability: SandboxContext["durability"];
   readonly #context: SandboxContext;
 
   constructor(context: SandboxContext) {
     this.#context = context;
-    this.durability = context.durability;
   }
 
   /** Runs work under the sandbox's lock, if the sandbox exists. The steps below need this lock. */

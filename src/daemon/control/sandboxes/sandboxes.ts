@@ -44,6 +44,7 @@ import {
   resumeSandbox,
   wakeSandbox,
 } from "./operations/resume.ts";
+import type { Reclaimer } from "./admission/memory-admission.ts";
 import { SandboxAdmission } from "./admission/sandbox-admission.ts";
 import {
   changeEgress,
@@ -119,6 +120,7 @@ export class Sandboxes {
   );
   readonly handOver: SandboxHandOver;
   readonly gate: RequestGate;
+  readonly reclaimer: Reclaimer;
   readonly #context: SandboxContext;
   readonly #registry: SandboxRegistry;
   readonly #sleep: SandboxSleep;
@@ -137,7 +139,7 @@ export class Sandboxes {
       ...deps,
       registry: this.#registry,
       admission: new SandboxAdmission(deps),
-      durability: new SandboxDurability(),
+      durability: new SandboxDurability(deps.getDurabilityHooks),
       demand: new PoolDemand(deps),
       // There is one more slot than processors, because a start also waits for the disk.
       startSlots: new StartSlots(deps.clock, deps.cpuCount + 1),
@@ -149,7 +151,7 @@ export class Sandboxes {
     this.#sleep = new SandboxSleep(this.#context);
     this.handOver = new SandboxHandOver(this.#context);
     this.gate = new RequestGate(deps.clock);
-    deps.memory.reclaimBy(this.#sleep);
+    this.reclaimer = this.#sleep;
     deps.driver.sleep?.onDemand(async (id) => this.#endSleep(this.#registry.require(id)));
     deps.driver.watchExits?.((id, pid) => {
       const sandbox = this.#registry.get(id);

@@ -26,25 +26,25 @@ export interface VolumeCopyHooks {
 }
 
 export class VolumeCopies {
-  #hooks: VolumeCopyHooks | undefined;
+  readonly #getHooks: (() => VolumeCopyHooks) | undefined;
 
-  attach(hooks: VolumeCopyHooks): void {
-    this.#hooks = hooks;
+  constructor(getHooks?: () => VolumeCopyHooks) {
+    this.#getHooks = getHooks;
   }
 
   /** Returns undefined for a volume without copies. @throws AppError driver_unsupported */
   of({ copies = 1 }: Pick<StoredVolume, "copies">): VolumeCopyHooks | undefined {
     if (copies === 1) return undefined;
-    if (this.#hooks !== undefined) return this.#hooks;
+    if (this.#getHooks !== undefined) return this.#getHooks();
     throw new AppError("driver_unsupported", "this node has no copies of volumes");
   }
 
   /** Call this for any volume whose record or images a request changes. */
-  beforeEdit = async (volume: StoredVolume): Promise<void> => this.#hooks?.beforeEdit(volume);
-  listLost = (key?: string): VolumeInfo[] => this.#hooks?.listLost(key) ?? [];
+  beforeEdit = async (volume: StoredVolume): Promise<void> => this.#getHooks?.().beforeEdit(volume);
+  listLost = (key?: string): VolumeInfo[] => this.#getHooks?.().listLost(key) ?? [];
 
   withCheckpoint(volume: VolumeInfo): VolumeInfo {
-    const checkpoint = this.#hooks?.describe(volume);
+    const checkpoint = this.#getHooks?.().describe(volume);
     if (checkpoint === undefined) return volume;
     // Right after a move, the new node may still be listed as a holder.
     const holders = checkpoint.holders.filter((one) => one !== volume.node_id);

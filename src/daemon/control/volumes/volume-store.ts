@@ -25,7 +25,7 @@ import {
   withoutUndefined,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { VolumeCopies } from "./copy-hooks.ts";
+import { VolumeCopies, type VolumeCopyHooks } from "./copy-hooks.ts";
 import {
   imageNames,
   recordSchema,
@@ -41,6 +41,8 @@ export interface VolumeDeps extends NodeDeps<"clock" | "log"> {
   readonly folders: Pick<Folders, "names" | "read" | "remove" | "write">;
   /** Absent where no sandbox can have a volume. */
   readonly images?: VolumeImages;
+  /** Absent where no volume can have copies. */
+  readonly getCopyHooks?: () => VolumeCopyHooks;
   readonly dirs: Readonly<Record<"volumes" | "volume-snapshots", string>>;
 }
 
@@ -61,7 +63,7 @@ const toImageFiles = (names: readonly string[]): string[] => [
 ];
 
 export class Volumes {
-  readonly copies = new VolumeCopies();
+  readonly copies: VolumeCopies;
   readonly #deps: VolumeDeps;
   readonly #known = new Map<string, StoredVolume>();
   /** Why files were unusable when they were last read, by their paths. */
@@ -73,6 +75,7 @@ export class Volumes {
   readonly #held = new Map<string, string>();
 
   constructor(deps: VolumeDeps) {
+    this.copies = new VolumeCopies(deps.getCopyHooks);
     this.#deps = deps;
   }
 

@@ -33,6 +33,8 @@ import { serveChunks } from "../../transfer/transfer-rpc.ts";
 import { forgetHolder } from "./holder-records.ts";
 
 export class Durability {
+  readonly sandboxHooks: DurableSandboxes;
+  readonly volumeHooks: DurableVolumes;
   readonly copies: Copies;
   readonly takeovers: Takeovers;
   readonly lostSandboxes: LostSandboxes;
@@ -65,9 +67,9 @@ export class Durability {
       for (const queue of this.#queues) if (!queue.running(recordId)) queue.hurry(recordId);
     };
     const sandboxes = new DurableSandboxes(deps, this.copies);
-    deps.sandboxes.handOver.durability.attach(sandboxes);
+    this.sandboxHooks = sandboxes;
     const volumes = new DurableVolumes(deps, this.copies, hurry);
-    deps.volumes.copies.attach(volumes);
+    this.volumeHooks = volumes;
     const kinds = [new StaleCopies(deps), sandboxes, volumes, this.#held, this.takeovers];
     this.#queues = kinds.map((kind) => this.#createQueue(kind));
     this.#queues.push(new NameConflicts(deps, this.copies).queue);

@@ -15,6 +15,7 @@ import type { ScrubbedFile } from "../../content/content-scrub.ts";
 import type { WorkKind } from "../../../work/work-queue.ts";
 import { CopyFiles, type HeldCopy } from "./copy-files.ts";
 import type { CopyDeps } from "./deps.ts";
+import { fetchRootfs } from "../moves/fetch-rootfs.ts";
 import type { CheckpointRef, SavedCheckpoint } from "./holder.ts";
 import { toNodeSource } from "./holders.ts";
 import type { ChunkSource, Transfer } from "../../transfer/transfer-rpc.ts";
@@ -145,10 +146,10 @@ export class HeldCopies implements WorkKind {
     { checkpoint: { artifact_id } }: SavedCheckpoint,
     options: Omit<Transfer, "source">,
   ): Promise<void> {
-    const { records, fetchRootfs } = this.#deps;
+    const { records } = this.#deps;
     if (artifact_id === undefined) return;
     const artifact = records.get("artifact", artifact_id);
-    if (artifact !== undefined) return fetchRootfs(artifact, options);
+    if (artifact !== undefined) return fetchRootfs(this.#deps, artifact, options);
     throw new AppError("artifact_not_found", `artifact ${artifact_id} not found`);
   }
 

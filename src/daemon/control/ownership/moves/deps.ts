@@ -1,5 +1,6 @@
 /** What both sides of a move work with. */
-import type { ArtifactRecord, NodeLoad, RuntimeDriver } from "../../../../domain/index.ts";
+import type { ChunkStore, NodeLoad, RuntimeDriver } from "../../../../domain/index.ts";
+import type { Swarm } from "../../../../gossip/index.ts";
 import { ContentCollector } from "../../content/collector.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
@@ -15,7 +16,10 @@ import type { MoveClient } from "./move-rpc.ts";
 import type { OwnerDeps, OwnerRecords } from "./owner-records.ts";
 
 export interface MovesDeps
-  extends OwnerDeps, TransferDeps, NodeDeps<"random" | "transport" | "members" | "nodes"> {
+  extends
+    OwnerDeps,
+    TransferDeps,
+    NodeDeps<"random" | "transport" | "members" | "nodes" | "store"> {
   readonly sandboxes: Pick<
     Sandboxes,
     | "handOver"
@@ -39,11 +43,8 @@ export interface MovesDeps
   readonly fetchLoad: (nodeId: string, templateId: string) => Promise<NodeLoad>;
   /** Finds the other node that has a volume. This node takes a lost volume over instead. */
   readonly findVolumeNode: (key: string) => Promise<string | undefined>;
-  /** Makes the artifact usable as a root filesystem on this node. */
-  readonly fetchRootfs: (
-    artifact: ArtifactRecord,
-    options: { signal: AbortSignal; onProgress: () => void },
-  ) => Promise<void>;
+  readonly chunks: Pick<ChunkStore, "prepare">;
+  readonly swarm: Pick<Swarm, "fetch">;
   /** Snapshots of sandboxes, which a drained node copies to another node. */
   readonly snapshots: {
     listStranded(): readonly string[];

@@ -23,6 +23,7 @@ import { imageNames } from "../../volumes/volume-record.ts";
 import { Arrival } from "./arrival.ts";
 import { CheckpointCopy } from "./checkpoint-copy.ts";
 import type { SideDeps } from "./deps.ts";
+import { fetchRootfs } from "./fetch-rootfs.ts";
 import { writeRow } from "./move-rows.ts";
 import type { Round, RoundProgress } from "./move-rpc.ts";
 import { toRemoteSource, POLL_MS } from "../../transfer/transfer-rpc.ts";
@@ -156,7 +157,7 @@ export class IncomingMove {
 
   /** Checks and provides what the sandbox needs here. A rollback or a resume may change that. */
   async #prepare({ subject, checkpoint, memory_bytes }: Round): Promise<void> {
-    const { sandboxes, records, fetchRootfs } = this.#deps;
+    const { sandboxes, records } = this.#deps;
     const { info } = subject.sandbox ?? {};
     const { artifact_id = "", versions } = checkpoint;
     const needs = JSON.stringify([artifact_id, versions, info && originSnapshotId(info)]);
@@ -172,7 +173,10 @@ export class IncomingMove {
     if (artifact === undefined) {
       throw new AppError("artifact_not_found", `artifact ${artifact_id} not found`);
     }
-    await fetchRootfs(artifact, { signal: this.#signal, onProgress: () => this.#progress++ });
+    await fetchRootfs(this.#deps, artifact, {
+      signal: this.#signal,
+      onProgress: () => this.#progress++,
+    });
   }
 
   /** @throws AppError driver_unavailable, snapshot_incompatible */

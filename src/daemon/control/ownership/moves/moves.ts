@@ -47,7 +47,7 @@ export class Moves {
   readonly #deps: SideDeps;
   readonly #closing = new AbortController();
   readonly #working = new Set<Promise<unknown>>();
-  readonly #outgoing: Set<OutgoingMove>;
+  readonly #outgoing = new Set<OutgoingMove>();
   /** By move id. */
   readonly #incoming = new Map<string, IncomingMove>();
 
@@ -56,8 +56,7 @@ export class Moves {
   readonly #polls: Polls;
   #isStarted = false;
 
-  constructor(given: MovesDeps & { readonly outgoingMoves: Set<OutgoingMove> }) {
-    this.#outgoing = given.outgoingMoves;
+  constructor(given: MovesDeps) {
     const { signal: closing } = this.#closing;
     const { sandboxes, volumes, members, nodes } = given;
     const evacuate = () => {

@@ -20,6 +20,8 @@ export interface MemoryDeps extends NodeDeps<"nodeId"> {
   /** All memory of the host. Absent if that sets no limit. */
   readonly totalBytes?: number;
   readonly clock: Pick<Clock, "monotonic">;
+  /** Absent where no sandbox sleeps. */
+  readonly getReclaimer?: () => Reclaimer;
 }
 
 /** Frees memory by putting idle sandboxes to sleep. */
@@ -111,8 +113,6 @@ export class MemoryAdmission {
   readonly #learned = new Map<string, number>();
   readonly #learning = new Set<string>();
 
-  #reclaimer: Reclaimer | undefined;
-
   constructor(deps: MemoryDeps) {
     this.#deps = deps;
   }
@@ -126,11 +126,7 @@ export class MemoryAdmission {
     (await this.free()) < LOW_SANDBOXES * LIMITS.sandboxMemoryBytes;
 
   /** Bytes that sandboxes can get in addition to `free`, because others would sleep for them. */
-  reclaimable = (): number => this.#reclaimer?.reclaimableBytes() ?? 0;
-
-  reclaimBy(reclaimer: Reclaimer): void {
-    this.#reclaimer = reclaimer;
-  }
+  reclaimable = (): number => this.#deps.getReclaimer?.().reclaimableBytes() ?? 0;
 
   async #available(): Promise<number> {
     if (this.#builds.size > 0) await Promise.all([...this.#builds].map((one) => one.sample()));
@@ -230,7 +226,8 @@ export class MemoryAdmission {
     for (;;) {
       const available = await this.#available();
       if (need <= this.#freeBytes(available)) return hold();
-      if ((await this.#reclaimer?.reclaim(need - this.#balance(available))) === true) continue;
+      if ((await this.#deps.getReclaimer?.().reclaim(need - this.#balance(available))) === true)
+        continue;
       throw this.#noCapacity(need, this.#freeBytes(available), what);
     }
   }

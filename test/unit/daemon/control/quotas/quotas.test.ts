@@ -8,7 +8,11 @@ import {
   uploadHolding,
   type Holding,
 } from "../../../../../src/daemon/control/quotas/holdings.ts";
-import { Quotas, type QuotaDeps } from "../../../../../src/daemon/control/quotas/quotas.ts";
+import {
+  Quotas,
+  type OwnHoldings,
+  type QuotaDeps,
+} from "../../../../../src/daemon/control/quotas/quotas.ts";
 import type { TemplateSize } from "../../../../../src/daemon/control/quotas/template-sizes.ts";
 import type { AppError, Quota, SandboxSummary } from "../../../../../src/domain/index.ts";
 
@@ -26,7 +30,13 @@ function cluster(quota: Quota, seed = 1) {
   const nodes = NAMES.map((self, index) => {
     const holdings: Holding[] = [];
     const templates: TemplateSize[] = [];
+    const own: OwnHoldings = {
+      sum: () => holdings,
+      measure: async () => undefined,
+      dropCache: async () => 0,
+    };
     const quotas = new Quotas({
+      findHoldings: () => own,
       members: { self, others: () => NAMES.filter((one) => one !== self), findPeer: String },
       transport: {
         handle: (_protocol: string, handler: Handler) => handlers.set(self, handler),
@@ -43,7 +53,6 @@ function cluster(quota: Quota, seed = 1) {
       // The hosts' clocks are hours apart.
       clock: { now: () => index * 3_600_000, monotonic: () => world.time },
     } as unknown as QuotaDeps);
-    quotas.start(() => holdings);
     const start = async (): Promise<AppError | undefined> => {
       await delay();
       const sandbox = {
@@ -63,7 +72,7 @@ function cluster(quota: Quota, seed = 1) {
         (error: unknown) => error as AppError,
       );
     };
-    return { quotas, holdings, templates, start };
+    return { quotas, own, holdings, templates, start };
   });
   const startEverywhere = (each: number) =>
     Promise.all(nodes.flatMap(({ start }) => Array.from({ length: each }, start)));
@@ -100,8 +109,7 @@ test("a refusal names the limit and the use", async () => {
 
 test("a claim sees a disk that has just grown on another node", async () => {
   const { a, b } = cluster({ max_disk_bytes: 100 });
-  const measure = async () => b.holdings.splice(0, 1, uploadHolding("grown", 90));
-  b.quotas.start(() => b.holdings, { measure, dropCache: async () => 0 });
+  b.own.measure = async () => b.holdings.splice(0, 1, uploadHolding("grown", 90));
   const claim = a.quotas.claim("acme", { holdings: [uploadHolding("new", 20)] });
   await expect(claim).rejects.toMatchObject({ meta: { used: 90, requested: 20 } });
 });
@@ -109,8 +117,7 @@ test("a claim sees a disk that has just grown on another node", async () => {
 test("cached build steps count, and are removed on any node before a claim is refused", async () => {
   const { a, b } = cluster({ max_disk_bytes: 100 });
   b.holdings.push(cacheHolding("step", 70));
-  const dropCache = async () => (b.holdings.pop() === undefined ? 0 : 70);
-  b.quotas.start(() => b.holdings, { measure: async () => undefined, dropCache });
+  b.own.dropCache = async () => (b.holdings.pop() === undefined ? 0 : 70);
   await a.quotas.claim("acme", { holdings: [uploadHolding("first", 30)] });
   expect((await a.quotas.status("acme")).disk).toMatchObject({ builds: 70, uploads: 30 });
   expect(await a.quotas.measureFreeDisk("acme")).toBe(70);

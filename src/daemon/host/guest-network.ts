@@ -16,9 +16,10 @@ import {
   withTimeLimit,
 } from "../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
-import type { Config } from "../host/config.ts";
-import { cannotCreate } from "../host/create-data-folder.ts";
-import { toGuestProxies } from "../host/outgoing/proxies.ts";
+import type { WorkQueues } from "../work/work-queues.ts";
+import type { Config } from "./config.ts";
+import { cannotCreate } from "./create-data-folder.ts";
+import { toGuestProxies } from "./outgoing/proxies.ts";
 
 /** Marks a data folder in which `guest_network = "auto"` means `internet`. */
 const MARKER = "guest-network-internet";
@@ -73,6 +74,7 @@ export interface NodeNetworkDeps {
   readonly config: Config;
   readonly catalog: Pick<Catalog, "list" | "subscribe">;
   readonly clock: Clock;
+  readonly queues: WorkQueues;
 }
 
 export class NodeNetworkWatcher implements NodeNetworkSource {
@@ -82,7 +84,7 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   readonly #names = new Map<string, { addresses: readonly string[]; due: number }>();
   #network: NodeNetwork;
   #interfaces: readonly string[] = [];
-  #timer: { cancel(): void } | undefined;
+  #stopRefreshes: (() => Promise<void>) | undefined;
   #unsubscribe: (() => void) | undefined;
 
   constructor(deps: NodeNetworkDeps) {
@@ -106,23 +108,18 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   onChange = (listener: () => void): void => void this.#listeners.push(listener);
 
   async start(): Promise<void> {
-    const { catalog, clock } = this.#deps;
+    const { catalog, clock, queues } = this.#deps;
     if (this.#network.mode !== "internet") return;
     this.#unsubscribe = catalog.subscribe(({ kind }) => {
       if (kind === "cluster") void this.#refresh();
     });
-    const schedule = () => {
-      this.#timer = clock.after(INTERFACES_MS, () => {
-        schedule();
-        void this.#refresh();
-      });
-    };
-    schedule();
+    // A slow lookup must not delay the next reading of the interfaces.
+    this.#stopRefreshes = queues.every("host-addresses", INTERFACES_MS, () => void this.#refresh());
     await withTimeLimit(this.#refresh(), { clock, ms: FIRST_LOOKUP_MS });
   }
 
   stop(): void {
-    this.#timer?.cancel();
+    void this.#stopRefreshes?.();
     this.#unsubscribe?.();
   }
 

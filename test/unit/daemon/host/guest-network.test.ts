@@ -8,7 +8,9 @@ import {
   guestNetworkMode,
   markNewDataFolder,
   NodeNetworkWatcher,
-} from "../../../../src/daemon/start/guest-network.ts";
+} from "../../../../src/daemon/host/guest-network.ts";
+import { WorkQueues } from "../../../../src/daemon/work/work-queues.ts";
+import { recordingLog } from "../../../support/source-ports.ts";
 import type { Catalog } from "../../../../src/domain/index.ts";
 
 const dir = mkdtempSync(join(tmpdir(), "tc-guest-network-"));
@@ -71,7 +73,13 @@ test("the addresses of the host and of the members are followed", async () => {
     subscribe: (listener: typeof onEntry) => ((onEntry = listener), () => undefined),
   } as unknown as Catalog;
   const flags = { guest_network: "internet", p2p_announce: "/ip4/11.0.0.3/tcp/7331" };
-  const watcher = new NodeNetworkWatcher({ config: config(flags), catalog, clock: realClock });
+  const queues = new WorkQueues({ clock: realClock, log: recordingLog() });
+  const watcher = new NodeNetworkWatcher({
+    config: config(flags),
+    catalog,
+    clock: realClock,
+    queues,
+  });
   await watcher.start();
   const known = ["127.0.0.1", "2600::1", "11.0.0.2", "11.0.0.3"];
   expect(watcher.current().hosts).toEqual(expect.arrayContaining(known));
