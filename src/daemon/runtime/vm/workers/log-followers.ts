@@ -1,30 +1,23 @@
 /** Follows the logs of sandboxes, without a gap or a repetition when their worker changes. */
-import {
-  backoffMs,
-  splitLog,
-  type Clock,
-  type Log,
-  type LogPart,
-  type LogTail,
-} from "../../../../domain/index.ts";
+import { splitLog, type Clock, type LogPart, type LogTail } from "../../../../domain/index.ts";
 import { expose } from "../../../../system/threads/remote.ts";
+import type { WorkQueue } from "../../../work/work-queue.ts";
+import type { WorkQueues } from "../../../work/work-queues.ts";
 import type { Assignments } from "./assignments.ts";
 
 interface Follower {
+  readonly key: string;
   readonly sandboxId: string;
   readonly onPart: (part: LogPart) => void;
   /** The position behind the last byte that the follower has got. */
   position: number;
   /** Ends the present subscription. */
   unsubscribe: () => void;
-  /** Counts the changes of its worker. Each ends the attempts to continue after the last one. */
-  changes: number;
 }
 
 interface FollowerDeps {
   readonly clock: Clock;
-  readonly log: Log;
-  readonly closing: AbortSignal;
+  readonly queues: WorkQueues;
 }
 
 const RETRY = { firstMs: 100, maxMs: 10_000 };
@@ -34,29 +27,42 @@ const findEnd = ({ position, bytes }: LogPart): number => position + bytes.lengt
 export class LogFollowers {
   readonly #assignments: Pick<Assignments, "hold" | "use">;
   readonly #deps: FollowerDeps;
-  readonly #followers = new Set<Follower>();
+  readonly #followers = new Map<string, Follower>();
+  readonly #resumes: WorkQueue;
   #lastId = 0;
 
   constructor(assignments: Pick<Assignments, "hold" | "use">, deps: FollowerDeps) {
     this.#assignments = assignments;
     this.#deps = deps;
+    this.#resumes = deps.queues.start({
+      name: "log-followers",
+      concurrency: Infinity,
+      retry: RETRY,
+      isDue: (key) => this.#followers.has(key),
+      run: (key) => {
+        const follower = this.#followers.get(key);
+        return follower && this.#resume(follower);
+      },
+    });
   }
+
+  close = (): void => void this.#resumes.stop();
 
   async follow(sandboxId: string, onPart: Follower["onPart"], signal?: AbortSignal) {
     const { release } = this.#assignments.hold(sandboxId);
     const follower: Follower = {
+      key: `${sandboxId} ${++this.#lastId}`,
       sandboxId,
       onPart,
       position: 0,
-      changes: 0,
       unsubscribe: () => undefined,
     };
     const end = (): void => {
-      if (!this.#followers.delete(follower)) return;
+      if (!this.#followers.delete(follower.key)) return;
       follower.unsubscribe();
       release();
     };
-    this.#followers.add(follower);
+    this.#followers.set(follower.key, follower);
     signal?.addEventListener("abort", end, { once: true });
     try {
       const tail = await this.#subscribe(follower, (part) => this.#deliver(follower, part));
@@ -70,24 +76,8 @@ export class LogFollowers {
 
   /** Continues in the worker that these sandboxes have now. No follower waits for another. */
   resume(isAffected: (sandboxId: string) => boolean): void {
-    for (const follower of this.#followers)
-      if (isAffected(follower.sandboxId)) void this.#keepResuming(follower);
-  }
-
-  async #keepResuming(follower: Follower): Promise<void> {
-    const { clock, log, closing: signal } = this.#deps;
-    const change = ++follower.changes;
-    const isWanted = () =>
-      !signal.aborted && this.#followers.has(follower) && follower.changes === change;
-    for (let failures = 1; isWanted(); failures++) {
-      try {
-        return await this.#resume(follower);
-      } catch (err) {
-        const fields = { sandbox_id: follower.sandboxId, err };
-        if (failures === 1 && isWanted()) log.warn("a log cannot be followed again yet", fields);
-        await clock.sleep(backoffMs(RETRY, failures), { signal }).catch(() => undefined);
-      }
-    }
+    for (const [key, { sandboxId }] of this.#followers)
+      if (isAffected(sandboxId)) this.#resumes.hurry(key);
   }
 
   async #resume(follower: Follower): Promise<void> {
@@ -139,7 +129,7 @@ export class LogFollowers {
   }
 
   #deliver(follower: Follower, part: LogPart): void {
-    if (!this.#followers.has(follower)) return;
+    if (!this.#followers.has(follower.key)) return;
     follower.position = findEnd(part);
     follower.onPart(part);
   }

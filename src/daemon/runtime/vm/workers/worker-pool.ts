@@ -67,7 +67,6 @@ export class WorkerPool {
   readonly unfiltered = new Set<string>();
   readonly #deps: WorkerPoolDeps;
   readonly #host: HypervisorHost;
-  readonly #closing = new AbortController();
   readonly #deaths = new Map<VmWorker, { readonly at: number; readonly inRow: number }>();
   /** By the worker's index. */
   readonly #recoveries: WorkQueue;
@@ -103,11 +102,7 @@ export class WorkerPool {
     });
     this.assignments = new Assignments(sandboxesDir, this.workers);
     this.warm = new WarmShares(this.workers);
-    this.followers = new LogFollowers(this.assignments, {
-      clock,
-      log,
-      closing: this.#closing.signal,
-    });
+    this.followers = new LogFollowers(this.assignments, { clock, queues });
   }
 
   /** Runs work that concerns no sandbox. A further thread starts only if the others are busy. */
@@ -151,7 +146,7 @@ export class WorkerPool {
 
   async close(options: { keepSandboxes: boolean }): Promise<void> {
     const reason = new AppError("daemon_draining", "the runtime driver is closed");
-    this.#closing.abort(reason);
+    this.followers.close();
     void this.#recoveries.stop();
     const closing = [
       this.#host.close(reason),

@@ -2,6 +2,7 @@
 import { expect, test } from "vitest";
 import type { Assignments } from "../../../../../../src/daemon/runtime/vm/workers/assignments.ts";
 import { LogFollowers } from "../../../../../../src/daemon/runtime/vm/workers/log-followers.ts";
+import { WorkQueues } from "../../../../../../src/daemon/work/work-queues.ts";
 import { realClock } from "../../../../../support/real-clock.ts";
 import { recordingLog } from "../../../../../support/source-ports.ts";
 
@@ -25,24 +26,25 @@ async function followTwo() {
     hold: () => ({ release: () => undefined }),
     use: (_: string, work: (to: typeof remote) => unknown) => work(remote),
   } as unknown as Assignments;
-  const [log, ended] = [recordingLog(), new AbortController()];
-  const followers = new LogFollowers(assignments, { clock: realClock, log, closing: ended.signal });
+  const queues = new WorkQueues({ clock: realClock, log: recordingLog() });
+  const followers = new LogFollowers(assignments, { clock: realClock, queues });
   for (const id of ["bad", "good"])
     await followers.follow(id, ({ bytes }) => (received[id]! += Buffer.from(bytes).toString()));
-  return { followers, texts, received, worker, log };
+  return { followers, texts, received, worker, queues };
 }
 
 test.each(["follow", "page"])(
   "one that fails at %s delays neither the recovery nor others, and catches up later",
   async (step) => {
-    const { followers, texts, received, worker, log } = await followTwo();
+    const { followers, texts, received, worker, queues } = await followTwo();
     Object.assign(texts, { good: "ab", bad: "abc" });
     worker.failingStep = step;
     followers.resume(() => true);
     await expect.poll(() => worker.attempts["bad"]).toBeGreaterThan(3);
     expect([received, worker.attempts["good"]]).toEqual([{ good: "b", bad: "" }, 2]);
+    expect(queues.status()[0]?.failures).toMatchObject([{ error: "the log cannot be read" }]);
     worker.failingStep = "";
     await expect.poll(() => received).toEqual({ good: "b", bad: "bc" });
-    expect(log.lines).toEqual([expect.stringContaining("a log cannot be followed again yet")]);
+    await expect.poll(() => queues.status()[0]?.failures).toEqual([]);
   },
 );
