@@ -118,7 +118,7 @@ export class PackedArtifactStore implements PackedArtifacts {
   async #whileComplete<T>(manifest: ChunkManifest, digest: string, work: () => Promise<T>) {
     const session = this.packs.begin();
     try {
-      const { length } = await session.keep(manifest, { trustsRecent: true });
+      const { length } = await session.keep(manifest);
       if (length > 0) {
         const meta = { digest, corrupt_chunks: length };
         throw new AppError("artifact_corrupt", `${length} chunks of ${digest} are missing`, {

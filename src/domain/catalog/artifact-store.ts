@@ -83,11 +83,9 @@ export interface PackSession {
   put(chunks: readonly HashedChunk[]): Promise<void>;
   /**
    * Protects the manifest's chunks too.
-   * @param options.trustsRecent skips chunks that were found a moment ago; not for work that removes
-   *   another copy, or looks for damage
    * @returns the indexes of the chunks that the store lacks
    */
-  keep(manifest: ChunkManifest, options?: { readonly trustsRecent?: boolean }): Promise<number[]>;
+  keep(manifest: ChunkManifest): Promise<number[]>;
   /** Call it when no thread writes with the ticket any more. May be called twice. */
   close(): void;
 }

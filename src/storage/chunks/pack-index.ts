@@ -8,7 +8,7 @@ import { fdatasync, read } from "node:fs";
 import { open, rm } from "node:fs/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { promisify } from "node:util";
-import { KeyedLock, isCachePack, packIndexPath, slices } from "../../domain/index.ts";
+import { KeyedLock, packIndexPath, slices } from "../../domain/index.ts";
 import {
   ENTRY_BYTES,
   decodeEntry,
@@ -46,32 +46,21 @@ export class PackIndex {
   #file: IndexFile | undefined;
   /** True for the rest of the turn in which a lookup has checked the file. */
   #isChecked = false;
-  #version = 0;
 
   constructor(dir: string) {
     this.#dir = dir;
   }
 
-  /** Changes when a chunk may have lost its location. @throws errors of the disk */
-  get version(): number {
-    this.#checkFile();
-    return this.#version;
-  }
-
   /** @throws errors of the disk */
   find(hash: Uint8Array): ChunkLocation | undefined {
-    this.#checkFile();
-    const entry = (this.#file ??= IndexFile.open(this.#dir, "r+"))?.find(hash);
-    return entry && decodeEntry(entry);
-  }
-
-  #checkFile(): void {
     if (!this.#isChecked && !this.#lock.isBusy("index")) {
       // Otherwise the daemon would find chunks that the disk server cannot find.
       if (this.#file?.isReplaced() === true) this.#close();
       this.#isChecked = true;
       setImmediate(() => (this.#isChecked = false));
     }
+    const entry = (this.#file ??= IndexFile.open(this.#dir, "r+"))?.find(hash);
+    return entry && decodeEntry(entry);
   }
 
   /** @param isWanted decides about each entry, given the chunk's present location */
@@ -89,7 +78,6 @@ export class PackIndex {
           if (at < 0) continue;
           const present = known < 0 ? undefined : decodeEntry(bucket, known);
           if (isWanted(decodeEntry(entry), present)) {
-            if (present !== undefined && !isCachePack(present.pack)) this.#version++;
             writeAll(file.fd, entry, bucketPosition(number) + at);
           }
           break;
@@ -103,7 +91,6 @@ export class PackIndex {
     return this.#inTurns(entries, async (some) => {
       const file = this.#file;
       if (file === undefined || !isStillWanted()) return;
-      this.#version++;
       for (const entry of some) {
         const number = findBucket(file, entry);
         const bucket = file.readBucket(number);
@@ -134,7 +121,6 @@ export class PackIndex {
   }
 
   #close(): void {
-    this.#version++;
     this.#file?.close();
     this.#file = undefined;
   }

@@ -25,19 +25,18 @@ import {
   noneIfMissing,
   packPath,
   parsePackName,
+  slices,
   toWriter,
   type ChunkManifest,
   type Log,
   type PackSession,
 } from "../../domain/index.ts";
-import { HASHES_PER_PAGE, splitPages } from "../../formats/packs/compact-manifest.ts";
 import { ENTRY_BYTES, decodeEntry, toBuffer } from "../../formats/packs/entries.ts";
 import type { ChunkLocation } from "../../formats/packs/entries.ts";
 import { measurePack } from "../../formats/packs/pack-file.ts";
 import { runPackTask, type RunPackTask } from "../../formats/packs/pack-tasks.ts";
 import type { WastefulPack } from "../../formats/packs/survey.ts";
 import { syncFolder } from "../durable.ts";
-import { KeptPages } from "./kept-pages.ts";
 import { ENTRIES_PER_TURN, PackIndex } from "./pack-index.ts";
 
 /** Also the most that the collector needs free to make progress. */
@@ -78,7 +77,6 @@ export class PackStore {
   readonly #retired = new Map<number, Set<OpenSession> | undefined>();
   readonly #listeners = new Set<() => void>();
   readonly #lock = new KeyedLock();
-  readonly #keptPages = new KeptPages();
   #touched: Set<number> | undefined;
 
   constructor({ dir, log, runTask = runPackTask }: PackStoreOptions) {
@@ -139,9 +137,9 @@ export class PackStore {
           step.close();
         }
       },
-      keep: (manifest, { trustsRecent = false } = {}) => {
+      keep: (manifest) => {
         if (!session.pinned.includes(manifest.hashes)) session.pinned.push(manifest.hashes);
-        return this.#findLacking(manifest, trustsRecent);
+        return this.#findLacking(manifest);
       },
       close: () => {
         if (!this.#sessions.delete(session)) return;
@@ -175,7 +173,7 @@ export class PackStore {
     });
   }
 
-  async #findLacking(manifest: ChunkManifest, trustsRecent: boolean): Promise<number[]> {
+  async #findLacking(manifest: ChunkManifest): Promise<number[]> {
     const lacking: number[] = [];
     const sizes = new Map<number, number>();
     // An operator may have removed a pack, and a fetch that is under way makes packs longer.
@@ -185,32 +183,12 @@ export class PackStore {
       }
       return offset + length <= (sizes.get(pack) ?? 0);
     };
-    const isPresent = (location: ChunkLocation | undefined): location is ChunkLocation =>
-      this.isKept(location) && isInPack(location);
-    let lookups = 0;
-    for (const [number, page] of splitPages(manifest.hashes).entries()) {
-      if (page === undefined) continue;
-      let found = trustsRecent ? this.#keptPages.find(page, this.index.version) : undefined;
-      if (found?.every(isPresent) !== true) {
-        const part = { ...manifest, hashes: page };
-        const indexes = listDataChunks(part);
-        const present: ChunkLocation[] = [];
-        for (const index of indexes) {
-          const location = this.index.find(chunkHash(part, index));
-          if (isPresent(location)) present.push(location);
-          else lacking.push(number * HASHES_PER_PAGE + index);
-        }
-        // Other pages may have the lacking chunk too.
-        if (present.length < indexes.length) this.#keptPages.clear();
-        else if (trustsRecent) this.#keptPages.add(page, this.index.version, present);
-        lookups += indexes.length;
-        found = present;
+    for (const some of slices(listDataChunks(manifest), 2 * ENTRIES_PER_TURN)) {
+      for (const index of some) {
+        const location = this.index.find(chunkHash(manifest, index));
+        if (this.isKept(location) && isInPack(location)) this.#touched?.add(location.pack);
+        else lacking.push(index);
       }
-      for (const { pack } of found) this.#touched?.add(pack);
-      // A known page still costs its hash and the size of a pack.
-      lookups += 2;
-      if (lookups < 2 * ENTRIES_PER_TURN) continue;
-      lookups = 0;
       await nextTurn();
     }
     return lacking;

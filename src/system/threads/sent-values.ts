@@ -49,13 +49,6 @@ const isCloned = (value: object): boolean =>
     (type) => value instanceof type,
   );
 
-/** The clone gives these bytes as they are, and a part would only add to the message's cost. */
-const isSmallArray = (value: object): boolean =>
-  value instanceof Uint8Array &&
-  value.length < MIN_TRANSFER_BYTES &&
-  !Buffer.isBuffer(value) &&
-  isWholeBuffer(value);
-
 function toSentBytes(source: Uint8Array, options: SplitOptions<unknown>): SentBytes {
   const isBuffer = Buffer.isBuffer(source);
   if (source.buffer instanceof SharedArrayBuffer) return { kind: "bytes", bytes: source, isBuffer };
@@ -77,7 +70,7 @@ export function splitValue<Part>(value: unknown, options: SplitOptions<Part>): S
     const isArray = Array.isArray(one);
     if (!isArray && !isPlain(one)) {
       if (one instanceof MessagePort) options.transfers.push(one);
-      if (isSmallArray(one) || isCloned(one)) return one;
+      if (isCloned(one)) return one;
       const isBytes = one instanceof Uint8Array;
       parts.push([[...path], isBytes ? toSentBytes(one, options) : options.describe(one, owner)]);
       return undefined;

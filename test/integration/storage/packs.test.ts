@@ -153,7 +153,7 @@ it.each<[string, () => unknown]>([
   await lose();
   await nextTurn();
   const session = store.packed.begin();
-  const lacking = await session.keep(createManifest(numberedChunks(BASE)), { trustsRecent: true });
+  const lacking = await session.keep(createManifest(numberedChunks(BASE)));
   session.close();
   expect(lacking).toEqual([...BASE.keys()]);
 });

@@ -75,7 +75,7 @@ export class IncomingPacks {
   /** Uses a session of its own, because a session keeps each manifest in memory. */
   #findLacking(manifest: ChunkManifest): Promise<number[]> {
     const session = this.packed.begin({ isQuiet: true });
-    return session.keep(manifest, { trustsRecent: true }).finally(() => session.close());
+    return session.keep(manifest).finally(() => session.close());
   }
 
   async #flush(): Promise<void> {

@@ -112,7 +112,7 @@ export class LayerExchange {
     for (const key of keys) {
       const state = await states.read(key);
       if (state === undefined) break;
-      const { length: chunks } = await session.keep(state, { trustsRecent: true });
+      const { length: chunks } = await session.keep(state);
       if (chunks > 0) {
         log.info("the saved state of a layer lacks chunks, and is dropped", { key, chunks });
         await states.remove(key);
