@@ -1,7 +1,7 @@
 /** The packets' thread between the driver's real links. The test takes the part of the guests. */
 import { once } from "node:events";
 import { connect } from "node:net";
-import { afterAll, afterEach, beforeEach, expect, test, vi } from "vitest";
+import { afterAll, afterEach, beforeEach, expect, test } from "vitest";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { ThreadForwarder } from "../../src/daemon/packets/thread-forwarder.ts";
 import { SwitchLink } from "../../src/daemon/runtime/agent/switch-link.ts";
@@ -57,7 +57,7 @@ async function openLink(id: string) {
   const received: string[] = [];
   const guest = { backlog: () => 0, send: (bytes: Uint8Array) => void received.push(read(bytes)) };
   const ended = new Promise<void>((resolve) => link.deliverTo(guest as GuestMessages, resolve));
-  const expectReceived = (...texts: string[]) => vi.waitFor(() => expect(received).toEqual(texts));
+  const expectReceived = (...texts: string[]) => expect.poll(() => received).toEqual(texts);
   return { send: link.send, received, ended, expectReceived };
 }
 
@@ -89,7 +89,7 @@ test("only packets for other nodes reach the main thread, and none is sent on ag
   forwarder.receive("lan", packet(7, 1, "in"));
   await a.expectReceived("in");
   a.send(packet(1, 7, "out"));
-  await vi.waitFor(() => expect(outbound).toEqual(["far lan out"]));
+  await expect.poll(() => outbound).toEqual(["far lan out"]);
 });
 
 test("a running guest without a link is reported, and gets its first 16 packets later", async () => {
@@ -102,7 +102,7 @@ test("a running guest without a link is reported, and gets its first 16 packets 
   a.send(packet(1, 1, "done"));
   await a.expectReceived("done");
   await (await openLink("asleep")).expectReceived(...texts.slice(0, 16));
-  await vi.waitFor(() => expect(awaited).toEqual(Array(16).fill("asleep")));
+  await expect.poll(() => awaited).toEqual(Array(16).fill("asleep"));
 });
 
 test("a hold drops the packets of its network alone", async () => {
@@ -157,7 +157,7 @@ test("connections without a token displace each other, and no link", async () =>
   const early = await openLink("a");
   const { path } = await forwarder.findAddress("a");
   const silent = Array.from({ length: 300 }, () => connect({ path }).resume());
-  await vi.waitFor(() => expect(silent.filter(({ closed }) => closed)).toHaveLength(44));
+  await expect.poll(() => silent.filter(({ closed }) => closed)).toHaveLength(44);
   (await openLink("b")).send(packet(2, 1, "late"));
   await early.expectReceived("late");
   for (const socket of silent) socket.destroy();
@@ -172,7 +172,7 @@ test("the thread ends without ports, and the next one has all settings", async (
   onIdle?.();
   await new Promise((resolve) => socket.on("error", resolve).on("close", resolve));
   (await join("b", 2)).send(packet(2, 7, "out"));
-  await vi.waitFor(() => expect(outbound).toEqual(["far lan out"]));
+  await expect.poll(() => outbound).toEqual(["far lan out"]);
 });
 
 function tcpPacket(source: number, destination: number, text: string): Buffer {
@@ -192,7 +192,7 @@ function arrivesAtOnce(from: Link, to: Link, bytes: Buffer): boolean {
 
 async function joinWithShortcut() {
   const [a, b] = [await join("a", 1), await join("b", 2)];
-  await vi.waitFor(() => expect(arrivesAtOnce(a, b, tcpPacket(1, 2, "early"))).toBe(true));
+  await expect.poll(() => arrivesAtOnce(a, b, tcpPacket(1, 2, "early"))).toBe(true);
   return [a, b] as const;
 }
 
@@ -201,7 +201,7 @@ test("TCP between the links of one thread takes a shortcut, but only with its ad
   expect(arrivesAtOnce(a, b, tcpPacket(3, 2, "forged source"))).toBe(false);
   expect(arrivesAtOnce(a, b, tcpPacket(1, 9, "nobody"))).toBe(false);
   expect(arrivesAtOnce(a, b, packet(1, 2, "no TCP"))).toBe(false);
-  await vi.waitFor(() => expect(b.received.filter((one) => one !== "early")).toEqual(["no TCP"]));
+  await expect.poll(() => b.received.filter((one) => one !== "early")).toEqual(["no TCP"]);
 });
 
 test.each<[string, () => void]>([
@@ -227,6 +227,6 @@ test("a shortcut comes back after a hold, and a limited guest gets none", async 
   a.send(tcpPacket(1, 3, "first"));
   await slow.expectReceived("first");
   // The switch sends shortcuts in order, so one to the limited guest would precede this one.
-  await vi.waitFor(() => expect(arrivesAtOnce(a, b, tcpPacket(1, 2, "again"))).toBe(true));
+  await expect.poll(() => arrivesAtOnce(a, b, tcpPacket(1, 2, "again"))).toBe(true);
   expect(arrivesAtOnce(a, slow, tcpPacket(1, 3, "second"))).toBe(false);
 });

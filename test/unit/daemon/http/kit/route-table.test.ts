@@ -165,7 +165,10 @@ function withUseToken() {
     const incoming = new IncomingMessage(new Socket());
     const bindings = { incoming, outgoing: new ServerResponse(incoming) };
     const request = new Request(`http://localhost${path}`, { method, headers });
-    return (await app.fetch(request, bindings)).status;
+    const { status } = await app.fetch(request, bindings);
+    // The application checks the token every second for as long as the response is open.
+    bindings.outgoing.emit("close");
+    return status;
   };
   return { send, service, forwardedTo };
 }
