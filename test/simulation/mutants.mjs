@@ -584,6 +584,22 @@ export const MUTANTS = [
     seeds: 1,
   },
   {
+    name: "a boot whose result is lost counts as failed",
+    file: "src/daemon/control/sandboxes/operations/resume.ts",
+    find: "mayHaveSucceeded(error) ?",
+    replace: "false ?",
+    scenario: "starts/stopped",
+    seeds: 1,
+  },
+  {
+    name: "a new main command is stored without a wanted state",
+    file: "src/daemon/control/lifecycle/starts.ts",
+    find: "main,\n          wanted,",
+    replace: "main,",
+    scenario: "starts/process",
+    seeds: 1,
+  },
+  {
     name: "a stop leaves the wanted state of a start",
     file: "src/daemon/control/sandboxes/operations/stop.ts",
     find: "toWantedAfterStop(info)",
