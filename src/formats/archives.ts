@@ -65,19 +65,23 @@ export async function listArchive(
   return found;
 }
 
+/** A number stands for a hole of that size, which may have terabytes in a small archive. */
+function* fillHoles(parts: Iterable<Buffer | number>): Generator<Buffer> {
+  for (const part of parts) {
+    if (typeof part !== "number") yield part;
+    else for (let left = part; left > 0; left -= ZEROS.length) yield ZEROS.subarray(0, left);
+  }
+}
+
 /** Yields an archive with the changed entries. @throws AppError invalid_request */
 export async function* changeArchive(
   source: Source,
   change: ArchiveChange,
 ): AsyncGenerator<Uint8Array> {
-  const pending: Buffer[] = [];
+  const pending: (Buffer | number)[] = [];
   const sinkFor = (sizeBytes: number): FileSink => ({
     write: (bytes) => void pending.push(Buffer.from(bytes)),
-    skip(bytes) {
-      for (let left = bytes; left > 0; left -= ZEROS.length) {
-        pending.push(left < ZEROS.length ? ZEROS.subarray(0, left) : ZEROS);
-      }
-    },
+    skip: (bytes) => void pending.push(bytes),
     end: () => void pending.push(paddingFor(sizeBytes)),
   });
   let index = 0;
@@ -87,7 +91,7 @@ export async function* changeArchive(
     pending.push(...toHeaders(changed, entry));
     return entry.kind === "file" ? sinkFor(entry.sizeBytes) : undefined;
   };
-  yield* passThrough(source, add, () => joinPieces(pending.splice(0), PIECE_BYTES));
+  yield* passThrough(source, add, () => joinPieces(fillHoles(pending.splice(0)), PIECE_BYTES));
   yield ARCHIVE_END;
 }
 

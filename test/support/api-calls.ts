@@ -174,6 +174,16 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/sandboxes/{id}/files/info", 200, { path: box, query: { path: "/srv/ü 100%" } }),
   get("/v1/sandboxes/{id}/files", 200, { path: box, query: { path: "/srv/ü 100%" } }),
   get("/v1/sandboxes/{id}/files", 200, { path: box, query: { path: "/srv", archive: true } }),
+  post("/v1/sandboxes/{id}/files/mkdir", 204, { path: box, body: { path: "/srv/old" } }),
+  post("/v1/sandboxes/{id}/files/rename", 204, {
+    path: box,
+    body: { from: "/srv/old", to: "/srv/new" },
+  }),
+  get("/v1/sandboxes/{id}/files/watch", 200, {
+    path: box,
+    query: { path: "/srv" },
+    isEndless: true,
+  }),
   remove("/v1/sandboxes/{id}/files", 204, { path: box, query: { path: "/srv/ü 100%" } }),
   post("/v1/sandboxes/{id}/processes", 200, {
     path: box,

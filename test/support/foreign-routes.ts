@@ -163,6 +163,9 @@ const SANDBOXES = {
   "GET /v1/sandboxes/{id}/files/info": hidden(FILE),
   "GET /v1/sandboxes/{id}/files/list": hidden(FOLDER),
   "PUT /v1/sandboxes/{id}/files": hidden({ ...FILE, body: "content" }),
+  "POST /v1/sandboxes/{id}/files/mkdir": hidden(json({ path: "/new" })),
+  "POST /v1/sandboxes/{id}/files/rename": hidden(json({ from: "/etc/passwd", to: "/new" })),
+  "GET /v1/sandboxes/{id}/files/watch": hidden({ ...FILE, ownerFails: "the path is no folder" }),
   "DELETE /v1/sandboxes/{id}/files": hidden(FILE),
   "GET /v1/sandboxes/{id}/log": hidden(),
 

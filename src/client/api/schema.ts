@@ -1113,6 +1113,7 @@ export interface Routes {
         id: string;
       };
       query: {
+        /** absolute, or from the working folder of commands; ~ is the home of their user */
         path: string;
         /** gives a tar archive, whose names begin with the path's last part */
         archive?: boolean | undefined;
@@ -1126,14 +1127,15 @@ export interface Routes {
         id: string;
       };
       query: {
+        /** absolute, or from the working folder of commands; ~ is the home of their user */
         path: string;
-        /** the body is a tar archive, and the path a folder */
+        /** the body is a tar archive, plain or gzipped, and the path a folder */
         archive?: boolean | undefined;
         /** creates the folder for the archive */
         create?: boolean | undefined;
-        /** keeps the owners of the archive; root owns all by default */
+        /** keeps the owners of the archive, whatever `user` says */
         owners?: boolean | undefined;
-        /** owner of a new file; root by default */
+        /** owner of new files and folders; root by default */
         user?: string | undefined;
         /** octal mode of a single file; by default a new file gets 644, and others keep theirs */
         mode?: string | undefined;
@@ -1150,6 +1152,7 @@ export interface Routes {
         id: string;
       };
       query: {
+        /** absolute, or from the working folder of commands; ~ is the home of their user */
         path: string;
       };
     };
@@ -1162,6 +1165,7 @@ export interface Routes {
         id: string;
       };
       query: {
+        /** absolute, or from the working folder of commands; ~ is the home of their user */
         path: string;
       };
     };
@@ -1174,12 +1178,48 @@ export interface Routes {
         id: string;
       };
       query: {
+        /** absolute, or from the working folder of commands; ~ is the home of their user */
         path: string;
       };
     };
     response: {
       items: Array<SandboxFile>;
     };
+  };
+  /** Create a folder of a sandbox, with its parents */
+  "POST /v1/sandboxes/{id}/files/mkdir": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: MakeFolderRequest;
+    };
+    response: undefined;
+  };
+  /** Rename a file or folder of a sandbox, replacing a file that has the new name */
+  "POST /v1/sandboxes/{id}/files/rename": {
+    request: {
+      params: {
+        id: string;
+      };
+      body: RenameFileRequest;
+    };
+    response: undefined;
+  };
+  /** Stream the changes in a folder of a sandbox, until the folder is removed */
+  "GET /v1/sandboxes/{id}/files/watch": {
+    request: {
+      params: {
+        id: string;
+      };
+      query: {
+        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        path: string;
+        /** also watches the folders below it */
+        recursive?: boolean | undefined;
+      };
+    };
+    line: FileWatchEvent;
   };
   /** Send a signal to a sandbox's main command */
   "POST /v1/sandboxes/{id}/signal": {
@@ -4586,6 +4626,21 @@ export type EgressRules = {
   } | undefined;
 };
 
+export type FileChange = {
+  /** a rename is moved_away and created; changed is about the mode, owner or times */
+  type: "created" | "written" | "removed" | "moved_away" | "changed";
+  /** relative to the watched folder */
+  path: string;
+};
+
+export type FileWatchEvent = {
+  change?: FileChange;
+  error?: {
+    code: string;
+    detail: string;
+  };
+};
+
 export type Finding = {
   /** what was checked, such as disk or quorum; may occur several times */
   check: string;
@@ -5093,6 +5148,13 @@ export type LossReport = {
     [field: string]: unknown;
   }>;
   [field: string]: unknown;
+};
+
+export type MakeFolderRequest = {
+  /** absolute, or from the working folder of commands; ~ is the home of their user */
+  path: string;
+  /** owner of new files and folders; root by default */
+  user?: string | undefined;
 };
 
 export type Move = {
@@ -5796,6 +5858,15 @@ export type RemovedImage = {
   untagged: Array<string>;
   /** the template; absent if it has other names, or sandboxes */
   deleted?: string;
+};
+
+export type RenameFileRequest = {
+  /** absolute, or from the working folder of commands; ~ is the home of their user */
+  from: string;
+  /** absolute, or from the working folder of commands; ~ is the home of their user */
+  to: string;
+  /** owner of new files and folders; root by default */
+  user?: string | undefined;
 };
 
 export type RenderedRequest = {

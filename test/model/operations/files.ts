@@ -28,14 +28,16 @@ async function startWaiting(api: Api, id: string, script: string) {
   return { events, params: [id, String(value?.started?.pid)] };
 }
 
+async function writeRandom(api: Api, id: string, path: string): Promise<string> {
+  const script = `head -c ${BYTES} /dev/urandom | busybox tee ${path} | busybox md5sum`;
+  return (await runScript(api, id, script)).split(" ")[0] ?? "";
+}
+
 type Writer = (api: Api, route: string, id: string, path: string) => Promise<string>;
 
 /** Each writer changes the file, and returns its new checksum. */
 const WRITERS: Readonly<Record<string, Writer>> = {
-  async [RUN_PROCESS](api, _route, id, path) {
-    const script = `head -c ${BYTES} /dev/urandom | busybox tee ${path} | busybox md5sum`;
-    return (await runScript(api, id, script)).split(" ")[0] ?? "";
-  },
+  [RUN_PROCESS]: (api, _route, id, path) => writeRandom(api, id, path),
   async "POST /v1/sandboxes/{id}/processes/{pid}/input"(api, route, id, path) {
     const body = randomBytes(BYTES);
     const { events, params } = await startWaiting(api, id, `cat > ${path}`);
@@ -74,6 +76,18 @@ const WRITERS: Readonly<Record<string, Writer>> = {
     const body = randomBytes(BYTES);
     await api.send(route, { params: [id], query: { path }, body, type: BINARY });
     return toChecksum(body);
+  },
+  async "POST /v1/sandboxes/{id}/files/rename"(api, route, id, path) {
+    const from = `${path}.new`;
+    const checksum = await writeRandom(api, id, from);
+    await api.send(route, { params: [id], body: { from, to: path } });
+    return checksum;
+  },
+  async "POST /v1/sandboxes/{id}/files/mkdir"(api, route, id, path) {
+    const checksum = await writeRandom(api, id, path);
+    await api.send(route, { params: [id], body: { path: `${path}.folder` } });
+    await runScript(api, id, `busybox rmdir ${path}.folder`);
+    return checksum;
   },
   async "DELETE /v1/sandboxes/{id}/files"(api, route, id, path) {
     await runScript(api, id, `echo >> ${path}`);

@@ -2,9 +2,10 @@
 import { type GuestAccess, type GuestFiles, isAppError } from "../../../domain/index.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
+import { resolvePath } from "./file-paths.ts";
 import { onResponseEnd, partsResponse, requireGuests } from "./guest-routes.ts";
 
-type Read<T> = (files: GuestFiles) => Promise<T>;
+type Read<T> = (files: GuestFiles, absolutePath: string) => Promise<T>;
 
 /**
  * Keeps another request's lease from booting or stopping the guest. After a success, the caller
@@ -24,17 +25,23 @@ async function begin<T>(deps: RouteDeps, c: AppContext, boots: boolean, work: ()
   }
 }
 
-/** Reads a stopped sandbox's files from its disk, and its mounts through a leased guest. */
-function beginRead<T>(deps: RouteDeps, c: AppContext, read: Read<T>) {
-  const work = () => requireGuests(deps, c).readAccess(param(c)).then(read);
-  return begin(deps, c, false, work).catch((error: unknown) => {
+/** Reads a stopped sandbox's files from its disk, and its mounts and relative paths through a leased guest. */
+function beginRead<T>(deps: RouteDeps, c: AppContext, path: string, read: Read<T>) {
+  const work = async () =>
+    read(await requireGuests(deps, c).readAccess(param(c)), await resolvePath(deps, c, path));
+  return begin(deps, c, !path.startsWith("/"), work).catch((error: unknown) => {
     if (!isAppError(error) || error.meta["needs_guest"] !== true) throw error;
     return begin(deps, c, true, work);
   });
 }
 
-export async function readFiles<T>(deps: RouteDeps, c: AppContext, read: Read<T>): Promise<T> {
-  const { result, end } = await beginRead(deps, c, read);
+export async function readFiles<T>(
+  deps: RouteDeps,
+  c: AppContext,
+  path: string,
+  read: Read<T>,
+): Promise<T> {
+  const { result, end } = await beginRead(deps, c, path, read);
   end();
   return result;
 }
@@ -44,9 +51,10 @@ export async function streamFiles(
   deps: RouteDeps,
   c: AppContext,
   type: string,
+  path: string,
   read: Read<AsyncGenerator<Uint8Array, void>>,
 ): Promise<Response> {
-  const { result, end } = await beginRead(deps, c, read);
+  const { result, end } = await beginRead(deps, c, path, read);
   onResponseEnd(c, end);
   c.req.raw.signal.addEventListener("abort", end);
   return partsResponse(c, { "content-type": type }, result, end);
@@ -55,8 +63,10 @@ export async function streamFiles(
 export async function changeFiles(
   deps: RouteDeps,
   c: AppContext,
-  change: (guest: GuestAccess) => Promise<void>,
+  path: string,
+  change: (guest: GuestAccess, absolutePath: string) => Promise<unknown>,
 ): Promise<void> {
-  const work = () => requireGuests(deps, c).fileAccess(param(c)).then(change);
+  const work = async () =>
+    change(await requireGuests(deps, c).fileAccess(param(c)), await resolvePath(deps, c, path));
   (await begin(deps, c, false, work)).end();
 }

@@ -1,10 +1,14 @@
 /** Routes to the files of sandboxes. Reading needs a token as well if tokens are configured. */
+import { posix } from "node:path";
 import { z } from "@hono/zod-openapi";
-import { type GuestFile, sandboxFileSchema } from "../../../domain/index.ts";
+import { type GuestFile, invalidField, sandboxFileSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { type Route, flag, route } from "../kit/route.ts";
 import { borrowBody } from "../kit/upload.ts";
+import { unpackArchive } from "./file-archives.ts";
 import { changeFiles, readFiles, streamFiles } from "./file-leases.ts";
+import { pathSchema, resolvePath } from "./file-paths.ts";
+import { watchRoute } from "./file-watch.ts";
 import { BYTES, guestRoute } from "./guest-routes.ts";
 import { listSchema, named } from "./schemas.ts";
 
@@ -12,7 +16,11 @@ const tag = "sandboxes";
 const TAR = "application/x-tar";
 
 const File = named("SandboxFile", sandboxFileSchema);
-const path = z.string().startsWith("/", "must be an absolute path").max(4_096);
+const owner = z
+  .string()
+  .max(256)
+  .optional()
+  .describe("owner of new files and folders; root by default");
 
 const read = route(
   {
@@ -25,7 +33,7 @@ const read = route(
     summary: "Read a file of a sandbox, or a file or folder as a tar archive",
     tag,
     query: z.strictObject({
-      path,
+      path: pathSchema,
       archive: flag
         .optional()
         .describe("gives a tar archive, whose names begin with the path's last part"),
@@ -35,9 +43,10 @@ const read = route(
     },
   },
   async (deps, c, { query }) => {
-    if (query.archive === true) return streamFiles(deps, c, TAR, (files) => files.pack(query.path));
+    if (query.archive === true)
+      return streamFiles(deps, c, TAR, query.path, (files, path) => files.pack(path));
     // Without a length, because files grow meanwhile, and those of /sys have a wrong size.
-    return streamFiles(deps, c, BYTES, (files) => files.read(query.path));
+    return streamFiles(deps, c, BYTES, query.path, (files, path) => files.read(path));
   },
 );
 
@@ -58,11 +67,11 @@ const info = route(
     ...guestRoute,
     summary: "One file or folder of a sandbox",
     tag,
-    query: z.strictObject({ path }),
+    query: z.strictObject({ path: pathSchema }),
     responses: { 200: { description: "its type, size and owner", schema: File } },
   },
   async (deps, c, { query }) => {
-    return json(fileView(await readFiles(deps, c, (files) => files.stat(query.path))));
+    return json(fileView(await readFiles(deps, c, query.path, (files, path) => files.stat(path))));
   },
 );
 
@@ -76,12 +85,14 @@ const listFolder = route(
     ...guestRoute,
     summary: "The files and folders in a folder of a sandbox",
     tag,
-    query: z.strictObject({ path }),
+    query: z.strictObject({ path: pathSchema }),
     responses: { 200: { description: "in the order of their names", schema: listSchema(File) } },
   },
   async (deps, c, { query }) => {
     return json({
-      items: (await readFiles(deps, c, (files) => files.folders.list(query.path))).map(fileView),
+      items: (await readFiles(deps, c, query.path, (files, path) => files.folders.list(path))).map(
+        fileView,
+      ),
     });
   },
 );
@@ -96,11 +107,20 @@ const remove = route(
     ...guestRoute,
     summary: "Remove a file of a sandbox, or a folder with everything in it",
     tag,
-    query: z.strictObject({ path }),
+    query: z.strictObject({ path: pathSchema }),
     responses: { 204: { description: "it does not exist" } },
   },
   async (deps, c, { query }) => {
-    await changeFiles(deps, c, (guest) => guest.folders.remove(query.path));
+    // As rm does, because the working folder is often the root.
+    if (
+      !query.path.startsWith("/") &&
+      /^\.\.?$|^~$/.test(posix.basename(posix.normalize(query.path)))
+    )
+      throw invalidField(
+        "/path",
+        "must name the folder to remove, instead of ending in ., .. or ~",
+      );
+    await changeFiles(deps, c, query.path, (guest, path) => guest.folders.remove(path));
     return new Response(null, { status: 204 });
   },
 );
@@ -116,11 +136,13 @@ const write = route(
     summary: "Write a file of a sandbox, or unpack a tar archive into an existing folder",
     tag,
     query: z.strictObject({
-      path,
-      archive: flag.optional().describe("the body is a tar archive, and the path a folder"),
+      path: pathSchema,
+      archive: flag
+        .optional()
+        .describe("the body is a tar archive, plain or gzipped, and the path a folder"),
       create: flag.optional().describe("creates the folder for the archive"),
-      owners: flag.optional().describe("keeps the owners of the archive; root owns all by default"),
-      user: z.string().max(256).optional().describe("owner of a new file; root by default"),
+      owners: flag.optional().describe("keeps the owners of the archive, whatever `user` says"),
+      user: owner,
       mode: z
         .string()
         .regex(/^[0-7]{3,4}$/, "must be an octal mode such as 644")
@@ -135,13 +157,70 @@ const write = route(
   async (deps, c, { query }) => {
     const { user = "", create = false } = query;
     const mode = query.mode === undefined ? undefined : Number.parseInt(query.mode, 8);
-    await changeFiles(deps, c, (guest) =>
+    await changeFiles(deps, c, query.path, (guest, path) =>
       query.archive === true
-        ? guest.unpack(query.path, borrowBody(c), { create, keepOwners: query.owners })
-        : guest.write(query.path, borrowBody(c), { user, mode }),
+        ? unpackArchive(guest, path, borrowBody(c), { user, create, keepOwners: query.owners })
+        : guest.write(path, borrowBody(c), { user, mode }),
     );
     return new Response(null, { status: 204 });
   },
 );
 
-export const fileRoutes: readonly Route[] = [read, info, listFolder, write, remove];
+const makeFolder = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/files/mkdir",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
+    summary: "Create a folder of a sandbox, with its parents",
+    tag,
+    body: named("MakeFolderRequest", z.strictObject({ path: pathSchema, user: owner })),
+    responses: { 204: { description: "the folder exists" } },
+  },
+  async (deps, c, { body }) => {
+    const { user = "" } = body;
+    await changeFiles(deps, c, body.path, (guest, path) => guest.folders.make(path, { user }));
+    return new Response(null, { status: 204 });
+  },
+);
+
+const rename = route(
+  {
+    method: "post",
+    path: "/v1/sandboxes/{id}/files/rename",
+    role: "use",
+    target: "sandbox",
+    ownership: "sandbox",
+    ...guestRoute,
+    summary: "Rename a file or folder of a sandbox, replacing a file that has the new name",
+    tag,
+    body: named(
+      "RenameFileRequest",
+      z.strictObject({ from: pathSchema, to: pathSchema, user: owner }),
+    ),
+    responses: { 204: { description: "it has the new path, whose missing folders were created" } },
+  },
+  async (deps, c, { body }) => {
+    await changeFiles(deps, c, body.from, async (guest, from) => {
+      const to = await resolvePath(deps, c, body.to);
+      // A missing source must leave no new folders.
+      await guest.stat(from);
+      await guest.folders.make(posix.dirname(to), { user: body.user ?? "" });
+      await guest.folders.move(from, to);
+    });
+    return new Response(null, { status: 204 });
+  },
+);
+
+export const fileRoutes: readonly Route[] = [
+  read,
+  info,
+  listFolder,
+  write,
+  remove,
+  makeFolder,
+  rename,
+  watchRoute,
+];
