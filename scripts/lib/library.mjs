@@ -1,4 +1,4 @@
-/** Builds what users import from the package: one ES module, and its type declarations. */
+/** Builds what users import from the package: ES modules, and its type declarations. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { build } from "rolldown";
@@ -32,11 +32,16 @@ function writeDeclarations(folder) {
 }
 
 export async function buildLibrary(folder) {
-  const file = join(folder, ENTRY.replace(/\.ts$/, ".mjs"));
+  const dir = join(folder, dirname(ENTRY));
   await build({
     ...COMPILER,
     input: `src/${ENTRY}`,
-    output: { file, codeSplitting: false, keepNames: true },
+    output: {
+      dir,
+      entryFileNames: "index.mjs",
+      chunkFileNames: "[name]-[hash].mjs",
+      keepNames: true,
+    },
   });
   writeDeclarations(folder);
 }

@@ -36,6 +36,21 @@ const client = new Client();
 const sandbox: Sandbox = await client.getSandbox("first");
 const info: Api.Sandbox = await client.call("GET /v1/sandboxes/{id}", { params: { id: sandbox.id } });
 console.log(info.status, (await sandbox.exec(["echo", "hello"])).stdout.trim());
+const cat = await sandbox.spawn(["cat"], { stdin: true, cwd: "/", timeoutMs: undefined, onText: (text) => text.trim() });
+await cat.write(new Blob(["a"]));
+await cat.disconnect();
+await (await sandbox.attach(cat.pid)).kill();
+(await sandbox.files.watch(".")).close();
+(await sandbox.forwardPort(8080)).close();
+await client.build(".", { dockerfile: "WRONG" }).catch((error) => console.log(error instanceof AppError));
+export async function agent() {
+  await sandbox.files.write("a", new ArrayBuffer(1));
+  for await (const { path } of await sandbox.files.watch(".")) await sandbox.files.download(path, "a");
+  await sandbox.setTimeout({ timeoutMs: 1 });
+  await sandbox.rollback(await sandbox.snapshot());
+  // @ts-expect-error
+  await sandbox.exec("true", { envs: {} });
+}
 export async function mistakes(error: unknown) {
   // @ts-expect-error
   await client.call("GET /v1/sandbox");
@@ -67,7 +82,7 @@ test.each([
     await execa("tsc", ["-p", project], { preferLocal: true });
     const env = { TEMPLATECENTER_SERVER: daemon.url };
     const ran = await execa(process.execPath, ["program.js"], { cwd: project, env });
-    expect(ran).toMatchObject({ stdout: "RUNNING hello", stderr: "" });
+    expect(ran).toMatchObject({ stdout: "RUNNING hello\ntrue", stderr: "" });
   },
 );
 

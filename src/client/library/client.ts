@@ -15,18 +15,25 @@ import { toNetwork } from "./network.ts";
 import { runSandbox } from "./run.ts";
 import { toSandbox } from "./sandbox.ts";
 import { toSecret, toSecretRules } from "./secret.ts";
+import { toSnapshot } from "./snapshot.ts";
+import { toTemplate } from "./template.ts";
 import type {
+  BuildOptions,
   ClientOptions,
   Network,
   RunOptions,
   Sandbox,
   Secret,
   SecretOptions,
+  Snapshot,
+  Template,
 } from "./types.ts";
+import { BY_DAEMON, NO_OPTIONS, warnAboutOptions, withOptionWarnings } from "./unknown-options.ts";
 import { renameFields } from "../../domain/core.ts";
 
 /** The fields of a start that have other names in `run`. */
 const RUN_OPTIONS = { main: "", template_id: "image", source_image_ref: "image" };
+const REQUEST_OPTIONS = ["params", "query", "body", "stream", "headers", "signal", "silenceMs"];
 
 /** Keeps no connection between calls, so it needs no closing. Calls reject with an `AppError`. */
 export class Client {
@@ -34,6 +41,7 @@ export class Client {
   #api: ApiClient | undefined;
 
   constructor(options: ClientOptions = {}) {
+    warnAboutOptions("new Client", options, ["server", "token", "tokenFile", "dataDir"]);
     this.#options = options;
   }
 
@@ -59,6 +67,28 @@ export class Client {
   ): Promise<Api.Sandbox[]> {
     const query = { cluster: filter.node === undefined, ...filter };
     return listAll(await this.#connect(), "GET /v1/sandboxes", { query });
+  }
+
+  /** Builds a template from a folder with a Dockerfile, and resolves when it is ready. */
+  async build(folder: string, options: BuildOptions = {}): Promise<Template> {
+    // Programs that build nothing do not load the Dockerfile's compiler and its schemas.
+    const { buildTemplate } = await import("./build.ts");
+    const api = await this.#connect();
+    const id = await buildTemplate(api, folder, options).catch((error: unknown) => {
+      throw renameFields(error, { display_name: "name" });
+    });
+    return toTemplate(api, id);
+  }
+
+  async getSnapshot(idOrName: string): Promise<Snapshot> {
+    const { snapshot_id } = await this.call("GET /v1/snapshots/{id}", { params: { id: idOrName } });
+    return toSnapshot(await this.#connect(), snapshot_id);
+  }
+
+  async listSnapshots(
+    query: Omit<QueryOf<"GET /v1/snapshots">, "limit" | "next_token"> = {},
+  ): Promise<Api.Snapshot[]> {
+    return listAll(await this.#connect(), "GET /v1/snapshots", { query });
   }
 
   async createNetwork(
@@ -125,3 +155,20 @@ export class Client {
     return this.#api;
   }
 }
+
+withOptionWarnings("client", Client.prototype, {
+  run: BY_DAEMON,
+  getSandbox: [1, []],
+  listSandboxes: BY_DAEMON,
+  build: BY_DAEMON,
+  getSnapshot: [1, []],
+  listSnapshots: BY_DAEMON,
+  createNetwork: BY_DAEMON,
+  getNetwork: [1, []],
+  listNetworks: NO_OPTIONS,
+  createSecret: BY_DAEMON,
+  getSecret: [1, []],
+  listSecrets: NO_OPTIONS,
+  call: [1, REQUEST_OPTIONS],
+  stream: [1, REQUEST_OPTIONS],
+});

@@ -1,83 +1,71 @@
-/** Runs a command to its end, and collects its output. */
-import { Readable } from "node:stream";
-import { AppError } from "../../domain/core.ts";
+/** Starts commands, and attaches to running ones. */
+import { renameFields } from "../../domain/core.ts";
+import { realClock as clock } from "../../system/clock.ts";
 import type { Client } from "../api/client.ts";
-import type { CliIo } from "../api/io.ts";
-import { runProcess } from "../sandboxes/process-stream.ts";
-import { SILENT_IO, preferAbortReason } from "./connection.ts";
-import type { Command, ExecOptions, ExecResult } from "./types.ts";
+import { attachProcess, startProcess } from "../sandboxes/processes/remote-process.ts";
+import { readTimeout, readWorkingDir } from "./aliases.ts";
+import { readContent } from "./content.ts";
+import { followProcess } from "./process.ts";
+import type {
+  AttachOptions,
+  Command,
+  ExecOptions,
+  ExecResult,
+  Process,
+  SpawnOptions,
+} from "./types.ts";
 
-const SIGKILL = 9;
-/** A process in the background may keep the output open after the command was killed. */
-const KILL_WAIT_MS = 5_000;
-const MAX_OUTPUT_BYTES = 64 * 2 ** 20;
+const DEFAULT_TERMINAL = { columns: 80, rows: 24 };
 
 export const toWords = (command: Command): string[] =>
   typeof command === "string" ? ["sh", "-c", command] : [...command];
 
-/** Passes each part of the output to its listener, or keeps the part for the result. */
-function collectOutput({ onStdout, onStderr, maxOutputBytes = MAX_OUTPUT_BYTES }: ExecOptions) {
-  const parts: Record<"stdout" | "stderr", Uint8Array[]> = { stdout: [], stderr: [] };
-  let keptBytes = 0;
-  const write: CliIo["write"] = async (bytes, to) => {
-    const listener = to === "stderr" ? onStderr : onStdout;
-    if (listener !== undefined) {
-      await listener(bytes);
-      return;
-    }
-    keptBytes += bytes.length;
-    if (keptBytes > maxOutputBytes) {
-      const advice = "raise maxOutputBytes, or use onStdout and onStderr";
-      throw new AppError(
-        "payload_too_large",
-        `the command wrote more than ${maxOutputBytes} bytes: ${advice}`,
-      );
-    }
-    parts[to ?? "stdout"].push(bytes);
-  };
-  return { write, read: (from: keyof typeof parts) => Buffer.concat(parts[from]).toString() };
-}
-
-export async function execCommand(
+export async function spawnCommand(
   client: Client,
   sandboxId: string,
   command: Command,
-  options: ExecOptions = {},
-): Promise<ExecResult> {
-  const { input, signal, env, user, working_dir: workdir } = options;
-  signal?.throwIfAborted();
-  const output = collectOutput(options);
-  // The connection outlasts an abort, because the kill needs the process id from the response.
-  const [killing, leaving] = [new AbortController(), new AbortController()];
-  killing.signal.addEventListener("abort", () =>
-    SILENT_IO.clock.after(KILL_WAIT_MS, () => leaving.abort()),
-  );
-  const forwardSignals = (send: (signal: number) => void) => {
-    const kill = () => send(SIGKILL);
-    if (killing.signal.aborted) kill();
-    killing.signal.addEventListener("abort", kill);
-    return () => killing.signal.removeEventListener("abort", kill);
-  };
-  const io: CliIo = {
-    ...SILENT_IO,
-    stdin: () => Readable.from([input]),
-    async write(bytes, to) {
-      if (killing.signal.aborted) return;
-      await output.write(bytes, to).catch((error: unknown) => killing.abort(error));
-    },
-  };
-  const abort = () => killing.abort(signal?.reason);
-  signal?.addEventListener("abort", abort);
-  const exitCode = await runProcess(io, client, {
-    sandboxId,
+  options: SpawnOptions = {},
+  isBackground = true,
+): Promise<Process> {
+  const terminal = options.terminal === true ? DEFAULT_TERMINAL : options.terminal || undefined;
+  const takesInput = isBackground && (options.stdin ?? terminal !== undefined);
+  const input = options.input === undefined ? undefined : readContent(options.input, "/input");
+  const request = {
     command: toWords(command),
-    env,
-    flags: { user, workdir, interactive: input !== undefined },
-    forwardSignals,
-    signal: leaving.signal,
-  })
-    .catch(preferAbortReason(killing.signal))
-    .finally(() => signal?.removeEventListener("abort", abort));
-  killing.signal.throwIfAborted();
-  return { exitCode, stdout: output.read("stdout"), stderr: output.read("stderr") };
+    env: options.env,
+    user: options.user,
+    working_dir: readWorkingDir(options),
+    timeout_s: readTimeout(options) ?? undefined,
+    stdin: takesInput || input !== undefined,
+    terminal,
+  };
+  return followProcess(
+    (listeners) => startProcess({ client, clock }, sandboxId, request, listeners),
+    options,
+    { isBackground, takesInput, input },
+  ).catch((error: unknown) => {
+    throw options.cwd === undefined ? error : renameFields(error, { working_dir: "cwd" });
+  });
 }
+
+export const execCommand = async (
+  client: Client,
+  sandboxId: string,
+  command: Command,
+  options?: ExecOptions,
+): Promise<ExecResult> => (await spawnCommand(client, sandboxId, command, options, false)).wait();
+
+export const attachToCommand = (
+  client: Client,
+  sandboxId: string,
+  pid: number,
+  options: AttachOptions = {},
+): Promise<Process> =>
+  followProcess(
+    (listeners) => attachProcess({ client, clock }, sandboxId, pid, listeners),
+    options,
+    {
+      isBackground: true,
+      takesInput: true,
+    },
+  );

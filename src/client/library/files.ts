@@ -1,12 +1,19 @@
 /** The calls on a sandbox's files. */
 import { buffer } from "node:stream/consumers";
+import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import { preferAbortReason, readResponse } from "./connection.ts";
+import { openStream, readContent } from "./content.ts";
+import { download, upload } from "./copy.ts";
 import type { Files } from "./types.ts";
+import { BY_DAEMON, withOptionWarnings } from "./unknown-options.ts";
+import { watchFolder } from "./watch.ts";
 
 export function toFiles(client: Client, id: string): Files {
   // A call may first have to wake or boot the guest.
   const request = { params: { id }, silenceMs: 0 };
+  const call: Client["call"] = (route, ...given) =>
+    client.call(route, ...given).catch(preferAbortReason(given[0]?.signal));
   const files: Files = {
     read: (path, options) => buffer(files.readStream(path, options)),
     readText: async (path, options) => (await buffer(files.readStream(path, options))).toString(),
@@ -17,42 +24,64 @@ export function toFiles(client: Client, id: string): Files {
       yield* readResponse(client, response, signal);
     },
     async write(path, content, { signal, ...query } = {}) {
-      const isWhole = typeof content === "string" || content instanceof Uint8Array;
-      let sourceError: unknown;
-      async function* readContent() {
-        try {
-          yield* isWhole ? [Buffer.from(content)] : content;
-        } catch (error) {
-          sourceError = error;
-          throw error;
-        }
-      }
-      const parts = readContent();
-      // The request empties the file, so a source that cannot be opened must fail earlier.
-      const first = await parts.next();
-      async function* sendContent() {
-        if (first.done !== true) yield first.value;
-        yield* parts;
-      }
-      try {
-        await client.call("PUT /v1/sandboxes/{id}/files", {
+      const send = (stream: Uint8Array | AsyncIterable<Uint8Array>) =>
+        call("PUT /v1/sandboxes/{id}/files", {
           ...request,
           query: { ...query, path },
-          stream: sendContent(),
+          stream,
           signal,
         });
-      } catch (error) {
-        void parts.return().catch(() => undefined);
-        preferAbortReason(signal)(sourceError ?? error);
-      }
+      const given = readContent(content, "/content");
+      // The program may reuse its buffer while the request waits.
+      if (given instanceof Uint8Array) return send(Buffer.from(given));
+      const source = await openStream(given);
+      await send(source.parts).catch((error: unknown) => {
+        source.close();
+        preferAbortReason(signal)(source.getError() ?? error);
+      });
     },
-    info: (path) =>
-      client.call("GET /v1/sandboxes/{id}/files/info", { ...request, query: { path } }),
+    info: (path) => call("GET /v1/sandboxes/{id}/files/info", { ...request, query: { path } }),
+    exists: (path) =>
+      files.info(path).then(
+        () => true,
+        (error: unknown) => {
+          if (isAppError(error, "file_not_found")) return false;
+          throw error;
+        },
+      ),
     list: async (path) =>
-      (await client.call("GET /v1/sandboxes/{id}/files/list", { ...request, query: { path } }))
-        .items,
-    delete: (path) =>
-      client.call("DELETE /v1/sandboxes/{id}/files", { ...request, query: { path } }),
+      (await call("GET /v1/sandboxes/{id}/files/list", { ...request, query: { path } })).items,
+    mkdir: (path, { signal, user } = {}) =>
+      call("POST /v1/sandboxes/{id}/files/mkdir", { ...request, body: { path, user }, signal }),
+    rename: (from, to, { signal, user } = {}) =>
+      call("POST /v1/sandboxes/{id}/files/rename", {
+        ...request,
+        body: { from, to, user },
+        signal,
+      }),
+    delete: (path) => call("DELETE /v1/sandboxes/{id}/files", { ...request, query: { path } }),
+    upload: (local, path, options) => upload(files, local, path, options),
+    download: (path, local, options) => download(files, path, local, options),
+    watch: (path, options) => watchFolder(client, id, path, options),
   };
-  return files;
+  // The methods call each other, so only a copy warns.
+  return withOptionWarnings(
+    "files",
+    { ...files },
+    {
+      read: [1, ["signal", "archive"]],
+      readText: [1, ["signal"]],
+      readStream: [1, ["signal", "archive"]],
+      write: BY_DAEMON,
+      info: [1, []],
+      exists: [1, []],
+      list: [1, []],
+      mkdir: [1, ["signal", "user"]],
+      rename: [2, ["signal", "user"]],
+      delete: [1, []],
+      upload: [2, ["signal", "user", "filter"]],
+      download: [2, ["signal", "filter", "maxBytes"]],
+      watch: [1, ["signal", "recursive"]],
+    },
+  );
 }

@@ -3,11 +3,12 @@ import { qualifiedName } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type * as Api from "../api/schema.ts";
 import type { Network } from "./types.ts";
+import { BY_DAEMON, NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
 
 export function toNetwork(client: Client, { project, name }: Api.Network): Network {
   const network = qualifiedName(project, name);
   const params = { name: network };
-  return {
+  const calls: Network = {
     name,
     info: () => client.call("GET /v1/networks/{name}", { params }),
     connect: ({ id }, body = {}) =>
@@ -26,4 +27,13 @@ export function toNetwork(client: Client, { project, name }: Api.Network): Netwo
     },
     delete: () => client.call("DELETE /v1/networks/{name}", { params }),
   };
+  return withOptionWarnings("network", calls, {
+    info: NO_OPTIONS,
+    connect: BY_DAEMON,
+    disconnect: [1, []],
+    pause: NO_OPTIONS,
+    resume: NO_OPTIONS,
+    fork: BY_DAEMON,
+    delete: NO_OPTIONS,
+  });
 }

@@ -6,6 +6,7 @@ import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { runProcess } from "../sandboxes/process-stream.ts";
 import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
+import { readSandboxTimeout, readWorkingDir } from "./aliases.ts";
 import { SILENT_IO } from "./connection.ts";
 import { toWords } from "./exec.ts";
 import type { RunOptions } from "./types.ts";
@@ -16,7 +17,12 @@ export async function runSandbox(
   image: string,
   options: RunOptions,
 ): Promise<string> {
-  const { signal = NEVER_ABORTED, command, entrypoint, user, working_dir, ...rest } = options;
+  const { cwd, timeoutMs, ...named } = {
+    ...options,
+    working_dir: readWorkingDir(options),
+    timeout_s: readSandboxTimeout(options) ?? undefined,
+  };
+  const { signal = NEVER_ABORTED, command, entrypoint, user, working_dir, ...rest } = named;
   const { pull, writable_layer_size, registry_username, registry_password, ...request } = rest;
   const { cpus, memory, platform, idle = false } = request;
   if (idle && (command ?? entrypoint) !== undefined)

@@ -1,5 +1,5 @@
 /** The options and results of the library. Fields of the API keep their names. */
-import type { QueryOf } from "../api/route-types.ts";
+import type { QueryOf, ResponseOf } from "../api/route-types.ts";
 import type * as Api from "../api/schema.ts";
 
 /** Each option has the default of the command line. */
@@ -19,9 +19,17 @@ export interface Abortable {
 /** A string is a script for `sh -c`; an array is a program and its arguments. */
 export type Command = string | readonly string[];
 
+export interface OptionAliases {
+  /** Another name of `working_dir`. */
+  readonly cwd?: string | undefined;
+  /** `timeout_s` in milliseconds; 0 means no limit. */
+  readonly timeoutMs?: number | undefined;
+}
+
 export interface RunOptions
   extends
     Abortable,
+    OptionAliases,
     Omit<Api.RunSandboxRequest, "template_id" | "main" | "purpose">,
     Pick<Api.StartProcessRequest, "user" | "working_dir">,
     Pick<
@@ -36,15 +44,54 @@ export interface RunOptions
   readonly idle?: boolean | undefined;
 }
 
-export interface ExecOptions extends Pick<Api.StartProcessRequest, "env" | "user" | "working_dir"> {
-  readonly input?: string | Uint8Array | undefined;
-  /** Kills the command. */
-  readonly signal?: AbortSignal | undefined;
-  /** Gets the output as it arrives, instead of the result. A returned promise is awaited. */
+/** What a file or a command's input can be made of. The object type stands for a `Blob`. */
+export type Content =
+  | string
+  | Uint8Array
+  | ArrayBuffer
+  | ArrayBufferView
+  | { readonly size: number; stream(): unknown }
+  | AsyncIterable<Uint8Array | string>;
+
+export type OutputSource = "stdout" | "stderr";
+
+export interface TerminalSize {
+  readonly columns: number;
+  readonly rows: number;
+}
+
+/** The command waits for a promise that a listener returns. A listener's error kills the command. */
+export interface OutputOptions {
+  /** Gets the output as it arrives, in whole characters. The result has the output too. */
+  readonly onText?: ((text: string, source: OutputSource) => unknown) | undefined;
+  /** Gets the bytes as they arrive, instead of the result. */
   readonly onStdout?: ((bytes: Uint8Array) => unknown) | undefined;
   readonly onStderr?: ((bytes: Uint8Array) => unknown) | undefined;
-  /** More output for the result kills the command, and fails the call. Default: 64 MiB. */
+  /**
+   * More output for the result makes `exec` kill the command and fail. `spawn` and `attach` keep
+   * this much of the end of each stream. Default: 64 MiB.
+   */
   readonly maxOutputBytes?: number | undefined;
+}
+
+export interface AttachOptions extends OutputOptions {
+  /** Kills the command and everything that it has started. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ExecOptions
+  extends
+    AttachOptions,
+    OptionAliases,
+    Pick<Api.StartProcessRequest, "env" | "user" | "working_dir" | "timeout_s"> {
+  readonly input?: Content | undefined;
+  /** Runs the command in a terminal, which has only `stdout`. `true` means 80 by 24. */
+  readonly terminal?: boolean | TerminalSize | undefined;
+}
+
+export interface SpawnOptions extends ExecOptions {
+  /** Keeps the input open for `write`. Default: only with a terminal. */
+  readonly stdin?: boolean | undefined;
 }
 
 export interface ExecResult {
@@ -52,11 +99,66 @@ export interface ExecResult {
   readonly exitCode: number;
   readonly stdout: string;
   readonly stderr: string;
+  /** Present if its timeout has killed the command. */
+  readonly timedOut?: true;
+  /** Present if `spawn` or `attach` has dropped the beginning of the output. */
+  readonly truncated?: true;
+}
+
+/** A command in the background. It keeps the program alive until it ends or is disconnected. */
+export interface Process {
+  readonly pid: number;
+  /** The output so far. */
+  readonly stdout: string;
+  readonly stderr: string;
+  /** Resolves with any exit code. */
+  wait(): Promise<ExecResult>;
+  /** Resolves when there is capacity for more input. */
+  write(input: Content): Promise<void>;
+  endInput(): Promise<void>;
+  /** Sends a signal such as `SIGINT` to the command's process group. */
+  signal(signal: string | number): Promise<void>;
+  resize(size: TerminalSize): Promise<void>;
+  /** Ends the command and everything that it has started. */
+  kill(): Promise<void>;
+  /** Leaves the command running, for a later `attach`. */
+  disconnect(): Promise<void>;
+}
+
+export interface OwnerOptions extends Abortable {
+  /** Owns the new files and folders. Default: root. */
+  readonly user?: string | undefined;
+}
+
+export interface CopyOptions extends Abortable {
+  /** Gets paths relative to the folder. False leaves out a file, or a folder with its content. */
+  readonly filter?: ((path: string) => boolean) | undefined;
+}
+
+export interface UploadOptions extends CopyOptions, OwnerOptions {}
+
+export interface DownloadOptions extends CopyOptions {
+  /** A larger download fails. Each file counts as at least 4 KiB. Default: 4 GiB. */
+  readonly maxBytes?: number | undefined;
+}
+
+export interface CopyResult {
+  /** Special files, and in a download the links that may lead out of the folder. */
+  readonly skipped: string[];
+}
+
+export interface WatchOptions extends Abortable {
+  readonly recursive?: boolean | undefined;
+}
+
+/** Ends when the folder is removed. Leaving the loop closes the watch too. */
+export interface Watch extends AsyncIterable<Api.FileChange> {
+  close(): void;
 }
 
 export type WriteOptions = Abortable & Omit<QueryOf<"PUT /v1/sandboxes/{id}/files">, "path">;
 
-/** Paths are absolute. */
+/** Relative paths begin at the working folder of commands, and `~` is the home of their user. */
 export interface Files {
   read(path: string, options?: Abortable): Promise<Uint8Array>;
   readText(path: string, options?: Abortable): Promise<string>;
@@ -65,15 +167,78 @@ export interface Files {
     path: string,
     options?: Abortable & { readonly archive?: boolean },
   ): AsyncIterable<Uint8Array>;
-  write(
-    path: string,
-    content: string | Uint8Array | AsyncIterable<Uint8Array>,
-    options?: WriteOptions,
-  ): Promise<void>;
+  write(path: string, content: Content, options?: WriteOptions): Promise<void>;
   info(path: string): Promise<Api.SandboxFile>;
   list(path: string): Promise<Api.SandboxFile[]>;
   /** Deletes a file, or a folder with its content. */
   delete(path: string): Promise<void>;
+  exists(path: string): Promise<boolean>;
+  /** Also creates the parents. An existing folder is no error. */
+  mkdir(path: string, options?: OwnerOptions): Promise<void>;
+  /** Creates the folders of `to`, and replaces a file there. */
+  rename(from: string, to: string, options?: OwnerOptions): Promise<void>;
+  /** Copies a file or folder of this machine to exactly `path`. Folders are merged. */
+  upload(local: string, path: string, options?: UploadOptions): Promise<CopyResult>;
+  /** Copies a file or folder to exactly `local`, and writes nothing outside it. */
+  download(path: string, local: string, options?: DownloadOptions): Promise<CopyResult>;
+  /** Resolves when the folder is watched. */
+  watch(path: string, options?: WatchOptions): Promise<Watch>;
+}
+
+export interface ForwardOptions {
+  /** Default: a free port. */
+  readonly localPort?: number | undefined;
+}
+
+/** A listener on this machine's loopback. It keeps the program alive until it is closed. */
+export interface ForwardedPort {
+  readonly host: string;
+  readonly port: number;
+  /** `http://HOST:PORT` */
+  readonly url: string;
+  /** Also ends its connections. The sandbox's `delete` calls this. */
+  close(): void;
+}
+
+export type TimeoutOptions = Omit<Api.SandboxTimeoutRequest, "timeout_s"> &
+  (Pick<Api.SandboxTimeoutRequest, "timeout_s"> | { readonly timeoutMs: number });
+
+/** `client.run` takes its id. */
+export interface Snapshot {
+  readonly id: string;
+  info(): Promise<Api.Snapshot>;
+  /** Fails while sandboxes use the snapshot. */
+  delete(): Promise<void>;
+}
+
+/** `client.run` takes its id. */
+export interface Template {
+  readonly id: string;
+  info(): Promise<ResponseOf<"GET /v1/templates/{id}">>;
+  /** Fails while sandboxes use the template. */
+  delete(): Promise<void>;
+}
+
+export interface BuildOptions
+  extends
+    Abortable,
+    Omit<
+      Api.BuildTemplateRequest,
+      "display_name" | "stages" | "variants" | "image_digests" | "image_changes"
+    > {
+  readonly name?: string | undefined;
+  /** The Dockerfile's path, from the folder. */
+  readonly file?: string | undefined;
+  /** The Dockerfile's text, instead of a file. */
+  readonly dockerfile?: string | undefined;
+  readonly target?: string | undefined;
+  readonly buildArgs?: Readonly<Record<string, string>> | undefined;
+  /** The stored secrets that steps may use, each as `NAME` or `NAME=VARIABLE`. */
+  readonly secrets?: readonly string[] | undefined;
+  /** Its sandboxes do not run the image's command. */
+  readonly idle?: boolean | undefined;
+  /** Gets each line of the progress and of the steps' output. */
+  readonly onLog?: ((line: string) => void) | undefined;
 }
 
 /** Each rule is an object of the API, or a text such as `deny POST api.example.com/v1/*`. */
@@ -91,6 +256,20 @@ export interface Sandbox {
   info(): Promise<Api.Sandbox>;
   /** Resolves with any exit code, and rejects if the command cannot be run. */
   exec(command: Command, options?: ExecOptions): Promise<ExecResult>;
+  /** Resolves as soon as the command runs. */
+  spawn(command: Command, options?: SpawnOptions): Promise<Process>;
+  /** Follows a running command from now on, also the command of another program. */
+  attach(pid: number, options?: AttachOptions): Promise<Process>;
+  /** Lists the running commands that clients have started. */
+  listProcesses(): Promise<Api.Process[]>;
+  /** Gives a TCP port of the sandbox an address on this machine. */
+  forwardPort(port: number, options?: ForwardOptions): Promise<ForwardedPort>;
+  /** Sets the time from now after which the sandbox ends. */
+  setTimeout(options: TimeoutOptions): Promise<Api.Sandbox>;
+  /** Saves the memory and the disk, while the sandbox continues. */
+  snapshot(options?: Api.CreateSnapshotRequest): Promise<Snapshot>;
+  /** Returns the sandbox to one of its own snapshots. */
+  rollback(snapshot: string | Pick<Snapshot, "id">): Promise<void>;
   /** Returns the end of what the main command has written. */
   logs(): Promise<string>;
   /** Waits until the sandbox has stopped or is deleted, and returns its exit code. */

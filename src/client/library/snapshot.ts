@@ -1,0 +1,16 @@
+/** The calls on a snapshot. */
+import type { Client } from "../api/client.ts";
+import type { Snapshot } from "./types.ts";
+import { NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+
+export function toSnapshot(client: Client, id: string): Snapshot {
+  const params = { id };
+  const snapshot: Snapshot = {
+    id,
+    info: () => client.call("GET /v1/snapshots/{id}", { params }),
+    async delete() {
+      await client.call("DELETE /v1/snapshots/{id}", { params, silenceMs: 0 });
+    },
+  };
+  return withOptionWarnings("snapshot", snapshot, { info: NO_OPTIONS, delete: NO_OPTIONS });
+}
