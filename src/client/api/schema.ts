@@ -3351,6 +3351,8 @@ export type ChangedEgress = {
     boots_idle?: boolean;
     /** the timeout from the boot on */
     timeout_s?: number;
+    /** what a shutdown has left of a stop's grace period */
+    grace_s?: number;
     /** the paused sandbox has yet to boot from its disk */
     resumes?: boolean;
     /** the networks that the sandbox has yet to join, and the role of its creator */
@@ -3371,6 +3373,8 @@ export type ChangedEgress = {
       }>;
       role?: "read" | "use" | "write" | "admin";
     };
+    /** why a network has refused the sandbox; the next start tries again */
+    join_error?: string;
     [field: string]: unknown;
   };
   /** absent: amd64 */
@@ -3427,6 +3431,8 @@ export type ChangedEgress = {
     end_at?: string;
     /** failed attempts to resume it */
     failures?: number;
+    /** a move has paused it, so its restart policy does not boot it */
+    for_move?: boolean;
   };
   paused_at?: string;
   /** idle seconds after which it sleeps */
@@ -7620,6 +7626,8 @@ export type Sandbox = {
     boots_idle?: boolean;
     /** the timeout from the boot on */
     timeout_s?: number;
+    /** what a shutdown has left of a stop's grace period */
+    grace_s?: number;
     /** the paused sandbox has yet to boot from its disk */
     resumes?: boolean;
     /** the networks that the sandbox has yet to join, and the role of its creator */
@@ -7640,6 +7648,8 @@ export type Sandbox = {
       }>;
       role?: "read" | "use" | "write" | "admin";
     };
+    /** why a network has refused the sandbox; the next start tries again */
+    join_error?: string;
     [field: string]: unknown;
   };
   /** absent: amd64 */
@@ -7696,6 +7706,8 @@ export type Sandbox = {
     end_at?: string;
     /** failed attempts to resume it */
     failures?: number;
+    /** a move has paused it, so its restart policy does not boot it */
+    for_move?: boolean;
   };
   paused_at?: string;
   /** idle seconds after which it sleeps */
