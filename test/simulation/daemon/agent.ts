@@ -32,7 +32,9 @@ const toProcess = (
   pid: 2,
   command,
   ended,
-  attach: refuse,
+  attach() {
+    throw new AppError("driver_unsupported", "attachments are not simulated");
+  },
   output: () => ({
     async next() {
       const value = await ended;
