@@ -1,7 +1,7 @@
 /** The client for users' programs. */
 import { type Client as ApiClient, createClient, findTarget } from "../api/client.ts";
 import { listAll } from "../api/pages.ts";
-import { createOverloadRetry } from "../api/retry.ts";
+import { createRestartRetry } from "../api/retry.ts";
 import type {
   JsonRoute,
   QueryOf,
@@ -147,11 +147,8 @@ export class Client {
   }
 
   async #connect(): Promise<ApiClient> {
-    this.#api ??= createClient(
-      await findTarget(SILENT_IO, this.#options),
-      undefined,
-      createOverloadRetry(SILENT_IO),
-    );
+    const target = this.#api?.target ?? (await findTarget(SILENT_IO, this.#options));
+    this.#api ??= createClient(target, undefined, createRestartRetry(SILENT_IO));
     return this.#api;
   }
 }
