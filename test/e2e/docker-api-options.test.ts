@@ -81,7 +81,7 @@ test("serves a filled volume on a published port, also after its own restart", a
     await docker(
       `events --since 1 --until ${Math.ceil(Date.now() / 1_000)} -f container=shop --format {{.Action}}`,
     ),
-  ).toBe("rename\ndie\ndestroy");
+  ).toBe("rename\nkill\ndie\ndestroy");
 });
 
 test("builds on a loaded image, and copies files before the start and after the end", async () => {
