@@ -213,6 +213,7 @@ export * from "./sandbox/sandbox-list.ts";
 export * from "./sandbox/sandbox-requests.ts";
 export * from "./sandbox/request-limits.ts";
 export * from "./sandbox/lifetime.ts";
+export * from "./sandbox/pending-kills.ts";
 
 export * from "./sandbox/released-containers.ts";
 export * from "./sandbox/sandbox.ts";

@@ -1,7 +1,7 @@
 /*
  * The guest's agent: process 1 of every sandbox. The host starts processes, moves their bytes, and
  * works with files, folders and local ports through it. It knows numbers and paths only: users,
- * environments, time limits and messages are the host's work.
+ * environments and messages are the host's work.
  */
 #ifndef AGENT_H
 #define AGENT_H
@@ -19,7 +19,8 @@ enum { MARK_BYTES = 16, HEAD_BYTES = 12, FRAME_BYTES = 65536 };
 enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
   OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT, MOUNT, LIMIT,
-  PART, MESSAGE, NETWORKS, FOLDER, EXPORT, HOLD
+  PART, MESSAGE, NETWORKS, FOLDER, EXPORT, HOLD,
+  KILL_LEFTOVERS = 30
 };
 enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG,
@@ -34,6 +35,8 @@ enum { IS_COMMAND = 32 };
 /* Such a command may begin a container, as its process 1 or below an init. Later commands join the
  * container, and tools do so on request. */
 enum { IS_CONTAINER = 64, HAS_INIT = 128, JOINS_CONTAINER = 4096 };
+/* The timeout follows the environment: its milliseconds, and its end by the host's clock. */
+enum { HAS_TIMEOUT = 1 << 20 };
 /* Flags that only this program sets: the output is thrown away, the process is an operation on
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
@@ -45,6 +48,20 @@ enum kind {
   PROCESS_STREAM, READ_STREAM, WRITE_STREAM, SOCKET_STREAM, WATCH_STREAM, ACCEPT_STREAM,
   /* These two carry whole messages, without credit. */
   NETWORK_STREAM, FOLDER_STREAM
+};
+
+/* The reading of output after the exit. The pairs are for the output and the errors. */
+struct late_output {
+  long checked_at;              /* by now_ms, or 0 before the first wait */
+  long read_ms;
+  int is_read, has_unread, is_time_up;
+  uint64_t bytes[2], limit[2];
+};
+
+struct timeout {
+  long at;                      /* by now_ms, or 0 */
+  long host_at;                 /* by the host's time of day, in milliseconds */
+  int is_exceeded;
 };
 
 struct stream {
@@ -59,6 +76,10 @@ struct stream {
   uint32_t seen_pid;            /* as the guest's programs see it */
   int reaper;                   /* pid of its parent, or 0 if that is this process */
   int exited, status;
+  int tag;                      /* inherited by all that the process starts, or 0 */
+  int sent_signal;              /* the host's last */
+  struct timeout timeout;
+  struct late_output late;
   int input_ends;               /* after what waits */
   long paused_until;            /* by now_ms, or 0: a tool's pipes are left alone until then */
   uint64_t credit;              /* bytes that the host will still take */
@@ -111,6 +132,20 @@ void reap(void);
 void tell_ends(void);
 void add_work(uint32_t id, int pid, int output);
 void power_off(void);
+
+/* late-output.c */
+void poll_late_output(struct stream *, int is_read, int *timeout_ms);
+int has_reached_limit(const struct stream *, int is_errors);
+int is_output_complete(struct stream *);
+
+/* kill.c */
+int choose_tag(void);
+void set_tag(int tag);
+void kill_command(struct stream *);
+void note_ended_command(const struct stream *);
+void kill_leftovers(uint32_t seen_pid);
+void enforce_timeouts(int *timeout_ms);
+void advance_timeouts(long host_ms);
 
 /* container.c */
 /* The root of the cgroups, whatever is mounted over it, or -1 outside of a guest. */
@@ -272,6 +307,8 @@ extern int host_is_there, tools_fd, identity_fd;
 /* The /proc of the agent's own process namespace, or -1 outside of a guest. */
 extern int proc_fd;
 long now_ms(void);
+/* `timeout_ms` is for poll, where -1 means none. */
+void shorten_timeout(int *timeout_ms, long to_ms);
 void host_arrived(void);
 void host_left(void);
 void handle_frame(uint32_t type, uint32_t stream, uint8_t *payload, uint32_t bytes);

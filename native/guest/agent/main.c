@@ -7,6 +7,7 @@
 #define _GNU_SOURCE
 #include "agent.h"
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -23,7 +24,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 5, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 6, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
@@ -90,10 +91,16 @@ static void resize(struct stream *one, struct reader from) {
   if (one->input >= 0) ioctl(one->input, TIOCSWINSZ, &size);
 }
 
-/* The second number selects the whole group. */
+/* Only SIGKILL goes to all descendants. */
+enum signal_target { TO_PROCESS, TO_GROUP, TO_DESCENDANTS };
+
 static void send_signal(struct stream *one, struct reader from) {
-  int number = read_u32(&from), is_group = read_u32(&from);
-  if (!one->exited && one->pid > 0) kill(is_group ? -one->pid : one->pid, number);
+  int number = read_u32(&from), target = read_u32(&from);
+  if (target == TO_DESCENDANTS) kill_command(one);
+  else if (!one->exited && one->pid > 0) {
+    one->sent_signal = number;
+    kill(target == TO_GROUP ? -one->pid : one->pid, number);
+  }
 }
 
 void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) {
@@ -111,6 +118,7 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case HELLO: cancel_hold(); welcome(from); return;
   case RENEW: cancel_hold(); renew(from); return;
   case HOLD: request_hold(id, from); return;
+  case KILL_LEFTOVERS: kill_leftovers(read_u32(&from)); return;
   case CLOCK: tell_time(id); return;
   case ADJUST: adjust_clock(from); return;
   case LOG_TAKEN:
@@ -136,7 +144,11 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   switch (type) {
   case INPUT: take_input(one, payload, bytes); break;
   case INPUT_END: one->input_ends |= 1; write_input(one); break;
-  case CREDIT: one->credit += read_u32(&from); one->flags &= ~IS_UNHEARD; break;
+  case CREDIT:
+    one->credit += read_u32(&from);
+    /* Credit may cross the report of the end. A program in the background would then wait for more. */
+    if (!(one->flags & IS_OVER)) one->flags &= ~IS_UNHEARD;
+    break;
   case SIGNAL: send_signal(one, from); break;
   case RESIZE: resize(one, from); break;
   case MESSAGE:
@@ -164,11 +176,15 @@ static int awaits_report(const struct stream *one) {
   return one->report >= 0 && (one->connecting || one->kind == WRITE_STREAM);
 }
 
+void shorten_timeout(int *timeout_ms, long to_ms) {
+  if (*timeout_ms < 0 || *timeout_ms > to_ms) *timeout_ms = to_ms < INT_MAX ? to_ms : INT_MAX;
+}
+
 /* Shortens the timeout to the end of the pause. */
 static int is_paused(struct stream *one, int *timeout_ms) {
   long left = one->paused_until && !one->exited ? one->paused_until - now_ms() : 0;
   if (left <= 0) return one->paused_until = 0;
-  if (*timeout_ms < 0 || *timeout_ms > left) *timeout_ms = left;
+  shorten_timeout(timeout_ms, left);
   return 1;
 }
 
@@ -182,9 +198,12 @@ static int poll_streams(int count, int *timeout_ms) {
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
     if (one->connecting && one->report >= 0) has_input = 0;
     if (is_paused(one, timeout_ms)) wants = has_input = 0;
-    int third = awaits_report(one) ? one->report : wants ? one->errors : -1;
+    poll_late_output(one, wants, timeout_ms);
+    int output = wants && !one->connecting && !has_reached_limit(one, 0) ? one->output : -1;
+    int errors = wants && !has_reached_limit(one, 1) ? one->errors : -1;
+    int third = awaits_report(one) ? one->report : errors;
     polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};
-    polled[count++] = (struct pollfd){wants && !one->connecting ? one->output : -1, POLLIN, 0};
+    polled[count++] = (struct pollfd){output, POLLIN, 0};
     polled[count++] = (struct pollfd){third, POLLIN, 0};
   }
   return count;
@@ -316,6 +335,7 @@ int main(int count, char **words) {
     int timeout_ms = -1, used = poll_streams(4, &timeout_ms);
     int first_folder = used + poll_networks(polled + used);
     int all = first_folder + poll_folders(polled + first_folder, &timeout_ms);
+    enforce_timeouts(&timeout_ms);
     if (poll(polled, all, is_ending ? 20 : timeout_ms) < 0) continue;
     serve_networks(polled + used);
     serve_folders(polled + first_folder);

@@ -17,8 +17,8 @@ static ssize_t pass(int from, int to) {
   return count > 0 ? write(to, part, count) : count;
 }
 
-/* The agent ends its side of the socket when the process has exited. What is in the pipe then is
- * the rest of the output. That of programs in the background is thrown away. */
+/* The agent ends its side of the socket when the time for late output is up. What is in the pipe
+ * then is the rest of the output. Anything later is thrown away. */
 static void pass_output(void) {
   struct pollfd polled[] = {{PIPE, POLLIN, 0}, {SOCKET, POLLIN, 0}};
   while (poll(polled, 2, -1) > 0 && !polled[SOCKET].revents) if (pass(PIPE, SOCKET) <= 0) return;

@@ -17,7 +17,7 @@
 #include <termios.h>
 #include <unistd.h>
 
-enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5, LAST_PARTS = 16 };
+enum { MAX_GROUPS = 256, TERMINAL_GROUP = 5 };
 
 struct stream *main_process;
 /* The wait status of the command that has ended the sandbox, or -1. */
@@ -31,6 +31,8 @@ struct wanted {
   uint32_t flags, uid, gid, columns, rows, groups;
   gid_t group[MAX_GROUPS];
   char *folder, **words, **environment;
+  int tag;
+  struct timeout timeout;
   uint8_t *note;
   uint32_t note_bytes;
 };
@@ -55,7 +57,9 @@ static uint32_t read_flags(struct reader *from) {
 }
 
 static int read_wanted(struct wanted *to, struct reader from) {
+  int has_timeout = read_u32(&(struct reader){from.at, from.end}) & HAS_TIMEOUT;
   to->flags = read_flags(&from);
+  to->tag = to->flags & (IS_MAIN | IS_TOOL) ? 0 : choose_tag();
   to->uid = read_u32(&from);
   to->gid = read_u32(&from);
   to->columns = read_u32(&from);
@@ -68,6 +72,8 @@ static int read_wanted(struct wanted *to, struct reader from) {
   to->folder = read_text(&from);
   to->words = read_texts(&from);
   to->environment = read_texts(&from);
+  to->timeout = (struct timeout){0};
+  if (has_timeout) to->timeout.at = now_ms() + read_u64(&from), to->timeout.host_at = read_u64(&from);
   to->note = from.at;
   to->note_bytes = from.end - from.at;
   return to->words && to->environment;
@@ -140,6 +146,7 @@ static int open_oom_score(const struct wanted *wanted) {
 /* Runs in the new process, and returns only when it fails. */
 static enum step become(const struct wanted *wanted, const struct ends *ends) {
   setsid();
+  set_tag(wanted->tag);
   if (wanted->flags & HAS_TERMINAL) ioctl(ends->its[0], TIOCSCTTY, 0);
   for (int i = 0; i < 3; i++) if (dup2(ends->its[i], i) < 0) return PREPARING;
   sigset_t none;
@@ -219,6 +226,8 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
   one->pid = pids.outer ? (int)pids.outer : child;
   one->reaper = pids.outer && !(wanted->flags & IS_CONTAINER) ? child : 0;
   one->seen_pid = pids.seen;
+  one->tag = wanted->tag;
+  one->timeout = wanted->timeout;
   one->note = malloc(wanted->note_bytes + 1);
   if (one->note) memcpy(one->note, wanted->note, one->note_bytes = wanted->note_bytes);
   for (int i = 0; i < 3; i++) if (ends->own[i] >= 0) unblock(ends->own[i]);
@@ -310,49 +319,32 @@ void list_processes(void) {
   }
 }
 
-/* Reads into the log what a command without a reader has left. Returns 0 if that has to wait. */
-static int log_rest(struct stream *one, int *fd) {
-  int unread = 0;
-  if (*fd < 0 || ioctl(*fd, FIONREAD, &unread) || unread <= 0) return 1;
-  if (!log_wants_more()) return 0;
-  /* A terminal reports only a part of what it holds. */
-  for (int part = 0; part < LAST_PARTS && *fd >= 0; part++) {
-    read_output(one, fd, OUTPUT, FRAME_BYTES);
-  }
-  return 1;
-}
-
-/* Ends the main process, which reports the command's exit as its own. A signal becomes the code
- * that shells give, because the host takes some signals of the main process for a power-off. */
-static void end_with_command(const struct stream *one) {
+/* The main process reports the command's exit as its own. A signal becomes the code that shells give,
+ * because the host takes some signals of the main process for a power-off. */
+static void keep_command_status(const struct stream *one) {
   if (!main_process || main_process->exited || command_status >= 0) return;
   command_status = WIFSIGNALED(one->status) ? (128 + WTERMSIG(one->status)) << 8 : one->status;
-  kill(main_process->pid, SIGKILL);
 }
 
-/* A process is over when it has exited and everything it wrote is on its way to the host. Programs
- * that it left behind may keep its output open; theirs is thrown away from then on. */
+static void end_with_command(void) {
+  if (main_process && !main_process->exited) kill(main_process->pid, SIGKILL);
+}
+
+/* A process is over when it has exited and its output is on its way to the host. Programs that it
+ * left behind may keep its output open; theirs is thrown away from then on. */
 static int tell_end(struct stream *one) {
   if (one->flags & IS_OVER) return one->output < 0 && one->errors < 0;
-  if (!relays_are_done(one)) return 0;
-  int is_heard = !(one->flags & IS_UNHEARD);
-  for (int i = 0; i < 2; i++) {
-    int *fd = i ? &one->errors : &one->output;
-    uint32_t type = i ? ERRORS : OUTPUT;
-    int unread = 0;
-    if (!is_heard && one->flags & IS_COMMAND && !log_rest(one, fd)) return 0;
-    if (*fd >= 0 && is_heard && !ioctl(*fd, FIONREAD, &unread) && unread > 0) {
-      if (!one->credit || !link_has_room()) return 0;
-      read_output(one, fd, type, FRAME_BYTES);
-      return 0;
-    }
-  }
-  uint32_t end[2] = {0, 0};
+  /* A stop may end the main process while the output is still read. */
+  if (one->flags & IS_COMMAND) keep_command_status(one);
+  if (!is_output_complete(one)) return 0;
+  uint32_t end[3] = {0, 0, 0};
   if (WIFSIGNALED(one->status)) end[1] = WTERMSIG(one->status);
   else end[0] = WEXITSTATUS(one->status);
+  end[2] = one->timeout.is_exceeded && end[1] == SIGKILL;
   send_frame(EXITED, one->id, end, sizeof end);
+  note_ended_command(one);
   one->flags |= IS_OVER | IS_UNHEARD;
-  if (one->flags & IS_COMMAND) end_with_command(one);
+  if (one->flags & IS_COMMAND) end_with_command();
   return 0;
 }
 

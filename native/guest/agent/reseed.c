@@ -49,6 +49,7 @@ void renew(struct reader from) {
   now.tv_nsec = read_u64(&time);
   reseed(&from);
   if (is_in_guest && now.tv_sec > 0) clock_settime(CLOCK_REALTIME, &now);
+  if (now.tv_sec > 0) advance_timeouts(now.tv_sec * 1000 + now.tv_nsec / 1000000);
   char *name = read_text(&from);
   if (*name && is_in_guest) sethostname(name, strlen(name));
   for (uint32_t files = read_u32(&from); files > 0 && from.at < from.end; files--) {

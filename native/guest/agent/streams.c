@@ -172,6 +172,7 @@ void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
     if (count < 0 && (errno == EAGAIN || errno == EINTR)) return;
     if (count <= 0) break;
     if (one->flags & HAS_TERMINAL) count = complete_line(*fd, part, count, most);
+    if (one->exited) one->late.bytes[fd == &one->errors] += count;
     if (one->flags & IS_COMMAND) log_add(fd == &one->errors ? FROM_ERRORS : FROM_OUTPUT, part, count);
     if (!is_heard) return;
     one->credit -= count;

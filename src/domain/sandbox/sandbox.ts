@@ -227,6 +227,13 @@ export const sandboxSchema = z.looseObject({
     })
     .optional()
     .describe("it was paused for its host's shutdown or for a move, and resumes by itself"),
+  pending_kills: z
+    .object({
+      pids: z.array(z.number()),
+      guest: z.string().describe("identifies the guest that has them"),
+    })
+    .optional()
+    .describe("processes that are killed as soon as it runs again"),
   paused_at: z.string().optional(),
   sleep_after_s: sleepAfterS.optional().describe("idle seconds after which it sleeps"),
   asleep_since: z

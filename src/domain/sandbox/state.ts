@@ -8,6 +8,7 @@ import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import type { SandboxEnd } from "../guest/commands/end-reason.ts";
 import type { DriverSandbox } from "../guest/driver/runtime-driver.ts";
 import { endRun, withNewDeadline, withTimeLimits, withoutTimeLimits } from "./lifetime.ts";
+import { carryPendingKills } from "./pending-kills.ts";
 import type { PauseMode, SandboxInfo } from "./sandbox.ts";
 import { toWantedAfterExit } from "./wanted-changes.ts";
 
@@ -193,7 +194,9 @@ export function transition(
     throw refuseEvent(model, event.type);
   }
   const { state, info } = applyEvent(model, event, nowMs);
-  return { state, info: withTimeLimits(info, limits, nowMs) };
+  const setsFields = event.type === "update" || event.type === "arrive";
+  const next = setsFields ? info : carryPendingKills(model.info, info);
+  return { state, info: withTimeLimits(next, limits, nowMs) };
 }
 
 /** A move that fails leaves a sandbox paused as it was. */

@@ -145,6 +145,31 @@ describe("a process", () => {
   });
 });
 
+describe("after the exit of a process", () => {
+  test.each([0, TERMINAL])("the output of its tee arrives (flags %i)", async (flags) => {
+    // A terminal hangs up on the programs that its command leaves behind.
+    const script = "trap '' HUP; exec > >(sleep 0.2; tee /dev/null) 2>&1; echo PASSED; exit 3";
+    const { text, code } = await textOf(run(await openLink(), ["bash", "-c", script], flags));
+    expect([text.trim(), code]).toEqual(["PASSED", 3]);
+  });
+
+  test("a slow reader loses nothing, and programs in the background hold up no end", async () => {
+    const link = await openLink();
+    const start = (script: string) => run(link, ["sh", "-c", script], INPUT);
+    const unread = start("head -c 3000000 /dev/zero &");
+    // These programs end with the agent. Their commands' ends show that the time to read on is up.
+    const silent = start("exec 3<&0; cat <&3 & exit 4");
+    const endless = start("yes & echo last >&2");
+    let errors = "";
+    for await (const { from, bytes } of endless.output()) {
+      if (from === "errors") errors += bytes.toString();
+      await realClock.sleep(1);
+    }
+    expect([errors, (await silent.over)?.code]).toEqual(["last\n", 4]);
+    expect((await unread.collect()).bytes.length).toBe(3_000_000);
+  });
+});
+
 describe("files and ports", () => {
   const OPEN_FOR_WRITING = 1;
   test("a file is written and read with the same bytes", async () => {

@@ -183,13 +183,16 @@ const writeVolume = onSandbox<string>({
 const killProcess = onSandbox({
   name: "kill a process",
   weight: 2,
-  routes: ["PUT /v1/sandboxes/{id}/processes/{pid}"],
+  routes: ["PUT /v1/sandboxes/{id}/processes/{pid}", "DELETE /v1/sandboxes/{id}/processes/{pid}"],
   isExclusive: true,
   prefers: isRunning,
   plan: ({ id }, { route }) => ({
     async send(api) {
       const { events, params } = await startWaiting(api, id, "exec cat");
-      await api.send(route, { params, body: { signal: SIGKILL } });
+      await api.send(route, {
+        params,
+        ...(route.startsWith("PUT") && { body: { signal: SIGKILL } }),
+      });
       await finishProcess(events, SIGKILL);
     },
     refusals: (sandbox) => refuseUnlessRunning(sandbox, route),

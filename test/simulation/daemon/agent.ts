@@ -46,6 +46,7 @@ const toProcess = (
   write: async () => false,
   endInput: ignore,
   signal: ignore,
+  kill: async () => undefined,
   resize: ignore,
 });
 
@@ -136,6 +137,7 @@ export function simAgent(machine: Machine, worker: SimWorker, vm: Vm): GuestAcce
     stat: () => Promise.reject(new AppError("file_not_found")),
     folders: new Proxy({} as GuestAccess["folders"], { get: () => refuse }),
     installTrust: refuse,
+    killProcess: refuse,
     measure: refuse,
     accounts: refuse,
     connect: refuse,

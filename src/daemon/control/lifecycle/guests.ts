@@ -70,7 +70,7 @@ export interface SandboxGuests extends TemporaryGuests {
   listProcesses(sandboxId: string): Promise<ProcessInfo[]>;
   /** @throws AppError as `access`; not_found when no such process was started here */
   process(sandboxId: string, pid: number): Promise<GuestProcess>;
-  /** Kills a started process with everything that it has started, unless it has ended. */
+  /** Kills a started process with everything that it has started, in any state of the sandbox. */
   kill(sandboxId: string, pid: number): Promise<void>;
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable */
   defaults(sandboxId: string): CommandDefaults;
@@ -177,10 +177,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
       if (found !== undefined) return found;
       throw new AppError("not_found", `sandbox ${sandboxId} has no started process ${pid}`);
     },
-    async kill(sandboxId, pid) {
-      const all = await (await access(sandboxId)).processes();
-      all.find((one) => one.pid === pid)?.signal(9, { group: true });
-    },
+    kill: (idOrName, pid) => sandboxes.killProcess(idOrName, pid),
     async log(idOrName, options) {
       const sandboxId = sandboxes.resolveId(idOrName);
       if (sandboxes.list([sandboxId]).length === 0) {

@@ -118,6 +118,7 @@ export class GuestCommands {
       ...(request.stdin === undefined ? {} : { hasInput: request.stdin }),
       ...(request.terminal === undefined ? {} : { terminal: request.terminal }),
       ...(request.main === true ? { isMain: true } : {}),
+      ...(request.timeout_s === undefined ? {} : { timeoutMs: request.timeout_s * 1_000 }),
       container,
     });
   }

@@ -30,6 +30,7 @@ import { measureDisks } from "./background/disk-sizes.ts";
 import { SandboxDurability } from "./durability-hooks.ts";
 import { SandboxHandOver } from "./hand-over.ts";
 import { pauseForShutdown } from "./operations/host-shutdown.ts";
+import { killProcess, watchPendingKills } from "./operations/kill-process.ts";
 import { MemoryGuard } from "./background/memory-guard.ts";
 import { noteExit, recoverSandboxes, refreshSandboxes } from "./background/monitor.ts";
 import { pauseSandbox } from "./operations/pause.ts";
@@ -129,6 +130,7 @@ export class Sandboxes {
   readonly #endListeners: ((sandboxId: string) => Promise<void>)[] = [];
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
+  #kills: WorkQueue | undefined;
   #standby: WorkQueue | undefined;
   #memoryGuard: WorkQueue | undefined;
   #roundsSinceRefresh = 0;
@@ -169,6 +171,7 @@ export class Sandboxes {
     await recoverSandboxes(this.#context);
     this.#deadlines = watchDeadlines(this.#context);
     this.#filters = watchFilters(this.#context);
+    this.#kills = watchPendingKills(this.#context);
     const { memoryBrake: brake } = this.#context;
     this.#memoryGuard = brake && new MemoryGuard(this.#context, brake, this.#sleep).queue;
   }
@@ -195,7 +198,7 @@ export class Sandboxes {
     this.#context.demand.close();
     this.#sleep.close();
     // The queues' runs may be waiting for the lock of a sandbox.
-    const queues = [this.#deadlines, this.#filters, this.#standby, this.#memoryGuard];
+    const queues = [this.#deadlines, this.#filters, this.#kills, this.#standby, this.#memoryGuard];
     for (const queue of queues) void queue?.stop();
     return this.#registry.close();
   }
@@ -230,6 +233,9 @@ export class Sandboxes {
   }
 
   run = (input: RunInput): Promise<SandboxInfo> => startSandbox(this.#context, input);
+
+  killProcess = async (idOrName: string, pid: number): Promise<void> =>
+    killProcess(this.#context, this.#registry.require(idOrName), pid);
 
   planSnapshot = (id: string) => planSnapshot(this.#context, this.running(id));
 
@@ -288,13 +294,14 @@ export class Sandboxes {
 
   /**
    * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused
-   * sandbox with `auto_resume`, or after its host's shutdown.
+   * sandbox with `auto_resume`, or after its host's shutdown. Waits for a resume that is under way.
    * @throws AppError sandbox_not_found, and as `resume`
    */
   async wake(idOrName: string, { resumes = true } = {}): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
     await this.#endSleep(sandbox);
     if (!resumes) return;
+    if (sandbox.operation === "resume") await sandbox.untilOperationEnds();
     const { status, auto_resume, pause_mode, auto_resume_timeout_s, shutdown_pause } = sandbox.info;
     const isPaused = status === "PAUSED" || sandbox.operation === "pause";
     // A boot takes too long for a waiting request, and would not bring back the processes.

@@ -12,15 +12,12 @@ import { noteSchema, type Input, type ProcessNote, type Selector } from "./messa
 const ENDED_MS = 30_000;
 /** Input that may wait for a process which does not read. */
 const INPUT_BYTES = 32 * 1_048_576;
-const KILL = 9;
 
 export interface KnownProcess {
   readonly process: GuestProcess;
   readonly note: ProcessNote;
   /** Set when its input was closed. */
   isClosed: boolean;
-  /** Set when it exceeded its timeout. */
-  isLate: boolean;
   inputBytes: number;
   end?: ProcessEnd;
 }
@@ -44,21 +41,13 @@ export class KnownProcesses {
   }
 
   add(process: GuestProcess, note: ProcessNote): KnownProcess {
-    const known: KnownProcess = { process, note, isClosed: false, isLate: false, inputBytes: 0 };
+    const known: KnownProcess = { process, note, isClosed: false, inputBytes: 0 };
     const { pid } = process;
     this.#known.set(pid, known);
     const forget = () => {
       if (this.#known.get(pid) === known) this.#known.delete(pid);
     };
-    const timer =
-      note.until === undefined
-        ? undefined
-        : this.#clock.after(Math.max(0, note.until - this.#clock.now()), () => {
-            known.isLate = true;
-            process.signal(KILL, { group: true });
-          });
     void process.ended.then((end) => {
-      timer?.cancel();
       if (end === undefined) return forget();
       known.end = end;
       this.#clock.after(ENDED_MS, forget);

@@ -46,8 +46,6 @@ export const noteSchema = z.object({
   tag: z.string().optional(),
   pty: z.boolean().optional(),
   stdin: z.boolean().optional(),
-  /** Unix time in ms at which the process times out. */
-  until: z.number().optional(),
 });
 export type ProcessNote = z.infer<typeof noteSchema>;
 

@@ -83,7 +83,8 @@ async function follow(known: KnownProcess, { stream, clock }: StreamCall, waitMs
       await stream.send({ event: { data: { [note.pty === true ? "pty" : from]: data } } });
     }
     const over = end ?? (await process.ended);
-    if (known.isLate) throw new RpcError("deadline_exceeded", "the process ran past its time");
+    if (over?.timed_out === true)
+      throw new RpcError("deadline_exceeded", "the process ran past its time");
     if (over !== undefined) await stream.send({ event: { end: toEndEvent(over) } });
   } catch (error) {
     if (!stream.gone.aborted) throw error;
@@ -101,7 +102,7 @@ const e2bVariables = (id: string, template: string): string[] => [
 function toGuestCommand(
   { sandbox, defaults }: GuestCall,
   { process, pty, stdin, tag }: StartMessage,
-  { user, until }: { readonly user: CallUser; readonly until: number | undefined },
+  { user, timeoutMs }: { readonly user: CallUser; readonly timeoutMs: number | undefined },
 ): GuestCommand & { note: ProcessNote } {
   const { cmd, args, envs, cwd } = process;
   const isTerminal = pty != null;
@@ -110,7 +111,6 @@ function toGuestCommand(
     ...(tag == null ? {} : { tag }),
     ...(isTerminal ? { pty: true } : {}),
     stdin: stdin ?? true,
-    ...(until === undefined ? {} : { until }),
   };
   const names = user.name === "" ? [] : [`USER=${user.name}`, `LOGNAME=${user.name}`];
   const own = Object.entries(envs).map(([key, value]) => `${key}=${value}`);
@@ -125,6 +125,7 @@ function toGuestCommand(
     user: user.wanted,
     account: user,
     workingDir: pathFor(cwd ?? "", user),
+    timeoutMs,
     hasInput: stdin ?? true,
     ...(isTerminal ? { terminal: { columns: cols, rows } } : {}),
     notes: [note, { ...note, config: { cmd, args: [], envs: {} } }],
@@ -158,11 +159,10 @@ async function startWith(call: GuestCall, command: GuestCommand, isGiven: boolea
 
 async function start(call: StreamCall, message: unknown): Promise<KnownProcess> {
   const wanted = parse(startSchema, message);
-  const { access, defaults, request, clock } = call;
+  const { access, defaults, request } = call;
   const user = await findUser(access, defaults, basicUser(request));
   const timeoutMs = readTimeout(request);
-  const until = timeoutMs === undefined ? undefined : clock.now() + timeoutMs;
-  const { note, ...command } = toGuestCommand(call, wanted, { user, until });
+  const { note, ...command } = toGuestCommand(call, wanted, { user, timeoutMs });
   const process = await startWith(call, command, (wanted.process.cwd ?? "") !== "");
   return call.state.processes.add(process, note);
 }
@@ -233,11 +233,13 @@ export const processCalls: Readonly<Record<string, Unary>> = {
     }
     return {};
   },
-  SendSignal: ({ state }, message) => {
+  SendSignal: async ({ state }, message) => {
     const { process, signal } = parse(signalSchema, message);
     const number = SIGNALS[String(signal ?? "")];
     if (number === undefined) throw new RpcError("unimplemented", "only SIGKILL and SIGTERM");
-    state.processes.find(process).process.signal(number, { group: true });
+    const found = state.processes.find(process).process;
+    if (number === SIGNALS["SIGNAL_SIGKILL"]) await found.kill();
+    else found.signal(number, { group: true });
     return {};
   },
 };

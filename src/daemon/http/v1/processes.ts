@@ -32,7 +32,7 @@ const processPath = "/v1/sandboxes/{id}/processes/{pid}";
 
 const readPid = (c: AppContext): number => {
   const pid = Number(param(c, "pid"));
-  if (Number.isInteger(pid) && pid > 0) return pid;
+  if (Number.isInteger(pid) && pid > 0 && pid < 2 ** 32) return pid;
   throw new AppError("invalid_request", "a process is named by its number");
 };
 

@@ -36,7 +36,8 @@ import { OPEN, readEntry, workOn } from "./file-work.ts";
 import { makeFolder, startCommand, resolveUser } from "./guest-commands.ts";
 import { IS_COMMAND, IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
-import { GuestError, type StreamEnd, type GuestStream } from "./guest-stream.ts";
+import { GuestError, toProcessEnd, type StreamEnd, type GuestStream } from "./guest-stream.ts";
+import { killAt, killCommand, killLeftovers } from "./process-kill.ts";
 import { readNote, type Note } from "./process-note.ts";
 import { resolvePath, throughLinks, withLinkTargets } from "./protected-links.ts";
 import { SharedOutput } from "./shared-output.ts";
@@ -90,7 +91,7 @@ class AgentProcess implements GuestProcess {
     connection: AgentConnection,
     stream: GuestStream,
     pid: number,
-    { command, note }: Note,
+    { command, note, deadline }: Note,
   ) {
     this.#connection = connection;
     this.#stream = stream;
@@ -98,7 +99,8 @@ class AgentProcess implements GuestProcess {
     this.pid = pid;
     this.command = command;
     this.note = note;
-    this.ended = stream.over.then((end) => end && { code: end.code, signal: end.signal });
+    this.ended = stream.over.then((end) => end && toProcessEnd(end));
+    if (deadline !== undefined) killAt(connection, { stream, pid }, deadline);
   }
 
   get isOver(): boolean {
@@ -123,6 +125,10 @@ class AgentProcess implements GuestProcess {
 
   signal(number: number, { group = false } = {}): void {
     this.#stream.control(REQUEST.signal, number, group ? 1 : 0);
+  }
+
+  kill(): Promise<void> {
+    return killCommand(this.#connection, { stream: this.#stream, pid: this.pid });
   }
 
   resize({ columns, rows }: TerminalSize): void {
@@ -169,8 +175,9 @@ export class AgentClient implements GuestAccess {
   async start(command: GuestCommand): Promise<GuestProcess> {
     if (command.argv.length === 0) throw new AppError("invalid_request", "there is no command");
     if (command.container !== undefined) await awaitStartup(this.#connection);
-    const { stream, pid } = await startCommand(this.#connection, command);
+    const { stream, pid, deadline } = await startCommand(this.#connection, command);
     const process = new AgentProcess(this.#connection, stream, pid, {
+      deadline,
       command: command.argv,
       note: command.notes?.[0],
     });
@@ -263,6 +270,11 @@ export class AgentClient implements GuestAccess {
       if (process.isOver) this.#processes.delete(stream);
     }
     return Promise.resolve([...this.#processes.values()]);
+  }
+
+  async killProcess(pid: number): Promise<void> {
+    const running = (await this.processes()).find((one) => one.pid === pid);
+    await (running?.kill() ?? killLeftovers(this.#connection, pid));
   }
 
   listAllProcesses(): Promise<ProcessRow[]> {

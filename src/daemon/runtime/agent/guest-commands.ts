@@ -7,7 +7,7 @@ import {
 } from "../../../domain/index.ts";
 import { fileError, startError } from "./errors.ts";
 import { tryOpen, workOn } from "./file-work.ts";
-import { FRAME_BYTES, REQUEST, encode, texts } from "./frames.ts";
+import { FRAME_BYTES, KILL_PROTOCOL, REQUEST, encode, texts } from "./frames.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import { numberAt, type GuestStream } from "./guest-stream.ts";
 import { startLongCommand } from "./long-command.ts";
@@ -21,6 +21,7 @@ const FLAG = { input: 1, terminal: 2, main: 4, tool: 8, service: 16, command: 32
 const CONTAINER_FLAG = { begins: 64, init: 128, joins: 4_096 } as const;
 /** The key of an attachment follows the flags. */
 const ATTACHED_FLAG = 8_192;
+const TIMEOUT_FLAG = 1 << 20;
 const FOLDER_MODE = 0o755;
 const EXISTS = 17;
 const IS_FOLDER = 21;
@@ -83,6 +84,16 @@ function buildEnvironment(
 export interface Started {
   readonly stream: GuestStream;
   readonly pid: number;
+  /** See `Note.deadline`. */
+  readonly deadline?: number;
+}
+
+/** Returns the timeout as a flag and numbers for the agent, or else as a deadline for the host. */
+function planTimeout({ clock, protocol }: AgentConnection, { timeoutMs }: GuestCommand) {
+  if (timeoutMs === undefined) return { flag: 0, numbers: [] };
+  const deadline = clock.now() + timeoutMs;
+  if (protocol < KILL_PROTOCOL) return { flag: 0, numbers: [], deadline };
+  return { flag: TIMEOUT_FLAG, numbers: [timeoutMs, deadline].map((ms) => BigInt(Math.ceil(ms))) };
 }
 
 /**
@@ -106,7 +117,9 @@ export async function startCommand(
   for (const name of command.groups ?? [])
     groups.push((await resolveUser(connection, `0:${name}`)).gid);
   const key = connection.protocol >= ATTACHMENTS_PROTOCOL ? command.attachmentKey : undefined;
+  const timeout = planTimeout(connection, command);
   const flags =
+    timeout.flag |
     (key === undefined ? 0 : ATTACHED_FLAG) |
     (command.hasInput === true ? FLAG.input : 0) |
     (terminal === undefined ? 0 : FLAG.terminal) |
@@ -123,9 +136,10 @@ export async function startCommand(
       ...[user.uid, user.gid, terminal?.columns ?? 0, terminal?.rows ?? 0],
       ...[groups.length, ...groups, workingDir || "/"],
       ...[...texts(words), ...texts(variables)],
+      ...((startFlags & TIMEOUT_FLAG) === 0 ? [] : timeout.numbers),
     );
   const start = async (description: Buffer): Promise<GuestStream> => {
-    const note = noteFor(command, FRAME_BYTES - description.length);
+    const note = noteFor(command, FRAME_BYTES - description.length, timeout.deadline);
     const stream = connection.open(REQUEST.start, description, Buffer.from(note));
     await stream.started;
     if (command.isMain === true) connection.noteCommandStart();
@@ -152,7 +166,7 @@ export async function startCommand(
     const stream = await startAnyLength();
     // The output goes to the attachment.
     if (key !== undefined) stream.forget();
-    return { stream, pid: numberAt(await stream.started, 0) };
+    return { stream, pid: numberAt(await stream.started, 0), deadline: timeout.deadline };
   } catch (error) {
     throw startError(error, argv[0] ?? "", workingDir);
   }

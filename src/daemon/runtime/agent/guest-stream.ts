@@ -2,7 +2,7 @@
  * One stream of a guest's agent: a process, a file, a socket or an operation. The agent sends no
  * more than this side has granted, so that a slow reader stops only its own stream.
  */
-import { AppError, type Clock } from "../../../domain/index.ts";
+import { AppError, type Clock, type ProcessEnd } from "../../../domain/index.ts";
 import { freeBuffer, isWholeBuffer } from "../../../system/free-buffer.ts";
 import { REQUEST, FRAME_BYTES, MARK, RESPONSE, encode, type Frame } from "./frames.ts";
 
@@ -30,11 +30,11 @@ export interface Output {
 }
 
 /** How a stream ended. `error` is the guest's error number, 0 for none. */
-export interface StreamEnd {
-  readonly code: number;
-  readonly signal: number;
+export interface StreamEnd extends ProcessEnd {
   readonly error: number;
 }
+
+export const toProcessEnd = ({ error: _error, ...end }: StreamEnd): ProcessEnd => end;
 
 export interface Sender {
   readonly clock: Pick<Clock, "after">;
@@ -57,6 +57,8 @@ export class GuestStream {
   onMessage: ((message: Buffer) => void) | undefined;
   /** Called with the bytes of input that the guest has passed on. */
   onTaken: ((bytes: number) => void) | undefined;
+  /** Set when the host kills the process at a timeout that the agent does not know. */
+  isPastDeadline = false;
   #isAwaited: boolean;
   readonly #connection: Sender;
   readonly #queue: Output[] = [];
@@ -134,7 +136,7 @@ export class GuestStream {
         this.onTaken?.(numberAt(payload, 0));
         break;
       case RESPONSE.exited:
-        this.#end = { code: numberAt(payload, 0), signal: numberAt(payload, 4), error: 0 };
+        this.#end = this.#readExit(payload);
         break;
       case RESPONSE.done:
         this.#end = { code: numberAt(payload, 4), signal: 0, error: numberAt(payload, 0) };
@@ -147,6 +149,12 @@ export class GuestStream {
     if (this.#end === undefined) return false;
     this.#finish(new GuestError(this.#end.error));
     return true;
+  }
+
+  #readExit(payload: Buffer): StreamEnd {
+    const end = { code: numberAt(payload, 0), signal: numberAt(payload, 4), error: 0 };
+    const hasTimedOut = numberAt(payload, 8) !== 0 || (this.isPastDeadline && end.signal !== 0);
+    return hasTimedOut ? { ...end, timed_out: true } : end;
   }
 
   /** @param payload may be a view of the received block, which is only valid during this call */

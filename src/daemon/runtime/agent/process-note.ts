@@ -2,15 +2,27 @@
 import { z } from "zod";
 import type { GuestCommand } from "../../../domain/index.ts";
 
-const noteSchema = z.object({ command: z.array(z.string()), note: z.unknown().optional() });
+const noteSchema = z.object({
+  command: z.array(z.string()),
+  note: z.unknown().optional(),
+  deadline: z.number().optional(),
+});
+/** Where release 0.4.0 keeps the timeout of a process of envd. */
+const envdNoteSchema = z.object({ until: z.number() });
 
 export interface Note {
   readonly command: readonly string[];
   readonly note?: unknown;
+  /** The time of day at which the host must kill the process, because its agent does not. */
+  readonly deadline?: number;
 }
 
 /** Describes a process as fully as `capacity` bytes allow. */
-export function noteFor({ argv, notes = [] }: GuestCommand, capacity: number): string {
+export function noteFor(
+  { argv, notes = [] }: GuestCommand,
+  capacity: number,
+  deadline?: number,
+): string {
   const first = argv.slice(0, 1);
   const all: Note[] = [
     ...notes.flatMap((note) => [
@@ -21,13 +33,14 @@ export function noteFor({ argv, notes = [] }: GuestCommand, capacity: number): s
     { command: first },
   ];
   const fits = (text: string): boolean => Buffer.byteLength(text) <= capacity;
-  return all.map((one) => JSON.stringify(one)).find(fits) ?? "";
+  return all.map((one) => JSON.stringify({ ...one, deadline })).find(fits) ?? "";
 }
 
 /** Reads a note, which the guest may have changed. */
 export function readNote(bytes: Buffer): Note {
   try {
-    return noteSchema.parse(JSON.parse(bytes.toString()));
+    const found = noteSchema.parse(JSON.parse(bytes.toString()));
+    return { deadline: envdNoteSchema.safeParse(found.note).data?.until, ...found };
   } catch {
     return { command: [] };
   }

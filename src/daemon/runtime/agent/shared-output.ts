@@ -3,7 +3,7 @@
  * the output is thrown away.
  */
 import type { OutputReader, ProcessEnd, ProcessOutput } from "../../../domain/index.ts";
-import type { GuestStream } from "./guest-stream.ts";
+import { toProcessEnd, type GuestStream } from "./guest-stream.ts";
 
 /** Output that may wait for one reader. */
 const WAITING_BYTES = 65_536;
@@ -110,8 +110,8 @@ export class SharedOutput {
       for (;;) {
         const next = await output.next();
         if (next.done === true) {
-          const { code, signal } = next.value;
-          this.#finish((reader) => reader.finish({ code, signal }));
+          const end = toProcessEnd(next.value);
+          this.#finish((reader) => reader.finish(end));
           return;
         }
         const { from, bytes } = next.value;

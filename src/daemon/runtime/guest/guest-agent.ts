@@ -31,7 +31,10 @@ export function agentVersion(architecture = HOST_ARCHITECTURE): string {
 
 /** The agents of release 0.2.0, and of 0.3.0 for amd64 and arm64. */
 const EARLIER_AGENTS = ["1.2.0+4619582a", "1.2.0+1c47565d", "1.2.0+63bbaa78"];
+/** For amd64 and arm64. */
+const AGENTS_OF_0_4_0 = ["1.2.0+74a0bba8", "1.2.0+84d599c3"];
 
+/** Whether the agent is too early for containers, and for holding programs. */
 export const isEarlierAgent = (version: string): boolean => EARLIER_AGENTS.includes(version);
 
 /**
@@ -39,7 +42,9 @@ export const isEarlierAgent = (version: string): boolean => EARLIER_AGENTS.inclu
  * an agent of release 0.1.0 has the same number and cannot.
  */
 export const canBootBase = (version: string, architecture?: string): boolean =>
-  version === agentVersion(architecture) || isEarlierAgent(version);
+  version === agentVersion(architecture) ||
+  AGENTS_OF_0_4_0.includes(version) ||
+  isEarlierAgent(version);
 
 function isSince(version: string, wanted: number): boolean {
   const [, major = "0", minor = "0"] = /^(\d+)\.(\d+)\./.exec(version) ?? [];

@@ -27,6 +27,8 @@ export interface GuestCommand {
   readonly hasInput?: boolean;
   /** Runs it in a terminal of this size. Output and errors are then one stream. */
   readonly terminal?: TerminalSize;
+  /** Acts like `GuestProcess.kill` unless the process exits in this time, which includes pauses. */
+  readonly timeoutMs?: number;
   /** It is the sandbox's main command: its output goes to the log, and the sandbox ends with it. */
   readonly isMain?: boolean;
   /** The sandbox's container, which its main command begins and later commands join. */
@@ -111,8 +113,13 @@ export interface GuestProcess {
   /** Resolves when the input is copied and the guest can accept more. False after the exit. */
   write(input: Uint8Array): Promise<boolean>;
   endInput(): void;
-  /** Sends a signal to the process, or also to those it has started. */
+  /** Sends a signal to the process, or to its process group. */
   signal(number: number, options?: { group?: boolean }): void;
+  /**
+   * Kills the process and everything that it has started.
+   * @throws AppError sandbox_unavailable if the guest has not confirmed that
+   */
+  kill(): Promise<void>;
   resize(size: TerminalSize): void;
 }
 
@@ -287,6 +294,8 @@ export interface GuestAccess {
   killMain(): Promise<boolean>;
   /** Lists the processes that `start` has started, also those from before a daemon's restart. */
   processes(): Promise<readonly GuestProcess[]>;
+  /** Like `GuestProcess.kill`, also for a process that has ended. Ignores other numbers. */
+  killProcess(pid: number): Promise<void>;
   /** Lists every process of the sandbox, without those that only keep it running. */
   listAllProcesses(): Promise<ProcessRow[]>;
   /**

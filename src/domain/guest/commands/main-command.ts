@@ -1,6 +1,7 @@
 /** A sandbox's main command, as it is stored for later starts. */
 import { z } from "zod";
 import { AppError } from "../../base/errors.ts";
+import { invalidField } from "../../base/field-problems.ts";
 import { LIMITS } from "../../base/limits.ts";
 import { countBytes } from "../../base/request-rules.ts";
 import { sandboxEndSchema } from "./end-reason.ts";
@@ -52,8 +53,13 @@ export const mainCommandSchema = mainRequestSchema
   .loose();
 type MainCommand = z.infer<typeof mainCommandSchema>;
 
-/** @throws AppError invalid_request if the request is too large for the sandbox's snapshots */
+/** @throws AppError invalid_request if the request has a timeout, or is too large to be stored */
 export function toMainCommand(request: StartProcessRequest): MainCommand {
+  if (request.timeout_s !== undefined)
+    throw invalidField(
+      "/timeout_s",
+      "must be absent for a main command: give the sandbox a timeout",
+    );
   const bytes = countBytes([JSON.stringify(request)]);
   if (bytes > LIMITS.requestBodyBytes) {
     const limit = `may have ${LIMITS.requestBodyBytes} bytes as JSON, not ${bytes}`;

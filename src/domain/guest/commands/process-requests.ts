@@ -32,8 +32,8 @@ export const startProcessSchema = z.strictObject({
     .max(MAX_TIMEOUT_S)
     .optional()
     .describe(
-      "kills the command and everything that it has started after this time, without the time " +
-        "of pauses; not for a main command",
+      "kills the command and everything that it has started after this time, which includes " +
+        "pauses; not for a main command",
     ),
   main: z
     .boolean()

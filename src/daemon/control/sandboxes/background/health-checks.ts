@@ -126,7 +126,7 @@ export class HealthChecks {
     const process = await this.#deps.commands.start(id, { command });
     const reader = process.output({ untilPause: true });
     const read = async (late: AbortSignal) => {
-      late.addEventListener("abort", () => process.signal(SIGKILL, { group: true }));
+      late.addEventListener("abort", () => void process.kill().catch(() => undefined));
       for (let output = ""; ;) {
         const { done, value } = await untilAborted(reader.next(), late);
         if (done === true)

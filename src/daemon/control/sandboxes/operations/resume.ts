@@ -31,6 +31,7 @@ import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
 import { assertHostStays } from "../admission/host-stopping.ts";
 import type { SandboxContext } from "../context.ts";
 import { withReservation } from "../admission/memory-admission.ts";
+import { tryPendingKills } from "./kill-process.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 import { assignDisks } from "../../volumes/assign-disks.ts";
 
@@ -78,6 +79,7 @@ export async function wakeSandbox(
     // The sandbox keeps the timings of its first start.
     await sandbox.record({ type: "run", found: { ...found, timings: {} } });
   });
+  await tryPendingKills(context, sandbox);
   context.onWoken?.(clock.monotonic() - began);
 }
 
@@ -132,6 +134,7 @@ export async function resumeSandbox(
       });
     await sandbox.record({ type: "run", found, timeoutS: timeout_s });
   });
+  await tryPendingKills(context, sandbox);
   return { sandbox: sandbox.info, resumed: true };
 }
 

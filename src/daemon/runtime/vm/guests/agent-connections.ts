@@ -23,6 +23,7 @@ import { CommandLog } from "../../agent/command-log.ts";
 import { createReseed } from "../../agent/identity.ts";
 import { readCommandLog, readLogPage } from "../../agent/log-files.ts";
 import { flushLog } from "../../agent/log-flush.ts";
+import { readNote } from "../../agent/process-note.ts";
 import { supportsConnections } from "../../guest/guest-agent.ts";
 import { unavailable } from "../folders/sandbox-folders.ts";
 import { requireVmRecord } from "../folders/vm-folder.ts";
@@ -126,7 +127,14 @@ export class AgentConnections {
         log.onGrowth = (bytes) => this.#logGrowth.set(sandboxId, this.logGrowth(sandboxId) + bytes);
       })
       .catch(() => undefined);
+    this.#resumeTimeouts(agent.connection).catch(() => undefined);
     this.#deps.onConnected?.(sandboxId, agent);
+  }
+
+  /** The client enforces the timeouts that an earlier agent does not know, also without a request. */
+  async #resumeTimeouts(connection: AgentConnection): Promise<void> {
+    const notes = (await connection.ready).map(({ note }) => readNote(note));
+    if (notes.some(({ deadline }) => deadline !== undefined)) await this.#getClient(connection);
   }
 
   /** Uses a connection from now on. Absent for an agent before 1.2. */
@@ -224,7 +232,10 @@ export class AgentConnections {
   async guest(sandboxId: string): Promise<AgentClient> {
     const refusal = this.#refusals.get(sandboxId);
     if (refusal !== undefined) throw refusal;
-    const { connection } = await this.getResponsive(sandboxId);
+    return this.#getClient((await this.getResponsive(sandboxId)).connection);
+  }
+
+  #getClient(connection: AgentConnection): Promise<AgentClient> {
     const known = this.#guests.get(connection);
     if (known !== undefined) return known;
     const guest = AgentClient.of(connection);

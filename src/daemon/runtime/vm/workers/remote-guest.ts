@@ -66,6 +66,10 @@ class RemoteProcess implements GuestProcess {
     this.#remote.process.signal.notify(number, options);
   }
 
+  kill(): Promise<void> {
+    return this.#remote.process.kill();
+  }
+
   resize({ columns, rows }: TerminalSize): void {
     this.#remote.process.resize.notify({ columns, rows });
   }
@@ -137,6 +141,7 @@ export class RemoteGuest implements GuestAccess {
   mainProcess: Call<"mainProcess"> = () => this.#main;
   signalMain: Call<"signalMain"> = (number) => this.#remote.client.signalMain.notify(number);
   killMain: Call<"killMain"> = () => this.#remote.client.killMain();
+  killProcess: Call<"killProcess"> = (pid) => this.#remote.client.killProcess(pid);
   accounts: Call<"accounts"> = () => this.#remote.client.readAccountFiles().then(parseAccounts);
   connect: Call<"connect"> = (...args) => this.#remote.connect(...args).then(toConnection);
   accept: Call<"accept"> = (port) => this.#remote.accept(port).then(toConnection);
