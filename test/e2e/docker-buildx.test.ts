@@ -160,8 +160,7 @@ test("reports a failed step, and refuses by name what the builder lacks", async 
     stderr: expect.stringContaining("non-zero code: 7"),
   });
   write({ "plain/Dockerfile": `FROM ${BOX} AS first` });
-  await expectFailure("buildx build -o out plain", 1, "an output other than --load");
-  await expectFailure("buildx build --network none plain", 1, "--network");
+  await expectFailure("buildx build -o type=tar,dest=out plain", 1, "an output other than --load");
   await expectFailure("buildx build --build-context first=plain plain", 1, "the stage first");
   await expectFailure("buildx build -f plain/missing plain", 1, "Cannot locate");
   await docker("builder prune -f");

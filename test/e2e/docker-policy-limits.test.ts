@@ -34,8 +34,9 @@ test("buildx and compose get no stored secret, not even with their own --secret"
   mkdirSync(join(dir, "cli-plugins"));
   symlinkSync(join(BUILDX.dir, "bin/docker-buildx"), join(dir, "cli-plugins/docker-buildx"));
   writeDockerfile(toStep("OPEN", "/buildx"));
+  await expectRefusal("buildx build --secret id=OPEN,src=image.json app", "cannot take the secret");
   const { stderr } = await attempt(
-    "buildx build --progress plain --secret id=OPEN,src=image.json app",
+    "buildx build --progress plain --secret id=unused,src=image.json app",
   );
   expect(stderr).toContain("has <>");
   writeDockerfile(toStep("OPEN", "/compose"));
@@ -68,7 +69,8 @@ test("steps obey the network rules, also through the proxy, and reuse no result 
   const output = await docker("build app");
   expect(output).not.toMatch(/cache|earlier build/i);
   expect(takeConnections()).toBe(0);
-  await expectRefusal("build --network host app", "not supported");
+  await docker("build --no-cache --network host app");
+  expect(takeConnections()).toBe(0);
 });
 
 test("a header of --http reaches the steps, and no record has it in clear", async () => {

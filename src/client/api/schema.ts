@@ -3102,6 +3102,17 @@ export type BuildTemplateRequest = {
     /** removed from responses, as secrets are */
     hidden_values?: ReadonlyArray<string> | undefined;
   }> | undefined;
+  /** added to /etc/hosts while the steps run */
+  step_hosts?: ReadonlyArray<{
+    name: string;
+    address: string;
+  }> | undefined;
+  /** of the steps' commands; -1: no limit */
+  step_ulimits?: ReadonlyArray<{
+    name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
+    soft: number;
+    hard: number;
+  }> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
   /** only some nodes hold the image, and store only what the steps have changed; default: on_demand_builds of the node that gets the request */
   on_demand?: boolean | undefined;

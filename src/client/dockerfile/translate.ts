@@ -69,6 +69,19 @@ export function translateDockerfile(text: string, options: TranslateOptions): Bu
   return { ...plan, notes: findings.notes };
 }
 
+function translateUnchecked(text: string, options: TranslateOptions) {
+  const findings = new Findings(options.file);
+  const { escape, instructions } = readInstructions(text, findings.refuse);
+  return new Translator(findings, escape, options).translate(instructions);
+}
+
+/** Lists the secrets that the needed steps mount, whether or not the secrets are allowed. */
+export function listSecretMounts(text: string, options: TranslateOptions): Set<string> {
+  const { stages } = translateUnchecked(text, { ...options, secretChoice: undefined });
+  const runs = stages.flatMap(({ steps }) => steps.filter((step) => step.type === "run"));
+  return new Set(runs.flatMap(({ secrets = [] }) => secrets.map(({ name }) => name)));
+}
+
 /**
  * Lists the images of the needed stages, in the order of the request. Problems of the Dockerfile
  * are not reported: some only exist while a configuration is unknown.
@@ -77,9 +90,7 @@ export function listImages(
   text: string,
   options: TranslateOptions,
 ): { image: string; at: string; isParent: boolean }[] {
-  const findings = new Findings(options.file);
-  const { escape, instructions } = readInstructions(text, findings.refuse);
-  const { stages } = new Translator(findings, escape, options).translate(instructions);
+  const { stages } = translateUnchecked(text, options);
   return stages.flatMap(({ image, at = "", isCopySource = false }) => {
     const isParent = !isCopySource && image !== "scratch" && image !== "";
     return image === undefined ? [] : [{ image, at, isParent }];

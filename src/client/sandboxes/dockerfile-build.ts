@@ -34,9 +34,10 @@ import type { BuildPlan } from "../dockerfile/plan.ts";
 import { prepareBuild, type PreparedBuild } from "../dockerfile/prepare.ts";
 import { dependsOnPlatform, translateDockerfile } from "../dockerfile/translate.ts";
 import { registryPassword } from "./image-source.ts";
+import { HOST_NETWORK_NOTE, type StepFlags, toStepOptions } from "./step-options.ts";
 
 /** Named as the flags of `build`. */
-export interface BuildSettings {
+export interface BuildSettings extends StepFlags {
   readonly file?: string;
   readonly name?: string;
   readonly tag?: string[];
@@ -217,8 +218,13 @@ async function readBuild(
   return { architecture, plan, files, parents, keepsLogin };
 }
 
-function printNotes(io: CliIo, { quiet }: BuildSettings, { plan, files }: ReadBuild): void {
+function printNotes(
+  io: CliIo,
+  { quiet, network }: BuildSettings,
+  { plan, files }: ReadBuild,
+): void {
   if (quiet === true) return;
+  if (network === "host") io.err(`note: ${HOST_NETWORK_NOTE}\n`);
   for (const note of [...plan.notes, ...files.notes]) io.err(`note: ${plain(note)}\n`);
   for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
 }
@@ -295,6 +301,7 @@ function buildRequest(
     memory: flags.memory === undefined ? undefined : `${flags.memory}Mi`,
     exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
     distribution_scope: flags.node,
+    ...toStepOptions(flags),
   };
 }
 

@@ -2,7 +2,7 @@
  * The node's loopback, as guests see it; the daemon moves it into a guest's own range. The network
  * rules decide whether a guest reaches it.
  */
-const HOST_GATEWAY = "10.0.2.2";
+export const HOST_GATEWAY = "10.0.2.2";
 
 /** Reads `--add-host`: `NAME:ADDRESS` or `NAME=ADDRESS`, of which the address may have colons. */
 export function parseExtraHost(text: string) {

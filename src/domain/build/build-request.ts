@@ -157,19 +157,28 @@ export function withoutTimes(step: BuildStep): BuildStep {
   return rest;
 }
 
-export const restrictsSteps = (build: Pick<BuildTemplateRequest, "step_network" | "step_rules">) =>
-  (build.step_network ?? build.step_rules) !== undefined;
+type StepFields = Pick<BuildTemplateRequest, `step_${"network" | "rules" | "hosts" | "ulimits"}`>;
+
+export const hasStepOptions = (build: StepFields): boolean =>
+  (build.step_hosts ?? build.step_ulimits) !== undefined;
+
+export const restrictsSteps = (build: StepFields): boolean =>
+  (build.step_network ?? build.step_rules) !== undefined || hasStepOptions(build);
 
 function* restrictionProblems(request: BuildTemplateRequest): Generator<FieldProblem> {
   if (!restrictsSteps(request)) return;
   yield* networkProblems(request.step_network, "/step_network");
   yield* httpRuleProblems(request.step_rules, "/step_rules");
-  // The stored form of a restricted step has one more secret.
+  // The stored form of a restricted step has further secrets.
+  const guards = Array.from({ length: hasStepOptions(request) ? 2 : 1 }, () => ({ name: "a" }));
   const isFull = (step: BuildStep) =>
     step.type === "run" &&
-    !secretUsesSchema.safeParse([{ name: "a" }, ...(step.secrets ?? [])]).success;
+    !secretUsesSchema.safeParse([...guards, ...(step.secrets ?? [])]).success;
   if (listAllStages(request).some(({ steps }) => steps.some(isFull)))
-    yield { pointer: "/stages", detail: "may have 63 secrets in a restricted step" };
+    yield {
+      pointer: "/stages",
+      detail: `may have ${64 - guards.length} secrets in a restricted step`,
+    };
 }
 
 /** @throws AppError invalid_request naming every invalid field */

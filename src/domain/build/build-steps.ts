@@ -7,6 +7,7 @@ import { LIMITS } from "../base/limits.ts";
 import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { egressRulesSchema, secretUsesSchema } from "../guest/egress/egress.ts";
+import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
 import { healthCheckSchema } from "../guest/commands/health-check.ts";
 import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
@@ -210,6 +211,8 @@ export const buildTemplateSchema = z.strictObject({
   cube_network_config: networkConfigSchema.optional(),
   step_network: networkConfigSchema.optional().describe("what the steps may reach"),
   step_rules: egressRulesSchema.shape.rules.describe("HTTP rules of the steps"),
+  step_hosts: guestOptionsSchema.shape.hosts.describe("added to /etc/hosts while the steps run"),
+  step_ulimits: guestOptionsSchema.shape.ulimits.describe("of the steps' commands; -1: no limit"),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
   ...storageRequestSchema.shape,
   on_demand: storageRequestSchema.shape.on_demand.describe(

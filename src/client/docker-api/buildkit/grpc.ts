@@ -13,8 +13,9 @@ import { type Fields, Message, encode } from "./protobuf.ts";
 
 const HEAD_BYTES = 5;
 const MAX_MESSAGE_BYTES = 16 * 2 ** 20;
-const STATUS = { ok: 0, unknown: 2, unimplemented: 12 };
+const STATUS = { ok: 0, unknown: 2, notFound: 5, unimplemented: 12 };
 const CONTENT_TYPE = { "content-type": "application/grpc" };
+const DRAIN_EVENTS = ["drain", "aborted", "close"];
 const ignore = (): void => undefined;
 
 function toFrame(fields: Fields): Buffer {
@@ -107,7 +108,7 @@ export class GrpcClient {
     this.#session = connect("http://session", options).on("error", ignore);
   }
 
-  /** `responses` throws unless the call ends with a success. */
+  /** `responses` throws unless the call ends with a success; with 404 for a missing object or method. */
   open(method: string, metadata: OutgoingHttpHeaders = {}) {
     const stream = this.#session.request({
       ":method": "POST",
@@ -127,12 +128,23 @@ export class GrpcClient {
       }
       const { "grpc-status": status, "grpc-message": text = "the client has disconnected" } =
         outcome;
-      if (status !== String(STATUS.ok))
-        throw new DockerError(400, decodeURIComponent(String(text)));
+      if (status === String(STATUS.ok)) return;
+      const isMissing = [STATUS.notFound, STATUS.unimplemented].includes(Number(status));
+      throw new DockerError(isMissing ? 404 : 400, decodeURIComponent(String(text)));
     }
     return {
       responses: read(),
       send: (request: Fields) => void stream.write(toFrame(request)),
+      /** Resolves when the peer can take more, or the call has ended. */
+      drain: () =>
+        new Promise<void>((resolve) => {
+          if (!stream.writableNeedDrain || stream.closed) return resolve();
+          const done = () => {
+            for (const event of DRAIN_EVENTS) stream.off(event, done);
+            resolve();
+          };
+          for (const event of DRAIN_EVENTS) stream.on(event, done);
+        }),
       end: () => void stream.end(),
     };
   }

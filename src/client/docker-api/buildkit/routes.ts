@@ -6,20 +6,25 @@ import { createHash } from "node:crypto";
 import { EventEmitter, once } from "node:events";
 import { Duplex } from "node:stream";
 import { fetchFirstArchitecture } from "../../api/node-architectures.ts";
+import { HOST_GATEWAY } from "../../sandboxes/extra-host.ts";
 import { unsupported } from "../options/container-config.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, toDockerError } from "../protocol/errors.ts";
 import { toImageId } from "../protocol/ids.ts";
 import { withScratchFolder } from "../scratch-folder.ts";
 import { pruneCache, reportCache } from "./cache-calls.ts";
+import { exportFolder } from "./folder-export.ts";
 import { type GrpcCall, GrpcClient, type GrpcHandler, serveGrpc } from "./grpc.ts";
+import { toLinkableResult } from "./linked-builds.ts";
+import { readOutput } from "./output.ts";
 import { type Message, toMapEntries, toTimestamp } from "./protobuf.ts";
 import { solveDockerfile } from "./solve.ts";
 
 const CONTROL = "/moby.buildkit.v1.Control";
 const GATEWAY = "/moby.buildkit.v1.frontend.LLBBridge";
 const SESSION_HEADER = "x-docker-expose-session-uuid";
-const CAPABILITIES = ["solve.base", "return"];
+const CAPABILITIES = ["solve.base", "return", "reference.output", "gateway.evaluate"];
+const WORKER_LABELS = { "org.mobyproject.buildkit.worker.moby.host-gateway-ip": HOST_GATEWAY };
 
 /** The calls of one build, and its sessions, arrive in any order. */
 class Arrivals<T> {
@@ -54,14 +59,6 @@ function startProgress({ io: { clock } }: Engine, ref: string, send: GrpcCall["s
   };
 }
 
-function readExporters(request: Message) {
-  const listed = request.messages(13).map((one) => ({ type: one.text(1), options: one.map(2) }));
-  // Older clients have one exporter, in fields of its own.
-  return listed.length > 0 || request.text(3) === ""
-    ? listed
-    : [{ type: request.text(3), options: request.map(4) }];
-}
-
 /** A session that several builds share has its connection inside a call. */
 async function tunnelSession(
   sessions: Arrivals<GrpcClient>,
@@ -91,10 +88,17 @@ function createHandler(engine: Engine, sessions: Arrivals<GrpcClient>): GrpcHand
   const frontendOptions = new Map<string, ReadonlyMap<string, string>>();
   const returns = new Arrivals<Message>();
   const watchers = new Arrivals<GrpcCall["send"]>();
-  const ends = new Arrivals<true>();
+  const results = new Arrivals<{ readonly templateId: Promise<string | undefined> }>();
   const readRef = ({ headers }: GrpcCall) => String(headers["buildkit-controlapi-buildid"]);
 
-  async function solve({ request, signal, send }: GrpcCall): Promise<void> {
+  async function awaitBuild(ref: string, signal: AbortSignal): Promise<string> {
+    const id = frontendOptions.has(ref) && (await (await results.get(ref, signal)).templateId);
+    if (!id) throw unsupported("a build context from another client's build");
+    return id;
+  }
+
+  /** @returns the template's id */
+  async function solve({ request, signal, send }: GrpcCall): Promise<string | undefined> {
     const [ref, sessionId] = [request.text(1), request.text(5)];
     if (request.text(6) !== "" || request.bytes(2).length > 0)
       throw unsupported("a client of BuildKit other than buildx");
@@ -102,16 +106,37 @@ function createHandler(engine: Engine, sessions: Arrivals<GrpcClient>): GrpcHand
     if (failure !== undefined) throw new DockerError(400, failure.text(2));
     const options = frontendOptions.get(ref);
     // buildx reads the capabilities through an empty build.
-    if (options === undefined) return send({});
+    if (options === undefined) {
+      send({});
+      return undefined;
+    }
     if (request.bytes(12).length > 0) throw unsupported("a source policy");
     const { print, end } = startProgress(engine, ref, await watchers.get(ref, signal));
     // buildx refuses a strict policy itself, and offers one for any context that it cannot search.
     if (request.text(15) !== "") print("note: build policies are not applied");
     const getSession = (id = sessionId) => sessions.get(id, signal);
-    const wanted = { options, exporters: readExporters(request), getSession, print, signal };
+    let templateId: string | undefined;
     await withScratchFolder(engine, async (dir) => {
-      const id = toImageId(await solveDockerfile(engine, wanted, dir));
+      const { names, isFolder } = readOutput(request, print);
+      templateId = await solveDockerfile(
+        engine,
+        {
+          options,
+          names,
+          getSession,
+          awaitBuild: (other) => awaitBuild(other, signal),
+          print,
+          signal,
+        },
+        dir,
+      );
+      if (isFolder) {
+        await exportFolder(engine, await getSession(), { templateId, dir, print, signal });
+        return send({});
+      }
+      const id = toImageId(templateId);
       print(`writing image ${id}`);
+      for (const name of names) print(`naming to ${name}`);
       send({
         1: toMapEntries({ "containerimage.digest": id, "containerimage.config.digest": id }),
       });
@@ -120,17 +145,21 @@ function createHandler(engine: Engine, sessions: Arrivals<GrpcClient>): GrpcHand
       throw error;
     });
     end();
+    return templateId;
   }
 
   const methods: Record<string, GrpcHandler> = {
     async [`${CONTROL}/ListWorkers`]({ send }) {
       const platform = { 1: await fetchFirstArchitecture(engine.client), 2: "linux" };
-      send({ 1: { 1: "templatecenter", 3: platform } });
+      send({ 1: { 1: "templatecenter", 2: toMapEntries(WORKER_LABELS), 3: platform } });
     },
-    [`${CONTROL}/Solve`]: (call) => solve(call).finally(() => ends.set(call.request.text(1), true)),
+    async [`${CONTROL}/Solve`](call) {
+      const templateId = solve(call);
+      await templateId.finally(() => results.set(call.request.text(1), { templateId }));
+    },
     async [`${CONTROL}/Status`]({ request, send, signal }) {
       watchers.set(request.text(1), send);
-      await ends.get(request.text(1), signal);
+      await results.get(request.text(1), signal);
     },
     [`${CONTROL}/Session`]: (call) => tunnelSession(sessions, call),
     [`${CONTROL}/DiskUsage`]: (call) => reportCache(engine, call),
@@ -140,8 +169,10 @@ function createHandler(engine: Engine, sessions: Arrivals<GrpcClient>): GrpcHand
       if (call.request.text(2) !== "dockerfile.v0")
         throw unsupported("a frontend other than the Dockerfile's");
       frontendOptions.set(readRef(call), call.request.map(3));
-      call.send({ 3: {} });
+      call.send({ 3: toLinkableResult(readRef(call)) });
     },
+    // The build runs after `Return`, and reports its failure then.
+    [`${GATEWAY}/Evaluate`]: ({ send }) => send({}),
     [`${GATEWAY}/Return`](call) {
       returns.set(readRef(call), call.request);
       call.send({});

@@ -6,9 +6,10 @@ import { loginSchema } from "../images/logins.ts";
 import type { GrpcClient } from "./grpc.ts";
 import type { Message } from "./protobuf.ts";
 
-const PACKET = { stat: 0, request: 1, data: 2, finish: 3, error: 4 };
+const AUTH = "/moby.filesync.v1.Auth";
+export const PACKET = { stat: 0, request: 1, data: 2, finish: 3, error: 4 };
 /** Bits of Go's file modes. */
-const MODE = {
+export const MODE = {
   type: 0x8f28_0000,
   folder: 1 << 31,
   link: 1 << 27,
@@ -165,8 +166,8 @@ export async function* fetchUpload(
 }
 
 /** Returns the first two fields of the response. */
-async function callAuth(session: GrpcClient, method: string, request: Record<number, string>) {
-  const { responses, send, end } = session.open(`/moby.filesync.v1.Auth/${method}`);
+async function callOnce(session: GrpcClient, method: string, request: Record<number, string>) {
+  const { responses, send, end } = session.open(method);
   send(request);
   end();
   let fields: string[] = [];
@@ -174,13 +175,26 @@ async function callAuth(session: GrpcClient, method: string, request: Record<num
   return fields;
 }
 
+/** The protocol cannot list secrets, so this fetches the value and discards it. */
+export async function offersSecret(session: GrpcClient, id: string): Promise<boolean> {
+  try {
+    await callOnce(session, "/moby.buildkit.secrets.v1.Secrets/GetSecret", { 1: id });
+    return true;
+  } catch (error) {
+    if (error instanceof DockerError && error.status === 404) return false;
+    throw error;
+  }
+}
+
 export async function fetchLogin(session: GrpcClient, host: string): Promise<object> {
   const server = host === "docker.io" ? "registry-1.docker.io" : host;
-  const [username, secret] = await callAuth(session, "Credentials", { 1: server });
+  const [username, secret] = await callOnce(session, `${AUTH}/Credentials`, { 1: server });
   if (secret)
     return loginSchema.parse(username ? { username, password: secret } : { identitytoken: secret });
   // Only this method returns a saved registry token. Without such a token the call fails, because
   // it names no token server.
-  const [registrytoken] = await callAuth(session, "FetchToken", { 2: server }).catch(() => []);
+  const [registrytoken] = await callOnce(session, `${AUTH}/FetchToken`, { 2: server }).catch(
+    () => [],
+  );
   return loginSchema.parse({ registrytoken });
 }

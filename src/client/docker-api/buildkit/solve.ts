@@ -2,23 +2,26 @@
 import { existsSync } from "node:fs";
 import { mkdtemp } from "node:fs/promises";
 import { join, posix } from "node:path";
-import { parseReference } from "../../../formats/oci/reference.ts";
 import { readTextFile } from "../../../system/text-file.ts";
 import type { ContextCopy } from "../../dockerfile/plan.ts";
 import { buildDockerfile, unpackContext } from "../routes/build-routes.ts";
+import { readBuildKitOptions } from "../options/build-options.ts";
 import { unsupported } from "../options/container-config.ts";
 import type { Engine } from "../engine.ts";
 import type { Query } from "../protocol/exchange.ts";
 import { IMAGE_OPTIONS, buildImage } from "../images/image-build.ts";
 import { hasLinkedSource, listFollowPaths } from "./context-selection.ts";
 import type { GrpcClient } from "./grpc.ts";
-import { fetchFolder, fetchLogin, fetchUpload } from "./session.ts";
+import { findLinkedRef } from "./linked-builds.ts";
+import { fetchFolder, fetchLogin, fetchUpload, offersSecret } from "./session.ts";
 
 type Options = ReadonlyMap<string, string>;
 
 interface Solve {
   readonly options: Options;
-  readonly exporters: readonly { readonly type: string; readonly options: Options }[];
+  readonly names: readonly string[];
+  /** Waits for another build of the same client. @returns its template's id */
+  readonly awaitBuild: (ref: string) => Promise<string>;
   /** @param id default: the build's own session */
   readonly getSession: (id?: string) => Promise<GrpcClient>;
   readonly print: (line: string) => void;
@@ -26,33 +29,22 @@ interface Solve {
 }
 
 const HONOURED =
-  /^(filename|dockerfilekey|target|platform|no-cache|image-resolve-mode|shm-size|context|(build-arg|label|context|local-sessionid):.*)$/s;
+  /^(filename|dockerfilekey|target|platform|no-cache|image-resolve-mode|shm-size|add-hosts|ulimit|force-network-mode|context|(input-metadata|build-arg|label|context|local-sessionid):.*)$/s;
 /** Hints for BuildKit's cache and history. */
 const IGNORED = /^(cache-from|cache-imports|frontend\.caps|(vcs|sharedkey):.*)$/s;
-const FLAGS = new Map(
-  Object.entries({
-    "add-hosts": "--add-host",
-    "force-network-mode": "--network",
-    requestid: "--call",
-  }),
-);
 const UPLOAD_URL = "http://buildkit-session/";
 
-/** @returns the image's names @throws DockerError for what the builder cannot do */
-function checkRequest({ options, exporters }: Solve): string[] {
+/** @throws DockerError for what the builder cannot do */
+function checkRequest(options: Options): void {
+  const call = options.get("requestid")?.replace(/^frontend\./, "");
+  if (call !== undefined)
+    throw unsupported(`the option ${call === "lint" ? "--check" : `--call=${call}`} of a build`);
   for (const name of options.keys()) {
     if (!HONOURED.test(name) && !IGNORED.test(name))
-      throw unsupported(`the option ${FLAGS.get(name) ?? name} of a build`);
+      throw unsupported(`the option ${name} of a build`);
   }
   if (options.get("context")?.startsWith(UPLOAD_URL) === false)
     throw unsupported("a URL as a build's context");
-  const names = exporters.flatMap(({ type, options: own }) => {
-    if (type !== "moby" || own.get("push") === "true")
-      throw unsupported("an output other than --load");
-    return own.get("name")?.split(",") ?? [];
-  });
-  for (const name of names) parseReference(name);
-  return names;
 }
 
 /** Returns the parameters that `POST /build` would have. */
@@ -68,13 +60,15 @@ function toQuery({ options, signal }: Solve): Query {
   const texts: Record<string, string | undefined> = {
     target: options.get("target"),
     platform: options.get("platform"),
+    networkmode: options.get("force-network-mode"),
+    shmsize: options.get("shm-size"),
+    cachefrom: options.get("cache-imports") ?? options.get("cache-from"),
     buildargs: collect("build-arg:"),
     labels: collect("label:"),
   };
   const flags: Record<string, boolean> = {
     nocache: options.has("no-cache"),
     pull: options.get("image-resolve-mode") === "pull",
-    shmsize: options.has("shm-size"),
   };
   return { signal, text: (name) => texts[name] ?? "", flag: (name) => flags[name] ?? false };
 }
@@ -95,8 +89,9 @@ export async function solveDockerfile(
   solve: Solve,
   scratch: string,
 ): Promise<string> {
-  const { options, getSession, print } = solve;
-  const [names, query] = [checkRequest(solve), toQuery(solve)];
+  const { options, names, getSession, print } = solve;
+  checkRequest(options);
+  const [stepOptions, query] = [readBuildKitOptions(options), toQuery(solve)];
   const fetchLocal = async (name: string, selection: Parameters<typeof fetchFolder>[3]) => {
     const dir = join(await mkdtemp(join(scratch, "folder-")), "files");
     await fetchFolder(
@@ -140,8 +135,6 @@ export async function solveDockerfile(
       fetchContext("context", copies, `${dockerfile}.dockerignore`));
 
   const text = existsSync(dockerfile) ? await readTextFile(dockerfile, "the Dockerfile") : "";
-  if (/--mount=\S*type=secret/.test(text))
-    print("note: docker's --secret has no effect: the mounts use those of docker-api --secret");
   for (const [, stage = ""] of text.matchAll(/^\s*FROM\s.*\sAS\s+(\S+)/gim)) {
     if (options.has(`context:${stage.toLowerCase()}`))
       throw unsupported(`a build context that replaces the stage ${stage}`);
@@ -153,6 +146,8 @@ export async function solveDockerfile(
       `context:${name.replace(/^docker\.io\/(library\/)?|:latest$/g, "")}`,
     );
     if (source === undefined) return name;
+    const linked = findLinkedRef(options, source);
+    if (linked !== undefined) return solve.awaitBuild(linked);
     const [, kind, rest = ""] = /^(docker-image:\/\/|local:)(.*)/s.exec(source) ?? [];
     if (kind === undefined) throw unsupported(`the build context ${source}`);
     if (kind !== "local:") return rest;
@@ -170,6 +165,8 @@ export async function solveDockerfile(
     names,
     print,
     resolveName,
+    stepOptions,
+    offersSecret: async (name) => offersSecret(await getSession(), name),
     findLogin: async (host) => fetchLogin(await getSession(), host),
   });
 }

@@ -9,7 +9,12 @@ import type { ContextCopy } from "../../dockerfile/plan.ts";
 import { prepareBuild } from "../../dockerfile/prepare.ts";
 import { BuildProgress } from "../../dockerfile/progress.ts";
 import type { ParentImage } from "../../dockerfile/scope.ts";
-import { type TranslateOptions, translateDockerfile } from "../../dockerfile/translate.ts";
+import type { StepOptions } from "../../sandboxes/step-options.ts";
+import {
+  type TranslateOptions,
+  listSecretMounts,
+  translateDockerfile,
+} from "../../dockerfile/translate.ts";
 import { followLog } from "../../api/job-lines.ts";
 import { allowsSecret, toPolicyNetwork, toPolicyRules } from "../../sandboxes/policy.ts";
 import type { Engine } from "../engine.ts";
@@ -26,12 +31,15 @@ export interface BuildContext {
   readonly file: string;
 }
 
-interface ImageBuild {
+export interface ImageBuild {
   readonly text: string;
   readonly options: TranslateOptions;
   readonly parents: Parents;
   readonly context: BuildContext;
   readonly names: readonly string[];
+  readonly stepOptions?: StepOptions;
+  /** Reports whether the client has a value of its own for a secret. */
+  readonly offersSecret?: (name: string) => Promise<boolean>;
   /** Adjusts what the Dockerfile says. */
   readonly complete?: (request: BuildTemplateRequest) => BuildTemplateRequest;
   readonly print?: (line: string) => void;
@@ -51,6 +59,15 @@ function describeFailure(message: string, step: BuildStep | undefined): string {
     : `The command '${step.words.join(" ")}' returned a non-zero code: ${code}`;
 }
 
+/** A step would succeed without the client's value, and the image would be wrong. */
+const refuseSecret = (name: string): DockerError =>
+  new DockerError(
+    400,
+    `the build cannot take the secret ${name} from docker's --secret or compose's build.secrets, ` +
+      "because its value would stay in the build cache: remove the secret there, store it with " +
+      `\`templatecenter secret create ${name} --host HOST\`, and start docker-api with --secret ${name}`,
+  );
+
 /** @returns the template's id @throws DockerError */
 export async function buildImage(
   engine: Engine,
@@ -61,11 +78,16 @@ export async function buildImage(
     parents,
     context,
     names,
+    stepOptions,
+    offersSecret,
     complete = (request) => request,
     print = () => undefined,
   }: ImageBuild,
 ): Promise<string> {
   const { io, client, size, policy } = engine;
+  for (const name of listSecretMounts(text, { ...options, parents })) {
+    if (await offersSecret?.(name)) throw refuseSecret(name);
+  }
   const secretChoice = {
     // Unlike a container, a Dockerfile can name secrets, so it gets none by default.
     allows: (name: string) => policy.secrets !== undefined && allowsSecret(policy, name),
@@ -89,7 +111,9 @@ export async function buildImage(
     memory: size.memory,
     // Other builds run no program, and so need no rules.
     ...(files.stages.some(({ steps }) => steps.some(({ type }) => type === "run")) && {
-      step_network: toPolicyNetwork(policy),
+      ...stepOptions,
+      // A client can only close the network, which is within every policy.
+      step_network: stepOptions?.step_network ?? toPolicyNetwork(policy),
       step_rules: toPolicyRules(policy),
     }),
     image_changes: plan.image_changes,

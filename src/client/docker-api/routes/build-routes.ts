@@ -23,7 +23,13 @@ import { DockerError } from "../protocol/errors.ts";
 import type { Exchange, Query } from "../protocol/exchange.ts";
 import { parseFields } from "../protocol/field-names.ts";
 import { toDockerId, toImageId } from "../protocol/ids.ts";
-import { type BuildContext, IMAGE_OPTIONS, buildImage } from "../images/image-build.ts";
+import {
+  type BuildContext,
+  IMAGE_OPTIONS,
+  type ImageBuild,
+  buildImage,
+} from "../images/image-build.ts";
+import { listOptionNotes, readClassicOptions } from "../options/build-options.ts";
 import {
   findImage,
   findPlatform,
@@ -40,7 +46,7 @@ const pairsSchema = z.record(z.string(), z.string());
 
 const readPairs = (call: Query, name: string) => parseFields(pairsSchema, call.text(name));
 
-interface DockerfileBuild {
+interface DockerfileBuild extends Pick<ImageBuild, "stepOptions" | "offersSecret"> {
   readonly context: BuildContext & { readonly dockerfile: string };
   readonly names: readonly string[];
   readonly print: (line: string) => void;
@@ -105,7 +111,7 @@ export async function buildDockerfile(
   call: Query,
   wanted: DockerfileBuild,
 ): Promise<string> {
-  const { context, names, print } = wanted;
+  const { context, print } = wanted;
   const { dockerfile, file } = context;
   if (!existsSync(dockerfile))
     throw new DockerError(400, `Cannot locate specified Dockerfile: ${file}`);
@@ -122,8 +128,7 @@ export async function buildDockerfile(
   wanted.onStart?.();
 
   const parents = await findParents(engine, call, wanted, text, options);
-  if (call.flag("shmsize"))
-    print("note: shmsize has no effect: /dev/shm may take half of the VM's memory");
+  for (const note of listOptionNotes(call)) print(`note: ${note}`);
   const complete = ({ memory, image_changes, ...request }: BuildTemplateRequest) => ({
     ...request,
     platform: dependsOnPlatform(text) ? options.architecture : platform,
@@ -134,19 +139,16 @@ export async function buildDockerfile(
       labels: { ...image_changes?.labels, ...readPairs(call, "labels") },
     },
   });
-  return buildImage(engine, call, { text, options, parents, context, names, complete, print });
+  return buildImage(engine, call, { ...wanted, text, options, parents, complete });
 }
 
 async function build(engine: Engine, call: Exchange, scratch: string): Promise<void> {
   if (call.text("version") === "2")
     throw new DockerError(
       400,
-      `${unsupported("BuildKit without buildx").message}: set DOCKER_BUILDKIT=0`,
+      `${unsupported("BuildKit without buildx").message}: install buildx, or set DOCKER_BUILDKIT=0`,
     );
-  for (const name of ["remote", "extrahosts", "ulimits", "networkmode", "cpuquota", "cpusetcpus"]) {
-    if (!/^(|0|null|\[\]|default|bridge)$/.test(call.text(name)))
-      throw unsupported(`the option ${name} of a build`);
-  }
+  const stepOptions = readClassicOptions(call);
   const names = call.url.searchParams.getAll("t").filter((name) => name !== "");
   for (const name of names) parseReference(name);
   const dir = await unpackContext(call.request, scratch);
@@ -162,6 +164,7 @@ async function build(engine: Engine, call: Exchange, scratch: string): Promise<v
     context: { dir, dockerfile, file },
     names,
     print,
+    stepOptions,
     findLogin: async (host) => logins.find(([server]) => toHost(server) === host)?.[1] ?? {},
     onStart: () => call.begin(),
   });

@@ -132,7 +132,7 @@ async function* exportContainer(engine: Engine, container: Container, signal: Ab
     );
 }
 
-async function* readImage(
+export async function* readImage(
   { client, size }: Engine,
   { template_id, architecture = "amd64" }: Pick<SandboxInfo, "template_id" | "architecture">,
   signal: AbortSignal,

@@ -49,8 +49,7 @@ export function registerDockerApi(program: Command, context: CliContext): void {
       const logPath = `${path}.log`;
       if (flags.detach === true) return detach(io, logPath);
       const { serveEngine } = await import("../../../client/docker-api/server.ts");
-      const onReady = () =>
-        io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)} DOCKER_BUILDKIT=0\n`);
+      const onReady = () => io.out(`export DOCKER_HOST=${shellWord(`unix://${path}`)}\n`);
       const { DataGone, whileDataLasts } = await import("../../../client/api/data-watch.ts");
       await context.withLastingClient(command, async (client) => {
         const deps = {

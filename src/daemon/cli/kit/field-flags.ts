@@ -34,6 +34,8 @@ const INPUTS = new Map<string, readonly string[]>(
     servers: ["dns"],
     domain_name: ["domainname"],
     hosts: ["add-host"],
+    step_hosts: ["add-host"],
+    step_ulimits: ["ulimit"],
     shm_bytes: ["shm-size"],
     log_bytes: ["log-size"],
     "container/memory_bytes": ["container-memory"],

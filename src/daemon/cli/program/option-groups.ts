@@ -25,7 +25,7 @@ const RUN: Groups = {
 
 const TEMPLATE: Groups = {
   "Common options": "image name tag file build-arg expose expose-port cpu memory no-memory",
-  "Build steps": "target no-cache secret no-secrets check",
+  "Build steps": "target no-cache secret no-secrets network add-host ulimit check",
   "Command and readiness": "cmd arg env env-file user idle start ready probe no-probe probe-path",
   Image: `platform writable-layer-size ${LOGIN} registry-password`,
   Network:

@@ -5,6 +5,7 @@ import { type HostFolder, toGuestFolder } from "../../../client/folders/host-fol
 import { parseExtraHost } from "../../../client/sandboxes/extra-host.ts";
 import { collect } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
+import { collectUlimit } from "../kit/ulimit-flag.ts";
 
 export interface GuestFlags {
   readonly hostname?: string;
@@ -22,13 +23,6 @@ export interface GuestFlags {
   readonly containerMemory?: number;
   readonly containerCpus?: number;
   readonly init?: boolean;
-}
-
-function parseUlimit(text: string, before: readonly object[] = []): object[] {
-  const [, name, soft, hard = soft] = /^(\w+)=(-1|\d+)(?::(-1|\d+))?$/.exec(text) ?? [];
-  if (name === undefined)
-    throw new InvalidArgumentError("must be NAME=SOFT[:HARD], such as nofile=1024.");
-  return [...before, { name, soft: Number(soft), hard: Number(hard) }];
 }
 
 function parseBytes(text: string): number {
@@ -65,7 +59,7 @@ export const addGuestFlags = (command: Command): Command =>
       parseBytes,
     )
     .option("--log-blocking", "while the daemon is down, let output wait instead of dropping it")
-    .option("--ulimit <name=soft[:hard]>", "limit of commands (repeat)", parseUlimit)
+    .option("--ulimit <name=soft[:hard]>", "limit of commands (repeat)", collectUlimit)
     .option("--pids-limit <number>", "most processes and threads of all commands", positive)
     .option("--read-only", "mount the root file system read-only")
     .option("--container", "run the command as docker does: as process 1, in a cgroup")

@@ -8,6 +8,7 @@ import { platformOption } from "../kit/platform-flag.ts";
 import { mebibytes } from "../kit/quantities.ts";
 import { withStorageFlags } from "../kit/storage-flags.ts";
 import { CPU_UNIT, warnAboutSmallCpu } from "../kit/cpu-flag.ts";
+import { collectUlimit } from "../kit/ulimit-flag.ts";
 
 export function registerBuild(group: Command, context: CliContext): void {
   withStorageFlags(withLabelFile(withJson(group.command("build"))))
@@ -24,6 +25,18 @@ export function registerBuild(group: Command, context: CliContext): void {
     )
     .option("--no-secrets", "let RUN --mount take no stored secret that --secret does not name")
     .option("--build-arg <name=value>", "value of an ARG; NAME alone takes this shell's", collect)
+    .addOption(
+      new Option(
+        "--network <mode>",
+        "none: steps reach nothing; host is the same as default",
+      ).choices(["default", "host", "none"]),
+    )
+    .option(
+      "--add-host <name:address>",
+      "line of the steps' /etc/hosts; host-gateway is the node (repeat)",
+      collect,
+    )
+    .option("--ulimit <name=soft[:hard]>", "limit of the steps' commands (repeat)", collectUlimit)
     .option("--target <stage>", "build this stage (default: the last one)")
     .option("--no-cache", "do every step again, even if its result is cached")
     .option("--label <key=value>", "label of the template (repeat for more)", pair)

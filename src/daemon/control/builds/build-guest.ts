@@ -81,8 +81,14 @@ export class BuildGuest {
     buildDisks.add(id, deps.owner);
     try {
       await driver.restore(
-        // After a power cut, the step runs again.
-        { sandboxId: id, snapshot: from.snapshot, guest: { ...guest, skipsDiskSync: true }, dir },
+        {
+          sandboxId: id,
+          snapshot: from.snapshot,
+          // After a power cut, the step runs again.
+          guest: { ...guest, skipsDiskSync: true },
+          ...(guest.options && { newOptions: guest.options }),
+          dir,
+        },
         { signal, onRefusal: deps.say },
       );
       reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);

@@ -3,6 +3,7 @@ import {
   AppError,
   type Archives,
   type ArtifactRecord,
+  type GuestOptions,
   type GuestSpec,
   type HttpRule,
   type ImageConfig,
@@ -113,10 +114,11 @@ interface Parent {
   readonly image: ImageConfig;
 }
 
-/** What the steps may reach and ask. */
+/** What the steps may reach and ask, and their host names and limits. */
 interface Restrictions {
   readonly network?: NetworkConfig | undefined;
   readonly stepRules?: StoredEgress | undefined;
+  readonly options?: GuestOptions | undefined;
   /** Absent without any. */
   readonly key?: string;
 }
@@ -206,7 +208,7 @@ class StepBuild {
   async #stage(index: number): Promise<Stage> {
     const { stages, force = false } = this.#build;
     const { steps = [], stage = "", at = "" } = stages[index] ?? {};
-    const { network, stepRules, key } = this.#restrictions;
+    const { network, stepRules, options, key } = this.#restrictions;
     const deps: StageDeps = {
       ...this.#deps,
       // The boot of a parent runs no program of its image, so all builds share its result.
@@ -214,6 +216,7 @@ class StepBuild {
         ...this.#guest,
         ...(network && toGuestNetwork(network, this.#deps.isolateGuests)),
         ...(stepRules && { redirectedPorts: stepRules.ports }),
+        ...(options && { options }),
       },
       stepRules,
       restrictionsKey: key,
@@ -285,6 +288,7 @@ class StepBuild {
     await driver.probe({ signal });
     const { extra, guest_support: _host, ...guestVersions } = await driver.versions();
     const usesBase = this.#isOnDemand;
+    const { ulimits } = this.#restrictions.options ?? {};
     const key = sha256([
       file.digest,
       machineConfig,
@@ -293,6 +297,8 @@ class StepBuild {
       ...this.#owner,
       // Other builds expect the mounts of earlier steps, and 0.3.0 would leave out such a disk.
       ...(usesBase ? [{ usesBase }] : []),
+      // Limits stay in saved memory, so not even the result of a copy suits a build without them.
+      ...(ulimits === undefined ? [] : [{ ulimits }]),
     ]);
     const reserve: WithSpace = (bytes, work) => withSpace(this.#deps.space, bytes, work);
     const boot = async (): Promise<StepResult> => {
@@ -478,13 +484,14 @@ function requireImageConfig({ artifact_id: id, image_config }: ArtifactRecord): 
 
 /** @throws AppError as `EgressPolicies.plan` */
 async function openRestrictions(deps: StepBuildDeps, stored: StoredBuild, { project }: JobRecord) {
-  const { build, network, rules: encrypted } = unpackRestrictions(stored);
-  if ((network ?? encrypted) === undefined) return { build, restrictions: {} };
+  const { build, network, rules: encrypted, options } = unpackRestrictions(stored);
+  if ((network ?? encrypted ?? options) === undefined) return { build, restrictions: {} };
   const text = encrypted && (await deps.secretKeys.decrypt(encrypted, toStepRulesPurpose(project)));
   const rules = text === undefined ? undefined : (JSON.parse(text) as HttpRule[]);
   if (network !== undefined) assertCapability(deps.driver, "networkRules");
   const stepRules = rules && (await deps.egress.plan(undefined, { rules }, { project }));
-  return { build, restrictions: { network, stepRules, key: sha256([network, rules]) } };
+  const key = sha256([network, rules, ...(options === undefined ? [] : [options])]);
+  return { build, restrictions: { network, stepRules, options, key } };
 }
 
 export const createStepBuilds = (deps: StepBuildDeps): StepBuilds => ({

@@ -94,11 +94,11 @@ async function withStoredRestrictions(
   project: string | undefined,
 ): Promise<StoredBuild> {
   if (!restrictsSteps(build)) return build;
-  const { step_network: network, step_rules } = build;
+  const { step_rules } = build;
   const rules =
     step_rules &&
     (await secretKeys.encrypt(JSON.stringify(step_rules), toStepRulesPurpose(project)));
-  return packRestrictions(build, { network, rules });
+  return packRestrictions(build, rules);
 }
 
 function createJob(deps: BuildRequestDeps, context: CallContext, about: ReservedBuild): JobRecord {

@@ -116,3 +116,22 @@ test("restricted steps are stored in the form that 0.4.0 reads", async () => {
   expect(unpackRestrictions(stored)).toMatchObject({ network: restricted.step_network });
   expect(unpackRestrictions(stored).build.stages).toEqual(stages);
 });
+
+test("steps with hosts or limits are stored so that 0.4.0 fails instead of ignoring these", async () => {
+  const records = memoryRecords(await openMemoryCatalog());
+  const step = { type: "run" as const, words: ["true"], secrets: [{ name: "OWN" }] };
+  const stages = [{ image: "example.com/a:1", steps: [step] }];
+  const hosts = [{ name: "a.test", address: "127.0.0.1" }];
+  const ulimits = [{ name: "core" as const, soft: 0, hard: 0 }];
+  const request = { stages, step_hosts: hosts, step_ulimits: ulimits };
+  const job = records.get("job", await submitBuild(createDeps(records), request, context));
+  expect(Object.keys(job?.build ?? {})).toEqual(["stages", "image_digests"]);
+  const stored = parseStoredBuild(job ?? {})!;
+  expect(stored.stages[0]?.steps).toMatchObject([
+    { secrets: [{}, { name: "hosts-and-ulimits-of-steps-need-0.5.0" }, { name: "OWN" }] },
+  ]);
+  expect(unpackRestrictions(stored)).toMatchObject({
+    options: { hosts, ulimits },
+    build: { stages },
+  });
+});
