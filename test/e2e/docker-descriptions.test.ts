@@ -173,6 +173,7 @@ test("requests for containers, volumes and images have their events", async () =
 
 test("the engine names its parts, and keeps its id across a restart", async () => {
   expect(await docker("version")).toMatch(/Engine:[^]*Node\.js v[^]*templatecenter:/);
+  await expectFailure("swarm leave -f", 1, "not part of a swarm");
   const { ID } = await get("/info");
   expect(ID).toMatch(/^[0-9a-f-]{36}$/);
   await user.killApi();

@@ -10,7 +10,7 @@ import { inspectContainer, toContainerState } from "../containers/container-view
 import type { EngineEvent } from "../containers/engine-events.ts";
 import { listContainers } from "./container-list.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
-import { ignoreErrors } from "../protocol/errors.ts";
+import { DockerError, ignoreErrors } from "../protocol/errors.ts";
 import { API_VERSION, Exchange } from "../protocol/exchange.ts";
 import { compileFilters } from "../protocol/filters.ts";
 import { listImages } from "../images/images.ts";
@@ -177,6 +177,10 @@ export const reportRoutes: EngineRoutes = {
   },
   "GET /version": describeVersion,
   "GET /info": info,
+  // Clients leave a swarm as a precaution, and ignore only this status.
+  "POST /swarm/leave"() {
+    throw new DockerError(503, "This node is not part of a swarm");
+  },
   "GET /events": followEvents,
   "GET /containers/json": listContainers,
   async "GET /containers/*/json"({ io, client, containers }, call, name) {
