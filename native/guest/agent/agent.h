@@ -20,7 +20,7 @@ enum host_frame {
   HELLO = 1, RENEW, START, INPUT, INPUT_END, FORGET, SIGNAL, RESIZE, CREDIT,
   OPEN, DIAL, FILE_WORK, WATCH, CLOCK, ADJUST, LOG_TAKEN, ACCEPT, ENTER_ROOT, MOUNT, LIMIT,
   PART, MESSAGE, NETWORKS, FOLDER, EXPORT, HOLD,
-  KILL_LEFTOVERS = 30
+  ATTACH, CONFIRM, RELEASE, KILL_LEFTOVERS
 };
 enum agent_frame {
   WELCOME = 32, PROCESS, LISTED, STARTED, OUTPUT, ERRORS, TAKEN, EXITED, DONE, WATCHED, TIME, LOG,
@@ -37,6 +37,8 @@ enum { IS_COMMAND = 32 };
 enum { IS_CONTAINER = 64, HAS_INIT = 128, JOINS_CONTAINER = 4096 };
 /* The timeout follows the environment: its milliseconds, and its end by the host's clock. */
 enum { HAS_TIMEOUT = 1 << 20 };
+/* The key of an attachment follows the flags. */
+enum { HAS_ATTACHMENT = 8192, KEY_BYTES = 16 };
 /* Flags that only this program sets: the output is thrown away, the process is an operation on
  * files and not the user's, and the host knows of its end. */
 enum { IS_UNHEARD = 256, IS_WORK = 512, IS_OVER = 1024 };
@@ -46,6 +48,7 @@ enum { HAS_RELAYS = 2048 };
 
 enum kind {
   PROCESS_STREAM, READ_STREAM, WRITE_STREAM, SOCKET_STREAM, WATCH_STREAM, ACCEPT_STREAM,
+  ATTACHMENT_STREAM,
   /* These two carry whole messages, without credit. */
   NETWORK_STREAM, FOLDER_STREAM
 };
@@ -87,6 +90,8 @@ struct stream {
   size_t waiting_bytes, waiting_from;
   uint8_t *note;                /* the host's own description of a process */
   uint32_t note_bytes;
+  int attachment_count;         /* of a process */
+  struct attachment *attachment; /* of an ATTACHMENT_STREAM */
 };
 
 /* Reads a payload. Reading past its end gives zeros and empty texts. */
@@ -116,6 +121,8 @@ extern struct stream *streams;
 struct stream *find_stream(uint32_t id);
 struct stream *add_stream(uint32_t id, enum kind kind);
 void remove_stream(struct stream *);
+/* The descriptor that takes the stream's input, or -1. */
+int input_of(const struct stream *);
 void take_input(struct stream *, const uint8_t *bytes, size_t count);
 void write_input(struct stream *);
 void read_output(struct stream *, int *fd, uint32_t type, size_t share);
@@ -146,6 +153,27 @@ void note_ended_command(const struct stream *);
 void kill_leftovers(uint32_t seen_pid);
 void enforce_timeouts(int *timeout_ms);
 void advance_timeouts(long host_ms);
+
+/* attachments.c */
+const uint8_t *read_key(struct reader *);
+/* Returns an error number, or 0. The attachment is removed unless it gets a process in this turn. */
+int reserve_attachment(const uint8_t *key);
+void attach_to_process(const uint8_t *key, struct stream *process, int has_started_it);
+void attach(uint32_t id, struct reader);
+void confirm_output(struct stream *, uint64_t to);
+void release_attachment(struct reader);
+void unlink_attachments(const struct stream *removed);
+void note_lost_host(void);
+void note_sandbox(const char *machine_id);
+struct stream *attached_process(const struct stream *);
+void count_input(const struct stream *, size_t bytes);
+/* The most bytes for `keep_output`. Reading them into `place`, if it is set, saves a copy. */
+size_t attachment_room(const struct stream *process, uint8_t **place);
+void keep_output(const struct stream *process, int is_errors, const uint8_t *bytes, size_t count);
+/* Returns whether a client may still come for the exit. */
+int keep_exit(const struct stream *process, const uint32_t exit[3]);
+void serve_attachments(void);
+void poll_attachments(int *timeout_ms);
 
 /* container.c */
 /* The root of the cgroups, whatever is mounted over it, or -1 outside of a guest. */
@@ -307,6 +335,7 @@ extern int host_is_there, tools_fd, identity_fd;
 /* The /proc of the agent's own process namespace, or -1 outside of a guest. */
 extern int proc_fd;
 long now_ms(void);
+size_t share_of_turn(int ready);
 /* `timeout_ms` is for poll, where -1 means none. */
 void shorten_timeout(int *timeout_ms, long to_ms);
 void host_arrived(void);

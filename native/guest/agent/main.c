@@ -24,7 +24,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 6, MAX_STREAMS = 1000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 6, MAX_STREAMS = 2000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 
@@ -128,11 +128,13 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
   case ENTER_ROOT: host_confirms_end = 1; send_number(DONE, id, enter_root()); return;
   case MOUNT: send_number(DONE, id, mount_for_host(from)); return;
   case LIMIT: send_number(DONE, id, set_limits(from)); return;
+  case RELEASE: release_attachment(from); return;
   case WATCH: watch(id, from); return;
   case NETWORKS: set_networks(id, from); return;
   }
   if (!one) {
     if (type == START) start_process(id, from);
+    else if (type == ATTACH) attach(id, from);
     else if (type == OPEN) open_file(id, from);
     else if (type == DIAL) dial(id, from);
     else if (type == ACCEPT) await_connection(id, from);
@@ -149,6 +151,7 @@ void handle_frame(uint32_t type, uint32_t id, uint8_t *payload, uint32_t bytes) 
     /* Credit may cross the report of the end. A program in the background would then wait for more. */
     if (!(one->flags & IS_OVER)) one->flags &= ~IS_UNHEARD;
     break;
+  case CONFIRM: confirm_output(one, read_u64(&from)); break;
   case SIGNAL: send_signal(one, from); break;
   case RESIZE: resize(one, from); break;
   case MESSAGE:
@@ -195,6 +198,7 @@ static int poll_streams(int count, int *timeout_ms) {
     int wants = one->flags & IS_UNHEARD || (has_room && one->credit > 0);
     if (one->kind == ACCEPT_STREAM) wants = has_room;
     if (one->flags & IS_COMMAND && !log_wants_more()) wants = 0;
+    if (!attachment_room(one, 0)) wants = 0;
     int has_input = one->waiting_from < one->waiting_bytes || one->connecting;
     if (one->connecting && one->report >= 0) has_input = 0;
     if (is_paused(one, timeout_ms)) wants = has_input = 0;
@@ -202,7 +206,7 @@ static int poll_streams(int count, int *timeout_ms) {
     int output = wants && !one->connecting && !has_reached_limit(one, 0) ? one->output : -1;
     int errors = wants && !has_reached_limit(one, 1) ? one->errors : -1;
     int third = awaits_report(one) ? one->report : errors;
-    polled[count++] = (struct pollfd){has_input ? one->input : -1, POLLOUT, 0};
+    polled[count++] = (struct pollfd){has_input ? input_of(one) : -1, POLLOUT, 0};
     polled[count++] = (struct pollfd){output, POLLIN, 0};
     polled[count++] = (struct pollfd){third, POLLIN, 0};
   }
@@ -210,11 +214,15 @@ static int poll_streams(int count, int *timeout_ms) {
 }
 
 /* Divides a turn's output evenly, so that many busy streams neither overfill the link nor starve. */
+size_t share_of_turn(int ready) {
+  size_t share = TURN_BYTES / (ready ? ready : 1);
+  return share < MIN_SHARE_BYTES ? MIN_SHARE_BYTES : share;
+}
+
 static size_t output_share(int count) {
   int ready = 0;
   for (int at = 4; at < count; at += 3) ready += !!polled[at + 1].revents + !!polled[at + 2].revents;
-  size_t share = TURN_BYTES / (ready ? ready : 1);
-  return share < MIN_SHARE_BYTES ? MIN_SHARE_BYTES : share;
+  return share_of_turn(ready);
 }
 
 /* The streams are those of `poll_streams`, in its order, unless one was removed meanwhile. */
@@ -336,7 +344,9 @@ int main(int count, char **words) {
     int first_folder = used + poll_networks(polled + used);
     int all = first_folder + poll_folders(polled + first_folder, &timeout_ms);
     enforce_timeouts(&timeout_ms);
-    if (poll(polled, all, is_ending ? 20 : timeout_ms) < 0) continue;
+    poll_attachments(&timeout_ms);
+    if (is_ending) shorten_timeout(&timeout_ms, 20);
+    if (poll(polled, all, timeout_ms) < 0) continue;
     serve_networks(polled + used);
     serve_folders(polled + first_folder);
     if (polled[0].revents) {
@@ -351,6 +361,7 @@ int main(int count, char **words) {
     if (polled[1].revents & POLLIN) link_read();
     serve_hold();
     tell_ends();
+    serve_attachments();
     if (host_is_there) log_send();
     link_write();
     end_with_main();

@@ -33,6 +33,7 @@ struct wanted {
   char *folder, **words, **environment;
   int tag;
   struct timeout timeout;
+  const uint8_t *key;
   uint8_t *note;
   uint32_t note_bytes;
 };
@@ -58,7 +59,9 @@ static uint32_t read_flags(struct reader *from) {
 
 static int read_wanted(struct wanted *to, struct reader from) {
   int has_timeout = read_u32(&(struct reader){from.at, from.end}) & HAS_TIMEOUT;
+  int has_key = read_u32(&(struct reader){from.at, from.end}) & HAS_ATTACHMENT;
   to->flags = read_flags(&from);
+  to->key = has_key ? read_key(&from) : 0;
   to->tag = to->flags & (IS_MAIN | IS_TOOL) ? 0 : choose_tag();
   to->uid = read_u32(&from);
   to->gid = read_u32(&from);
@@ -223,6 +226,7 @@ static void add_process(uint32_t id, const struct wanted *wanted, struct ends *e
   struct stream *one = add_stream(id, PROCESS_STREAM);
   if (!one) return;
   one->flags = wanted->flags;
+  if (wanted->key) one->flags |= IS_UNHEARD, attach_to_process(wanted->key, one, 1);
   one->pid = pids.outer ? (int)pids.outer : child;
   one->reaper = pids.outer && !(wanted->flags & IS_CONTAINER) ? child : 0;
   one->seen_pid = pids.seen;
@@ -271,6 +275,7 @@ void start_process(uint32_t id, struct reader from) {
   int is_main = wanted.flags & IS_MAIN;
   if (!is_read || (is_main && main_process)) failed[0] = EINVAL;
   else if (is_missing(&wanted)) failed[0] = ENOENT, failed[1] = RUNNING;
+  else if (wanted.key && (failed[0] = reserve_attachment(wanted.key))) failed[1] = PREPARING;
   else if (open_ends(&ends, &wanted)) failed[0] = errno;
   /* The next process is number 1 of a new space, to which all later ones belong. */
   else if (is_main && is_init && unshare(CLONE_NEWPID)) failed[0] = errno;
@@ -299,6 +304,7 @@ void start_process(uint32_t id, struct reader from) {
 
 /* Ends what belonged to the host that is gone. Processes continue, and do not wait for a reader. */
 void leave_host(void) {
+  note_lost_host();
   for (struct stream *one = streams, *next; one; one = next) {
     next = one->next;
     if (one->kind != PROCESS_STREAM || one->flags & IS_WORK) remove_stream(one);
@@ -341,6 +347,8 @@ static int tell_end(struct stream *one) {
   if (WIFSIGNALED(one->status)) end[1] = WTERMSIG(one->status);
   else end[0] = WEXITSTATUS(one->status);
   end[2] = one->timeout.is_exceeded && end[1] == SIGKILL;
+  /* The end of the sandbox would take with it what its attached clients have not got. */
+  if (keep_exit(one, end) && one->flags & IS_COMMAND && main_process && !main_process->exited) return 0;
   send_frame(EXITED, one->id, end, sizeof end);
   note_ended_command(one);
   one->flags |= IS_OVER | IS_UNHEARD;

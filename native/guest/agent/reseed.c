@@ -53,8 +53,9 @@ void renew(struct reader from) {
   char *name = read_text(&from);
   if (*name && is_in_guest) sethostname(name, strlen(name));
   for (uint32_t files = read_u32(&from); files > 0 && from.at < from.end; files--) {
-    char *file = read_text(&from);
-    write_identity(file, read_text(&from));
+    char *file = read_text(&from), *content = read_text(&from);
+    write_identity(file, content);
+    if (!strcmp(file, "machine-id")) note_sandbox(content);
     restore_names(file);
   }
   send_frame(DONE, 0, 0, 0);

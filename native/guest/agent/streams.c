@@ -54,6 +54,7 @@ void remove_stream(struct stream *one) {
   struct stream **at = &streams;
   while (*at != one) at = &(*at)->next;
   *at = one->next;
+  unlink_attachments(one);
   if (one->input == one->output) one->input = -1;
   shut(&one->input);
   shut(&one->output);
@@ -64,7 +65,24 @@ void remove_stream(struct stream *one) {
   free(one);
 }
 
+int input_of(const struct stream *one) {
+  if (!one->attachment) return one->input;
+  const struct stream *process = attached_process(one);
+  return process && !process->input_ends ? process->input : -1;
+}
+
+static void report_taken(struct stream *one, size_t count) {
+  count_input(one, count);
+  send_number(TAKEN, one->id, count);
+}
+
 static void end_input(struct stream *one) {
+  if (one->attachment) {
+    struct stream *process = attached_process(one);
+    one->input_ends = 2;
+    if (process) process->input_ends |= 1, write_input(process);
+    return;
+  }
   /* A helper reports the result. */
   if (one->kind == WRITE_STREAM && one->report < 0) {
     /* Some file systems report a full disk only here. */
@@ -85,9 +103,10 @@ static void end_input(struct stream *one) {
 /* Writes as much as the stream takes now, and tells the host, so that it sends more. Returns the
  * number of bytes, or -1 if the stream has failed and is gone. */
 static ssize_t pass_input(struct stream *one, const uint8_t *bytes, size_t count) {
-  size_t taken = 0;
-  while (one->input >= 0 && taken < count) {
-    ssize_t written = write(one->input, bytes + taken, count - taken);
+  int input = input_of(one);
+  size_t taken = input < 0 ? count : 0;
+  while (taken < count) {
+    ssize_t written = write(input, bytes + taken, count - taken);
     if (written < 0 && errno == EINTR) continue;
     if (written < 0 && errno == EAGAIN) break;
     if (written < 0 && one->kind == WRITE_STREAM && one->report < 0) {
@@ -98,7 +117,7 @@ static ssize_t pass_input(struct stream *one, const uint8_t *bytes, size_t count
     /* After an error, nobody reads this input any more. */
     taken = written < 0 ? count : taken + written;
   }
-  if (taken) send_number(TAKEN, one->id, taken);
+  if (taken) report_taken(one, taken);
   return taken;
 }
 
@@ -118,8 +137,8 @@ void write_input(struct stream *one) {
 /* Only what the stream does not take at once is copied. */
 void take_input(struct stream *one, const uint8_t *bytes, size_t count) {
   size_t left = one->waiting_bytes - one->waiting_from;
-  if (one->input < 0 || one->input_ends || left + count > INPUT_BYTES) {
-    send_number(TAKEN, one->id, count);
+  if (input_of(one) < 0 || one->input_ends || left + count > INPUT_BYTES) {
+    report_taken(one, count);
     return;
   }
   ssize_t taken = left ? 0 : pass_input(one, bytes, count);
@@ -159,13 +178,16 @@ static size_t complete_line(int terminal, uint8_t *part, size_t count, size_t mo
 void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
   static uint8_t unheard[PART_BYTES];
   int is_heard = !(one->flags & IS_UNHEARD);
-  size_t left = !is_heard ? sizeof unheard : one->credit < share ? one->credit : share;
+  size_t left = is_heard && one->credit < share ? one->credit : share;
   /* The log keeps only so much that the host has not taken. */
   if (one->flags & IS_COMMAND && left > PART_BYTES) left = PART_BYTES;
   ssize_t count;
   do {
-    size_t most = left < FRAME_BYTES ? left : FRAME_BYTES;
-    uint8_t *part = is_heard ? begin_frame(most) : unheard;
+    uint8_t *part = unheard;
+    size_t most = attachment_room(one, &part);
+    if (most > left) most = left;
+    if (is_heard) part = begin_frame(most);
+    else if (part == unheard) most = sizeof unheard;
     /* The output may have used up the credit of the errors. Reading nothing looks like the end. */
     if (!most || !part) return;
     count = read(*fd, part, most);
@@ -174,9 +196,9 @@ void read_output(struct stream *one, int *fd, uint32_t type, size_t share) {
     if (one->flags & HAS_TERMINAL) count = complete_line(*fd, part, count, most);
     if (one->exited) one->late.bytes[fd == &one->errors] += count;
     if (one->flags & IS_COMMAND) log_add(fd == &one->errors ? FROM_ERRORS : FROM_OUTPUT, part, count);
-    if (!is_heard) return;
-    one->credit -= count;
-    end_frame(type, one->id, count);
+    keep_output(one, fd == &one->errors, part, count);
+    if (part == unheard) return;
+    if (is_heard) one->credit -= count, end_frame(type, one->id, count);
     left -= count;
   } while (count == FRAME_BYTES);
   if (count > 0) {

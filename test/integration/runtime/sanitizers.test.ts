@@ -17,6 +17,7 @@ beforeAll(() => {
 
 describe("the agent with sanitizers", async () => {
   await import("./agent.test.ts");
+  await import("./agent-attachments.test.ts");
 });
 
 describe("the launcher with sanitizers", async () => {

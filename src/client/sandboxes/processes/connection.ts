@@ -1,11 +1,17 @@
 /** One connection to a process in a sandbox. `RemoteProcess` replaces it when it is lost. */
 import { PassThrough } from "node:stream";
-import type { AttachmentMessage, AttachmentRequest } from "../../../domain/index.ts";
+import { UNRESPONSIVE, isAppError } from "../../../domain/core.ts";
+import type { AttachmentMessage, AttachmentRequest, Clock } from "../../../domain/index.ts";
 import type { Client } from "../../api/client.ts";
 import { readJsonLines } from "../../api/json-lines.ts";
 import type { LineOf } from "../../api/route-types.ts";
 
 const ROUTE = "POST /v1/sandboxes/{id}/processes/attachment/input";
+
+export interface ProcessDeps {
+  readonly client: Client;
+  readonly clock: Clock;
+}
 
 export type ConnectionEvent = LineOf<typeof ROUTE>;
 
@@ -21,6 +27,13 @@ export interface ConnectionRequest {
   readonly sandboxId: string;
   readonly request: AttachmentRequest;
   readonly signal: AbortSignal;
+}
+
+/** Whether the failure may be over at a later attempt. */
+export function mayPass(error: unknown): boolean {
+  if (!isAppError(error)) return true;
+  if (error.meta["reason"] === UNRESPONSIVE) return false;
+  return error.row.retryable || error.code === "daemon_unreachable";
 }
 
 export async function openConnection(

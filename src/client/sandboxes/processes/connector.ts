@@ -5,24 +5,23 @@ import {
   AppError,
   type ErrorCode,
   INTERRUPTED,
-  UNRESPONSIVE,
   backoffMs,
   endText,
   errorText,
   isAppError,
 } from "../../../domain/core.ts";
-import type { AttachmentRequest, Clock } from "../../../domain/index.ts";
-import type { Client } from "../../api/client.ts";
-import { type ConnectionEvent, type ProcessConnection, openConnection } from "./connection.ts";
-import { lacksAttachments, openOlderConnection } from "./older-connection.ts";
+import type { AttachmentRequest } from "../../../domain/index.ts";
+import {
+  type ConnectionEvent,
+  type ProcessConnection,
+  type ProcessDeps,
+  mayPass,
+  openConnection,
+} from "./connection.ts";
+import { lacksAttachments, openPlainConnection } from "./plain-connection.ts";
 
 const RETRY = { firstMs: 50, maxMs: 1_000 };
 const PAUSE_CHECK_MS = 500;
-
-export interface ProcessDeps {
-  readonly client: Client;
-  readonly clock: Clock;
-}
 
 export interface Connected extends ConnectionEvent {
   readonly connection: ProcessConnection;
@@ -50,12 +49,6 @@ function isInterrupted(error: unknown): boolean {
   if (!isAppError(error)) return true;
   if (error.code !== "daemon_unreachable") return error.meta["reason"] === INTERRUPTED;
   return CUT_CODES.has((error.cause as NodeJS.ErrnoException | undefined)?.code);
-}
-
-export function mayPass(error: unknown): boolean {
-  if (!isAppError(error)) return true;
-  if (error.meta["reason"] === UNRESPONSIVE) return false;
-  return error.row.retryable || error.code === "daemon_unreachable";
 }
 
 export class Connector {
@@ -131,7 +124,7 @@ export class Connector {
     const wanted = { sandboxId: this.sandboxId, request, signal: this.#signal };
     const connection = await openConnection(client, wanted).catch((error: unknown) => {
       if (!lacksAttachments(error)) throw error;
-      return openOlderConnection(client, wanted, this.#onInputTaken);
+      return openPlainConnection(this.#deps, wanted, this.#onInputTaken);
     });
     try {
       const { started, ...first } = await readEvent(connection);

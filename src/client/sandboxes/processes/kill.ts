@@ -1,5 +1,5 @@
 /** Ends a process in a sandbox, and everything that it has started. */
-import type { ProcessDeps } from "./connector.ts";
+import type { ProcessDeps } from "./connection.ts";
 
 export async function killProcess(
   { client }: ProcessDeps,

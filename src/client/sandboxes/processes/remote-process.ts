@@ -10,8 +10,13 @@ import type {
   TerminalSize,
 } from "../../../domain/index.ts";
 import type { ChangeProcessRequest } from "../../api/schema.ts";
-import type { ConnectionEvent, ProcessConnection } from "./connection.ts";
-import { type Connected, Connector, type ProcessDeps, mayPass, readEvent } from "./connector.ts";
+import {
+  type ConnectionEvent,
+  type ProcessConnection,
+  type ProcessDeps,
+  mayPass,
+} from "./connection.ts";
+import { type Connected, Connector, readEvent } from "./connector.ts";
 import { KeptInput } from "./kept-input.ts";
 import { killProcess } from "./kill.ts";
 
@@ -240,7 +245,7 @@ export class RemoteProcess {
     if (!mayPass(error)) throw error;
     const [key, position] = [this.#key, this.#position];
     if (position === undefined) {
-      const why = "its template or its node is too old to continue a command's input and output";
+      const why = "continuing it needs a current template and daemon, and WebSockets at a proxy";
       if (this.#input.isUsed || this.#options.onLoss === undefined)
         throw isAppError(error) ? error : this.#connector.toLossError(why);
       this.#reportLoss(why);

@@ -14,7 +14,7 @@ import { REQUEST, encode } from "./frames.ts";
 import { GuestError, numberAt } from "./guest-stream.ts";
 import { SharedOutput } from "./shared-output.ts";
 
-export const ATTACHMENTS_PROTOCOL = 7;
+export const ATTACHMENTS_PROTOCOL = 6;
 const { ENOENT, ESTALE, ERANGE, EALREADY } = constants.errno;
 
 /** Adds the progress of the input to the output. */

@@ -1,0 +1,174 @@
+/** A command's client at single, chosen faults: what still arrives, and what it says otherwise. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { type TestDaemon, waitFor } from "../support/daemon.ts";
+import { scaled } from "../support/time-scale.ts";
+import { type FaultyProxy, startFaultyProxy } from "./setup/faulty-proxy.ts";
+import { a, b, cli, main, run, useSandboxPair } from "./setup/sandbox-pair.ts";
+
+const KEY = "0123456789abcdef".repeat(2);
+/** Writes more than a guest keeps for an absent client. */
+const FLOOD = "until [ -e /go ]; do sleep 0.1; done; head -c 3000000 /dev/zero; echo > /flooded";
+
+useSandboxPair();
+let proxy: FaultyProxy;
+beforeAll(async () => {
+  proxy = await startFaultyProxy(a);
+  return () => proxy.close();
+});
+
+const at = (node: TestDaemon) => ["--data-dir", node.dataDir];
+const sh = (id: string, script: string) => run(a, { command: ["sh", "-c", script] }, id);
+const awaitFile = (id: string, path: string) =>
+  waitFor(
+    `${path} in ${id}`,
+    async () => (await sh(id, `test -e ${path} && echo yes`)).stdout === "yes\n",
+  );
+
+async function create(sandbox_id: string): Promise<void> {
+  const body = { template_id: "web", sandbox_id };
+  expect((await a.request("POST", "/v1/sandboxes", body)).status).toBe(201);
+  onTestFinished(async () => void (await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`)));
+}
+
+/** Resolves when the script runs. */
+async function startClient(words: string[], script: string) {
+  const child = spawn(process.execPath, [main, ...words, "sh", "-c", `echo ready; ${script}`]);
+  onTestFinished(() => void child.kill("SIGKILL"));
+  const output = { stdout: "", stderr: "" };
+  for (const name of ["stdout", "stderr"] as const)
+    child[name].on("data", (bytes: Buffer) => (output[name] += bytes.toString()));
+  const ended = once(child, "close").then(([code]: unknown[]) => ({ code, ...output }));
+  await waitFor("the script", () => output.stdout !== "" || child.exitCode !== null);
+  expect(output.stdout, output.stderr).toMatch(/^ready\n/);
+  return { child, ended };
+}
+
+/** Cuts the next connection on which the daemon sends the text, before the text. */
+function cutBefore(text: string): void {
+  proxy.cut = (part, from) => {
+    if (from === "client" || !part.includes(text)) return undefined;
+    proxy.cut = undefined;
+    return part.indexOf(text);
+  };
+}
+
+test.each(["started", "exited"])("a command runs once if its event %s is lost", async (event) => {
+  cutBefore(`"${event}"`);
+  const { ended } = await startClient(
+    ["--server", proxy.url, "exec", "one"],
+    `echo ran >> /${event}; exit 3`,
+  );
+  expect(await ended).toEqual({ code: 3, stdout: "ready\n", stderr: "" });
+  expect(proxy.cut).toBeUndefined();
+  expect((await sh("one", `cat /${event}`)).stdout).toBe("ran\n");
+});
+
+test.each(["started", "exited"])("run --rm ends well if its event %s is lost", async (event) => {
+  cutBefore(`"${event}":`);
+  const { ended } = await startClient(
+    ["--server", proxy.url, "run", "-q", "--rm", "web"],
+    "exit 3",
+  );
+  expect(await ended).toEqual({ code: 3, stdout: "ready\n", stderr: "" });
+  expect(proxy.cut).toBeUndefined();
+  expect(await a.items("/v1/sandboxes")).toHaveLength(1);
+});
+
+test("the output and the exit of commands that end without a client outlast the daemon", async () => {
+  const script = "until [ -e /last ]; do sleep 0.1; done; echo last; echo > /over; exit 4";
+  const clients = [
+    await startClient([...at(b), "exec", "one"], script),
+    await startClient([...at(a), "run", "-q", "--rm", "--name", "own", "web"], script),
+  ];
+  for (const { child } of clients) child.kill("SIGSTOP");
+  await a.stop();
+  await a.start();
+  for (const id of ["one", "own"]) {
+    await sh(id, "echo > /last");
+    await awaitFile(id, "/over");
+  }
+  await a.kill();
+  for (const { child } of clients) child.kill("SIGCONT");
+  await a.start();
+  for (const { ended } of clients)
+    expect(await ended).toEqual({ code: 4, stdout: "ready\nlast\n", stderr: "" });
+});
+
+test(
+  "input and output follow a sandbox to another node",
+  { timeout: scaled(180_000) },
+  async () => {
+    await create("moved");
+    const { child, ended } = await startClient([...at(a), "exec", "-i", "moved"], "cat");
+    const lines = Array.from({ length: 300_000 }, (_, number) => `${number}\n`).join("");
+    child.stdin.write(lines);
+    const isHealthy = async () => (await a.items("/v1/nodes")).every(({ healthy }) => healthy);
+    await waitFor("both nodes", isHealthy);
+    expect(await a.request("POST", "/v1/sandboxes/moved/move", {})).toMatchObject({ status: 200 });
+    child.stdin.end(lines);
+    const { stdout, ...end } = await ended;
+    expect(end).toEqual({ code: 0, stderr: "" });
+    expect(stdout === `ready\n${lines}${lines}`).toBe(true);
+  },
+);
+
+test("a command waits neither in a fork, nor for a local client that was killed", async () => {
+  await create("origin");
+  const { child } = await startClient([...at(a), "exec", "origin"], FLOOD);
+  const { body } = await a.request("POST", "/v1/sandboxes/origin/fork", {});
+  const [copy] = body["items"] as [{ sandbox: { sandbox_id: string } }];
+  child.kill("SIGKILL");
+  for (const id of [copy.sandbox.sandbox_id, "origin"]) {
+    await sh(id, "echo > /go");
+    await awaitFile(id, "/flooded");
+  }
+  await a.request("DELETE", `/v1/sandboxes/${copy.sandbox.sandbox_id}`);
+});
+
+test("the client says that the sandbox was deleted", async () => {
+  await create("deleted");
+  const { ended } = await startClient([...at(b), "exec", "deleted"], "sleep 600");
+  await a.request("DELETE", "/v1/sandboxes/deleted");
+  expect((await ended).stderr).toMatch(/sandbox deleted has ended before its command: .*deleted/);
+  expect((await ended).code).not.toBe(0);
+});
+
+test("a command that reads none of its input ends all the same", async () => {
+  const result = await cli(b, ["exec", "-i", "one", "echo", "done"], Buffer.alloc(5_000_000));
+  expect(result).toEqual({ code: 0, stdout: "done\n", stderr: "" });
+});
+
+test.each([
+  ["", 400, "must begin with a line"],
+  ["no JSON\n", 400, "JSON"],
+  ['{"to":"pid","pid":1,"key":"short"}\n', 400, "32 hexadecimal digits"],
+  [`{"to":"key","key":"${"f".repeat(32)}","position":0}\n`, 404, "no such attachment"],
+  [`\uFEFF{"to":"command","key":"${KEY}","command":["sleep","9"]}\r\n{"stdn":1}\r\n`, 200, "stdn"],
+  [`{"to":"key","key":"${KEY}","position":5}`, 404, "earlier state"],
+])("the body %j gets a clear error", async (body, status, text) => {
+  const response = await fetch(`${a.url}/v1/sandboxes/one/processes/attachment/input`, {
+    method: "POST",
+    body,
+  });
+  expect([response.status, await response.text()]).toEqual([status, expect.stringContaining(text)]);
+});
+
+test(
+  "a command goes on without a client that stays away, which then learns what is missing",
+  { timeout: scaled(300_000) },
+  async () => {
+    await create("alone");
+    const { child, ended } = await startClient([...at(a), "exec", "alone"], FLOOD);
+    child.kill("SIGSTOP");
+    await a.kill();
+    await a.start();
+    expect(await sh("alone", "echo > /go; until [ -e /flooded ]; do sleep 1; done")).toMatchObject({
+      code: 0,
+    });
+    child.kill("SIGCONT");
+    expect((await ended).stderr).toMatch(/\d+ bytes of the command's output are missing/);
+    expect((await ended).code).not.toBe(0);
+  },
+);
