@@ -26,8 +26,8 @@ const awaitFile = (id: string, path: string) =>
     async () => (await sh(id, `test -e ${path} && echo yes`)).stdout === "yes\n",
   );
 
-async function create(sandbox_id: string): Promise<void> {
-  const body = { template_id: "web", sandbox_id };
+async function create(sandbox_id: string, template_id = "web"): Promise<void> {
+  const body = { template_id, sandbox_id };
   expect((await a.request("POST", "/v1/sandboxes", body)).status).toBe(201);
   onTestFinished(async () => void (await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`)));
 }
@@ -36,6 +36,7 @@ async function create(sandbox_id: string): Promise<void> {
 async function startClient(words: string[], script: string) {
   const child = spawn(process.execPath, [main, ...words, "sh", "-c", `echo ready; ${script}`]);
   onTestFinished(() => void child.kill("SIGKILL"));
+  child.stdin.on("error", () => undefined);
   const output = { stdout: "", stderr: "" };
   for (const name of ["stdout", "stderr"] as const)
     child[name].on("data", (bytes: Buffer) => (output[name] += bytes.toString()));
@@ -100,13 +101,17 @@ test(
   "input and output follow a sandbox to another node",
   { timeout: scaled(180_000) },
   async () => {
-    await create("moved");
+    // The template is limited to its node, and a sandbox of a snapshot is not.
+    const { body } = await a.request("POST", "/v1/sandboxes/one/snapshots", {});
+    await create("moved", String(body["snapshot_id"]));
     const { child, ended } = await startClient([...at(a), "exec", "-i", "moved"], "cat");
     const lines = Array.from({ length: 300_000 }, (_, number) => `${number}\n`).join("");
     child.stdin.write(lines);
     const isHealthy = async () => (await a.items("/v1/nodes")).every(({ healthy }) => healthy);
     await waitFor("both nodes", isHealthy);
-    expect(await a.request("POST", "/v1/sandboxes/moved/move", {})).toMatchObject({ status: 200 });
+    expect(await a.request("POST", "/v1/sandboxes/moved/move", { node: "b" })).toMatchObject({
+      status: 200,
+    });
     child.stdin.end(lines);
     const { stdout, ...end } = await ended;
     expect(end).toEqual({ code: 0, stderr: "" });
