@@ -213,6 +213,7 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
     path: { ...box, pid: "$pid" },
     body: { signal: 9 },
   }),
+  remove("/v1/sandboxes/{id}/processes/{pid}", 204, { path: { ...box, pid: "$pid" } }),
   get("/v1/sandboxes/{id}/top", 200, { path: box }),
   get("/v1/sandboxes/{id}/config", 200, { path: box }),
   get("/v1/nodes/{node}/sandbox-configs", 200, { path: { node: "a" }, query: { ids: box.id } }),

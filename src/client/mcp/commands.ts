@@ -87,7 +87,11 @@ export class AgentCommands {
 
   async stop(sandboxId: string, pid: number, signal: NodeJS.Signals) {
     const process = await this.#find(sandboxId, pid);
-    if (process.isFollowed) await this.#signal(process, signal);
+    if (process.isFollowed) {
+      await this.#signal(process, signal);
+      // The signal has not reached other process groups, such as that of `timeout`.
+      if (process.exitCode !== undefined) await process.killLeftovers();
+    }
     return describeState(await this.#find(sandboxId, pid));
   }
 

@@ -1,6 +1,7 @@
 /** Follows one process of a sandbox, and keeps its output and its exit code. */
 import { AppError, type Clock } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
+import { killProcess } from "../sandboxes/processes/kill.ts";
 import {
   type ProcessOptions,
   type RemoteProcess,
@@ -65,6 +66,11 @@ export class GuestProcess {
   /** The signal also reaches the process's group, and SIGKILL everything that it has started. */
   async signal(name: NodeJS.Signals): Promise<void> {
     await (name === "SIGKILL" ? this.#process?.kill() : this.#process?.signal(signalNumber(name)));
+  }
+
+  /** Kills the programs that the process has left behind at its end. */
+  killLeftovers(): Promise<void> {
+    return killProcess(this.#deps, { id: this.sandboxId, pid: this.pid }, this.#leaving.signal);
   }
 
   /** The process continues. */

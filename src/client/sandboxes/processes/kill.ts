@@ -1,10 +1,55 @@
 /** Ends a process in a sandbox, and everything that it has started. */
-import type { ProcessDeps } from "./connection.ts";
+import { ATTACHMENT, backoffMs, isAppError } from "../../../domain/core.ts";
+import type { Client } from "../../api/client.ts";
+import { type ProcessDeps, mayPass } from "./connection.ts";
 
+const SIGKILL = 9;
+const RETRY = { firstMs: 50, maxMs: 1_000 };
+
+interface KillCall {
+  readonly params: { readonly id: string; readonly pid: number };
+  readonly signal: AbortSignal;
+}
+
+/** A daemon of 0.4.0 kills only the process's group, and only in a running sandbox. */
+async function killGroup(client: Client, { params, signal }: KillCall): Promise<void> {
+  try {
+    const body = { signal: SIGKILL };
+    await client.call("PUT /v1/sandboxes/{id}/processes/{pid}", { params, body, signal });
+  } catch (error) {
+    if (isAppError(error, "not_found")) return;
+    if (!isAppError(error, "wrong_status")) throw error;
+    const sandbox = await client.call("GET /v1/sandboxes/{id}", {
+      params: { id: params.id },
+      signal,
+    });
+    if (sandbox.status !== "STOPPED") throw error;
+  }
+}
+
+async function requestKill(client: Client, call: KillCall): Promise<void> {
+  try {
+    await client.call("DELETE /v1/sandboxes/{id}/processes/{pid}", call);
+  } catch (error) {
+    if (!isAppError(error, "method_not_allowed")) throw error;
+    await killGroup(client, call);
+  }
+}
+
+/** Waits for a daemon that is away. Succeeds if the process or its sandbox has ended. */
 export async function killProcess(
-  { client }: ProcessDeps,
-  params: { readonly id: string; readonly pid: number },
+  { client, clock }: ProcessDeps,
+  params: KillCall["params"],
   signal: AbortSignal,
 ): Promise<void> {
-  await client.call("DELETE /v1/sandboxes/{id}/processes/{pid}", { params, signal });
+  const deadline = clock.monotonic() + ATTACHMENT.reconnectMs;
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await requestKill(client, { params, signal });
+    } catch (error) {
+      if (isAppError(error, "sandbox_not_found")) return;
+      if (!mayPass(error) || clock.monotonic() > deadline) throw error;
+    }
+    await clock.sleep(backoffMs(RETRY, attempt), { signal });
+  }
 }

@@ -1,0 +1,33 @@
+import { expect, test } from "vitest";
+import type { Client } from "../../../../src/client/api/client.ts";
+import { killProcess } from "../../../../src/client/sandboxes/processes/kill.ts";
+import { AppError, type ErrorCode } from "../../../../src/domain/index.ts";
+import { realClock } from "../../../support/real-clock.ts";
+
+/** Returns the methods of the requests, which get these responses or errors. */
+async function killWith(...responses: (ErrorCode | object)[]): Promise<string> {
+  const methods: string[] = [];
+  const call = async (route: string) => {
+    methods.push(route.split(" ")[0]!);
+    const response = responses.shift();
+    if (typeof response === "string") throw new AppError(response);
+    return response;
+  };
+  const deps = { client: { call } as unknown as Client, clock: realClock };
+  await killProcess(deps, { id: "sb", pid: 7 }, new AbortController().signal);
+  return methods.join(" ");
+}
+
+test("a kill is repeated while the daemon is away, and needless in a deleted sandbox", async () => {
+  expect(await killWith("daemon_unreachable", "sandbox_unavailable")).toBe("DELETE DELETE DELETE");
+  expect(await killWith("sandbox_not_found")).toBe("DELETE");
+});
+
+test("a daemon of 0.4.0 gets a signal, whose refusal in a paused sandbox is reported", async () => {
+  expect(await killWith("method_not_allowed", "not_found")).toBe("DELETE PUT");
+  const refusals = ["method_not_allowed", "wrong_status"] as const;
+  expect(await killWith(...refusals, { status: "STOPPED" })).toBe("DELETE PUT GET");
+  await expect(killWith(...refusals, { status: "PAUSED" })).rejects.toMatchObject({
+    code: "wrong_status",
+  });
+});
