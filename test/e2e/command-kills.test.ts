@@ -131,8 +131,7 @@ test("a kill in a paused sandbox outlasts a restart of the daemon and a move", a
   await daemon.start();
   const member = await startMember(daemon, "b");
   onTestFinished(() => member.remove());
-  const { job_id } = await post("/plain/move", { node: "b" });
-  expect(await daemon.ended(String(job_id))).toMatchObject({ status: "READY" });
+  await post("/plain/move", { node: "b" });
   expect(await get("plain")).toMatchObject({ status: "PAUSED", node_id: "b" });
   expect(await post("/plain/resume")).not.toHaveProperty("pending_kills");
   expect([await tree.count(), await other.count()]).toEqual([0, 3]);

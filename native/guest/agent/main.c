@@ -98,7 +98,8 @@ static void send_signal(struct stream *one, struct reader from) {
   int number = read_u32(&from), target = read_u32(&from);
   if (target == TO_DESCENDANTS) kill_command(one);
   else if (!one->exited && one->pid > 0) {
-    one->sent_signal = number;
+    /* Other members of a group may still handle the signal, and get the whole time for their output. */
+    one->sent_signal = target == TO_GROUP && number != SIGKILL ? 0 : number;
     kill(target == TO_GROUP ? -one->pid : one->pid, number);
   }
 }
