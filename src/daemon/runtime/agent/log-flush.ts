@@ -6,7 +6,7 @@ import { withTimeLimit } from "../../../domain/index.ts";
 import type { AgentConnection } from "./agent-connection.ts";
 import type { CommandLog } from "./command-log.ts";
 import { REQUEST } from "./frames.ts";
-import { awaitStartup, isGuestBusy } from "./command-startup.ts";
+import { awaitStartup } from "./command-startup.ts";
 
 /**
  * In each turn the agent reads its pipes, responds to requests, and then sends the log. The turn of
@@ -17,15 +17,10 @@ const TURNS = 3;
 const MIN_READ_BYTES = 2_048;
 /** More than the pipes and the agent hold, so any further output was written after the request. */
 const MAX_PENDING_BYTES = 1_048_576;
-/** A command that keeps its guest busy counts as started after this time. */
-const MAX_STARTUP_MS = 1_000;
 /** The log of a guest that does not respond must stay readable. */
 const MAX_FLUSH_MS = 3_000;
 
 async function fetchOutput(connection: AgentConnection, log: CommandLog, signal: AbortSignal) {
-  // Scripts read the log right after a start, and expect what a short command prints.
-  await awaitStartup(connection);
-  while (connection.commandAgeMs < MAX_STARTUP_MS && (await isGuestBusy(connection)));
   const limit = log.end + MAX_PENDING_BYTES;
   while (!signal.aborted && log.end < limit) {
     const before = log.end;
@@ -38,6 +33,8 @@ async function fetchOutput(connection: AgentConnection, log: CommandLog, signal:
 
 /** Never rejects: a guest that ends or is paused meanwhile has a log all the same. */
 export async function flushLog(connection: AgentConnection, log: CommandLog): Promise<void> {
+  // Scripts read the log right after a start, and expect what a short command prints.
+  await awaitStartup(connection);
   const fetch = (late: AbortSignal) => fetchOutput(connection, log, late);
   await withTimeLimit(fetch, { clock: connection.clock, ms: MAX_FLUSH_MS }).catch(() => undefined);
 }
