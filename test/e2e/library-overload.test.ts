@@ -19,6 +19,17 @@ test("500 simultaneous writes all arrive", async () => {
   expect(stdout).toBe(`${names.join()},`);
 });
 
+test("simultaneous uploads and writes of Blobs all arrive", async () => {
+  const send = (name: string, index: number): Promise<unknown> =>
+    index % 2 === 0
+      ? sandbox.files.upload(import.meta.filename, `/streams/${name}`)
+      : sandbox.files.write(`/streams/${name}`, new Blob([name]));
+  await Promise.all(listNumbers(500).map(send));
+  expect(
+    (await sandbox.files.list("/streams")).filter(({ size_bytes }) => size_bytes > 0),
+  ).toHaveLength(500);
+});
+
 test("400 simultaneous commands all get their input, without a warning", async () => {
   const warn = vi.spyOn(process, "emitWarning");
   onTestFinished(() => warn.mockRestore());

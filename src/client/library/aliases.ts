@@ -15,7 +15,7 @@ export function readTimeout({
   timeoutMs?: number;
   timeout_s?: number | null;
 }) {
-  if (timeoutMs === undefined) return timeout_s;
+  if (timeoutMs === undefined || timeoutMs === null || timeoutMs === Infinity) return timeout_s;
   if (!Number.isFinite(timeoutMs) || timeoutMs < 0)
     throw invalidField("/timeoutMs", "must be a number of milliseconds, or 0 for no limit");
   if (timeout_s !== undefined && timeout_s !== timeoutMs / 1_000)

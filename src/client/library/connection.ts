@@ -1,9 +1,10 @@
 /** Adapts the commands' client to a program: no output, no terminal, and standard abort errors. */
 import { Readable } from "node:stream";
-import { AppError } from "../../domain/core.ts";
+import { AppError, isAppError } from "../../domain/core.ts";
 import { realClock } from "../../system/clock.ts";
 import type { Client } from "../api/client.ts";
 import type { CliIo } from "../api/io.ts";
+import { createOverloadRetry } from "../api/retry.ts";
 import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
 
 export const SILENT_IO: CliIo = {
@@ -26,6 +27,22 @@ export const preferAbortReason =
     signal?.throwIfAborted();
     throw error;
   };
+
+/** The API's client cannot read a stream twice, but `send` opens its source anew each time. */
+export async function repeatOnOverload<T>(
+  send: () => Promise<T>,
+  signal: AbortSignal | undefined,
+): Promise<T> {
+  const retry = createOverloadRetry(SILENT_IO);
+  for (let waitedMs = 0; ;) {
+    try {
+      return await send();
+    } catch (error) {
+      if (!isAppError(error)) throw error;
+      waitedMs += await retry({ error, retryAfter: undefined, waitedMs }, signal);
+    }
+  }
+}
 
 /** Many calls may share a program's signal, and Node.js warns from the eleventh listener on. */
 const abortListeners = new WeakMap<AbortSignal, Set<() => void>>();

@@ -30,12 +30,13 @@ export async function spawnCommand(
   const terminal = options.terminal === true ? DEFAULT_TERMINAL : options.terminal || undefined;
   const takesInput = isBackground && (options.stdin ?? terminal !== undefined);
   const input = options.input === undefined ? undefined : readContent(options.input, "/input");
+  const seconds = readTimeout(options) ?? 0;
   const request = {
     command: toWords(command),
     env: options.env,
     user: options.user,
     working_dir: readWorkingDir(options),
-    timeout_s: readTimeout(options) ?? undefined,
+    timeout_s: seconds === 0 ? undefined : seconds,
     stdin: takesInput || input !== undefined,
     terminal,
   };

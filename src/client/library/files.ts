@@ -2,7 +2,7 @@
 import { buffer } from "node:stream/consumers";
 import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
-import { preferAbortReason, readResponse } from "./connection.ts";
+import { preferAbortReason, readResponse, repeatOnOverload } from "./connection.ts";
 import { openStream, readContent } from "./content.ts";
 import { download, upload } from "./copy.ts";
 import type { Files } from "./types.ts";
@@ -24,6 +24,11 @@ export function toFiles(client: Client, id: string): Files {
       yield* readResponse(client, response, signal);
     },
     async write(path, content, { signal, ...query } = {}) {
+      if (content instanceof Blob)
+        return repeatOnOverload(
+          () => files.write(path, content.stream(), { ...query, signal }),
+          signal,
+        );
       const send = (stream: Uint8Array | AsyncIterable<Uint8Array>) =>
         call("PUT /v1/sandboxes/{id}/files", {
           ...request,
@@ -60,7 +65,8 @@ export function toFiles(client: Client, id: string): Files {
         signal,
       }),
     delete: (path) => call("DELETE /v1/sandboxes/{id}/files", { ...request, query: { path } }),
-    upload: (local, path, options) => upload(files, local, path, options),
+    upload: (local, path, options) =>
+      repeatOnOverload(() => upload(files, local, path, options), options?.signal),
     download: (path, local, options) => download(files, path, local, options),
     watch: (path, options) => watchFolder(client, id, path, options),
   };

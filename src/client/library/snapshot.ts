@@ -1,4 +1,5 @@
 /** The calls on a snapshot. */
+import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type { Snapshot } from "./types.ts";
 import { NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
@@ -9,7 +10,12 @@ export function toSnapshot(client: Client, id: string): Snapshot {
     id,
     info: () => client.call("GET /v1/snapshots/{id}", { params }),
     async delete() {
-      await client.call("DELETE /v1/snapshots/{id}", { params, silenceMs: 0 });
+      await client
+        .call("DELETE /v1/snapshots/{id}", { params, silenceMs: 0 })
+        .catch((error: unknown) => {
+          // A request that was cut off is repeated, and may have succeeded.
+          if (!isAppError(error, "snapshot_not_found")) throw error;
+        });
     },
   };
   return withOptionWarnings("snapshot", snapshot, { info: NO_OPTIONS, delete: NO_OPTIONS });

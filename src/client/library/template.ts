@@ -1,4 +1,5 @@
 /** The calls on a template. */
+import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type { Template } from "./types.ts";
 import { NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
@@ -9,7 +10,12 @@ export function toTemplate(client: Client, id: string): Template {
     id,
     info: () => client.call("GET /v1/templates/{id}", { params }),
     async delete() {
-      await client.call("DELETE /v1/templates/{id}", { params, silenceMs: 0 });
+      await client
+        .call("DELETE /v1/templates/{id}", { params, silenceMs: 0 })
+        .catch((error: unknown) => {
+          // A request that was cut off is repeated, and may have succeeded.
+          if (!isAppError(error, "template_not_found")) throw error;
+        });
     },
   };
   return withOptionWarnings("template", template, { info: NO_OPTIONS, delete: NO_OPTIONS });
