@@ -31,11 +31,29 @@ function writeDeclarations(folder) {
   }
 }
 
+/**
+ * A user's bundle in CommonJS may lack `import.meta.url`. The bundled packages need only modules of
+ * Node.js, so any path serves.
+ */
+const withoutOwnUrl = {
+  name: "without-own-url",
+  renderChunk(code, { fileName }) {
+    const changed = code.replace(
+      "createRequire(import.meta.url)",
+      "createRequire(process.execPath)",
+    );
+    if (changed.includes("import.meta"))
+      throw new Error(`the library's ${fileName} uses import.meta`);
+    return changed;
+  },
+};
+
 export async function buildLibrary(folder) {
   const dir = join(folder, dirname(ENTRY));
   await build({
     ...COMPILER,
     input: `src/${ENTRY}`,
+    plugins: [withoutOwnUrl],
     output: {
       dir,
       entryFileNames: "index.mjs",
