@@ -215,7 +215,11 @@ test("a watch reports changes until it is closed, aborted, or its folder is remo
 
 test("a sandbox gets a new timeout", async () => {
   expect(await sandbox.info()).toMatchObject({ timeout_s: 3_600 });
-  expect(await sandbox.setTimeout({ timeoutMs: 900_000 })).toMatchObject({ timeout_s: 900 });
+  const before = Date.now();
+  const { end_at } = await sandbox.setTimeout({ timeoutMs: 900_000 });
+  expect(Date.parse(end_at!) - 900_000).toSatisfy(
+    (from: number) => from >= before && from <= Date.now(),
+  );
   expect(await sandbox.setTimeout({ timeout_s: null })).not.toHaveProperty("end_at");
   await expect(sandbox.setTimeout(60_000 as never)).rejects.toThrow("{ timeoutMs }");
 });
@@ -293,7 +297,10 @@ test("an unknown option gives one warning, or is refused by the daemon", async (
       (name) => () => sandbox[name](wrong),
     ),
   ])
-    await expect(call(), String(call)).rejects.toThrow("envs");
+    await expect(call(), String(call)).rejects.toHaveProperty(
+      "meta.errors",
+      expect.arrayContaining([expect.objectContaining({ pointer: "/envs" })]),
+    );
   new Client({ url: daemon.url } as never);
   await sandbox.exec("true", wrong);
   await sandbox.exec("true", wrong);
