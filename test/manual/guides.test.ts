@@ -1,11 +1,16 @@
 import { expect, test } from "vitest";
 import { listPages, testPages } from "./pages.ts";
 
+// This guide runs last, because it leaves the hosts as a cluster with HTTPS.
+const PRODUCTION = "docs/guides/production.md";
+
 // The guide to ssh needs an image of its own, and runs in ssh.test.ts.
-const getHosts = testPages(
-  3,
-  listPages("docs/guides").filter((path) => path !== "docs/guides/ssh.md"),
-);
+const getHosts = testPages(3, [
+  ...listPages("docs/guides").filter(
+    (path) => path !== "docs/guides/ssh.md" && path !== PRODUCTION,
+  ),
+  PRODUCTION,
+]);
 
 test("the agent's requests have reached the server with the first key, and then with the second", () => {
   const requests = getHosts().web.seen.filter(({ url }) => url === "/v1/models");
