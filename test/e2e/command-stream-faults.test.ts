@@ -2,9 +2,10 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { Client } from "../../src/client/library/index.ts";
 import { type TestDaemon, waitFor } from "../support/daemon.ts";
 import { scaled } from "../support/time-scale.ts";
-import { type FaultyProxy, startFaultyProxy } from "./setup/faulty-proxy.ts";
+import { type FaultyProxy, REFUSALS, startFaultyProxy } from "./setup/faulty-proxy.ts";
 import { a, b, cli, main, run, useSandboxPair } from "./setup/sandbox-pair.ts";
 
 const KEY = "0123456789abcdef".repeat(2);
@@ -130,6 +131,37 @@ test("a command waits neither in a fork, nor for a local client that was killed"
     await awaitFile(id, "/flooded");
   }
   await a.request("DELETE", `/v1/sandboxes/${copy.sandbox.sandbox_id}`);
+});
+
+test("the refused start of a main command is repeated", async () => {
+  proxy.refusals.push(REFUSALS.gateway, REFUSALS.silent, REFUSALS.overloaded);
+  const { ended } = await startClient(
+    ["--server", proxy.url, "run", "-q", "--rm", "web"],
+    "exit 3",
+  );
+  expect([(await ended).code, proxy.refusals]).toEqual([3, []]);
+});
+
+test("a timeout ends the wait while the sandbox is paused, and the command at the resume", async () => {
+  await create("paused");
+  const sandbox = await new Client({ server: b.url }).getSandbox("paused");
+  const command = await sandbox.spawn("sleep 600", { timeoutMs: scaled(3_000) });
+  await sandbox.pause();
+  expect(await command.wait()).toMatchObject({ exitCode: 137, timedOut: true });
+  expect(await sandbox.info()).toMatchObject({ status: "PAUSED" });
+  await sandbox.resume();
+  await waitFor(
+    "the kill",
+    async () => (await a.items("/v1/sandboxes/paused/processes")).length === 0,
+  );
+});
+
+test("input for a process that has none is refused", async () => {
+  const sandbox = await new Client({ server: a.url }).getSandbox("one");
+  const command = await sandbox.attach((await sandbox.spawn("sleep 600")).pid);
+  await expect(command.write("lost")).rejects.toThrow("is closed");
+  await command.kill();
+  expect(await command.wait()).toMatchObject({ exitCode: 137 });
 });
 
 test("the client says that the sandbox was deleted", async () => {

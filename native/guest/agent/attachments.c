@@ -15,6 +15,7 @@ enum { MAX_CHANGES = 1024, MAX_ATTACHMENTS = 2000, MAX_USED_KEYS = 1024 };
 /* A process waits for an absent client only so long, and the attachment is kept a while longer.
  * A client that was sent the exit has less time, because the end of the sandbox may wait. */
 enum { WAIT_MS = 120000, KEEP_MS = 900000, CONFIRM_EXIT_MS = 10000 };
+enum { HAS_STARTED_MAIN = 1, TAKES_INPUT = 2 };
 
 struct attachment {
   struct attachment *next;
@@ -22,7 +23,7 @@ struct attachment {
   struct stream *process;       /* 0 when it is gone */
   struct stream *stream;        /* to the client, or 0 since `left_at` */
   long left_at;
-  uint32_t pid, has_started_main, exit[3];
+  uint32_t pid, flags, exit[3];
   int has_exited, is_exit_sent;
   uint64_t input_taken;
   /* Positions in the output: confirmed <= sent <= end. No client can have more than `most_sent`. */
@@ -104,7 +105,8 @@ int reserve_attachment(const uint8_t *key) {
 void attach_to_process(const uint8_t *key, struct stream *process, int has_started_it) {
   struct attachment *one = find(key);
   one->process = process;
-  one->has_started_main = has_started_it && process->flags & IS_COMMAND;
+  if (has_started_it && process->flags & IS_COMMAND) one->flags |= HAS_STARTED_MAIN;
+  if (process->flags & (HAS_INPUT | HAS_TERMINAL) && !process->input_ends) one->flags |= TAKES_INPUT;
   process->attachment_count++;
 }
 
@@ -138,7 +140,7 @@ static int connect_client(uint32_t id, struct reader from) {
   one->sent_changes = one->confirmed_changes;
   if (one->sent > one->most_sent) one->most_sent = one->sent;
   one->is_exit_sent = 0;
-  uint64_t facts[] = {one->pid | (uint64_t)one->has_started_main << 32, one->sent, one->input_taken};
+  uint64_t facts[] = {one->pid | (uint64_t)one->flags << 32, one->sent, one->input_taken};
   send_frame(STARTED, id, facts, sizeof facts);
   return 0;
 }

@@ -966,6 +966,8 @@ export interface Routes {
       started?: {
         pid: number;
         sandbox_id: string;
+        /** false if the process has no input, or its input was ended */
+        stdin?: boolean;
         /** of the next byte of output; absent if the guest cannot continue an attachment */
         position?: number;
       };
@@ -3444,6 +3446,12 @@ export type ChangedEgress = {
     failures?: number;
     /** a move has paused it, so its restart policy does not boot it */
     for_move?: boolean;
+  };
+  /** processes that are killed as soon as it runs again */
+  pending_kills?: {
+    pids: Array<number>;
+    /** identifies the guest that has them */
+    guest: string;
   };
   paused_at?: string;
   /** idle seconds after which it sleeps */
@@ -7720,6 +7728,12 @@ export type Sandbox = {
     /** a move has paused it, so its restart policy does not boot it */
     for_move?: boolean;
   };
+  /** processes that are killed as soon as it runs again */
+  pending_kills?: {
+    pids: Array<number>;
+    /** identifies the guest that has them */
+    guest: string;
+  };
   paused_at?: string;
   /** idle seconds after which it sleeps */
   sleep_after_s?: number;
@@ -8641,7 +8655,7 @@ export type StartProcessRequest = {
     columns: number;
     rows: number;
   } | undefined;
-  /** kills the command and everything that it has started after this time, without the time of pauses; not for a main command */
+  /** kills the command and everything that it has started after this time, which includes pauses; not for a main command */
   timeout_s?: number | undefined;
   /** makes it the sandbox's main command: its output also goes to the log, the sandbox stops when it exits, and a start of the stopped sandbox runs it again. Its environment, user and folder become the defaults of later commands; a missing folder is created */
   main?: boolean | undefined;

@@ -1,6 +1,6 @@
 /** One connection to a process in a sandbox. `RemoteProcess` replaces it when it is lost. */
 import { PassThrough } from "node:stream";
-import { UNRESPONSIVE, isAppError } from "../../../domain/core.ts";
+import { AppError, NOT_STARTED, UNRESPONSIVE, isAppError } from "../../../domain/core.ts";
 import type { AttachmentMessage, AttachmentRequest, Clock } from "../../../domain/index.ts";
 import type { Client } from "../../api/client.ts";
 import { readJsonLines } from "../../api/json-lines.ts";
@@ -64,6 +64,8 @@ export async function openConnection(
     };
   } catch (error) {
     body.destroy();
-    throw error;
+    if (body.readableDidRead || !isAppError(error, "daemon_unreachable")) throw error;
+    const meta = { ...error.meta, reason: NOT_STARTED };
+    throw new AppError(error.code, error.message, { cause: error.cause, meta });
   }
 }

@@ -9,6 +9,7 @@ import {
   endText,
   errorText,
   isAppError,
+  NOT_STARTED,
 } from "../../../domain/core.ts";
 import type { AttachmentRequest } from "../../../domain/index.ts";
 import {
@@ -21,6 +22,8 @@ import {
 import { lacksAttachments, openPlainConnection } from "./plain-connection.ts";
 
 const RETRY = { firstMs: 50, maxMs: 1_000 };
+/** For a proxy that reaches no daemon. A user should soon learn that the daemon is down. */
+const MAX_UNSENT_MS = 10_000;
 const PAUSE_CHECK_MS = 500;
 
 export interface Connected extends ConnectionEvent {
@@ -72,21 +75,24 @@ export class Connector {
 
   /** Makes the first connection. The key keeps a repeated request from starting a second command. */
   async connect(request: AttachmentRequest): Promise<Connected> {
-    const deadline = this.#deps.clock.monotonic() + ATTACHMENT.reconnectMs;
-    for (let attempt = 1, wasRefused = false; ; attempt++, wasRefused = true) {
+    const { clock } = this.#deps;
+    const began = clock.monotonic();
+    for (let attempt = 1, limitMs = 0; ; attempt++) {
       try {
         return await this.#open(request);
       } catch (error) {
         this.#signal.throwIfAborted();
-        if (isInterrupted(error)) {
+        const isUnsent = isAppError(error) && error.meta["reason"] === NOT_STARTED;
+        if (isInterrupted(error) && !isUnsent) {
           // The daemon completes the start of a main command by itself, and without the key.
           const isMain = request.to === "main" || (request.to === "command" && request.main);
           const again = isMain ? { to: "key" as const, key: request.key } : request;
           return this.reconnect({ ...again, position: 0 });
         }
-        const isRestarting = wasRefused && isAppError(error, "daemon_unreachable");
-        if (!(isRefused(error) || isRestarting) || this.#deps.clock.monotonic() > deadline)
-          throw error;
+        if (isRefused(error)) limitMs = ATTACHMENT.reconnectMs;
+        else if (isInterrupted(error)) limitMs ||= MAX_UNSENT_MS;
+        else if (!isAppError(error, "daemon_unreachable")) throw error;
+        if (clock.monotonic() - began >= limitMs) throw error;
       }
       await this.#pause(attempt);
     }

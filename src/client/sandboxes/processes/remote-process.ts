@@ -19,9 +19,11 @@ import {
 import { type Connected, Connector, readEvent } from "./connector.ts";
 import { KeptInput } from "./kept-input.ts";
 import { killProcess } from "./kill.ts";
+import { awaitTimeoutInPause } from "./paused-timeout.ts";
 
 /** Exit codes of shells for a command killed by a signal begin here. */
 export const SIGNALLED = 128;
+const SIGKILL = 9;
 /** Ctrl-C goes to the command, and must not abort the requests that deliver it. */
 export const { signal: NEVER_ABORTED } = new AbortController();
 /** Without the client's last message, the guest only keeps the attachment for a while. */
@@ -89,6 +91,7 @@ export class RemoteProcess {
   #position: number | undefined;
   #unconfirmed = { bytes: 0, events: 0 };
   #hasEnded = false;
+  #takesInput = true;
 
   private constructor(deps: ProcessDeps, sandboxId: string, key: string, options: ProcessOptions) {
     this.#deps = deps;
@@ -110,17 +113,23 @@ export class RemoteProcess {
     const first = await process.#connector.connect(request).catch(process.#fail);
     process.pid = first.started.pid;
     process.config = first.config;
-    process.ended = process.#follow(first).catch(process.#fail);
+    process.#takesInput = first.started.stdin !== false;
+    const ends = [process.#follow(first)];
+    if (request.to === "command" && request.timeout_s !== undefined)
+      ends.push(process.#endAtTimeout(request.timeout_s));
+    process.ended = Promise.race(ends).then(process.#finish, process.#fail);
     process.ended.catch(() => undefined);
     return process;
   }
 
   /**
    * Resolves when there is capacity for more. A command may exit without reading all input.
-   * @throws the error of `ended`; AppError invalid_request after `endInput`
+   * @throws the error of `ended`; AppError invalid_request if the input is closed
    */
   async write(bytes: Uint8Array): Promise<void> {
     if (this.#input.hasEnded) throw new AppError("invalid_request", "the input has been ended");
+    if (!this.#takesInput)
+      throw new AppError("invalid_request", `the input of process ${this.pid} is closed`);
     await this.#input.write(bytes);
     if (!this.#hasEnded) this.#leaving.signal.throwIfAborted();
   }
@@ -177,6 +186,12 @@ export class RemoteProcess {
   readonly #onAbort = (): void =>
     void this.disconnect(this.#options.signal?.reason).catch(() => undefined);
 
+  readonly #finish = async (result: ProcessResult): Promise<ProcessResult> => {
+    this.#hasEnded = true;
+    await this.#leave("ended");
+    return result;
+  };
+
   /** The first reason counts, because leaving makes the connection fail too. */
   readonly #fail = async (error: unknown): Promise<never> => {
     await this.#leave(error);
@@ -206,11 +221,15 @@ export class RemoteProcess {
       if (stdout !== undefined) await this.#deliver("stdout", stdout);
       if (stderr !== undefined) await this.#deliver("stderr", stderr);
       if (exited === undefined) continue;
-      this.#hasEnded = true;
-      await this.#leave("ended");
       const exitCode = exited.signal === 0 ? exited.code : SIGNALLED + exited.signal;
       return { exitCode, timedOut: exited.timed_out === true };
     }
+  }
+
+  /** The guest kills the process when it resumes. */
+  async #endAtTimeout(timeoutS: number): Promise<ProcessResult> {
+    await awaitTimeoutInPause(this.#deps, this.#params.id, timeoutS, this.#leaving.signal);
+    return { exitCode: SIGNALLED + SIGKILL, timedOut: true };
   }
 
   #adopt({ connection, started: { position }, input_taken = 0 }: Connected): ProcessConnection {

@@ -57,7 +57,8 @@ async function attach(guests: Guests, id: string, request: AttachmentRequest) {
   const { key, position } = request;
   if (position !== undefined) {
     // A client that only returns must not undo a pause.
-    const known = await (await guests.access(id, { resumes: false })).reattach(key, position);
+    const guest = await guests.access(id, { resumes: request.to !== "key" });
+    const known = await guest.reattach(key, position);
     if (known !== undefined) return known;
   }
   return (await findProcess(guests, id, request)).attach(key);
@@ -136,12 +137,16 @@ export const attachmentRoute = route(
       attachment,
       isMain ? guests.attach(sandbox_id) : undefined,
     );
-    const { pid, position, inputTaken, events } = attachment;
+    const { pid, position, inputTaken, takesInput: stdin, events } = attachment;
     const config =
       request.to === "main"
         ? unlessMissing("sandbox_not_found", () => readConfigAndState(deps, c))
         : undefined;
-    const first = { started: { pid, sandbox_id, position }, input_taken: inputTaken, config };
+    const first = {
+      started: { pid, sandbox_id, position, stdin },
+      input_taken: inputTaken,
+      config,
+    };
     // After the exit, the response stays open for the client's `leave`.
     const serve = async (response: Writable): Promise<void> => {
       const sending = sendEvents(deps, response, first, events);

@@ -460,9 +460,9 @@ export class AgentConnection implements Sender {
     if (!this.#isOpen) throw lostConnectionError();
     const isProbe = this.#isProbing || type === REQUEST.clock;
     if (this.isHeld && (isProbe || this.#onUse === undefined)) {
-      throw new AppError("sandbox_unavailable", "the sandbox is being paused", {
-        meta: { reason: INTERRUPTED },
-      });
+      // The command of an attachment runs already, so its client must wait for the resume.
+      const meta = type === REQUEST.attach ? { reason: INTERRUPTED } : {};
+      throw new AppError("sandbox_unavailable", "the sandbox is being paused", { meta });
     }
     const isAttachment = type === REQUEST.attach;
     const isFull = isAttachment ? this.#attachmentCount >= MAX_STREAMS : this.#isFull;

@@ -15,6 +15,7 @@ import { GuestError, numberAt } from "./guest-stream.ts";
 import { SharedOutput } from "./shared-output.ts";
 
 export const ATTACHMENTS_PROTOCOL = 6;
+const FLAG = { hasStartedMain: 1, takesInput: 2 };
 const { ENOENT, ESTALE, ERANGE, EALREADY } = constants.errno;
 
 /** Adds the progress of the input to the output. */
@@ -123,7 +124,8 @@ export async function openAttachment(
   stream.onTaken = events.noteTaken;
   return {
     pid: numberAt(facts, 0),
-    hasStartedMain: numberAt(facts, 4) !== 0,
+    hasStartedMain: (numberAt(facts, 4) & FLAG.hasStartedMain) !== 0,
+    takesInput: (numberAt(facts, 4) & FLAG.takesInput) !== 0,
     position: readPosition(8),
     inputTaken,
     events,

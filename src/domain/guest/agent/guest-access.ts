@@ -73,6 +73,8 @@ export interface GuestAttachment {
   readonly pid: number;
   /** Its client has started the main command. An agent that keeps no attachments does not tell. */
   readonly hasStartedMain?: boolean | undefined;
+  /** False if the process had no open input when the attachment began. */
+  readonly takesInput?: boolean | undefined;
   /** Of the next byte of output. Undefined if the guest's agent is too old to keep attachments. */
   readonly position: number | undefined;
   /** The client sends its input from here on. */

@@ -37,6 +37,10 @@ export const attachmentEventSchema = processEventSchema.extend({
     .object({
       pid: z.number(),
       sandbox_id: z.string(),
+      stdin: z
+        .boolean()
+        .optional()
+        .describe("false if the process has no input, or its input was ended"),
       position: z
         .number()
         .optional()

@@ -10,7 +10,7 @@ import { type EventOptions, writeProcessEvents } from "../../../host/process-eve
 import { expose } from "../../../../system/threads/remote.ts";
 
 export function sendAttachment(attachment: GuestAttachment, clock: Clock) {
-  const { pid, hasStartedMain, position, inputTaken, events } = attachment;
+  const { pid, hasStartedMain, takesInput, position, inputTaken, events } = attachment;
   let body: Writable | undefined;
   let hasLeft = false;
   const remote = expose({
@@ -27,7 +27,7 @@ export function sendAttachment(attachment: GuestAttachment, clock: Clock) {
       events.leave();
     },
   });
-  return { pid, hasStartedMain, position, inputTaken, remote };
+  return { pid, hasStartedMain, takesInput, position, inputTaken, remote };
 }
 
 export function receiveAttachment(sent: ReturnType<typeof sendAttachment>): GuestAttachment {
