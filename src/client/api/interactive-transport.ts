@@ -32,6 +32,8 @@ async function buffersRequests(send: Send, given: RequestOptions, { signal }: Ex
   const headers = Object.assign({ "transfer-encoding": "chunked" }, given.headers);
   const [body, decided] = [new PassThrough(), new AbortController()];
   const probe = async (): Promise<boolean> => {
+    // Some proxies pass on a request's head only with the first byte of its body.
+    body.write("\n");
     const upload = new RequestBody(body);
     (await exchange(send, { ...options, headers }, { upload, signal })).destroy();
     return false;
@@ -53,13 +55,25 @@ async function buffersRequests(send: Send, given: RequestOptions, { signal }: Ex
 
 export function createInteractiveTransport(origin: string, send: Send): InteractiveTransport {
   let plainUntil = -Infinity;
+  let overtaking: Promise<boolean> | undefined;
+  /** Some proxies never respond to a handshake. A daemon that is only slow responds to it first. */
+  const isOvertaken = (options: RequestOptions, signal: AbortSignal) =>
+    (overtaking ??= buffersRequests(send, options, { signal })
+      .then(async (buffers) => !buffers && realClock.sleep(PROBE_MS, { signal }).then(() => true))
+      .catch(() => false)
+      .finally(() => (overtaking = undefined)));
   return async (options, call, closed) => {
-    if (realClock.monotonic() < plainUntil) return exchange(send, options, call);
-    const { isUpgraded, response } = await exchangeOverSocket(origin, options, call, closed);
-    if (isUpgraded || isFinal(response)) return response;
-    response.destroy();
-    if (call.upload?.isStream !== true) return exchange(send, options, call);
-    if (await buffersRequests(send, options, call)) {
+    // Behind a proxy, the response may wait for the body's first byte.
+    const sendPlain = () => exchange(send, options, { ...call, sendsAfterResponse: false });
+    if (realClock.monotonic() < plainUntil) return sendPlain();
+    const result = await exchangeOverSocket(origin, options, call, closed, () =>
+      isOvertaken(options, closed),
+    );
+    if (result !== undefined && (result.isUpgraded || isFinal(result.response)))
+      return result.response;
+    result?.response.destroy();
+    if (call.upload?.isStream !== true) return sendPlain();
+    if (result !== undefined && (await buffersRequests(send, options, call))) {
       // The advice is in the message, because docker's clients and MCP show no hints.
       throw new AppError(
         "config_invalid",
@@ -67,6 +81,6 @@ export function createInteractiveTransport(origin: string, send: Send): Interact
       );
     }
     plainUntil = realClock.monotonic() + FALLBACK_MS;
-    return exchange(send, options, call);
+    return sendPlain();
   };
 }

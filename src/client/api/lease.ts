@@ -11,6 +11,8 @@ import type { Client } from "./client.ts";
  */
 export async function takeLease(client: Client, id: string): Promise<() => Promise<void>> {
   const stream = new PassThrough();
+  // The daemon ignores the body, but some proxies pass on a request only with its first byte.
+  stream.write("\n");
   const response = await client
     .stream("POST /v1/sandboxes/{id}/lease", {
       params: { id },

@@ -54,7 +54,9 @@ export function createRestartRetry(io: Pick<CliIo, "clock" | "err">): Retry {
     const { error, waitedMs, isRestart = false, responses = 0 } = failure;
     if (!isRestart || responses === 0) return awaitCapacity(failure, signal);
     const now = io.clock.monotonic();
-    const isSame = responses === outage.responses && now - outage.seenAt < MAX_RESTART_MS;
+    // The daemon may have been back while no call was made. A slow attempt is no such gap.
+    const hasGap = waitedMs === 0 && now - outage.seenAt >= MAX_RESTART_MS;
+    const isSame = responses === outage.responses && !hasGap;
     outage = { responses, beganAt: isSame ? outage.beganAt : now, seenAt: now };
     if (Math.max(waitedMs, now - outage.beganAt) >= MAX_RESTART_MS) throw error;
     const { min, max } = RESTART_PAUSE_MS;

@@ -2,6 +2,7 @@
 import { IncomingMessage, type RequestOptions } from "node:http";
 import type { Socket } from "node:net";
 import { WebSocket, type ClientOptions } from "ws";
+import { AppError } from "../../domain/core.ts";
 import { BODY_PROTOCOL, BODY_SOCKET_OPTIONS, BodySocket } from "../../system/body-socket.ts";
 import { realClock } from "../../system/clock.ts";
 import {
@@ -13,6 +14,7 @@ import {
 } from "./http-exchange.ts";
 
 const NORMAL_CLOSURE = 1_000;
+const SLOW_HANDSHAKE_MS = 3_000;
 
 /** The error that node:http gives a response which breaks off. */
 const toReset = (cause: unknown) =>
@@ -81,13 +83,18 @@ interface SocketResult {
   readonly response: IncomingMessage;
 }
 
-/** @param closed ends the request: the agent no longer owns a connection after the upgrade */
+/**
+ * @param closed ends the request: the agent no longer owns a connection after the upgrade
+ * @param mayGiveUp is asked when the handshake is slow
+ * @returns undefined if the handshake was given up; the upload is then unread
+ */
 export function exchangeOverSocket(
   origin: string,
   { path, headers, agent }: RequestOptions,
   call: Exchange,
   closed: AbortSignal,
-): Promise<SocketResult> {
+  mayGiveUp: () => Promise<boolean>,
+): Promise<SocketResult | undefined> {
   return new Promise((resolve, reject) => {
     const socket = new WebSocket(`${origin}${path ?? ""}`, BODY_PROTOCOL, {
       ...BODY_SOCKET_OPTIONS,
@@ -95,9 +102,22 @@ export function exchangeOverSocket(
       agent,
       connectSignal: call.signal,
       finishRequest(request) {
-        request.setTimeout(SILENCE_MS, () => request.destroy(silenceError(SILENCE_MS))).end();
+        const text = `no response to the handshake of a WebSocket for ${SILENCE_MS / 1_000} s`;
+        const onSilence = (): void => {
+          reject(new AppError("daemon_unreachable", `${origin}: ${text}`));
+          request.destroy();
+        };
+        request.setTimeout(SILENCE_MS, onSilence).end();
       },
     } as ClientOptions);
+    const giveUp = async (): Promise<void> => {
+      const isWaiting = () => socket.readyState === socket.CONNECTING;
+      if (!isWaiting() || !(await mayGiveUp()) || !isWaiting()) return;
+      resolve(undefined);
+      socket.terminate();
+    };
+    const slow = realClock.after(SLOW_HANDSHAKE_MS, () => void giveUp());
+    socket.once("close", () => slow.cancel());
     let response: SocketResponse | undefined;
     socket.on("error", (cause) => {
       if (response === undefined) reject(new NotDelivered(cause.message, { cause }));

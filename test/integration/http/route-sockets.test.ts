@@ -1,6 +1,7 @@
 /** The real client and listener, with a WebSocket between them, and a guest whose port echoes. */
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
+import { createServer, request } from "node:http";
 import type { AddressInfo } from "node:net";
 import { PassThrough, Readable } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
@@ -22,20 +23,21 @@ const TOKEN = "a-token-of-the-test";
 const PATH = "/v1/sandboxes/sb-1/ports/7";
 const RESET = { code: "ECONNRESET" };
 
+const toConnection = (echo: PassThrough): GuestConnection => ({
+  async *output() {
+    for await (const bytes of echo) yield bytes as Buffer;
+  },
+  write: (bytes) => new Promise((done) => echo.write(Buffer.from(bytes), (error) => done(!error))),
+  endInput: () => void echo.end(),
+  close: () => void echo.destroy(),
+});
+
 async function serve() {
+  /** Of the guest's first connection. */
   const echo = new PassThrough();
-  const connection: GuestConnection = {
-    async *output() {
-      for await (const bytes of echo) yield bytes as Buffer;
-    },
-    write: (bytes) =>
-      new Promise((done) => echo.write(Buffer.from(bytes), (error) => done(!error))),
-    endInput: () => void echo.end(),
-    close: () => void echo.destroy(),
-  };
   const connect = async (port: number) => {
     if (port !== 7) throw new AppError("port_closed");
-    return connection;
+    return toConnection(echo.destroyed ? new PassThrough() : echo);
   };
   const guests = {
     access: async () => ({ connect }),
@@ -172,6 +174,31 @@ test.each([
   await once(socket, "message");
   for (const message of messages) socket.send(message);
   expect((await once(socket, "close"))[0]).not.toBe(1_000);
+});
+
+test.each([
+  ["is refused, as by 0.4.0", { upgrade: "", connection: "close" }],
+  ["gets no response", {}],
+])("a plain request carries the whole stream if the handshake %s", async (_, changed) => {
+  const { target } = (await serve()).client;
+  const relay = createServer((incoming, outgoing) => {
+    const { method, url: path, headers } = incoming;
+    const sent = request(target.origin, { method, path, headers: { ...headers, ...changed } });
+    sent.on("response", (got) => got.pipe(outgoing.writeHead(got.statusCode!, got.headers)));
+    incoming.pipe(sent.on("error", () => outgoing.destroy()));
+  });
+  await once(relay.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => relay.close().closeAllConnections());
+  const origin = `http://127.0.0.1:${(relay.address() as AddressInfo).port}`;
+  const response = await createClient({ ...target, origin }).stream(
+    "POST /v1/sandboxes/{id}/ports/{port}",
+    {
+      params: { id: "sb-1", port: 7 },
+      stream: Readable.from([Buffer.from("all")]),
+      sendsAfterResponse: true,
+    },
+  );
+  expect(await text(response)).toBe("all");
 });
 
 test("ending a lease fails if the lease was lost before", async () => {

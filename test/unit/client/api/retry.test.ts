@@ -93,6 +93,15 @@ describe.each(["TCP", "a Unix socket"])("over %s", (kind) => {
     }
   });
 
+  test("attempts that take long count for the limit", async () => {
+    const { client, clock, stop } = await serve();
+    await client.call("GET /healthz");
+    await stop();
+    clock.sleep.mockImplementation(async () => clock.advance(60_000));
+    await expect(client.call("POST /v1/gc")).rejects.toMatchObject(UNREACHABLE);
+    expect(clock.sleep).toHaveBeenCalledOnce();
+  });
+
   test.each<[Refusal, string[]]>([
     [
       [503, { code: "daemon_draining", reason: "not_started" }],
