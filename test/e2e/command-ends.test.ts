@@ -1,19 +1,18 @@
 /** Every client gets the output that follows a command's exit, and ends all of a command. */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { Client } from "../../src/client/library/index.ts";
 import { countSleeps } from "../support/command-trees.ts";
-import { waitFor } from "../support/daemon.ts";
+import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
 import { getTokens, runInSandbox } from "../support/e2b-node.ts";
-import { daemon, useDockerNode } from "./setup/docker-node.ts";
+import { startWebDaemon } from "../support/guest-daemon.ts";
 import { connectMcp } from "./setup/mcp-client.ts";
 
 const user = new DockerUser();
 const { docker, own } = user;
-
-useDockerNode(user);
+let daemon: TestDaemon;
 
 /** The verdict is not in the script's text, which a build's log repeats. */
 const TEE = "exec > >(sleep 0.2; busybox tee /log) 2>&1; echo PASS''ED";
@@ -24,7 +23,13 @@ const awaitSleeps = (id: string, count: number) =>
   waitFor(`${count} programs`, async () => (await countSleeps(daemon, id, 777)) === count);
 
 beforeAll(async () => {
+  ({ daemon } = await startWebDaemon([], { usesSocket: true }));
+  await user.open(daemon);
   await daemon.request("POST", "/v1/sandboxes", { template_id: "web", sandbox_id: "one" });
+});
+afterAll(async () => {
+  await user.close();
+  await daemon.remove();
 });
 
 test("the command line gets the output of tee, also beside a host folder and in the log", async () => {
