@@ -18,6 +18,8 @@
 
 enum { CLONE_WITH_CHILDREN = 0x8001, FROM_DESCRIPTOR_THROUGH_LINKS = 0x14 };
 enum { MAX_INNER = 128 };
+/* From Linux 5.6. */
+enum { OPENAT2 = 437, RESOLVE_BENEATH = 8 };
 /* As in null-file.ts. The root of any other client's mount has the inode 1. */
 enum { NULL_INODE = 3 };
 
@@ -50,13 +52,30 @@ static int put_mount(int fd, char *path, int is_file) {
   return syscall(MOVE_MOUNT, fd, "", AT_FDCWD, path, FROM_DESCRIPTOR_THROUGH_LINKS);
 }
 
+/* Mounts only a folder or file of the volume. No link leads out of the volume. */
+static int put_subpath(int whole, char *path, const char *subpath) {
+  uint64_t how[3] = {O_PATH, 0, RESOLVE_BENEATH};
+  struct stat found;
+  int part = syscall(OPENAT2, whole, subpath, how, sizeof how);
+  if (part < 0 || fstat(part, &found)) return -1;
+  /* The kernel copies only a mount that has a place. */
+  char temporary[] = "/dev/.subpath-XXXXXX";
+  if (!mkdtemp(temporary)) return -1;
+  int copy = put_mount(whole, temporary, 0) ? -1 : syscall(OPEN_TREE, part, "", CLONE_ALONE | AT_EMPTY_PATH);
+  int error = copy < 0 || put_mount(copy, path, !S_ISDIR(found.st_mode)) ? errno : 0;
+  umount2(temporary, MNT_DETACH), rmdir(temporary);
+  close(copy), close(part);
+  return errno = error;
+}
+
 /* Returns an error number, or 0. */
 static int place(int fd, char *path, int flags, struct reader inner) {
+  const char *subpath = flags & HAS_SUBPATH ? read_text(&inner) : 0;
   int kept[MAX_INNER], count = 0;
   for (struct reader from = inner; from.at < from.end && count < MAX_INNER; count++) {
     kept[count] = syscall(OPEN_TREE, AT_FDCWD, read_text(&from), CLONE_WITH_CHILDREN);
   }
-  if (put_mount(fd, path, flags & IS_FILE)) return errno;
+  if (subpath ? put_subpath(fd, path, subpath) : put_mount(fd, path, flags & IS_FILE)) return errno;
   for (int i = 0; i < count; close(kept[i++])) {
     if (put_mount(kept[i], read_text(&inner), 0)) return errno;
   }
@@ -86,7 +105,7 @@ int leads_to_mount(const char *name) {
   return found;
 }
 
-/* The path, flags, and then the paths below it that stay as they are, such as those of volumes.
+/* The path, flags, any subpath, and then the inner paths that stay as they are, such as those of volumes.
  * Returns the helper's pid, or -1 with `errno`. */
 int mount_folder(struct reader from, int device, int report, int notices, uint64_t *mount_device) {
   char *path = read_text(&from);
@@ -96,8 +115,9 @@ int mount_folder(struct reader from, int device, int report, int notices, uint64
   int pid = fork_helper(5, (int[]){notices, report, device, proc_fd, fd});
   if (pid) return close(fd), pid;
   uint32_t result[4] = {place(4, path, flags, from)};
-  close(4);
   (void)!write(1, result, result[0] ? sizeof *result : sizeof result);
+  /* Only after the report: this ends a mount without a place, and the agent then kills the helper. */
+  close(4);
   if (!result[0]) pass_notices(0, 2, 3, path);
   _exit(0);
 }

@@ -3283,6 +3283,8 @@ export type ChangedEgress = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean;
+    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    subpath?: string;
     /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean;
     /** the volume is deleted with the sandbox, by delete_when or on request */
@@ -3295,6 +3297,8 @@ export type ChangedEgress = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean;
+    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    subpath?: string;
     /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean;
     /** the volume is deleted with the sandbox, by delete_when or on request */
@@ -6978,6 +6982,8 @@ export type RunBatchRequest = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean | undefined;
+    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    subpath?: string | undefined;
     /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean | undefined;
     /** the volume is deleted with the sandbox, by delete_when or on request */
@@ -7252,6 +7258,8 @@ export type RunSandboxRequest = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean | undefined;
+    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    subpath?: string | undefined;
     /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean | undefined;
     /** the volume is deleted with the sandbox, by delete_when or on request */
@@ -7564,6 +7572,8 @@ export type Sandbox = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean;
+    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    subpath?: string;
     /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean;
     /** the volume is deleted with the sandbox, by delete_when or on request */
@@ -7576,6 +7586,8 @@ export type Sandbox = {
     /** folder in which the sandbox sees it; created if necessary */
     path: string;
     read_only?: boolean;
+    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    subpath?: string;
     /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
     fill?: boolean;
     /** the volume is deleted with the sandbox, by delete_when or on request */

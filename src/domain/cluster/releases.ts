@@ -32,6 +32,7 @@ export const FEATURES = [
   "absent_deletions",
   "suspensions",
   "mac_addresses",
+  "subpaths",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */

@@ -49,7 +49,7 @@ export function toBindVolumeFields(signatures: Signatures, name: string, given: 
 export function toBind(
   signatures: Signatures,
   volume: Volume,
-  { path, read_only }: ContainerMount,
+  { path, read_only, subpath }: ContainerMount,
 ): ContainerMount {
   const { name } = volume;
   const { options, signature } = readBindData(volume) ?? {};
@@ -59,6 +59,10 @@ export function toBind(
       `the volume ${name} stands for a folder of another user or machine, or its options are unavailable: remove the volume, and create it here`,
     );
   }
+  if (subpath !== undefined)
+    throw unsupported(
+      `a subpath of the volume ${name}, which is a bind (bind the subfolder instead),`,
+    );
   const isReadOnly = read_only === true || options.o.split(",").includes("ro");
   return { name: options.device, path, read_only: isReadOnly, bind: "existing", volume: name };
 }

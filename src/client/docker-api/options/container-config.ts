@@ -13,7 +13,9 @@ const words = z.union([texts, text.transform((word) => [word])]);
 const pairs = z.record(text, text);
 const keys = z.record(text, z.unknown());
 
-const volumeOptionsSchema = z.looseObject({ Labels: pairs, NoCopy: z.boolean() }).partial();
+const volumeOptionsSchema = z
+  .looseObject({ Labels: pairs, NoCopy: z.boolean(), Subpath: text })
+  .partial();
 const tmpfsOptionsSchema = z.looseObject({ SizeBytes: z.number(), Mode: z.number() }).partial();
 const bindOptionsSchema = z
   .looseObject({ CreateMountpoint: z.boolean(), Propagation: z.enum(["", "private", "rprivate"]) })

@@ -38,10 +38,15 @@ function readMount(mount: NonNullable<Host["Mounts"]>[number]): Mount {
       throw new DockerError(400, `invalid mount path: '${name}' mount path must be absolute`);
     return { name, path, read_only, bind: BindOptions?.CreateMountpoint ? "created" : "existing" };
   }
-  const { Labels: labels, NoCopy: nocopy } = mount.VolumeOptions ?? {};
+  const { Labels: labels, NoCopy: nocopy, Subpath = "" } = mount.VolumeOptions ?? {};
+  if (Subpath !== "" && name === "")
+    throw new DockerError(400, "must not set Subpath when using anonymous volumes");
+  const subpath = posix.normalize(Subpath).replace(/(.)\/$/, "$1");
+  if (/^(\/|\.\.(\/|$))/.test(subpath))
+    throw new DockerError(400, "subpath must be a relative path within the volume");
   const volume =
     name === "" ? toAnonymousMount(path, labels) : { name, path, share: true, create: { labels } };
-  return { ...volume, read_only, nocopy };
+  return { ...volume, read_only, nocopy, ...(subpath !== "." && { subpath }) };
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   type RuntimeDriver,
   type SandboxInfo,
   type SavedVolume,
-  listWantedDisks,
+  listWrittenVolumes,
   qualifiedName,
   readOwner,
   withoutFields,
@@ -107,7 +107,7 @@ export class CopiedVolumes {
 
   /** @throws AppError sandbox_has_volumes */
   #listForked(info: SandboxInfo): StoredVolume[] {
-    return listWantedDisks(info).map(({ name }) => {
+    return listWrittenVolumes(info).map(({ name }) => {
       const volume = findAnonymousDisk(this.#deps.volumes, info, name);
       if (volume !== undefined) return volume;
       const what = `sandbox ${info.sandbox_id} writes the volume ${qualifiedName(info.project, name)}`;

@@ -181,18 +181,20 @@ export class ServedMounts {
     mount: SandboxMount,
     source?: GuestAccess,
   ): Promise<VolumeChannel> {
-    const { name, path, read_only = false } = mount;
+    const { name, path, subpath, read_only = false } = mount;
     const request = { key: qualifiedName(info.project, name), read_only };
     const folder = source && (await findImageFolder(source, path));
     if (source === undefined || folder === undefined) return openVolumeChannel(this.#deps, request);
     const skip = this.#listInner(info, path).map((inner) => posix.relative(path, inner));
-    return openVolumeChannel(this.#deps, { ...request, fill: { skip } }, () => source.pack(folder));
+    return openVolumeChannel(this.#deps, { ...request, fill: { skip, subpath } }, () =>
+      source.pack(folder),
+    );
   }
 
   #attach(info: SandboxInfo, { links }: GuestAccess, mount: SandboxMount, channel?: VolumeChannel) {
     const { clock, log, sandboxes } = this.#deps;
-    const { name, path, read_only } = mount;
-    const folder = { path, read_only, is_volume: true };
+    const { name, path, subpath, read_only } = mount;
+    const folder = { path, subpath, read_only, is_volume: true };
     return new MountRelay(
       {
         clock,

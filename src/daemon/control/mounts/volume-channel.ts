@@ -18,7 +18,7 @@ export const openRequestSchema = z.object({
   key: z.string(),
   read_only: z.boolean(),
   /** Offers files for an empty volume. The paths in `skip` are other mounts inside the folder. */
-  fill: z.object({ skip: z.array(z.string()) }).optional(),
+  fill: z.object({ skip: z.array(z.string()), subpath: z.string().optional() }).optional(),
 });
 export type OpenRequest = z.infer<typeof openRequestSchema>;
 

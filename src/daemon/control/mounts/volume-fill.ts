@@ -1,12 +1,28 @@
 /** Gives an empty volume the files of a sandbox's image, through the guest that has the disk. */
 import { posix } from "node:path";
-import { AppError } from "../../../domain/index.ts";
+import { AppError, isAppError } from "../../../domain/index.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 
 /** The archive is unpacked here, so that a half-filled volume still counts as empty. */
 const PARTIAL = ".templatecenter-fill-partial";
 /** Has all the files. native/guest/mount-volumes uses both names too, and finishes the work. */
 const COMPLETE = ".templatecenter-fill-complete";
+
+/** Returns the subpath's folder in the guest, unless the folder is missing or behind a link. */
+export async function findFolder(
+  { guest, root }: OpenVolume,
+  subpath?: string,
+): Promise<string | undefined> {
+  let path = root;
+  for (const name of subpath?.split("/") ?? []) {
+    path = posix.join(path, name);
+    const found = await guest.stat(path).catch((error: unknown) => {
+      if (!isAppError(error, "file_not_found")) throw error;
+    });
+    if (found?.type !== "folder" || found.target !== undefined) return undefined;
+  }
+  return path;
+}
 
 /**
  * @param readArchive requests an archive with one folder, if the volume is empty

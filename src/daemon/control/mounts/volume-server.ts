@@ -10,7 +10,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { type OpenRequest, VolumeChannel, openRequestSchema } from "./volume-channel.ts";
-import { fillIfEmpty } from "./volume-fill.ts";
+import { fillIfEmpty, findFolder } from "./volume-fill.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 
 /** Time for the requests under way when the disk goes to another guest. */
@@ -64,7 +64,10 @@ export class VolumeServer {
         const parts = (archive = channel.readArchive());
         return { [Symbol.asyncIterator]: () => ({ next: () => parts.next() }) };
       };
-      await this.#filling.run(key, () => fillIfEmpty(volume, readArchive, fill.skip));
+      await this.#filling.run(key, async () => {
+        const root = await findFolder(volume, fill.subpath);
+        if (root !== undefined) await fillIfEmpty({ ...volume, root }, readArchive, fill.skip);
+      });
       // tar may end before the archive's padding, which must not be taken for a FUSE request.
       while ((await archive?.next())?.done === false);
     }

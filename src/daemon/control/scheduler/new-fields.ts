@@ -7,7 +7,10 @@ export type ListMembers = () => readonly {
 }[];
 
 /** @throws AppError upgrade_incomplete */
-export function assertFieldsKnown({ guest }: RunSandboxRequest, listMembers: ListMembers): void {
+export function assertFieldsKnown(
+  { guest, mounts = [] }: RunSandboxRequest,
+  listMembers: ListMembers,
+): void {
   const assertFeature = (feature: string, subject: string): void => {
     const nodes = listMembers().flatMap(({ node_id, features }) =>
       features?.includes(feature) ? [] : node_id,
@@ -17,4 +20,5 @@ export function assertFieldsKnown({ guest }: RunSandboxRequest, listMembers: Lis
     throw new AppError("upgrade_incomplete", text, { meta: { nodes } });
   };
   if (guest?.mac_address !== undefined) assertFeature("mac_addresses", "a MAC address");
+  if (mounts.some(({ subpath }) => subpath !== undefined)) assertFeature("subpaths", "a subpath");
 }

@@ -2,10 +2,10 @@
 import { constants } from "node:os";
 import {
   AppError,
-  type GuestFolder,
   type GuestLinks,
   type GuestMessages,
   type GuestNetworks,
+  type MountedFolder,
   withTimeLimit,
 } from "../../../domain/index.ts";
 import { AgentConnection, lostConnectionError } from "./agent-connection.ts";
@@ -17,9 +17,10 @@ import { SwitchLink } from "./switch-link.ts";
 
 export const LINKS_PROTOCOL = 3;
 const NAME_SERVER_PROTOCOL = 4;
+const SUBPATH_PROTOCOL = 6;
 /** For the guest to load a module on a busy host, and for a client to connect. */
 const WAIT_MS = 30_000;
-const FOLDER_FLAG = { file: 1, readOnly: 2, volume: 4, checksPermissions: 8 };
+const FOLDER_FLAG = { file: 1, readOnly: 2, volume: 4, checksPermissions: 8, subpath: 16 };
 
 /** Earlier agents read only as far as the lines for /etc/hosts. */
 function encodeNetworks({ protocol }: AgentConnection, networks: GuestNetworks): Buffer {
@@ -89,14 +90,19 @@ export class AgentLinks implements GuestLinks {
   };
 
   attachFolder: GuestLinks["attachFolder"] = (folder, inner, onRequest) => {
-    const { path, is_file, read_only, is_volume, checks_permissions } = folder;
+    const { path, is_file, read_only, is_volume, checks_permissions, subpath } = folder;
     assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
+    if (subpath !== undefined) assertProtocol(this.#connection, SUBPATH_PROTOCOL, "a subpath");
     const flags =
       (is_file ? FOLDER_FLAG.file : 0) |
       (read_only ? FOLDER_FLAG.readOnly : 0) |
       (is_volume ? FOLDER_FLAG.volume : 0) |
-      (checks_permissions ? FOLDER_FLAG.checksPermissions : 0);
-    const stream = this.#connection.open(REQUEST.folder, path, flags, ...inner);
+      (checks_permissions ? FOLDER_FLAG.checksPermissions : 0) |
+      (subpath === undefined ? 0 : FOLDER_FLAG.subpath);
+    const paths = subpath === undefined ? inner : [subpath, ...inner];
+    const stream = this.#connection.open(REQUEST.folder, path, flags, ...paths);
+    // A subpath that an earlier start has missed may exist now.
+    if (subpath !== undefined) this.#mounts.delete(path);
     const { resolve } = this.#getMount(path);
     stream.started.then(
       () => resolve(0),
@@ -109,14 +115,17 @@ export class AgentLinks implements GuestLinks {
     return this.#toMessages(stream, onRequest);
   };
 
-  async awaitFolders(folders: readonly GuestFolder[]): Promise<void> {
-    for (const { path } of folders) {
+  async awaitFolders(folders: readonly MountedFolder[]): Promise<void> {
+    for (const { path, subpath } of folders) {
       assertProtocol(this.#connection, LINKS_PROTOCOL, "a client's folders");
       const late = `no client serves ${path}: start its docker-api, or \`templatecenter sandbox mount\``;
       const error = await this.#awaitGuest(this.#getMount(path).result, late);
       if (error === undefined) throw lostConnectionError();
-      if (error !== 0)
-        throw new AppError("file_failed", `${path} cannot be mounted: ${describeErrno(error)}`);
+      if (error === 0) continue;
+      const subject = subpath === undefined ? path : `the volume's subpath ${subpath}`;
+      const leavesVolume = subpath !== undefined && error === constants.errno.EXDEV;
+      const reason = leavesVolume ? "a link leads out of the volume" : describeErrno(error);
+      throw new AppError("file_failed", `${subject} cannot be mounted: ${reason}`);
     }
   }
 

@@ -44,6 +44,9 @@ export interface NetworkLink extends Pick<GuestMessages, "closed" | "close"> {
   configure(networks: GuestNetworks): Promise<void>;
 }
 
+/** With `subpath`, the path shows only that folder or file of what is served. */
+export type MountedFolder = GuestFolder & { readonly subpath?: string | undefined };
+
 /** A message is only valid during the call of its listener. */
 type OnMessage = (message: Uint8Array) => void;
 
@@ -57,10 +60,10 @@ export interface GuestLinks {
    * @param inner paths below it that keep their present content
    */
   attachFolder(
-    folder: GuestFolder & { readonly is_volume?: boolean; readonly checks_permissions?: boolean },
+    folder: MountedFolder & { readonly is_volume?: boolean; readonly checks_permissions?: boolean },
     inner: readonly string[],
     onRequest: OnMessage,
   ): GuestMessages;
   /** @throws AppError sandbox_unavailable if no client comes in time or the guest ends; file_failed */
-  awaitFolders(folders: readonly GuestFolder[]): Promise<void>;
+  awaitFolders(folders: readonly MountedFolder[]): Promise<void>;
 }

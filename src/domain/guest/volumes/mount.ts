@@ -22,6 +22,17 @@ export const mountSchema = z.object({
   name: volumeMountSchema.shape.name,
   path: volumeMountSchema.shape.path,
   read_only: z.boolean().optional(),
+  subpath: z
+    .string()
+    .max(1_024)
+    .refine(
+      (path) => !/(^|\/)\.{0,2}(\/|$)|\0/.test(path),
+      "must be a relative path without empty parts, . or ..",
+    )
+    .optional()
+    .describe(
+      "the folder or file of the volume to show in place of the whole volume; it must exist at the start",
+    ),
   fill: z
     .boolean()
     .optional()
@@ -88,17 +99,25 @@ interface WithMounts {
   readonly volumes?: readonly VolumeMount[] | undefined;
 }
 
-/**
- * Lists the disks that a sandbox takes if they are free. A shared volume that it only reads is left
- * out: with a writable disk its guest could write, and with a read-only disk nobody else could.
- */
-export function listWantedDisks({ mounts, volumes = [] }: WithMounts): VolumeMount[] {
+/** Lists the exclusive volumes of a sandbox, or the shared volumes that the sandbox writes. */
+export function listWrittenVolumes({ mounts, volumes = [] }: WithMounts): VolumeMount[] {
   if (mounts === undefined) return [...volumes];
   return listVolumeNames({ mounts }).flatMap((name) => {
     const written = mounts.find((mount) => mount.name === name && mount.read_only !== true);
     return written === undefined ? [] : { name, path: written.path };
   });
 }
+
+/**
+ * Lists the disks that a sandbox takes if they are free. A shared volume that it only reads is left
+ * out: with a writable disk its guest could write, and with a read-only disk nobody else could.
+ * So is a volume with a subpath: disks are mounted at the boot, when the subpath may not exist yet.
+ */
+export const listWantedDisks = (sandbox: WithMounts): VolumeMount[] =>
+  listWrittenVolumes(sandbox).filter(
+    ({ name }) =>
+      !sandbox.mounts?.some((mount) => mount.name === name && mount.subpath !== undefined),
+  );
 
 /** Lists the mounts whose disks the sandbox's guest does not have, the outer folders first. */
 export const listServedMounts = ({ mounts = [], volumes = [] }: WithMounts): SandboxMount[] =>
