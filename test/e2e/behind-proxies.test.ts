@@ -118,7 +118,6 @@ describe.each(WORKING)("through %s", (name) => {
 
 test.each([
   ["port-forward --stdio one 8080", "let the proxy pass WebSockets"],
-  ["exec -i one cat", "let the proxy pass WebSockets"],
   ["run --rm -v DIR/folder:/folder web cat /folder/first", "let the proxy pass WebSockets"],
   ["cp DIR/large one:/large", "client_max_body_size"],
 ])("through an unconfigured nginx, %s names the missing setting", async (line, advice) => {
@@ -126,6 +125,14 @@ test.each([
   const { code, stderr } = await cli("an unconfigured nginx", args).ended;
   expect(stderr).toContain(advice);
   expect(code).not.toBe(0);
+});
+
+test("through an unconfigured nginx, a command gets its input in separate requests", async () => {
+  const command = cli("an unconfigured nginx", ["exec", "-i", "one", "cat"]);
+  command.child.stdin.write("first\n");
+  await command.shows("first");
+  command.child.stdin.end("second\n");
+  expect(await command.ended).toMatchObject({ code: 0, stdout: "first\nsecond\n" });
 });
 
 test("a proxy without its daemon gives the error of an unreachable daemon", async () => {
