@@ -101,10 +101,15 @@ const AGENT_PARSERS: Parsers = {
     samples: ["MemTotal:  900 kB\nMemFree: 100 kB\n", "1428\n"],
     async read({ bytes }) {
       const use = await overConnection(
-        [WELCOME, ...[1, 2, 3, 4].map((id) => whole(id, bytes))],
+        [WELCOME, ...[1, 2, 3, 4, 5, 6, 7].map((id) => whole(id, bytes))],
         measureGuest,
       );
-      assert.ok(Object.values(use).every((value) => Number.isFinite(value) && value >= 0));
+      const { container, ...guest } = use;
+      assert.ok(
+        [...Object.values(guest), ...Object.values(container ?? {})].every(
+          (value) => Number.isFinite(value) && value >= 0,
+        ),
+      );
       return use;
     },
   },

@@ -30,9 +30,13 @@ const CONTAINER_GROUP = "/sys/fs/cgroup/commands";
 /** Undefined in a guest without a container. */
 async function measureContainer(connection: AgentConnection): Promise<GuestUse["container"]> {
   const read = (name: string) => readText(connection, `${CONTAINER_GROUP}/${name}`);
-  const memory = await read("memory.current");
+  // All at once: a later read would be no part of the probe, and would keep the guest awake.
+  const [memory, pids, stat] = await Promise.all([
+    read("memory.current"),
+    read("pids.current"),
+    read("memory.stat"),
+  ]);
   if (memory === "") return undefined;
-  const [pids, stat] = await Promise.all([read("pids.current"), read("memory.stat")]);
   return {
     pids: parseCount(pids),
     memory_bytes: parseCount(memory),
