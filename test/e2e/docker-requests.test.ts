@@ -81,12 +81,12 @@ test.each([
   const id = /sb-\w+/.exec(requests.join())?.[0] ?? "";
   await catchUp();
   const own = requests.filter((line, at) => at < count || line.includes(id));
-  expect(own.filter((line) => !line.endsWith("/input"))).toEqual([
+  expect(own).toEqual([
     "GET /v1/images",
     "POST /v1/sandboxes",
     `GET /v1/sandboxes/${id}/config`,
     `GET /v1/sandboxes/${id}/wait`,
-    `POST /v1/sandboxes/${id}/main`,
+    `POST /v1/sandboxes/${id}/processes/attachment/input`,
   ]);
   expect(await listActions(name)).toEqual(actions);
 });
