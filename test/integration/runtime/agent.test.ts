@@ -2,7 +2,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { createHash, randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync, renameSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -363,4 +363,16 @@ test.each([1, 60_000])("a flush fetches the %i bytes that a command has written"
   await flushed;
   expect(log.end).toBe(size);
   await log.close();
+});
+
+test("a watch fails instead of dropping changes", async () => {
+  const [watched, full] = [mkdtempSync(join(dir, "watched")), mkdtempSync(join(dir, "full"))];
+  for (let name = 0; name < 10_100; name++) writeFileSync(join(full, String(name)), "");
+  const { folders } = await AgentClient.of(await openLink());
+  const changes = (await folders.watch(watched, { recursive: true, failsOnLoss: true })).changes();
+  renameSync(full, join(watched, "full"));
+  const readAll = async () => {
+    while ((await changes.next()).done !== true);
+  };
+  await expect(readAll()).rejects.toThrow("faster than its watch was read");
 });

@@ -77,7 +77,10 @@ export const watchRoute = route(
     const guest = await requireGuests(deps, c).fileAccess(param(c));
     const path = await resolvePath(deps, c, query.path);
     if ((await guest.stat(path)).type !== "folder") throw invalidField("/path", "must be a folder");
-    const watch = await guest.folders.watch(path, { recursive: query.recursive });
+    const watch = await guest.folders.watch(path, {
+      recursive: query.recursive,
+      failsOnLoss: true,
+    });
     onResponseEnd(c, () => watch.close());
     const write = (body: Writable) => void writeChanges(deps.clock, watch, body);
     return writtenResponse(c, { "content-type": LINES }, write);

@@ -47,8 +47,8 @@ async function sendFromWorker(
 export function sendEvents({ clock }: RouteDeps, body: Writable, first: object, events: Events) {
   let lines: PassThrough | undefined;
   const leave = (): void => {
-    lines?.destroy();
-    events.leave();
+    if (lines === undefined) events.leave();
+    else lines.destroy();
   };
   const send = async (): Promise<void> => {
     if (!isDirect<Events, EventOptions>(events) || !mayLend(body)) body.write(toLine(first));

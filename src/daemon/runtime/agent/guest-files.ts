@@ -55,9 +55,9 @@ export class AgentFolders implements GuestFolders {
     if (error !== 0) throw fileError(path, error);
   }
 
-  watch(path: string, { recursive = false } = {}): Promise<FolderWatch> {
+  watch(path: string, { recursive = false, failsOnLoss = false } = {}): Promise<FolderWatch> {
     return throughLinks(this.#connection, normalizePath(path), (folder) =>
-      watchFolder(this.#connection, folder, recursive),
+      watchFolder(this.#connection, folder, recursive, failsOnLoss),
     );
   }
 

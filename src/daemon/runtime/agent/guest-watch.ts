@@ -24,6 +24,7 @@ const MASK = {
   created: 0x80 | 0x100,
   removed: 0x200,
   isGone: 0x8000,
+  overflow: 0x4000,
   isFolder: 0x40000000,
 } as const;
 const HEAD_BYTES = 16;
@@ -67,6 +68,7 @@ class AgentWatch implements FolderWatch {
   readonly #stream: GuestStream;
   readonly #root: string;
   readonly #isRecursive: boolean;
+  readonly #failsOnLoss: boolean;
   /** Paths relative to the root, by the kernel's numbers. */
   readonly #folders = new Map<number, string>();
   readonly #waiting: FolderChange[] = [];
@@ -77,12 +79,18 @@ class AgentWatch implements FolderWatch {
   constructor(
     connection: AgentConnection,
     stream: GuestStream,
-    options: { readonly root: string; readonly first: number; readonly isRecursive: boolean },
+    options: {
+      readonly root: string;
+      readonly first: number;
+      readonly isRecursive: boolean;
+      readonly failsOnLoss: boolean;
+    },
   ) {
     this.#connection = connection;
     this.#stream = stream;
     this.#root = options.root;
     this.#isRecursive = options.isRecursive;
+    this.#failsOnLoss = options.failsOnLoss;
     this.#folders.set(options.first, "");
   }
 
@@ -110,7 +118,14 @@ class AgentWatch implements FolderWatch {
 
   #publish(change: FolderChange): void {
     if (this.#waiting.length < MAX_CHANGES) this.#waiting.push(change);
+    else this.#noteLoss();
     this.#wake();
+  }
+
+  #noteLoss(): void {
+    if (!this.#failsOnLoss) return;
+    const text = `${this.#root} has changed faster than its watch was read: list it, and watch it again`;
+    throw new AppError("too_many_requests", text);
   }
 
   async #read(): Promise<void> {
@@ -128,6 +143,7 @@ class AgentWatch implements FolderWatch {
   }
 
   async #take({ folder, mask, name }: Report): Promise<void> {
+    if ((mask & MASK.overflow) !== 0) this.#noteLoss();
     const parent = this.#folders.get(folder);
     if (parent === undefined) return;
     if ((mask & MASK.isGone) !== 0) {
@@ -186,6 +202,7 @@ export async function watchFolder(
   connection: AgentConnection,
   root: string,
   isRecursive: boolean,
+  failsOnLoss = false,
 ): Promise<FolderWatch> {
   const stream = connection.open(REQUEST.watch, root);
   const response = await stream.started;
@@ -200,6 +217,7 @@ export async function watchFolder(
     root,
     first: numberAt(response, 4),
     isRecursive,
+    failsOnLoss,
   });
   try {
     await watch.begin();

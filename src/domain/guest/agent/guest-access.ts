@@ -226,9 +226,13 @@ export interface GuestFolders {
   /**
    * Watches a folder for changes.
    * @param options.recursive also its folders, and those that are made later
+   * @param options.failsOnLoss ends the watch with an error when its reader would miss a change
    * @throws AppError too_many_requests above a limit
    */
-  watch(path: string, options?: { recursive?: boolean }): Promise<FolderWatch>;
+  watch(
+    path: string,
+    options?: { recursive?: boolean; failsOnLoss?: boolean },
+  ): Promise<FolderWatch>;
   /**
    * Replaces all extended attributes that begin with the prefix.
    * @throws AppError file_failed, also when the file system has none
