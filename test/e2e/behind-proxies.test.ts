@@ -77,42 +77,47 @@ beforeAll(async () => {
   for (const name of ["first", "second"]) writeFileSync(join(dir, "folder", name), `${name}\n`);
   writeFileSync(join(dir, "large"), randomBytes(20_000_000));
   for (const [name, start] of Object.entries(STARTS)) proxies.set(name, await start());
-  for (const name of WORKING) sessions.set(name, await openSessions(name));
-  // The silence itself is what is tested.
-  await sleep((PROXY_TIMEOUT_S + 2) * 1_000);
 });
 afterAll(async () => {
   for (const { child } of commands) child.kill("SIGKILL");
   for (const proxy of proxies.values()) await proxy.stop();
 });
 
-describe.each(WORKING)("through %s", (name) => {
-  test.each(["input", "tunnel", "folder"] as const)("the %s outlasts a silence", async (kind) => {
-    const { child, ended } = sessions.get(name)![kind];
-    child.stdin.end("second\n");
-    expect(await ended).toMatchObject({ code: 0, stdout: "first\nsecond\n" });
+describe("with open sessions", () => {
+  beforeAll(async () => {
+    for (const name of WORKING) sessions.set(name, await openSessions(name));
+    // The silence itself is what is tested.
+    await sleep((PROXY_TIMEOUT_S + 2) * 1_000);
   });
 
-  test("a terminal outlasts a silence", async () => {
-    const { child, ended } = sessions.get(name)!.terminal;
-    child.stdin.write("second\n");
-    expect(await ended).toMatchObject({ code: 7, stdout: expect.stringContaining("<second>") });
-  });
+  describe.each(WORKING)("through %s", (name) => {
+    test.each(["input", "tunnel", "folder"] as const)("the %s outlasts a silence", async (kind) => {
+      const { child, ended } = sessions.get(name)![kind];
+      child.stdin.end("second\n");
+      expect(await ended).toMatchObject({ code: 0, stdout: "first\nsecond\n" });
+    });
 
-  test("a refusal has the daemon's message", async () => {
-    const { stderr } = await cli(name, ["port-forward", "--stdio", "one", "9"]).ended;
-    expect(stderr).toMatch(/^error: .*port 9/);
-  });
+    test("a terminal outlasts a silence", async () => {
+      const { child, ended } = sessions.get(name)!.terminal;
+      child.stdin.write("second\n");
+      expect(await ended).toMatchObject({ code: 7, stdout: expect.stringContaining("<second>") });
+    });
 
-  test("20 MB are copied in both directions", async () => {
-    const [source, copy] = [join(dir, "large"), join(dir, name)];
-    for (const args of [
-      ["cp", source, "one:/large"],
-      ["cp", "one:/large", copy],
-      ["exec", "one", "busybox", "rm", "/large"],
-    ])
-      expect(await cli(name, args).ended).toMatchObject({ code: 0, stderr: "" });
-    expect(readFileSync(copy).equals(readFileSync(source))).toBe(true);
+    test("a refusal has the daemon's message", async () => {
+      const { stderr } = await cli(name, ["port-forward", "--stdio", "one", "9"]).ended;
+      expect(stderr).toMatch(/^error: .*port 9/);
+    });
+
+    test("20 MB are copied in both directions", async () => {
+      const [source, copy] = [join(dir, "large"), join(dir, name)];
+      for (const args of [
+        ["cp", source, "one:/large"],
+        ["cp", "one:/large", copy],
+        ["exec", "one", "busybox", "rm", "/large"],
+      ])
+        expect(await cli(name, args).ended).toMatchObject({ code: 0, stderr: "" });
+      expect(readFileSync(copy).equals(readFileSync(source))).toBe(true);
+    });
   });
 });
 
