@@ -77,7 +77,7 @@ export function outputResponse(
 ): Response {
   const output = process.output();
   const first = { started: { pid: process.pid }, ...more };
-  return writtenResponse(c, { "content-type": LINES }, (body) => {
+  return writtenResponse(c, { "content-type": LINES, "x-accel-buffering": "no" }, (body) => {
     void sendEvents(deps, body, first, output).done.then(() => body.end());
   });
 }
