@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include "agent.h"
 #include "file-users.h"
+#include "words.h"
 #include <dirent.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -48,7 +49,11 @@ int maps_for_writing(int proc, int pid, struct file_id file, const char *path) {
   while (!found && fgets(line, sizeof line, maps)) {
     char *access = strchr(line, ' ');
     if (!access || strlen(access) < 5 || access[2] != 'w' || access[4] != 's') continue;
-    if (sscanf(access, "%*s %*s %x:%x %llu", &major, &minor, &inode) != 3) continue;
+    char *colon;
+    major = strtoul(find_word(line, 3), &colon, 16);
+    if (*colon != ':') continue;
+    minor = strtoul(colon + 1, 0, 16);
+    inode = strtoull(find_word(line, 4), 0, 10);
     found = (!file.inode || (uint32_t)inode == (uint32_t)file.inode) &&
             (makedev(major, minor) == file.device || (*path && strstr(line, path)));
   }

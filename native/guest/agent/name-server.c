@@ -3,6 +3,7 @@
 #define _GNU_SOURCE
 #include "agent.h"
 #include "names.h"
+#include "words.h"
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/ip.h>
@@ -62,10 +63,12 @@ static size_t ask_server(const char *server, struct request *request, uint8_t *r
 }
 
 static size_t forward(struct request *request, uint8_t *response) {
-  char *text = read_identity(UPSTREAM_FILE), *rest = text, server[64];
+  char *text = read_identity(UPSTREAM_FILE), *rest = text;
   size_t bytes = 0;
   for (char *line; !bytes && (line = strsep(&rest, "\n"));) {
-    if (sscanf(line, "nameserver %63s", server) == 1) bytes = ask_server(server, request, response);
+    char *server = find_word(line, 1);
+    server[strcspn(server, BLANKS)] = 0;
+    if (!strncmp(line, "nameserver", 10) && *server) bytes = ask_server(server, request, response);
   }
   free(text);
   return bytes ? bytes : answer_failure(request->query, request->bytes, response);

@@ -2,6 +2,7 @@
  * kernel decides between all sessions and its own programs. Nothing waits: the guest asks again. */
 #define _GNU_SOURCE
 #include "session.h"
+#include "words.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -43,15 +44,16 @@ static int lock_range(int fd, uint32_t type, uint64_t start, uint64_t end) {
 
 /* Returns the number of the owner's locks, which exceeds `most` if not all could be listed. */
 static int list_ranges(const struct owner *owner, struct claim *list, int most) {
-  char line[256], type[8], end[24];
-  unsigned long long start;
+  char line[256];
   int count = 0;
   snprintf(line, sizeof line, "self/fdinfo/%d", owner->fd);
   int fd = openat(PROC, line, O_RDONLY);
   FILE *facts = fd < 0 ? 0 : fdopen(fd, "r");
   if (!facts) return most + 1;
   while (count <= most && fgets(line, sizeof line, facts)) {
-    if (sscanf(line, "lock: %*s %*s %*s %7s %*s %*s %llu %23s", type, &start, end) != 3 || count++ == most) continue;
+    char *type = find_word(line, 4), *end = find_word(line, 8);
+    if (strncmp(line, "lock:", 5) || !*end || count++ == most) continue;
+    uint64_t start = strtoull(find_word(line, 7), 0, 10);
     *list++ = (struct claim){owner->node, owner->handle, owner->id, start,
                              *end == 'E' ? INT64_MAX : strtoull(end, 0, 10), *type == 'W' ? F_WRLCK : F_RDLCK,
                              owner->is_flock ? FLOCK_CLAIM : RANGE_CLAIM};
