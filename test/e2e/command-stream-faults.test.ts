@@ -175,6 +175,7 @@ test("the client says that the sandbox was deleted", async () => {
 test("a command that reads none of its input ends all the same", async () => {
   const result = await cli(b, ["exec", "-i", "one", "echo", "done"], Buffer.alloc(5_000_000));
   expect(result).toEqual({ code: 0, stdout: "done\n", stderr: "" });
+  expect((await cli(a, ["audit"])).stdout).toContain("/processes/attachment/input");
 });
 
 test.each([

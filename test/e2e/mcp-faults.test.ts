@@ -115,7 +115,8 @@ test("commands and the folder continue through a restart of the daemon", async (
   await sh(box, "echo later >/tmp/phase");
   await waitFor("the new connection", () => progress.includes("front later"));
   await sh(box, "echo 3 >/tmp/back; echo 4 >/tmp/front; echo restarted >/work/note");
-  expect(await front).toMatchObject({ exit_code: 4, warning: expect.stringContaining("missing") });
+  expect(await front).toMatchObject({ exit_code: 4 });
+  expect(await front).not.toHaveProperty("warning");
   expect(
     await call("read_output", { ...box, process_id, wait_s: scaled(30_000) / 1_000 }),
   ).toMatchObject({ exit_code: 3, stdout: expect.stringContaining("back later") });

@@ -175,7 +175,7 @@ function findRoute(c: AppContext): MatchedRoute {
   if (known !== undefined) return known;
   const matches = matchedRoutes(c);
   const policy = selectPolicy(c.req.method, matches);
-  const path = matches.findLast(({ method }) => method !== "ALL")?.path;
+  const path = matches.find(({ method }) => method !== "ALL")?.path;
   const parameter = PATH_PARAMETERS[policy.target];
   let target = "";
   if (parameter !== undefined) {
