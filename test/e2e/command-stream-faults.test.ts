@@ -30,7 +30,9 @@ const awaitFile = (id: string, path: string) =>
 async function create(sandbox_id: string, template_id = "web"): Promise<void> {
   const body = { template_id, sandbox_id };
   expect((await a.request("POST", "/v1/sandboxes", body)).status).toBe(201);
-  onTestFinished(async () => void (await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`)));
+  onTestFinished(async () => {
+    await a.request("DELETE", `/v1/sandboxes/${sandbox_id}`);
+  });
 }
 
 /** Resolves when the script runs. */

@@ -74,7 +74,7 @@ async function startLibraryEcho(id: string): Promise<Echo> {
     output,
     exitCode,
     write: (text) => void command.write(text),
-    end: () => command.endInput(),
+    end: () => void command.endInput(),
   };
 }
 

@@ -25,8 +25,8 @@ class SocketResponse extends IncomingMessage {
   readonly #webSocket: WebSocket;
   readonly #bodies: BodySocket;
 
-  constructor(webSocket: WebSocket, connection: Socket, call: Exchange) {
-    super(connection);
+  constructor(webSocket: WebSocket, transport: Socket, call: Exchange) {
+    super(transport);
     const { upload, sendsAfterResponse = false, silenceMs = SILENCE_MS } = call;
     const silence =
       silenceMs === 0 ? undefined : setTimeout(() => this.cut(silenceError(silenceMs)), silenceMs);

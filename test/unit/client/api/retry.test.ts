@@ -76,7 +76,9 @@ describe.each(["TCP", "a Unix socket"])("over %s", (kind) => {
     const { client, clock, bodies, start, stop } = await serve();
     await client.call("GET /healthz");
     await stop();
-    clock.sleep.mockImplementationOnce(async () => void (await start()));
+    clock.sleep.mockImplementationOnce(async () => {
+      await start();
+    });
     await client.call("POST /v1/import", { stream: Readable.from([Buffer.from("all")]) });
     expect(bodies).toEqual(["", "all"]);
   });

@@ -11,8 +11,16 @@ import {
 
 const at = new Date(0).toISOString();
 const asleep = sandboxSchema.parse({
-  ...{ sandbox_id: "sb", template_id: "tpl", node_id: "a", project: "acme", status: "RUNNING" },
-  ...{ ports: {}, labels: {}, timings: {}, created_at: at, asleep_since: at },
+  sandbox_id: "sb",
+  template_id: "tpl",
+  node_id: "a",
+  project: "acme",
+  status: "RUNNING",
+  ports: {},
+  labels: {},
+  timings: {},
+  created_at: at,
+  asleep_since: at,
 });
 const waiting = { ...asleep, ...addPendingKill(asleep, 12) };
 const pause = { type: "pause" } as const;
