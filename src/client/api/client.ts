@@ -182,8 +182,8 @@ export function createClient(target: Target, interrupted?: AbortSignal, retry?: 
   };
   const repeat = async <T>(path: string, call: Call, read: Read<T>): Promise<T> => {
     const [closed, signal] = [closing.signal, call.signal ?? interrupted];
-    // Hundreds of simultaneous requests may share a signal.
-    setMaxListeners(0, closed, signal ?? closed);
+    // Hundreds of simultaneous requests may share a signal. In Node.js 20, a limit of 0 breaks undici.
+    setMaxListeners(Infinity, closed, signal ?? closed);
     for (let waitedMs = 0; ;) {
       let response: IncomingMessage | undefined;
       try {
