@@ -174,6 +174,12 @@ test("the client says that the sandbox was deleted", async () => {
   expect((await ended).code).not.toBe(0);
 });
 
+test("a watch tells a proxy not to buffer the body", async () => {
+  const response = await fetch(`${a.url}/v1/sandboxes/one/files/watch?path=/tmp`);
+  await response.body?.cancel();
+  expect(response.headers.get("x-accel-buffering")).toBe("no");
+});
+
 test("a command that reads none of its input ends all the same", async () => {
   const result = await cli(b, ["exec", "-i", "one", "echo", "done"], Buffer.alloc(5_000_000));
   expect(result).toEqual({ code: 0, stdout: "done\n", stderr: "" });
@@ -187,6 +193,11 @@ test.each([
   [`{"to":"key","key":"${"f".repeat(32)}","position":0}\n`, 404, "no such attachment"],
   [`\uFEFF{"to":"command","key":"${KEY}","command":["sleep","9"]}\r\n{"stdn":1}\r\n`, 200, "stdn"],
   [`{"to":"key","key":"${KEY}","position":5}`, 404, "earlier state"],
+  [
+    `{"to":"command","key":"${"e".repeat(32)}","command":["cat"],"stdin":true}\n{"stdin":9,"stdin_end":true}\nshort`,
+    200,
+    "lacks 4",
+  ],
 ])("the body %j gets a clear error", async (body, status, text) => {
   const response = await fetch(`${a.url}/v1/sandboxes/one/processes/attachment/input`, {
     method: "POST",

@@ -101,7 +101,7 @@ export class Connector {
   /** Waits for the daemon for a limited time, and for a paused sandbox without a limit. */
   async reconnect(request: AttachmentRequest): Promise<Connected> {
     const { clock } = this.#deps;
-    // Counts only its own waits, so that a machine that was suspended still tries.
+    // An attempt counts for at most a quarter of the limit, so that a suspended machine still retries.
     for (let attempt = 1, waitedMs = 0; ; attempt++) {
       const began = clock.monotonic();
       await this.#pause(attempt);
@@ -166,7 +166,7 @@ export class Connector {
 
   #toEndError(why: string): AppError {
     const text = `sandbox ${this.sandboxId} has ended before its command: ${why}`;
-    return new AppError("sandbox_unavailable", text, { meta: { reason: "sandbox_ended" } });
+    return new AppError("sandbox_unavailable", text);
   }
 
   /** Clients that have failed together must not return together. */

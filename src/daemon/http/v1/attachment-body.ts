@@ -29,9 +29,14 @@ export class AttachmentBody {
     return parts.length === 0 ? undefined : parseBody(decodeBody(Buffer.concat(parts)), schema);
   }
 
-  /** Yields fewer bytes if the body ends. Each part is valid until the next is requested. */
+  /** Each part is valid until the next is requested. @throws AppError invalid_request */
   async *readBytes(count: number): AsyncGenerator<Uint8Array, void> {
-    for (let left = count; left > 0 && (await this.#fill());) {
+    for (let left = count; left > 0;) {
+      if (!(await this.#fill()))
+        throw new AppError(
+          "invalid_request",
+          `the body lacks ${left} of the announced bytes of input`,
+        );
       const part = this.#take(left);
       left -= part.length;
       yield part;

@@ -83,6 +83,6 @@ export const watchRoute = route(
     });
     onResponseEnd(c, () => watch.close());
     const write = (body: Writable) => void writeChanges(deps.clock, watch, body);
-    return writtenResponse(c, { "content-type": LINES }, write);
+    return writtenResponse(c, { "content-type": LINES, "x-accel-buffering": "no" }, write);
   },
 );

@@ -1,4 +1,4 @@
-/** The host's side of attachments (native/guest/agent/attachments.c). It keeps nothing that matters. */
+/** The host's side of attachments. The agent keeps their state (native/guest/agent/attachments.c). */
 import { constants } from "node:os";
 import {
   ATTACHMENT,
