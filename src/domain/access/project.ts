@@ -5,6 +5,7 @@ import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fie
 import { durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
+import { hasPolicy, projectPolicySchema } from "./project-policy.ts";
 
 export const projectNameSchema = z
   .string()
@@ -24,6 +25,7 @@ const addressSchema = shortTextSchema.refine(
 /** What the operator sets for a project. A change replaces the fields that it has. */
 const settingsSchema = z.strictObject({
   ...quotaSchema.shape,
+  ...projectPolicySchema.shape,
   sleep_after_s: defaultSleepAfterS.optional(),
   ...durableDefaultFields,
   image_paths: z
@@ -49,10 +51,18 @@ const settingsSchema = z.strictObject({
 export const projectSchema = z.looseObject({
   name: shortTextSchema,
   ...settingsSchema.shape,
+  suspended: z
+    .looseObject({ at: timestampSchema, by: shortTextSchema, reason: textSchema.optional() })
+    .optional()
+    .describe("present while the project is suspended"),
   created_at: timestampSchema,
   created_by: shortTextSchema,
 });
 export type Project = z.infer<typeof projectSchema>;
+
+/** Reports whether the project has a restriction that a node of 0.4.0 would ignore. */
+export const isRestricted = (project: Project): boolean =>
+  project.suspended !== undefined || hasPolicy(project);
 
 export const changeProjectSchema = settingsSchema;
 export type ChangeProjectRequest = z.infer<typeof changeProjectSchema>;

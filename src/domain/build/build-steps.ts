@@ -12,9 +12,9 @@ import { healthCheckSchema } from "../guest/commands/health-check.ts";
 import { imageExtrasSchema } from "../image/image-inspection.ts";
 import { OCTAL_MODE } from "./file-mode.ts";
 import { httpProbeSchema } from "../guest/commands/container.ts";
-import { networkConfigSchema } from "../guest/egress/network-rules.ts";
 import { storageRequestSchema } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
+import { networkConfigSchema } from "../base/network-schema.ts";
 
 /** A script of a here-document may be long. Its bytes are counted when it runs. */
 const scriptText = z.string().max(LIMITS.argumentBytes);

@@ -5,10 +5,10 @@
 import { z } from "zod";
 import { withoutFields } from "../base/fields.ts";
 import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
-import { networkConfigSchema } from "../guest/egress/network-rules.ts";
 import { encryptedSchema } from "../guest/egress/secret.ts";
 import { type StoredBuild, hasStepOptions, mapStages } from "./build-request.ts";
 import type { BuildStep } from "./build-steps.ts";
+import { networkConfigSchema } from "../base/network-schema.ts";
 
 /** Has blanks, so it is no image. */
 const KEY = "restrictions of steps";

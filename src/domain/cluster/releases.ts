@@ -33,11 +33,17 @@ export const FEATURES = [
   "suspensions",
   "mac_addresses",
   "subpaths",
+  "project_restrictions",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */
 export const isTooOld = ({ features }: { features?: readonly string[] | undefined }): boolean =>
   features?.includes("handovers") !== true;
+
+/** Reports whether a node enforces the policies and suspensions of projects. */
+export const enforcesRestrictions = (
+  node: { readonly features?: readonly string[] | undefined } | undefined,
+): boolean => node?.features?.includes("project_restrictions") === true;
 
 export const TOO_OLD_REASON =
   "runs 0.3.0 or earlier, which cannot be in one cluster with 0.5.0: " +

@@ -8,12 +8,13 @@ import {
 } from "../guest/commands/container.ts";
 import { storedEgressSchema } from "../guest/egress/egress.ts";
 import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
-import { MAX_INHERITED_NETWORKS, networkConfigSchema } from "../guest/egress/network-rules.ts";
+import { MAX_INHERITED_NETWORKS } from "../guest/egress/network-rules.ts";
 import { mainCommandSchema } from "../guest/commands/main-command.ts";
 import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { savedVolumesSchema } from "../guest/volumes/mount.ts";
 import { nameSchema } from "./tag.ts";
 import { textSchema, shortTextSchema, stringMapSchema } from "../base/schema-fields.ts";
+import { networkConfigSchema } from "../base/network-schema.ts";
 
 export const DEFAULT_COPIES = 2;
 export const MAX_COPIES = 1_000;

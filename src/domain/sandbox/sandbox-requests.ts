@@ -20,11 +20,11 @@ import {
 } from "./sandbox.ts";
 import { sizeFields } from "./guest-size.ts";
 import { environmentSchema } from "../guest/commands/process-requests.ts";
-import { networkConfigSchema } from "../guest/egress/network-rules.ts";
 import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { volumeMountsSchema, volumeNameSchema } from "../guest/volumes/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
+import { networkConfigSchema } from "../base/network-schema.ts";
 
 export const pauseSandboxSchema = z.strictObject({ mode: pauseModeSchema.optional() });
 export type PauseSandboxRequest = z.infer<typeof pauseSandboxSchema>;

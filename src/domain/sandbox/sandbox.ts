@@ -8,12 +8,12 @@ import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
 import { egressSchema } from "../guest/egress/egress.ts";
 import { sandboxEndSchema } from "../guest/commands/end-reason.ts";
 import { mainStateSchema } from "../guest/commands/main-command.ts";
-import { networkConfigSchema } from "../guest/egress/network-rules.ts";
 import { traceIdSchema } from "../base/tracing.ts";
 import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { sleepAfterS } from "../base/sleep-setting.ts";
 import { volumeMountSchema } from "../guest/volumes/volume.ts";
 import { wantedSchema } from "./wanted.ts";
+import { networkConfigSchema } from "../base/network-schema.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;

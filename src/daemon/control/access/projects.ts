@@ -7,6 +7,10 @@ import {
   findCarriedId,
   type Project,
   type ProjectService,
+  assertNetwork,
+  enforcesRestrictions,
+  hasPolicy,
+  type ProjectPolicy,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
@@ -18,15 +22,24 @@ export interface Projects extends Omit<ProjectService, "delete"> {
    * @throws AppError project_not_found, no_quorum
    */
   read(name: string): Promise<Project>;
+  /** Calls the listener when this node learns of a change. `find` then has the new project. */
+  onChange(listener: (name: string) => void): () => void;
+  /**
+   * Refuses a restriction that some member would ignore. Members that are down count too.
+   * @param subject such as `a project's suspension`
+   * @throws AppError upgrade_incomplete
+   */
+  assertEnforced(subject: string): void;
 }
 
-export type ProjectDeps = NodeDeps<"clock" | "catalog" | "records">;
+export type ProjectDeps = NodeDeps<"clock" | "catalog" | "records" | "members" | "nodes">;
 
 function notFound(name: string): never {
   throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
 }
 
-export function createProjects({ catalog, records, clock }: ProjectDeps): Projects {
+export function createProjects(deps: ProjectDeps): Projects {
+  const { catalog, records, clock, members, nodes } = deps;
   let byName: ReadonlyMap<string, Project> | undefined;
   catalog.subscribe((entry) => {
     if (findCarriedId("project", entry) !== undefined) byName = undefined;
@@ -42,16 +55,35 @@ export function createProjects({ catalog, records, clock }: ProjectDeps): Projec
     const known = all().get(name);
     return known ?? (await records.read("project", name))?.project ?? notFound(name);
   };
+  const assertEnforced = (subject: string): void => {
+    const behind = members
+      .nodes()
+      .filter((id) => id !== nodes.self && !enforcesRestrictions(nodes.get(id)));
+    if (behind.length === 0) return;
+    const text = `${subject} needs this release on all nodes: upgrade ${behind.join(", ")}`;
+    throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind } });
+  };
+  const assertPolicy = (policy: ProjectPolicy): void => {
+    if (policy.network) assertNetwork(policy.network, "/network");
+    if (hasPolicy(policy)) assertEnforced("a project's network rule or rate ceiling");
+  };
 
   return {
     list: () => [...all().values()],
     find: (name) => all().get(name),
     get: (name) => all().get(name) ?? notFound(name),
     read,
+    assertEnforced,
+    onChange: (listener) =>
+      catalog.subscribe((entry) => {
+        const name = findCarriedId("project", entry);
+        if (name !== undefined) listener(name);
+      }),
     async create(request, { actor }) {
       if (all().size >= LIMITS.projects) {
         throw new AppError("invalid_request", `there are ${all().size} projects: delete some`);
       }
+      assertPolicy(request);
       const { name } = request;
       const project = {
         ...request,
@@ -73,6 +105,7 @@ export function createProjects({ catalog, records, clock }: ProjectDeps): Projec
     },
     async change(name, request) {
       await read(name);
+      assertPolicy(request);
       const written = await records.update(
         "project",
         name,

@@ -3,24 +3,14 @@
  * destination in `allow_out` is allowed; any other destination in `deny_out` is not; the rest is,
  * unless `allow_internet_access` is false, which means the same as `0.0.0.0/0` in `deny_out`.
  */
-import { z } from "zod";
+import type { z } from "zod";
 import { AppError, type FieldProblem } from "../../base/errors.ts";
 import { isV4Network, parseNetwork, V4_BITS } from "../../base/networks.ts";
 import { isDomain } from "../network/host-pattern.ts";
 import type { GuestNetwork, GuestSpec, RuntimeDriver } from "../driver/runtime-driver.ts";
 import { formatProblems } from "../../base/field-problems.ts";
+import type { networkConfigSchema } from "../../base/network-schema.ts";
 
-const rulesSchema = z.array(z.string().max(256)).max(1_000);
-export const networkConfigSchema = z.strictObject({
-  allow_internet_access: z
-    .boolean()
-    .optional()
-    .describe("false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does"),
-  allow_out: rulesSchema
-    .optional()
-    .describe("addresses, networks and domains that may be reached, whatever deny_out says"),
-  deny_out: rulesSchema.optional().describe("addresses and networks that can't be reached"),
-});
 export type NetworkConfig = z.infer<typeof networkConfigSchema>;
 
 /** Most sets of rules that a sandbox has besides its own. The filter has room for that many. */

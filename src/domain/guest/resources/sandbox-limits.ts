@@ -1,5 +1,6 @@
 /** Optional hard limits of a sandbox. Without them it gets whatever its neighbours leave idle. */
 import { z } from "zod";
+import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../../base/rate-schemas.ts";
 
 export const sandboxLimitsSchema = z.strictObject({
   cpu_millis: z
@@ -9,25 +10,13 @@ export const sandboxLimitsSchema = z.strictObject({
     .max(1_024_000)
     .optional()
     .describe("processor time; 1000 is one processor. Needs cgroups on the node"),
-  disk_bytes_per_s: z
-    .number()
-    .int()
-    .min(65_536)
-    .max(2 ** 40)
+  disk_bytes_per_s: diskRateSchema
     .optional()
     .describe("bytes read and written in a second, on its disk and its volumes together"),
-  disk_iops: z
-    .number()
-    .int()
-    .min(10)
-    .max(10_000_000)
+  disk_iops: diskIopsSchema
     .optional()
     .describe("read and write requests in a second, on its disk and its volumes together"),
-  network_bytes_per_s: z
-    .number()
-    .int()
-    .min(16_384)
-    .max(2 ** 40)
+  network_bytes_per_s: networkRateSchema
     .optional()
     .describe("bytes in a second through its network card, in each direction"),
 });

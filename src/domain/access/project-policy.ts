@@ -1,0 +1,23 @@
+/** A project's policy: the network rules and the ceilings of rates that bind each of its guests. */
+import { z } from "zod";
+import { networkConfigSchema } from "../base/network-schema.ts";
+import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../base/rate-schemas.ts";
+
+const ceiling = (rate: z.ZodNumber, name: string) =>
+  rate.nullable().optional().describe(`highest ${name} of each of its guests; null: no ceiling`);
+
+export const projectPolicySchema = z.object({
+  network: networkConfigSchema
+    .nullable()
+    .optional()
+    .describe("rules that must allow a destination besides each guest's own; null: no rules"),
+  max_disk_bytes_per_s: ceiling(diskRateSchema, "disk_bytes_per_s"),
+  max_disk_iops: ceiling(diskIopsSchema, "disk_iops"),
+  max_network_bytes_per_s: ceiling(networkRateSchema, "network_bytes_per_s"),
+});
+export type ProjectPolicy = z.infer<typeof projectPolicySchema>;
+
+const POLICY_FIELDS = projectPolicySchema.keyof().options;
+
+export const hasPolicy = (settings: ProjectPolicy): boolean =>
+  POLICY_FIELDS.some((field) => (settings[field] ?? null) !== null);
