@@ -14,6 +14,7 @@ import { countDrives } from "../vm/guests/drive-count.ts";
 import type { MachineConfig } from "../vm/hypervisor.ts";
 import { backingFile } from "../vm/folders/vm-folder.ts";
 import { ROOTFS_NODE, ROOT_DRIVE, toDriveNode, type Drive } from "./drives/block-nodes.ts";
+import { SERIAL_PORTS } from "./legacy-devices.ts";
 import type { Accelerator, BootFiles, MachineType } from "./machines/machine-type.ts";
 import { networkArguments, type VmNetwork } from "./network/network.ts";
 import { toRootfsNode, type RootfsFile } from "./drives/rootfs-node.ts";
@@ -70,6 +71,8 @@ export interface VmOptions extends VmNetwork {
   readonly cpu?: string;
   /** A file in place of the host's firmware. */
   readonly firmware?: string;
+  /** The state to load was saved with the devices of earlier releases. */
+  readonly hasLegacyDevices?: boolean;
   /** With `share`, writes reach the file; otherwise they are copy-on-write. */
   readonly memory: { readonly path: string; readonly share: boolean };
   /** The files of the memory layer over that file, in the order of the plan in the VM's folder. */
@@ -111,6 +114,8 @@ export const machineArguments = (
 ): string[] => [
   ...["-nodefaults", "-no-user-config", "-no-reboot", "-display", "none"],
   ...["-M", `${describeArchitecture(type.architecture).machine},${type.properties}${more}`],
+  // The time of a write to a merged page would tell a guest what other guests have in memory.
+  ...["-M", "mem-merge=off"],
   ...["-cpu", type.toCpuOption(cpu, accelerator)],
   ...["-accel", accelerator === "tcg" ? `tcg,tb-size=${CODE_CACHE_MIB}` : accelerator],
   // Limits what a guest that escapes QEMU can do.
@@ -171,14 +176,16 @@ export function vmArguments(vm: VmOptions): string[] {
     size: vm.machine.memoryMib * 1_048_576,
     "mem-path": vm.memory.path,
     share: vm.memory.share,
+    merge: false,
     // Linux refuses to reserve more than the host has, although most of it stays offline.
     ...(vm.machine.online === undefined ? {} : { reserve: false }),
   };
-  const { rootfs, syncsDisk = false } = vm;
+  const { rootfs, syncsDisk = false, hasLegacyDevices = false } = vm;
   const disk = toDriveNode(ROOT_DRIVE, vm.disk, rootfs ? ROOTFS_NODE : null, syncsDisk);
   const words = [
     ...["-name", `guest=templatecenter-${vm.name}`],
     ...machineArguments(vm.type, vm.accelerator, vm.cpu ?? vm.machine.cpu, ",memory-backend=ram"),
+    ...(hasLegacyDevices ? [] : vm.type.withoutLegacyDevices),
     ...(vm.firmware === undefined ? [] : ["-bios", vm.firmware]),
     ...["-smp", String(vm.machine.cpus), "-m", `${vm.machine.memoryMib}M`],
     ...(rootfs ? ["-blockdev", JSON.stringify(toRootfsNode(rootfs))] : []),
@@ -189,7 +196,8 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-qmp", "chardev:next"],
     ...["-device", `virtio-blk-device,drive=${disk["node-name"]}`],
     ...networkArguments(vm),
-    ...["-device", "virtio-rng-device", "-device", "virtio-serial-device"],
+    ...["-device", "virtio-rng-device"],
+    ...["-device", `virtio-serial-device${hasLegacyDevices ? "" : `,max_ports=${SERIAL_PORTS}`}`],
     ...["-chardev", `socket,id=agent,fd=${VM_FDS.agentListener},server=on,wait=off`],
     ...["-device", `virtserialport,chardev=agent,name=${AGENT_PORT}`],
     ...driveArguments(vm.machine.volumeDrives, vm.volumes ?? []),

@@ -22,6 +22,7 @@ import { toAccess } from "./process/access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
 import { limitDisks } from "./drives/disk-limits.ts";
 import { writeFirmware } from "./firmware.ts";
+import { hasLegacyDevices } from "./legacy-devices.ts";
 import { withFilter } from "./network/network.ts";
 import { passConnection } from "./process/pass-file.ts";
 import { Qmp } from "./qmp.ts";
@@ -89,7 +90,11 @@ export async function startMachine(
     if (vm.memory.share) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
     const { firmware } = VM_FILES;
     const hasFirmware = state !== undefined && (await writeFirmware(state, join(dir, firmware)));
-    const options = hasFirmware ? { ...vm, firmware } : vm;
+    const options = {
+      ...vm,
+      ...(hasFirmware && { firmware }),
+      hasLegacyDevices: statePath !== undefined && hasLegacyDevices(await readFile(statePath)),
+    };
     const access = toAccess(options, statePath);
     started = await spawnVm({
       command: [program, vmArguments(options)],

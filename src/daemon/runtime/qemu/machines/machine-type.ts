@@ -24,6 +24,8 @@ export interface MachineType {
   readonly architecture: string;
   /** Follow the type's name in `-M`. */
   readonly properties: string;
+  /** QEMU's options that remove the built-in devices which earlier releases have left in. */
+  readonly withoutLegacyDevices: readonly string[];
   /** The kernel's name for the serial port. */
   readonly console: string;
   /** The guest's address of its first byte of memory. */
