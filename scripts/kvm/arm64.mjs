@@ -41,7 +41,7 @@ async function check() {
 
   const { isolation } = await callApi("GET", "/v1/nodes/self");
   assert.ok(isolation.seccomp && isolation.landlock > 0, JSON.stringify(isolation));
-  // The launcher's filter, and QEMU's own.
+  // The launcher's filter, and that of the preloaded library.
   assert.match(readFileSync(`/proc/${box.pid}/status`, "utf8"), /^Seccomp_filters:\s+2$/m);
   done("confinement");
 

@@ -1,72 +1,58 @@
 /*
- * Refuses the system calls with which a process reaches others of its user, and which Landlock
- * covers on no kernel or only on new ones. QEMU adds a filter of its own (`-sandbox`).
+ * The list of system calls that QEMU may make. No call kills the process. A call that is not listed
+ * fails with ENOSYS, at which libraries fall back to older calls, and the spawner logs its name.
+ * The list also has what the dynamic loader, other C libraries and a shell's `exec` need.
  */
 #include "launcher.h"
 #include "../seccomp.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <sched.h>
 #include <sys/ioctl.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* The first call of Linux 5.1. From here on only named calls pass, which also excludes x32. */
-enum { FIRST_NEW_CALL = 424, CLOSE_RANGE = 436, FACCESSAT2 = 439, EPOLL_PWAIT2 = 441 };
-enum { SOCKET_TYPE = 0xf, IOCTL_GROUP = 0xff00, KVM_GROUP = 0xae00, FILE_GROUP = 0x5400 };
-
-static const uint16_t refused[] = {
-  /* Other processes. */
-  SYS_ptrace, SYS_process_vm_readv, SYS_process_vm_writev, SYS_kcmp,
-  SYS_setpriority, SYS_ioprio_set, SYS_sched_setaffinity, SYS_sched_setparam,
-  SYS_sched_setscheduler, SYS_sched_setattr, SYS_migrate_pages, SYS_move_pages,
-  /* Names and attributes of files. */
-  SYS_fchmod, SYS_fchmodat, SYS_fchown, SYS_fchownat, SYS_utimensat, SYS_setxattr, SYS_lsetxattr,
-  SYS_fsetxattr, SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr, SYS_truncate, SYS_mknodat,
-  SYS_linkat, SYS_symlinkat, SYS_renameat, SYS_renameat2, SYS_mkdirat, SYS_open_by_handle_at,
-  SYS_inotify_init1, SYS_fanotify_init,
-  /* What the processes of a user share. */
-  SYS_keyctl, SYS_add_key, SYS_request_key, SYS_shmget, SYS_shmat, SYS_shmctl, SYS_semget,
-  SYS_semop, SYS_semtimedop, SYS_semctl, SYS_msgget, SYS_msgsnd, SYS_msgrcv, SYS_msgctl,
-  SYS_mq_open, SYS_mq_unlink,
-  /* Parts of the kernel that QEMU does not need. */
-  SYS_unshare, SYS_setns, SYS_mount, SYS_umount2, SYS_pivot_root, SYS_chroot, SYS_bpf,
-  SYS_perf_event_open, SYS_userfaultfd, SYS_syslog,
-  WITH_LEGACY_CALLS(SYS_fork, SYS_vfork, SYS_chmod, SYS_chown, SYS_lchown, SYS_utime, SYS_utimes,
-                    SYS_futimesat, SYS_mknod, SYS_link, SYS_symlink, SYS_rename, SYS_mkdir,
-                    SYS_rmdir, SYS_inotify_init)
-};
-
-static struct step steps[512];
+static struct step steps[768];
 static int count;
+/* The result for all that is not listed. */
+static uint32_t unlisted;
 
 static void add(uint16_t code, uint8_t yes, uint8_t no, uint32_t value) {
+  if (count == sizeof steps / sizeof *steps) errno = E2BIG, fail("seccomp");
   steps[count++] = (struct step){code, yes, no, value};
 }
 
-static void return_if(uint32_t value, uint32_t result) {
-  add(IS_EQUAL, 0, 1, value);
+static void return_for(uint32_t result, const uint32_t *values, int length) {
+  for (int left = length - 1; left >= 0; left--) add(IS_EQUAL, left, !left, *values++);
   add(RETURN, 0, 0, result);
 }
 
-static void return_unless(uint32_t value, uint32_t result) {
+/* Returns the result if the loaded word is one of at most 256 values. */
+#define RETURN_FOR(result, ...) \
+  return_for(result, (uint32_t[]){__VA_ARGS__}, sizeof(uint32_t[]){__VA_ARGS__} / sizeof(uint32_t))
+
+static void require(uint32_t value) {
   add(IS_EQUAL, 1, 0, value);
-  add(RETURN, 0, 0, result);
+  add(RETURN, 0, 0, unlisted);
 }
 
 /* Loads bits of an argument's lower half, which is all that the kernel uses of these arguments. */
 static void load(int argument, uint32_t mask) {
   add(LOAD, 0, 0, ARGUMENTS_AT + 8 * argument);
-  add(AND, 0, 0, mask);
+  if (~mask) add(AND, 0, 0, mask);
 }
 
-/* The steps between `begin` and `end` apply to one call only. */
-static int begin(uint32_t call) {
-  add(IS_EQUAL, 0, 0, call);
-  return count;
+/* The steps up to `end` apply only if the loaded word has the value, and begin with the argument. */
+static int begin(uint32_t value, int argument, uint32_t mask) {
+  add(IS_EQUAL, 0, 0, value);
+  int begun = count;
+  load(argument, mask);
+  return begun;
 }
 
 static void end(int begun, uint32_t result) {
@@ -75,96 +61,183 @@ static void end(int begun, uint32_t result) {
 }
 
 static void allow_only(uint32_t call, int argument, uint32_t mask, uint32_t value) {
-  int begun = begin(call);
-  load(argument, mask);
-  return_if(value, ALLOW);
-  end(begun, REFUSE(EPERM));
+  int begun = begin(call, argument, mask);
+  require(value);
+  end(begun, ALLOW);
 }
 
-/* Before Linux 6.2, Landlock lets a process truncate a file that it may only read. */
-static void refuse_truncation(uint32_t call, int flags) {
-  int begun = begin(call);
-  load(flags, O_TRUNC | O_WRONLY | O_RDWR);
-  return_if(O_TRUNC, REFUSE(EACCES));
-  return_if(O_TRUNC | O_WRONLY | O_RDWR, REFUSE(EACCES));
-  end(begun, ALLOW);
+static void allow_ioctls(void) {
+  enum { GROUP = 0xff00, KVM = 0xae00, TERMINAL = 0x5400, BLOCK_DEVICE = 0x1200, XFS = 0x5800 };
+  int begun = begin(SYS_ioctl, 1, ~0u);
+  RETURN_FOR(ALLOW, FIONBIO, FIONREAD, FIOCLEX, SIOCATMARK);
+  add(AND, 0, 0, GROUP);
+  /* Each version of QEMU uses further requests of KVM. */
+  RETURN_FOR(ALLOW, KVM);
+  /* Programs try these requests to find out what kind of file they have. */
+  RETURN_FOR(REFUSE(ENOTTY), TERMINAL, BLOCK_DEVICE, XFS);
+  end(begun, unlisted);
+}
+
+static void allow_threads(void) {
+  /* From linux/futex.h. The operations with priority inheritance are left out. */
+  enum { WAIT, WAKE, REQUEUE = 3, CMP_REQUEUE, WAKE_OP, WAIT_BITSET = 9, WAKE_BITSET, OPTIONS = 0x180 };
+  int begun = begin(SYS_futex, 1, ~OPTIONS);
+  RETURN_FOR(ALLOW, WAIT, WAKE, REQUEUE, CMP_REQUEUE, WAKE_OP, WAIT_BITSET, WAKE_BITSET);
+  end(begun, unlisted);
+  const uint32_t optional = CLONE_SYSVSEM | CLONE_SETTLS | CLONE_PARENT_SETTID | CLONE_CHILD_SETTID |
+                            CLONE_CHILD_CLEARTID | CLONE_DETACHED;
+  allow_only(SYS_clone, 0, ~optional, CLONE_THREAD | CLONE_VM | CLONE_FS | CLONE_FILES | CLONE_SIGHAND);
+  RETURN_FOR(ALLOW, SYS_set_tid_address, SYS_set_robust_list, SYS_rseq, SYS_membarrier, SYS_gettid,
+             SYS_sched_yield, SYS_exit, WITH_LEGACY_CALLS(SYS_arch_prctl));
 }
 
 /*
  * Without Unix sockets there is no way to the daemon's admin socket, the sockets of other VMs, or
  * the host's services. A pair of stream sockets stays connected to itself.
  */
-static void restrict_sockets(int is_offline) {
-  int begun = begin(SYS_socket);
+static void allow_sockets(int is_offline) {
+  enum { SOCKET_TYPE = 0xf };
+  int begun = begin(SYS_socket, 1, SOCKET_TYPE);
   if (is_offline) {
-    load(1, SOCKET_TYPE);
-    return_unless(SOCK_STREAM, REFUSE(EPERM));
+    require(SOCK_STREAM);
     load(2, ~0u);
     add(IS_EQUAL, 2, 0, 0);
-    return_unless(IPPROTO_TCP, REFUSE(EPERM));
+    require(IPPROTO_TCP);
   }
   load(0, ~0u);
-  return_if(AF_INET, ALLOW);
-  return_if(AF_INET6, ALLOW);
-  end(begun, REFUSE(EPERM));
+  RETURN_FOR(ALLOW, AF_INET, AF_INET6);
+  end(begun, unlisted);
   allow_only(SYS_socketpair, 1, SOCKET_TYPE, SOCK_STREAM);
-  if (!is_offline) return;
-  return_if(SYS_connect, REFUSE(EPERM));
+  if (!is_offline) RETURN_FOR(ALLOW, SYS_connect);
   /* With this flag, sending connects. */
   allow_only(SYS_sendto, 3, MSG_FASTOPEN, 0);
   allow_only(SYS_sendmsg, 2, MSG_FASTOPEN, 0);
-  allow_only(SYS_sendmmsg, 3, MSG_FASTOPEN, 0);
+  RETURN_FOR(ALLOW, SYS_bind, SYS_listen, SYS_accept, SYS_accept4, SYS_recvfrom, SYS_recvmsg,
+             SYS_shutdown, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt);
 }
 
-static void restrict_signals(int are_scoped) {
-  static const uint16_t calls[] = {SYS_kill, SYS_tgkill, SYS_rt_sigqueueinfo, SYS_rt_tgsigqueueinfo};
-  for (size_t at = 0; at < sizeof calls / sizeof *calls; at++)
-    allow_only(calls[at], 0, ~0u, getpid());
-  /* Names a thread of any process. Only musl uses it. */
-  if (!are_scoped) return_if(SYS_tkill, REFUSE(EPERM));
-  /* The owner of a descriptor gets signals, and a lease blocks others who open the file. */
-  int begun = begin(SYS_fcntl);
-  load(1, ~0u);
-  return_if(F_SETOWN, REFUSE(EPERM));
-  return_if(F_SETOWN_EX, REFUSE(EPERM));
-  return_if(F_SETLEASE, REFUSE(EPERM));
+/* Before Linux 6.2, Landlock lets a process truncate a file that it may only read. */
+static void allow_opening(uint32_t call, int flags) {
+  int begun = begin(call, flags, O_TRUNC | O_WRONLY | O_RDWR);
+  RETURN_FOR(REFUSE(EACCES), O_TRUNC, O_TRUNC | O_WRONLY | O_RDWR);
   end(begun, ALLOW);
 }
 
-/* Others set the owners of sockets, or attributes of files that are only open for reading. */
-static void restrict_ioctls(void) {
-  int begun = begin(SYS_ioctl);
-  load(1, ~0u);
-  return_if(SIOCATMARK, ALLOW);
-  add(AND, 0, 0, IOCTL_GROUP);
-  return_if(KVM_GROUP, ALLOW);
-  return_if(FILE_GROUP, ALLOW);
-  end(begun, REFUSE(ENOTTY));
+/* No call changes the name or the attributes of a file, which Landlock covers only in part. */
+static void allow_files(void) {
+  /* Not F_SETOWN, which directs signals, or F_SETLEASE, which blocks others who open the file. */
+  int begun = begin(SYS_fcntl, 1, ~0u);
+  RETURN_FOR(ALLOW, F_GETFL, F_SETFL, F_GETFD, F_SETFD, F_DUPFD, F_DUPFD_CLOEXEC, F_GETLK, F_SETLK,
+             F_OFD_GETLK, F_OFD_SETLK, F_GET_SEALS, F_ADD_SEALS);
+  end(begun, unlisted);
+  WITH_LEGACY_CALLS(allow_opening(SYS_open, 1));
+  allow_opening(SYS_openat, 2);
+  RETURN_FOR(ALLOW, SYS_read, SYS_readv, SYS_pread64, SYS_preadv, SYS_preadv2, SYS_write, SYS_writev,
+             SYS_pwrite64, SYS_pwritev, SYS_pwritev2, SYS_lseek, SYS_fsync, SYS_fdatasync,
+             SYS_ftruncate, SYS_fallocate, SYS_fadvise64, SYS_close, SYS_close_range, SYS_dup, SYS_dup3,
+             SYS_fstat, SYS_newfstatat, SYS_statx, SYS_statfs, SYS_fstatfs, SYS_faccessat,
+             SYS_faccessat2, SYS_readlinkat, SYS_getdents64, SYS_getcwd, SYS_umask,
+             WITH_LEGACY_CALLS(SYS_dup2, SYS_stat, SYS_lstat, SYS_access, SYS_readlink));
 }
 
-void restrict_calls(int is_offline, int are_signals_scoped) {
-  add(LOAD, 0, 0, MACHINE_AT);
-  return_unless(AUDIT_MACHINE, KILL);
-  add(LOAD, 0, 0, NUMBER_AT);
-  restrict_ioctls();
-  restrict_sockets(is_offline);
-  restrict_signals(are_signals_scoped);
-  WITH_LEGACY_CALLS(refuse_truncation(SYS_open, 1));
-  refuse_truncation(SYS_openat, 2);
-  allow_only(SYS_clone, 0, CLONE_THREAD, CLONE_THREAD);
+static void allow_memory(void) {
+  enum { POPULATE_READ = 22, POPULATE_WRITE, GUARD_INSTALL = 102 };
+  int begun = begin(SYS_madvise, 2, ~0u);
+  RETURN_FOR(ALLOW, MADV_DONTNEED, MADV_FREE, MADV_REMOVE, MADV_NORMAL, MADV_RANDOM, MADV_SEQUENTIAL,
+             MADV_WILLNEED, MADV_HUGEPAGE, MADV_NOHUGEPAGE, MADV_DONTFORK, MADV_WIPEONFORK,
+             MADV_DONTDUMP, MADV_DODUMP, MADV_UNMERGEABLE, POPULATE_READ, POPULATE_WRITE);
+  /* As a kernel without these features. Merged pages would be a side channel between guests. */
+  RETURN_FOR(REFUSE(EINVAL), MADV_MERGEABLE, GUARD_INSTALL);
+  end(begun, unlisted);
+  RETURN_FOR(ALLOW, SYS_brk, SYS_mmap, SYS_munmap, SYS_mremap, SYS_mprotect, SYS_msync, SYS_mlock,
+             SYS_munlock, SYS_memfd_create);
+}
+
+static void allow_waiting(void) {
+  RETURN_FOR(ALLOW, SYS_ppoll, SYS_pselect6, SYS_epoll_create1, SYS_epoll_ctl, SYS_epoll_pwait,
+             SYS_epoll_pwait2, SYS_eventfd2, SYS_pipe2, SYS_nanosleep, SYS_clock_nanosleep,
+             SYS_clock_gettime, SYS_clock_getres, SYS_gettimeofday, SYS_restart_syscall,
+             WITH_LEGACY_CALLS(SYS_poll, SYS_select, SYS_epoll_wait, SYS_pipe, SYS_pause, SYS_time));
+}
+
+static void allow_signals(int are_scoped) {
+  allow_only(SYS_tgkill, 0, ~0u, getpid());
+  allow_only(SYS_kill, 0, ~0u, getpid());
+  /* Names a thread of any process. Only musl uses it. */
+  if (are_scoped) RETURN_FOR(ALLOW, SYS_tkill);
+  RETURN_FOR(ALLOW, SYS_rt_sigaction, SYS_rt_sigprocmask, SYS_rt_sigreturn, SYS_rt_sigpending,
+             SYS_rt_sigtimedwait, SYS_rt_sigsuspend, SYS_sigaltstack, SYS_signalfd4);
+}
+
+static void allow_own_process(void) {
+  enum { NAME_MAPPING = 0x53564d41 };
+  int begun = begin(SYS_prctl, 0, ~0u);
+  RETURN_FOR(ALLOW, PR_SET_NAME, PR_GET_NAME, PR_SET_TIMERSLACK, PR_MCE_KILL, PR_CAPBSET_READ,
+             PR_SET_NO_NEW_PRIVS, PR_GET_NO_NEW_PRIVS, PR_SET_SECCOMP, PR_GET_SECCOMP, PR_SVE_GET_VL);
+  RETURN_FOR(REFUSE(EINVAL), NAME_MAPPING);
+  end(begun, unlisted);
+  /* The listener of a later filter would get the unlisted calls, and could let them pass. */
+  begun = begin(SYS_seccomp, 1, NEW_LISTENER);
+  RETURN_FOR(ALLOW, 0);
+  end(begun, REFUSE(EINVAL));
   allow_only(SYS_prlimit64, 0, ~0u, 0);
+  /* The launcher itself needs execve. open-shim/programs.c refuses that call once QEMU is loaded. */
+  RETURN_FOR(ALLOW, SYS_execve, SYS_exit_group, SYS_getpid, SYS_getppid, SYS_getpgid, SYS_getuid,
+             SYS_geteuid, SYS_getresuid, SYS_getgid, SYS_getegid, SYS_getresgid, SYS_getgroups,
+             SYS_capget, SYS_getrlimit, SYS_getrusage, SYS_times, SYS_getcpu, SYS_sched_getaffinity,
+             SYS_sched_getattr, SYS_sched_getparam, SYS_sched_getscheduler, SYS_sched_get_priority_min,
+             SYS_sched_get_priority_max, SYS_uname, SYS_sysinfo, SYS_getrandom,
+             WITH_LEGACY_CALLS(SYS_getpgrp));
+}
+
+/* Every QEMU tries these calls and works without them, so they are not logged. */
+static void refuse_expected_calls(void) {
+  /* A filter can read neither the flags of clone3 nor the operations of io_uring. */
+  RETURN_FOR(REFUSE(ENOSYS), SYS_clone3, SYS_io_uring_setup, SYS_userfaultfd, SYS_mbind,
+             SYS_get_mempolicy, SYS_set_mempolicy);
   /* QEMU removes its sockets when it exits, and would log any other error. */
-  WITH_LEGACY_CALLS(return_if(SYS_unlink, REFUSE(ENOENT)));
-  return_if(SYS_unlinkat, REFUSE(ENOENT));
-  for (size_t at = 0; at < sizeof refused / sizeof *refused; at++)
-    return_if(refused[at], REFUSE(EPERM));
-  return_if(CLOSE_RANGE, ALLOW);
-  return_if(FACCESSAT2, ALLOW);
-  return_if(EPOLL_PWAIT2, ALLOW);
-  /* Libraries fall back to older calls. io_uring is among these, and would evade this filter. */
-  add(IS_AT_LEAST, 0, 1, FIRST_NEW_CALL);
-  add(RETURN, 0, 0, REFUSE(ENOSYS));
-  add(RETURN, 0, 0, ALLOW);
-  const struct steps all = {count, steps};
-  if (prctl(PR_SET_SECCOMP, FILTERED, &all)) fail("seccomp");
+  RETURN_FOR(REFUSE(ENOENT), SYS_unlinkat, WITH_LEGACY_CALLS(SYS_unlink));
+}
+
+static struct steps build_filter(uint32_t for_unlisted, int is_offline) {
+  count = 0, unlisted = for_unlisted;
+  add(LOAD, 0, 0, MACHINE_AT);
+  require(AUDIT_MACHINE);
+  add(LOAD, 0, 0, NUMBER_AT);
+  /* Frequent calls with checked arguments come first. The kernel caches the other allowed calls. */
+  allow_ioctls();
+  allow_threads();
+  allow_sockets(is_offline);
+  allow_files();
+  allow_memory();
+  allow_waiting();
+  allow_signals(landlock_version() >= LANDLOCK_WITH_SCOPES);
+  allow_own_process();
+  refuse_expected_calls();
+  add(RETURN, 0, 0, unlisted);
+  return (struct steps){count, steps};
+}
+
+/*
+ * Installs a filter whose unlisted calls the spawner refuses: see spawner/refusals.c. When no process
+ * has the listener, the kernel returns the same error. A signal could not report the calls, because
+ * it kills a thread that blocks signals, as QEMU's threads do.
+ */
+static int install_with_listener(int spawner, int is_offline) {
+  struct steps filter = build_filter(NOTIFY, is_offline);
+  int listener = syscall(SYS_seccomp, SET_FILTER, NEW_LISTENER, &filter), pid = getpid();
+  if (listener >= 0) {
+    send_descriptors(spawner, (int[]){listener, STDERR_FILENO}, 2, &pid, sizeof pid);
+    /* Whoever has the listener can let calls pass. */
+    close(listener);
+  }
+  close(spawner);
+  return listener >= 0;
+}
+
+void restrict_calls(int spawner, int is_offline) {
+  /* A process can have only one listener, which a container's manager may have taken. */
+  if (spawner >= 0 && install_with_listener(spawner, is_offline)) return;
+  struct steps filter = build_filter(REFUSE(ENOSYS), is_offline);
+  if (prctl(PR_SET_SECCOMP, FILTERED, &filter)) fail("seccomp");
 }

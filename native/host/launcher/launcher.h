@@ -20,12 +20,14 @@ int landlock_version(void);
 void allow_path(const char *path, enum use use);
 void restrict_files(void);
 
-/* calls.c */
-void restrict_calls(int is_offline, int are_signals_scoped);
+/* calls.c: takes the socket of the spawner that logs refused calls, or -1, and closes it. */
+void restrict_calls(int spawner, int is_offline);
 
 /* sockets.c */
 int listen_at(const char *name);
 int connect_to(const char *name);
+/* Sends one or two descriptors with the data. Returns whether that has worked. */
+int send_descriptors(int channel, const int *fds, int count, void *data, size_t bytes);
 void relay(const char *name, int file, int channel);
 
 enum { LANDLOCK_WITH_SCOPES = 6 };

@@ -21,6 +21,7 @@
  *   shim=FILE      preloads the library of native/host/open-shim
  *   private=FILE   may read, and the shim turns requests to write into requests to read
  *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
+ *   refusals=FD    has refused system calls logged by the spawner, whose socket this is
  *   offline        may accept TCP connections, but neither connect nor send datagrams
  */
 #include "launcher.h"
@@ -41,6 +42,8 @@
 enum { FIRST_LISTENER = 7, LISTENERS = 2, SHIM_FD = 13, SPARE_FD = 32, FILE_FD = 3 };
 /* Bounds the host's ports that one guest can take; see open-shim/flows.c. */
 enum { MAX_OPEN_FILES = 8192 };
+/* From linux/prctl.h of Linux 6.4. */
+enum { SET_MEMORY_MERGE = 67 };
 /* From linux/capability.h, which musl does not bring. */
 enum { CAPABILITY_VERSION = 0x20080522, DAC_OVERRIDE = 1 << 1 };
 struct capability_header { uint32_t version, pid; };
@@ -116,7 +119,7 @@ static void limit_open_files(void) {
 }
 
 static void confine(char **options, int count) {
-  int is_offline = 0, listeners = 0, layer_files = 0;
+  int is_offline = 0, spawner = -1, listeners = 0, layer_files = 0;
   for (int at = 0; at < count; at++) {
     const char *option = options[at], *value;
     if ((value = value_of(option, "system"))) allow_path(value, SYSTEM);
@@ -141,15 +144,18 @@ static void confine(char **options, int count) {
     } else if ((value = value_of(option, "disk"))) {
       inherit(listen_at(value), DISK_FD);
       setenv(DISK_VARIABLE, "1", 1);
-    } else if (!strcmp(option, "offline")) is_offline = 1;
+    } else if ((value = value_of(option, "refusals"))) spawner = atoi(value);
+    else if (!strcmp(option, "offline")) is_offline = 1;
     else errno = EINVAL, fail(option);
   }
   limit_open_files();
+  /* systemd's MemoryKSM is inherited, and would merge the pages of guests. Fails without that feature. */
+  prctl(SET_MEMORY_MERGE, 0L, 0L, 0L, 0L);
   /* Also keeps root from getting its capabilities back when it runs a program. */
   if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)) fail("no_new_privs");
   drop_capabilities(options, count);
   restrict_files();
-  restrict_calls(is_offline, landlock_version() >= LANDLOCK_WITH_SCOPES);
+  restrict_calls(spawner, is_offline);
 }
 
 int spare(int fd) {

@@ -22,17 +22,17 @@ int listen_at(const char *name) {
   return fd;
 }
 
-/* Node.js cannot send descriptors. The one byte of data is a blank, which QMP skips. */
-static void send_descriptor(int fd, int channel) {
-  union { struct cmsghdr header; char bytes[CMSG_SPACE(sizeof fd)]; } control = {
-    .header = {.cmsg_len = CMSG_LEN(sizeof fd), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS},
+int send_descriptors(int channel, const int *fds, int count, void *data, size_t bytes) {
+  size_t size = count * sizeof *fds;
+  union { struct cmsghdr header; char bytes[CMSG_SPACE(2 * sizeof *fds)]; } control = {
+    .header = {.cmsg_len = CMSG_LEN(size), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS},
   };
-  memcpy(CMSG_DATA(&control.header), &fd, sizeof fd);
-  struct iovec blank = {" ", 1};
+  memcpy(CMSG_DATA(&control.header), fds, size);
   struct msghdr message = {
-    .msg_iov = &blank, .msg_iovlen = 1, .msg_control = &control, .msg_controllen = sizeof control,
+    .msg_iov = &(struct iovec){data, bytes}, .msg_iovlen = 1,
+    .msg_control = &control, .msg_controllen = CMSG_SPACE(size),
   };
-  if (sendmsg(channel, &message, MSG_NOSIGNAL) != 1) fail("the control channel");
+  return sendmsg(channel, &message, MSG_NOSIGNAL) == bytes;
 }
 
 int connect_to(const char *name) {
@@ -55,7 +55,8 @@ void relay(const char *name, int file, int channel) {
   int monitor = connect_to(name);
   /* The process that works in a guest's folder is its QEMU. */
   if (chdir("/")) fail("/");
-  send_descriptor(file, monitor);
+  /* Node.js cannot send descriptors. The one byte of data is a blank, which QMP skips. */
+  if (!send_descriptors(monitor, &file, 1, " ", 1)) fail("the control channel");
   close(file);
   struct pollfd polled[] = {{monitor, POLLIN, 0}, {channel, POLLIN, 0}};
   for (;;) {

@@ -35,6 +35,7 @@ static void set_oom_score(const char *score) {
 static int open_descriptor(const struct request *request, int fd) {
   const char *word = request->fds[fd];
   if (*word == 'c') return find_channel(request->id, fd);
+  if (*word == 's') return refusals_socket();
   if (*word == 'r') return open(word + 1, O_RDONLY | O_CLOEXEC);
   if (*word == 'a') return open(word + 1, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, FILE_MODE);
   errno = EINVAL;

@@ -17,6 +17,7 @@
  *   rPATH   the file, for reading
  *   aPATH   the file, for appending; it is created if necessary
  *   c       a connection that the thread has made before the request: see channels.c
+ *   s       a socket for the listener of a seccomp filter: see refusals.c
  *   -       stays closed
  *
  * Events are lines:
@@ -101,7 +102,7 @@ static void serve_request(void) {
 static void reap(int signals) {
   struct signalfd_siginfo ignored;
   if (read(signals, &ignored, sizeof ignored) < 0) return;
-  for (int pid; (pid = waitpid(-1, 0, WNOHANG)) > 0;) report("exited %d\n", pid);
+  for (int pid; (pid = waitpid(-1, 0, WNOHANG)) > 0;) close_refusals(pid), report("exited %d\n", pid);
 }
 
 /* Libraries of the daemon open some files without O_CLOEXEC. */
@@ -141,13 +142,18 @@ int main(int count, char **words) {
   prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0);
   int file = listen_for_channels(words + 1);
   require(file >= 0);
+  int refusals = open_refusals();
+  require(refusals >= 0);
   report("ready %d\n", file);
   int thread = accept_thread();
   if (thread < 0 || dup3(thread, CONTROL_FD, O_CLOEXEC) < 0) return 1;
   close(thread);
   for (;;) {
-    struct pollfd polled[MAX_CHANNELS + 3] = {{CONTROL_FD, POLLIN, 0}, {signals, POLLIN, 0}};
-    if (poll(polled, 2 + poll_channels(polled + 2), -1) < 0 && errno != EINTR) return 1;
+    struct pollfd polled[MAX_CHANNELS + 4] = {
+      {CONTROL_FD, POLLIN, 0}, {signals, POLLIN, 0}, {refusals, POLLIN, 0},
+    };
+    if (poll(polled, 3 + poll_channels(polled + 3), -1) < 0 && errno != EINTR) return 1;
+    if (polled[2].revents) serve_refusals();
     if (polled[1].revents) reap(signals);
     if (polled[0].revents) serve_request();
     else update_channels();

@@ -30,5 +30,15 @@ void update_channels(void);
 int find_channel(uint32_t id, uint32_t fd);
 void close_channels(uint32_t id);
 
+/* refusals.c: returns a descriptor that is readable when `serve_refusals` has work, or -1. */
+int open_refusals(void);
+/* Returns the socket to which launchers send the listeners of their seccomp filters. */
+int refusals_socket(void);
+void serve_refusals(void);
+void close_refusals(int pid);
+
+/* call-names.c: returns 0 for an unknown system call. */
+const char *call_name(uint32_t number);
+
 /* child.c: reports the result. */
 void start_child(const struct request *request);

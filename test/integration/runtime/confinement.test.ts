@@ -2,15 +2,13 @@
  * What a program can reach when it is launched as a sandbox's QEMU is. Its targets are files,
  * servers and a process of the test's own.
  */
-import { execFileSync, spawn, spawnSync, type ChildProcess } from "node:child_process";
+import { spawn, spawnSync, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
-import { getSystemErrorName } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { NETFILTER } from "../../../scripts/lib/native.mjs";
 import { realClock } from "../../../src/system/clock.ts";
@@ -18,11 +16,14 @@ import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rule
 import { toAccess } from "../../../src/daemon/runtime/qemu/process/access.ts";
 import type { VmOptions } from "../../../src/daemon/runtime/qemu/command.ts";
 import { probeKernel, withConfinement } from "../../../src/daemon/runtime/qemu/process/launcher.ts";
+import { describeEnd } from "../../../src/daemon/runtime/qemu/host/trial-vm.ts";
+import { withQemuLog } from "../../../src/daemon/runtime/qemu/machine.ts";
 import { MICROVM } from "../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { withFilter } from "../../../src/daemon/runtime/qemu/network/network.ts";
 import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
+import { compileProbe, controlProbe, readCallNumbers } from "../../support/probe.ts";
 import { scaled } from "../../support/time-scale.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));
@@ -39,9 +40,7 @@ beforeAll(async () => {
     fs.mkdirSync(dirname(path), { recursive: true });
     fs.writeFileSync(path, "content");
   }
-  fs.mkdirSync(dirname(PROBE), { recursive: true });
-  const source = join(import.meta.dirname, "../../fixtures/confinement/probe.c");
-  execFileSync("musl-gcc", ["-static", "-o", PROBE, source]);
+  compileProbe(PROBE, "static");
   servers.admin.listen(at("admin.sock"));
   servers.neighbour.listen(at("other/qmp.sock"));
   servers.tcp.listen(0, "127.0.0.1");
@@ -57,8 +56,8 @@ afterAll(() => {
   fs.rmSync(root, { recursive: true });
 });
 
-/** @returns a function that has the probe try actions, and gives each result by its action */
-async function launch({ isolated = true, hasLandlock = true } = {}) {
+/** @param options.fault of the kernel, which the probe simulates */
+async function launch({ isolated = true, fault = "", program = PROBE } = {}) {
   const cwd = fs.mkdtempSync(at("vm-"));
   fs.mkdirSync(join(cwd, "disk/overlays"), { recursive: true });
   for (const name of ["disk/overlays/a", "disk/index.json", "vm.json"])
@@ -88,31 +87,15 @@ async function launch({ isolated = true, hasLandlock = true } = {}) {
     start: "incoming",
   };
   const probe = await spawnVm({
-    command: [PROBE, []],
+    command: [program, []],
     cwd,
     access: toAccess(vm, at("template/state")),
     withHelpers: async ([, args]) =>
-      hasLandlock
-        ? [underTest.launcher, args]
-        : [PROBE, ["no-landlock", underTest.launcher, ...args]],
+      fault === "" ? [underTest.launcher, args] : [PROBE, [fault, underTest.launcher, ...args]],
   });
   onTestFinished(() => endProcess(probe.id, realClock));
-  const lines = createInterface({ input: probe.qmp })[Symbol.asyncIterator]();
-  const attempt = async (...actions: string[]) => {
-    const results: Record<string, string> = {};
-    for (const action of actions) {
-      probe.qmp.write(`${action}\n`);
-      const line = await lines.next();
-      if (line.done === true) throw new Error(fs.readFileSync(join(cwd, "qemu.log"), "utf8"));
-      results[action] = line.value === "0" ? "ok" : getSystemErrorName(-Number(line.value));
-    }
-    return results;
-  };
-  const expectAll = async (result: string, ...actions: string[]) =>
-    expect(await attempt(...actions)).toEqual(
-      Object.fromEntries(actions.map((action) => [action, result])),
-    );
-  return { cwd, pid: probe.id.pid, attempt, expectAll };
+  const readLog = () => fs.readFileSync(join(cwd, "qemu.log"), "utf8");
+  return { cwd, pid: probe.id.pid, readLog, ...controlProbe(probe.qmp, readLog) };
 }
 
 const each = (action: string, paths: string[]) => paths.map((path) => `${action} ${at(path)}`);
@@ -197,6 +180,101 @@ describe("the launcher", () => {
   });
 });
 
+describe("a system call that is not listed", () => {
+  let numbers: Record<string, string>;
+  beforeAll(() => void (numbers = readCallNumbers()));
+  const call = (text: string) => `call ${text.replace(/\w+/, (name) => numbers[name] ?? name)}`;
+  const toLine = (name: string) => `seccomp: refused the system call ${name}\n`;
+  const findSpawner = (pid: number) =>
+    Number(/^PPid:\s+(\d+)/m.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8"))![1]);
+  const listOpenFiles = (pid: number) =>
+    spawnSync("ls", ["-l", `/proc/${pid}/fd`], { encoding: "utf8" }).stdout;
+
+  test("fails, and is logged once with its operation, also while signals are blocked", async () => {
+    const { expectAll, readLog } = await launch();
+    // With these arguments, a call that passed would change nothing.
+    const logged = {
+      mount: "mount",
+      unshare: "unshare",
+      "setuid -1": "setuid",
+      "splice -1": "splice",
+      "timerfd_create -1": "timerfd_create",
+      "ioctl -1 0x8912": "ioctl 0x8912",
+      "ioctl -1 0x8901": "ioctl 0x8901",
+      "fcntl -1 1024": "fcntl 0x400",
+      "prctl 68": "prctl 0x44",
+      "madvise 0 0 21": "madvise 0x15",
+      "futex 0 6": "futex 0x6",
+      "clone 0x10010f00": "clone 0x10010f00",
+      "9999": "9999",
+    };
+    const actions = Object.keys(logged).map(call);
+    await expectAll("ENOSYS", ...actions);
+    await expectAll("ENOSYS", ...actions, call("clone3"));
+    await expectAll("EINVAL", call("madvise 0 0 12"));
+    expect(readLog()).toBe(Object.values(logged).map(toLine).join(""));
+  });
+
+  test("is named in the errors of a start and a trial", async () => {
+    const { cwd, expectAll } = await launch();
+    await expectAll("ENOSYS", "fork", call("unshare"));
+    fs.appendFileSync(join(cwd, "qemu.log"), "qemu: failed\n");
+    const { meta } = await withQemuLog("guest_boot_failed", cwd, "no start", new Error("closed"));
+    for (const text of [meta["qemu"], await describeEnd("QEMU ended", cwd)])
+      expect(text).toMatch(/qemu: failed.+refused the system call unshare/s);
+  });
+
+  test.each([
+    ["different calls", 40, 1, 32],
+    ["repetitions", 1_010, 0, 1],
+  ])("still fails after more %s than are logged", async (_, length, step, lines) => {
+    const { expectAll, readLog } = await launch();
+    await expectAll("ENOSYS", ...Array.from({ length }, (_, at) => `call ${9_000 + at * step}`));
+    await expectAll("ENOSYS", "fork");
+    expect(readLog().split("\n").slice(lines)).toEqual([
+      "seccomp: further refusals are not logged",
+      "",
+    ]);
+  });
+
+  test("still fails without the spawner, whose role the process cannot take", async () => {
+    const { pid, expectAll } = await launch();
+    await expectAll("EBADF", call("fcntl 6 1"));
+    expect(listOpenFiles(pid)).not.toContain("seccomp");
+    const spawner = findSpawner(pid);
+    process.kill(spawner, "SIGKILL");
+    await expect.poll(() => fs.existsSync(`/proc/${spawner}`)).toBe(false);
+    await expectAll("ENOSYS", "fork");
+    // Without the flag for a listener, the kernel gets as far as the null pointer.
+    await expectAll("EFAULT", call("seccomp 1 0"));
+    await expectAll("EINVAL", call("seccomp 1 8"));
+  });
+
+  test("leaves no descriptor in the spawner when its process has ended", async () => {
+    const { pid, expectAll } = await launch();
+    await expectAll("ENOSYS", "fork");
+    const spawner = findSpawner(pid);
+    expect(listOpenFiles(spawner)).toContain("seccomp");
+    process.kill(pid, "SIGKILL");
+    await expect.poll(() => listOpenFiles(spawner)).not.toMatch(/seccomp|qemu\.log/);
+  });
+});
+
+test.each([
+  ["glibc", "bash"],
+  ["musl", "sh"],
+] as const)(
+  "a QEMU with %s behind a script of %s starts threads, but no program",
+  async (libc, shell) => {
+    const program = `${PROBE}-${libc}.sh`;
+    compileProbe(`${PROBE}-${libc}`, libc);
+    fs.writeFileSync(program, `#!/usr/bin/env ${shell}\nexec "\${0%.sh}" "$@"\n`, { mode: 0o755 });
+    const { expectAll } = await launch({ program });
+    await expectAll("ok", "thread");
+    await expectAll("EPERM", "run /bin/true");
+  },
+);
+
 describe("with Landlock", () => {
   beforeAll(async () => {
     expect((await probeKernel()).landlock, "this kernel's Landlock").toBeGreaterThan(0);
@@ -215,7 +293,7 @@ describe("with Landlock", () => {
     await expectAll("EACCES", ...each("write", SHARED), ...each("truncate", SHARED));
     await expectAll("EACCES", ...each("map-shared", ["template/memory"]), "write origin-memory");
     await expectAll("EACCES", "write vm.json", "create paused", ...each("create", ["new"]));
-    await expectAll("EPERM", "link origin-memory", "symlink ../vm.json", "chmod origin-memory");
+    await expectAll("ENOSYS", "link origin-memory", "symlink ../vm.json", "chmod origin-memory");
     for (const path of SHARED) expect(fs.readFileSync(at(path), "utf8")).toBe("content");
   });
 
@@ -257,17 +335,20 @@ describe("with Landlock", () => {
 });
 
 describe.each([
-  { kernel: "this kernel", hasLandlock: true },
-  { kernel: "a kernel without Landlock", hasLandlock: false },
-])("on $kernel", ({ hasLandlock }) => {
+  { kernel: "this kernel", fault: "" },
+  { kernel: "a kernel without Landlock", fault: "no-landlock" },
+  { kernel: "a kernel whose seccomp listener is taken", fault: "listener-taken" },
+])("on $kernel", ({ fault }) => {
   test("it has no privileges, and reaches no socket and no other process", async () => {
     const before = connections;
-    const { pid, attempt, expectAll } = await launch({ hasLandlock });
+    const { pid, attempt, expectAll } = await launch({ fault });
     const sockets = ["admin.sock", "other/qmp.sock"];
-    await expectAll("EPERM", ...each("unix", sockets), "unix-datagram");
-    await expectAll("EPERM", ...["tcp", "tcp-fast-open", "udp"].map((one) => `${one} ${port()}`));
-    const onOthers = ["signal", "signal-thread", "own-descriptor", "trace", "limit"];
-    await expectAll("EPERM", ...onOthers.map((one) => `${one} ${bystander.pid}`), "fork");
+    await expectAll("ENOSYS", ...each("unix", sockets), "unix-datagram");
+    await expectAll("ENOSYS", ...["tcp", "tcp-fast-open", "udp"].map((one) => `${one} ${port()}`));
+    const onOthers = ["signal", "own-descriptor", "trace", "limit"];
+    await expectAll("ENOSYS", ...onOthers.map((one) => `${one} ${bystander.pid}`), "fork");
+    const areSignalsScoped = fault !== "no-landlock" && (await probeKernel()).landlock >= 6;
+    await expectAll(areSignalsScoped ? "EPERM" : "ENOSYS", `signal-thread ${bystander.pid}`);
     await expectAll("ENOSYS", "io-uring");
     await expectAll("ok", "signal-self");
     await attempt(...each("remove", FOREIGN), ...each("chmod", FOREIGN));
@@ -275,13 +356,13 @@ describe.each([
     const status = fs.readFileSync(`/proc/${pid}/status`, "utf8");
     expect(status).toMatch(/^CapPrm:\s+0+\nCapEff:\s+0+$/m);
     expect(status).toMatch(/^NoNewPrivs:\s+1$/m);
-    await expectAll(hasLandlock ? "EACCES" : "ok", ...each("read", ["secret"]));
+    await expectAll(fault === "no-landlock" ? "ok" : "EACCES", ...each("read", ["secret"]));
     expect([connections, bystander.signalCode]).toEqual([before, null]);
   });
 
   test("with a network it connects by TCP, but still to no Unix socket", async () => {
     const before = connections;
-    const { attempt, expectAll } = await launch({ hasLandlock, isolated: false });
+    const { attempt, expectAll } = await launch({ fault, isolated: false });
     const ways = ["unix", "unix-by-listener", "unix-by-pair"];
     const results = await attempt(...ways.flatMap((way) => each(way, ["admin.sock"])));
     expect(Object.values(results)).not.toContain("ok");

@@ -149,8 +149,8 @@ test.each<[string, Partial<SpawnRequest>]>([
       fs.statSync(`/proc/${pid}/fd/${fd}`, { throwIfNoEntry: false })?.isSocket(),
     ).length;
   await expect(spawn({ ...CAT, ...change })).rejects.toThrow(message);
-  // Its listener, that listener's file, and its connection to this thread.
-  await expect.poll(countSockets).toBe(3);
+  // Its listener, that listener's file, its connection to this thread, and the pair for refusals.
+  await expect.poll(countSockets).toBe(5);
   await expectEcho(await spawn(CAT), "the next one runs");
 });
 

@@ -118,8 +118,6 @@ export const machineArguments = (
   ...["-M", "mem-merge=off"],
   ...["-cpu", type.toCpuOption(cpu, accelerator)],
   ...["-accel", accelerator === "tcg" ? `tcg,tb-size=${CODE_CACHE_MIB}` : accelerator],
-  // Limits what a guest that escapes QEMU can do.
-  ...["-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny"],
 ];
 
 /** The kernel's usual `HZ`. With another, only its short busy waits for hardware are off. */

@@ -1,7 +1,7 @@
 /** Starts QEMU in a VM's folder, forwards ports, and loads and saves the state of devices. */
 import { once } from "node:events";
 import { createWriteStream } from "node:fs";
-import { open, readFile, writeFile, rm, type FileHandle } from "node:fs/promises";
+import { open, writeFile, rm, type FileHandle } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
@@ -28,6 +28,7 @@ import { passConnection } from "./process/pass-file.ts";
 import { Qmp } from "./qmp.ts";
 import { assertReadOnly } from "./process/shared-files.ts";
 import { suspendGuest } from "./suspend.ts";
+import { readQemuLog } from "./process/qemu-log.ts";
 import { spawnVm, type Spawned } from "./process/vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
@@ -46,15 +47,6 @@ export interface MachineOptions extends VmOptions {
   readonly disks?: Pick<DiskServer, "attach" | "expect"> | undefined;
 }
 
-/** The end of QEMU's own error output, without warnings about its options. */
-const qemuLog = async (dir: string): Promise<string> =>
-  (await readFile(join(dir, VM_FILES.log), "utf8").catch(() => ""))
-    .split("\n")
-    .filter((line) => !line.includes("warning: "))
-    .join("\n")
-    .trim()
-    .slice(-2_000);
-
 /** Creates an error that includes QEMU's own output, which explains more than a closed socket. */
 export async function withQemuLog(
   code: "guest_boot_failed" | "restore_failed" | "snapshot_failed",
@@ -64,7 +56,8 @@ export async function withQemuLog(
 ): Promise<AppError> {
   if (isAppError(cause, "snapshot_incompatible"))
     return new AppError(code, `${what}: ${cause.message}`);
-  const output = await qemuLog(dir);
+  const { errors, refusals } = await readQemuLog(dir);
+  const output = [...errors, ...refusals].join("\n").trim().slice(-2_000);
   if (output === "") return explainFailure(code, what, cause);
   return explainFailure(code, what, new Error(output, { cause }), { qemu: output });
 }
@@ -290,7 +283,7 @@ interface StateReceiver {
 
 /**
  * Writes the state from a socket in the VM's folder to the state file. QEMU cannot do it: it may
- * not start a helper program (see `-sandbox`), and this version cannot write to a file itself.
+ * not start a helper program, and this version cannot write to a file itself.
  */
 async function receiveState(dir: string): Promise<StateReceiver> {
   // Opening the folder allows a short socket path through its descriptor.

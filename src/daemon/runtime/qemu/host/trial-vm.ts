@@ -1,12 +1,13 @@
 /** Runs a VM without devices other than its console, for as long as a trial needs it. */
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock, Log } from "../../../../domain/index.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
 import { endProcess } from "../../../host/process-id.ts";
 import type { GuestAssets } from "../../guest/guest-assets.ts";
-import { VM_FDS, VM_FILES } from "../command.ts";
+import { VM_FDS } from "../command.ts";
 import type { Access } from "../process/launcher.ts";
+import { readQemuLog } from "../process/qemu-log.ts";
 import { spawnVm, type Spawned } from "../process/vm-process.ts";
 
 export interface TrialVmDeps {
@@ -25,11 +26,11 @@ export interface TrialDeps extends TrialVmDeps {
   readonly log: Log;
 }
 
-/** Adds the first error of the QEMU that has ended in `dir`. */
+/** Adds the first error of the QEMU that has ended in `dir`, and its refused system calls. */
 export async function describeEnd(what: string, dir: string): Promise<string> {
-  const lines = (await readFile(join(dir, VM_FILES.log), "utf8").catch(() => "")).split("\n");
-  const error = lines.find((line) => line.trim() !== "" && !line.includes("warning: "));
-  return error === undefined ? what : `${what} (${error.trim().slice(0, 200)})`;
+  const { errors, refusals } = await readQemuLog(dir);
+  const reasons = [...errors.slice(0, 1), ...refusals].map((line) => line.trim().slice(0, 200));
+  return reasons.length === 0 ? what : `${what} (${reasons.join("; ")})`;
 }
 
 interface TrialVm {

@@ -72,8 +72,15 @@ async function listSystemPaths(program: string): Promise<string[]> {
   return [...folders, ...SYSTEM_PATHS];
 }
 
-/** Changes a command to one that runs with nothing but the access and the system's programs. */
-export async function withConfinement([program, args]: Command, access: Access): Promise<Command> {
+/**
+ * Changes a command to one that runs with nothing but the access and the system's programs.
+ * @param refusalsFd the spawner's descriptor `refusals`, without which no refused call is logged
+ */
+export async function withConfinement(
+  [program, args]: Command,
+  access: Access,
+  refusalsFd?: number,
+): Promise<Command> {
   const option = (name: string, ...values: readonly (string | undefined)[]) =>
     values.flatMap((value) => (value === undefined ? [] : `${name}=${value}`));
   const { read = [], write = [], listen = [] } = access;
@@ -89,6 +96,7 @@ export async function withConfinement([program, args]: Command, access: Access):
     ...option("scratch", access.scratch),
     ...option("listen", ...listen),
     ...option("disk", access.disk),
+    ...option("refusals", refusalsFd?.toString()),
     ...(access.isOnline === true ? [] : ["offline"]),
   ];
   return [LAUNCHER, ["confine", ...options, "--", program, ...args]];

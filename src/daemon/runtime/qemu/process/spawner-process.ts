@@ -5,9 +5,12 @@ import { backoffMs, errorText, type Clock } from "../../../../domain/index.ts";
 import { endProcess, isAliveSync, type ProcessId } from "../../../host/process-id.ts";
 import { describeErrno, type SpawnerAddress } from "./spawner-start.ts";
 
-/** A channel is a Unix socket between the caller and the process. */
+/**
+ * A channel is a Unix socket between the caller and the process. Through `refusals`, a launcher has
+ * the spawner log refused system calls.
+ */
 export type Descriptor =
-  "closed" | "channel" | { readonly read: string } | { readonly append: string };
+  "closed" | "channel" | "refusals" | { readonly read: string } | { readonly append: string };
 
 export interface SpawnRequest {
   /** A path: no folders are searched. */
@@ -55,7 +58,8 @@ function describeStep({ program, cwd, descriptors }: SpawnRequest, step: string)
 }
 
 function formatDescriptor(descriptor: Descriptor): string {
-  if (typeof descriptor === "string") return descriptor === "channel" ? "c" : "-";
+  if (typeof descriptor === "string")
+    return { closed: "-", channel: "c", refusals: "s" }[descriptor];
   return "read" in descriptor ? `r${descriptor.read}` : `a${descriptor.append}`;
 }
 

@@ -16,6 +16,9 @@ import { SEARCH_PATH, withCgroup, withConfinement, type Access, type Command } f
 import type { Descriptor } from "./spawner-process.ts";
 import { spawnDetached } from "./spawner.ts";
 
+/** The launcher closes this descriptor, so QEMU does not inherit it. */
+const REFUSALS_FD = 6;
+
 export interface Spawned extends Omit<VmProcess, "agent"> {
   /** The host's end of the inherited control channel. */
   readonly qmp: Duplex;
@@ -47,7 +50,7 @@ function isProgramReplaced(pid: number): boolean {
 export async function spawnVm(launch: Launch): Promise<Spawned> {
   const { cwd, cgroup, subnet, stateFd } = launch;
   const nameServers = formatNameServers(subnet);
-  const confined = await withConfinement(launch.command, launch.access);
+  const confined = await withConfinement(launch.command, launch.access, REFUSALS_FD);
   const [program, args] = withCgroup((await launch.withHelpers?.(confined)) ?? confined, cgroup);
   const log = { append: VM_FILES.log };
   // By path, because the spawner may not look into a daemon whose program has file capabilities.
@@ -59,7 +62,7 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
     cwd,
     env: { PATH: SEARCH_PATH },
     // As in VM_FDS.
-    descriptors: [{ read: "/dev/null" }, log, log, state, "channel", "channel"],
+    descriptors: [{ read: "/dev/null" }, log, log, state, "channel", "channel", "refusals"],
     oomScore: raisedOomScore(),
   }).catch((cause: unknown) => {
     cgroup?.release();
