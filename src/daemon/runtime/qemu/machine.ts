@@ -1,7 +1,7 @@
 /** Starts QEMU in a VM's folder, forwards ports, and loads and saves the state of devices. */
 import { once } from "node:events";
 import { createWriteStream } from "node:fs";
-import { open, writeFile, rm, type FileHandle } from "node:fs/promises";
+import { open, readFile, writeFile, rm, type FileHandle } from "node:fs/promises";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { pipeline } from "node:stream/promises";
