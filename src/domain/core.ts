@@ -43,6 +43,7 @@ export * from "./guest/egress/http-rule-checks.ts";
 export * from "./guest/egress/http-rule-text.ts";
 export * from "./guest/egress/network-text.ts";
 export * from "./guest/resources/limits-text.ts";
+export * from "./guest/resources/rate-ceilings.ts";
 export * from "./guest/commands/probe-defaults.ts";
 export * from "./guest/commands/prompt.ts";
 export * from "./guest/commands/attachment-limits.ts";

@@ -101,6 +101,8 @@ const compareSandboxes = (lists: Lists, model: Model): string[] =>
       memory: [listed.memory_mib, sandbox.memoryMib],
       durable: [listed.durable === true, sandbox.isDurable === true],
       sleep: [listed.sleep_after_s, sandbox.sleepAfterS],
+      policy: [listed.project_policy, model.projects[sandbox.project]?.policy],
+      iops: [listed.limits?.disk_iops, model.projects[sandbox.project]?.policy?.max_disk_iops],
       ...(sandbox.deniedNetwork && {
         network: [listed.network?.deny_out, [sandbox.deniedNetwork]],
       }),

@@ -1,4 +1,5 @@
 /** What must exist in the cluster, and what it must contain. The model is plain data. */
+import type { ProjectPolicy } from "../../src/domain/index.ts";
 
 export const NODES = ["a", "b", "c"] as const;
 export const PROJECTS = ["acme", "zeta"] as const;
@@ -134,6 +135,7 @@ export interface Webhook extends Owned {
 export interface Project extends StartDefaults {
   maxSandboxes?: number;
   maxMemoryMib?: number;
+  policy?: ProjectPolicy | undefined;
 }
 
 export interface Objects {

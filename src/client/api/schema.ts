@@ -3159,6 +3159,21 @@ export type ChangeProjectRequest = {
   max_networks?: number | null | undefined;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null | undefined;
+  /** rules that must allow a destination besides each guest's own; null: no rules */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | null | undefined;
+  /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+  max_disk_bytes_per_s?: number | null | undefined;
+  /** highest disk_iops of each of its guests; null: no ceiling */
+  max_disk_iops?: number | null | undefined;
+  /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+  max_network_bytes_per_s?: number | null | undefined;
   /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
   sleep_after_s?: number | null | undefined;
   /** default of durable for new sandboxes; null: no default */
@@ -3507,7 +3522,7 @@ export type ChangedEgress = {
   /** X-Access-Token of envd's protocol at port 49983; for callers who may work in it */
   envd_token?: string;
   cpu_count?: number;
-  /** its hard limits */
+  /** its hard limits, lowered to its project's ceilings */
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
@@ -3517,6 +3532,37 @@ export type ChangedEgress = {
     disk_iops?: number;
     /** bytes in a second through its network card, in each direction */
     network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  /** present while a ceiling lowers `limits`: the limits that it has asked for */
+  requested_limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  /** network rules and ceilings of its project, as its node has applied them */
+  project_policy?: {
+    /** rules that must allow a destination besides each guest's own; null: no rules */
+    network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    } | null;
+    /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+    max_disk_bytes_per_s?: number | null;
+    /** highest disk_iops of each of its guests; null: no ceiling */
+    max_disk_iops?: number | null;
+    /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+    max_network_bytes_per_s?: number | null;
     [field: string]: unknown;
   };
   memory_mib?: number;
@@ -4192,6 +4238,21 @@ export type CreateProjectRequest = {
   max_networks?: number | null | undefined;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null | undefined;
+  /** rules that must allow a destination besides each guest's own; null: no rules */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean | undefined;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: ReadonlyArray<string> | undefined;
+    /** addresses and networks that can't be reached */
+    deny_out?: ReadonlyArray<string> | undefined;
+  } | null | undefined;
+  /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+  max_disk_bytes_per_s?: number | null | undefined;
+  /** highest disk_iops of each of its guests; null: no ceiling */
+  max_disk_iops?: number | null | undefined;
+  /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+  max_network_bytes_per_s?: number | null | undefined;
   /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
   sleep_after_s?: number | null | undefined;
   /** default of durable for new sandboxes; null: no default */
@@ -5730,6 +5791,21 @@ export type Project = {
   max_networks?: number | null;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null;
+  /** rules that must allow a destination besides each guest's own; null: no rules */
+  network?: {
+    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    allow_internet_access?: boolean;
+    /** addresses, networks and domains that may be reached, whatever deny_out says */
+    allow_out?: Array<string>;
+    /** addresses and networks that can't be reached */
+    deny_out?: Array<string>;
+  } | null;
+  /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+  max_disk_bytes_per_s?: number | null;
+  /** highest disk_iops of each of its guests; null: no ceiling */
+  max_disk_iops?: number | null;
+  /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+  max_network_bytes_per_s?: number | null;
   /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
   sleep_after_s?: number | null;
   /** default of durable for new sandboxes; null: no default */
@@ -5742,6 +5818,13 @@ export type Project = {
   private_addresses?: Array<string>;
   /** registries for which its pulls use the nodes' saved logins; default: none */
   registry_logins?: Array<string>;
+  /** present while the project is suspended */
+  suspended?: {
+    at: string;
+    by: string;
+    reason?: string;
+    [field: string]: unknown;
+  };
   created_at: string;
   created_by: string;
   [field: string]: unknown;
@@ -7796,7 +7879,7 @@ export type Sandbox = {
   /** X-Access-Token of envd's protocol at port 49983; for callers who may work in it */
   envd_token?: string;
   cpu_count?: number;
-  /** its hard limits */
+  /** its hard limits, lowered to its project's ceilings */
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
@@ -7806,6 +7889,37 @@ export type Sandbox = {
     disk_iops?: number;
     /** bytes in a second through its network card, in each direction */
     network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  /** present while a ceiling lowers `limits`: the limits that it has asked for */
+  requested_limits?: {
+    /** processor time; 1000 is one processor. Needs cgroups on the node */
+    cpu_millis?: number;
+    /** bytes read and written in a second, on its disk and its volumes together */
+    disk_bytes_per_s?: number;
+    /** read and write requests in a second, on its disk and its volumes together */
+    disk_iops?: number;
+    /** bytes in a second through its network card, in each direction */
+    network_bytes_per_s?: number;
+    [field: string]: unknown;
+  };
+  /** network rules and ceilings of its project, as its node has applied them */
+  project_policy?: {
+    /** rules that must allow a destination besides each guest's own; null: no rules */
+    network?: {
+      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      allow_internet_access?: boolean;
+      /** addresses, networks and domains that may be reached, whatever deny_out says */
+      allow_out?: Array<string>;
+      /** addresses and networks that can't be reached */
+      deny_out?: Array<string>;
+    } | null;
+    /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+    max_disk_bytes_per_s?: number | null;
+    /** highest disk_iops of each of its guests; null: no ceiling */
+    max_disk_iops?: number | null;
+    /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+    max_network_bytes_per_s?: number | null;
     [field: string]: unknown;
   };
   memory_mib?: number;

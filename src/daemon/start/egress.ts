@@ -42,7 +42,7 @@ export function createEgress(
   const dir = join(dataDir, "requests");
   const requestLog = new RequestLog({ folders, dir, makeDir: () => makeFolders(dir, 0o700) });
   const buildEgress: BuildEgress = new Map();
-  const policyDeps = { ...state, sandboxes, egress, buildEgress };
+  const policyDeps = { ...state, driver, sandboxes, egress, buildEgress };
   proxy?.serve({
     findPolicy: (guestId) => findProxyPolicy(policyDeps, guestId),
     onRequest(guestId, request) {

@@ -2,6 +2,7 @@
 import { z } from "zod";
 import { networkConfigSchema } from "../base/network-schema.ts";
 import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../base/rate-schemas.ts";
+import { pickFields } from "../base/fields.ts";
 
 const ceiling = (rate: z.ZodNumber, name: string) =>
   rate.nullable().optional().describe(`highest ${name} of each of its guests; null: no ceiling`);
@@ -19,5 +20,12 @@ export type ProjectPolicy = z.infer<typeof projectPolicySchema>;
 
 const POLICY_FIELDS = projectPolicySchema.keyof().options;
 
-export const hasPolicy = (settings: ProjectPolicy): boolean =>
-  POLICY_FIELDS.some((field) => (settings[field] ?? null) !== null);
+/** Picks the fields that restrict anything. Undefined if there are none. */
+export function toPolicy(settings: ProjectPolicy): ProjectPolicy | undefined {
+  const fields = POLICY_FIELDS.filter((field) => (settings[field] ?? null) !== null);
+  return fields.length === 0 ? undefined : pickFields(settings, fields);
+}
+
+/** Also true after the policy was lifted, because its fields then stay as null. */
+export const hasHadPolicy = (settings: ProjectPolicy = {}): boolean =>
+  POLICY_FIELDS.some((field) => settings[field] !== undefined);

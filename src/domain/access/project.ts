@@ -5,7 +5,7 @@ import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fie
 import { durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
-import { hasPolicy, projectPolicySchema } from "./project-policy.ts";
+import { toPolicy, projectPolicySchema } from "./project-policy.ts";
 
 export const projectNameSchema = z
   .string()
@@ -61,8 +61,8 @@ export const projectSchema = z.looseObject({
 export type Project = z.infer<typeof projectSchema>;
 
 /** Reports whether the project has a restriction that a node of 0.4.0 would ignore. */
-export const isRestricted = (project: Project): boolean =>
-  project.suspended !== undefined || hasPolicy(project);
+export const isRestricted = (project: Project | undefined): boolean =>
+  project !== undefined && (project.suspended ?? toPolicy(project)) !== undefined;
 
 export const changeProjectSchema = settingsSchema;
 export type ChangeProjectRequest = z.infer<typeof changeProjectSchema>;

@@ -45,6 +45,9 @@ export const enforcesRestrictions = (
   node: { readonly features?: readonly string[] | undefined } | undefined,
 ): boolean => node?.features?.includes("project_restrictions") === true;
 
+export const UNENFORCED_REASON =
+  "runs a release that ignores the policies and suspensions of projects";
+
 export const TOO_OLD_REASON =
   "runs 0.3.0 or earlier, which cannot be in one cluster with 0.5.0: " +
   "upgrade every node to 0.4.0 first, or stop all nodes and upgrade them together";

@@ -1,7 +1,12 @@
 /** Decides which nodes can take a sandbox or a volume, and explains why the others cannot. */
 import { describeUnrun, runsArchitecture } from "../base/architectures.ts";
 import { AppError, type ErrorCode } from "../base/errors.ts";
-import { isTooOld, tooOldText } from "../cluster/releases.ts";
+import {
+  isTooOld,
+  tooOldText,
+  UNENFORCED_REASON,
+  enforcesRestrictions,
+} from "../cluster/releases.ts";
 import { capabilityAction, nodeCapabilities } from "../guest/driver/capabilities.ts";
 import type { PublishedVersions } from "../guest/compat/compat.ts";
 import { misfit } from "../guest/compat/frozen.ts";
@@ -21,6 +26,8 @@ export interface MoveNeeds {
   /** A sandbox of the node needs the volume, so the node may be drained. */
   readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
+  /** The project has a policy, or is suspended. */
+  readonly isRestricted?: boolean;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
   /** The nodes that its template is limited to; empty for all. */
@@ -68,6 +75,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
     return obstacle("driver_unavailable", "waits for KVM");
   // Such a member is not disconnected, and would drop the options and disks that it cannot read.
   if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
+  if (needs.isRestricted === true && !enforcesRestrictions(node))
+    return obstacle("upgrade_incomplete", UNENFORCED_REASON);
   return node.drained && needs.isWanted !== true
     ? obstacle("no_capacity", "is drained")
     : undefined;

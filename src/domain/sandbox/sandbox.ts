@@ -14,6 +14,7 @@ import { sleepAfterS } from "../base/sleep-setting.ts";
 import { volumeMountSchema } from "../guest/volumes/volume.ts";
 import { wantedSchema } from "./wanted.ts";
 import { networkConfigSchema } from "../base/network-schema.ts";
+import { projectPolicySchema } from "../access/project-policy.ts";
 
 /** DELETED is only shown for a sandbox whose record is kept for a while after its deletion. */
 export const SANDBOX_STATUSES = ["STARTING", "RUNNING", "PAUSED", "STOPPED", "DELETED"] as const;
@@ -283,7 +284,18 @@ export const sandboxSchema = z.looseObject({
     .optional()
     .describe("X-Access-Token of envd's protocol at port 49983; for callers who may work in it"),
   cpu_count: z.number().int().optional(),
-  limits: sandboxLimitsSchema.loose().optional().describe("its hard limits"),
+  limits: sandboxLimitsSchema
+    .loose()
+    .optional()
+    .describe("its hard limits, lowered to its project's ceilings"),
+  requested_limits: sandboxLimitsSchema
+    .loose()
+    .optional()
+    .describe("present while a ceiling lowers `limits`: the limits that it has asked for"),
+  project_policy: projectPolicySchema
+    .loose()
+    .optional()
+    .describe("network rules and ceilings of its project, as its node has applied them"),
   memory_mib: z.number().int().optional(),
   max_cpu_count: z.number().int().optional().describe("most processors that a resize can give it"),
   max_memory_mib: z.number().int().optional().describe("most memory that a resize can give it"),

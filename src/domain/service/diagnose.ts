@@ -17,6 +17,7 @@ import {
 import { secretKeyFindings } from "../maintenance/secret-key-findings.ts";
 import { workFindings } from "../maintenance/work-findings.ts";
 import type { Services } from "./services.ts";
+import { restrictionFindings } from "../maintenance/restriction-findings.ts";
 
 /**
  * A read that fails is the last finding.
@@ -41,6 +42,7 @@ export async function diagnose(
     findings.push(...clusterFindings(services.cluster.view()));
     const nodes = services.nodes.list();
     findings.push(...certificateFindings(nodes, now), ...bucketFindings(nodes));
+    findings.push(...restrictionFindings(nodes, services.projects.list()));
     findings.push(...secretKeyFindings((await services.status.checkKeys?.()) ?? []));
     findings.push(...((await services.status.checkOutgoing?.(url)) ?? []));
     findings.push(jobFinding(services.jobs.list().items, now));

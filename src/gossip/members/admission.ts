@@ -20,6 +20,12 @@ import {
   type CreatedToken,
   type Entry,
   type LossReport,
+  FEATURES,
+  UNENFORCED_REASON,
+  enforcesRestrictions,
+  getCarried,
+  isRestricted,
+  listCarriedIds,
 } from "../../domain/index.ts";
 import { addressesToPublish } from "./addresses.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
@@ -70,11 +76,12 @@ const joinSchema = z.looseObject({
   node_id: z.string().min(1).max(256),
   addresses: z.array(z.string().max(1_024)).max(32),
   wire: z.object({ min: z.number(), max: z.number() }),
+  features: z.array(z.string()).optional(),
   now: z.number(),
 });
 /** Needs no token, because the connection proves the identity of the former member. */
 const returnSchema = joinSchema
-  .pick({ v: true, addresses: true, wire: true, now: true })
+  .pick({ v: true, addresses: true, wire: true, features: true, now: true })
   .extend({ type: z.literal("return"), is_emptied: z.boolean() });
 const compareSchema = joinSchema
   .pick({ v: true, cluster_id: true, token_id: true, secret: true })
@@ -236,6 +243,12 @@ export function createAdmission(deps: AdmissionDeps): Admission {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
     checkSkew(clock.now(), body.now);
+    if (enforcesRestrictions(body)) return;
+    const hasRestrictions = listCarriedIds(deps.catalog, "project").some((name) =>
+      isRestricted(getCarried(deps.catalog, "project", name)?.project),
+    );
+    if (hasRestrictions)
+      throw new AppError("upgrade_incomplete", `this node ${UNENFORCED_REASON}: upgrade it first`);
   };
 
   const onReturn = async (from: PeerId, body: ReturnBody): Promise<Uint8Array> => {
@@ -343,7 +356,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     options: RequestOptions,
   ): Promise<ConfigEntry> => {
     // A member of 0.4.0 refuses a request without the level.
-    const about = { wire: WIRE, record_level: RECORD_LEVEL, now: clock.now() };
+    const about = { wire: WIRE, record_level: RECORD_LEVEL, features: FEATURES, now: clock.now() };
     const body = encodeAdmission({ ...fields, ...about });
     const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);
     const request = { to: peer, protocol: "join", body, read } as const;

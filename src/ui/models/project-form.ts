@@ -1,4 +1,4 @@
-/** The inputs for a project's limits and permissions. */
+/** The inputs for a project's limits, policy and permissions. */
 import { durationText, type Project } from "../../domain/index.ts";
 import { FORMATS, exactSize, type Input, type InputValues } from "./inputs.ts";
 
@@ -81,6 +81,51 @@ const LIMITS = [
   ),
 ];
 
+const CEILINGS = [
+  limit(
+    "max_disk_bytes_per_s",
+    "bytes",
+    "Disk rate",
+    "Most bytes in a second, such as 20Mi",
+    "--max-disk-rate",
+  ),
+  limit("max_disk_iops", "count", "Disk requests", "Most requests in a second", "--max-disk-iops"),
+  limit(
+    "max_network_bytes_per_s",
+    "bytes",
+    "Network rate",
+    "Most bytes in a second in each direction, such as 5Mi",
+    "--max-network-rate",
+  ),
+];
+
+const ruleInputs = (blank: [] | undefined): Input[] => [
+  {
+    name: "network.allow_internet_access",
+    label: "Deny everything else",
+    hint: "Guests reach only the allowed destinations",
+    kind: "checkbox",
+    format: FORMATS.off,
+    flag: "--no-allow-internet-access",
+  },
+  {
+    name: "network.allow_out",
+    label: "Allowed destinations",
+    hint: "Addresses, networks and domains; one per line",
+    kind: "lines",
+    blank,
+    flag: "--allow-out",
+  },
+  {
+    name: "network.deny_out",
+    label: "Denied destinations",
+    hint: "Addresses and networks; one per line",
+    kind: "lines",
+    blank,
+    flag: "--deny-out",
+  },
+];
+
 const PERMISSIONS = [
   {
     name: "image_paths",
@@ -105,6 +150,10 @@ const PERMISSIONS = [
 /** @param clears an empty input then removes the setting */
 export const projectInputs = (clears: boolean) => ({
   limits: LIMITS.map((one): Input => ({ ...one, blank: clears ? null : undefined })),
+  policy: [
+    ...ruleInputs(clears ? [] : undefined),
+    ...CEILINGS.map((one): Input => ({ ...one, blank: clears ? null : undefined })),
+  ],
   permissions: PERMISSIONS.map((one): Input => ({
     ...one,
     hint: `${one.hint}; one per line`,
@@ -115,7 +164,14 @@ export const projectInputs = (clears: boolean) => ({
 
 export const projectValues = (project: Project): InputValues =>
   Object.fromEntries([
-    ...LIMITS.map(({ name, write }) => {
+    [
+      "network.allow_internet_access",
+      project.network?.allow_internet_access === false ? "on" : "",
+    ] as const,
+    ...(["allow_out", "deny_out"] as const).map(
+      (list) => [`network.${list}`, (project.network?.[list] ?? []).join("\n")] as const,
+    ),
+    ...[...LIMITS, ...CEILINGS].map(({ name, write }) => {
       const value = project[name];
       return [name, typeof value === "number" ? write(value) : ""] as const;
     }),

@@ -1,15 +1,16 @@
 /** A project's newest sandboxes, its limits, and this month's usage. */
 import { html } from "hono/html";
-import type { QuotaStatus, UsageReport } from "../../domain/index.ts";
+import type { QuotaStatus, UsageReport, Project } from "../../domain/index.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
 import { missingNodes } from "../fragments/bits.ts";
 import { type SandboxRows, sandboxRows } from "../fragments/sandbox-list.ts";
 import type { Html } from "../frame/html.ts";
 import { block } from "../fragments/lists.ts";
 import { limitsTable, usageTable } from "./usage.ts";
+import { policyCard } from "../fragments/project-policy.ts";
 
 export function projectOverviewPage(
-  project: string,
+  project: Project,
   quota: QuotaStatus,
   usage: UsageReport,
   rows: SandboxRows,
@@ -23,13 +24,14 @@ export function projectOverviewPage(
       <h2>Limits</h2>
       ${limitsTable(quota)}
     </section>
+    ${policyCard(project)}
     <section>
       <h2>This month</h2>
       ${missingNodes(usage.unanswered)}
       ${usage.items.length === 0 ? html`<p class="dim">Nothing was consumed.</p>` : usageTable(usage)}
     </section>`;
   return html`<div class="head">
-      <div><h1>Project ${project}</h1></div>
+      <div><h1>Project ${project.name}</h1></div>
       <div class="acts">
         <a class="btn primary" href="/ui/run">New sandbox</a
         ><a class="btn" href="/ui/templates/new">New template</a>

@@ -25,6 +25,7 @@ import { sleepText } from "../models/templates.ts";
 import { limitsTable, usageTable } from "./usage.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import { policyCard } from "../fragments/project-policy.ts";
 
 export const PROJECTS = { href: "/ui/projects", text: "Projects" } as const;
 export const projectPath = (name: string, more = ""): string =>
@@ -102,6 +103,7 @@ export function projectPage(
       ${missingNodes(report.unanswered)}
       ${report.items.length === 0 ? html`<p class="dim">Nothing was consumed.</p>` : usageTable(report)}
     </section>
+    ${policyCard(project)}
     <section class="card">
       <h2>Facts</h2>
       ${facts([

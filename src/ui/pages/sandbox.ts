@@ -290,8 +290,13 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ["Paused because", box.pause_reason],
         ["Could not run again", box.restart_error],
         ["Limits", formatLimits(box.limits)],
+        [
+          "Requested limits",
+          box.requested_limits && (formatLimits(box.requested_limits) || "none"),
+        ],
         ...listGuestFacts(model.config, box.project),
         ["Network rules", formatNetworkRules(box.network)],
+        ["Project's rules", formatNetworkRules(box.project_policy?.network ?? {})],
         ["Outgoing traffic", formatNoWayOut(box.suspended_network)],
         [
           "Inherited rules",

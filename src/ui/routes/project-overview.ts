@@ -34,6 +34,6 @@ export async function showProjectOverview(
     section: "overview",
     path: "/ui/",
     streamUrl: stream,
-    body: projectOverviewPage(project, quota, usage, rows),
+    body: projectOverviewPage(services.projects.get(project), quota, usage, rows),
   });
 }

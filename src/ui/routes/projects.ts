@@ -13,6 +13,7 @@ import { takeListPage } from "../models/paging.ts";
 
 /** Each row takes a request to every node. */
 const ROWS = 25;
+const POLICY = "Network rules and rate ceilings of each guest";
 const PERMISSIONS = "Access to the hosts and their network";
 
 export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
@@ -100,7 +101,7 @@ function registerForms(app: Hono<UiEnv>, ui: Ui): void {
         },
         ...forNew.limits,
       ],
-      folded: { [PERMISSIONS]: forNew.permissions },
+      folded: { [POLICY]: forNew.policy, [PERMISSIONS]: forNew.permissions },
     }),
     async submit(request, context) {
       const { name } = await services.projects.create(request, context);
@@ -120,7 +121,7 @@ function registerForms(app: Hono<UiEnv>, ui: Ui): void {
         verb: "Save project",
         command: `project update ${project.name}`,
         inputs: forChange.limits,
-        folded: { [PERMISSIONS]: forChange.permissions },
+        folded: { [POLICY]: forChange.policy, [PERMISSIONS]: forChange.permissions },
         initial: projectValues(project),
       };
     },

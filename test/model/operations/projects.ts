@@ -28,7 +28,31 @@ const changeProject: Operation = {
       detail: `${name} ${JSON.stringify(body)}`,
       async run({ cluster, model }) {
         await cluster.api(node).send(route, { params: [name], body });
-        model.projects[name] = project;
+        model.projects[name] = { ...model.projects[name], ...project };
+      },
+    };
+  },
+};
+
+/** The rules and rates leave room for all that the other operations do in guests. */
+const changePolicy: Operation = {
+  name: "change a project's policy",
+  weight: 6,
+  routes: ["PUT /v1/projects/{name}"],
+  plan({ dice, route, node }) {
+    const name = dice.pick(PROJECTS);
+    const network = { deny_out: [dice.pick(["198.51.100.0/25", "198.51.100.128/25"])] };
+    const ceilings = {
+      max_disk_iops: dice.pick([50_000, 100_000]),
+      max_network_bytes_per_s: 2 ** 30,
+    };
+    const policy = dice.pick([undefined, { network }, ceilings, { network, ...ceilings }]);
+    const body = { network: null, max_disk_iops: null, max_network_bytes_per_s: null, ...policy };
+    return {
+      detail: `${name} ${JSON.stringify(body)}`,
+      async run({ cluster, model }) {
+        await cluster.api(node).send(route, { params: [name], body });
+        model.projects[name] = { ...model.projects[name], policy };
       },
     };
   },
@@ -86,4 +110,4 @@ const replaceTokens: Operation = {
   }),
 };
 
-export const PROJECT_OPERATIONS = [changeProject, addAndDeleteProject, replaceTokens];
+export const PROJECT_OPERATIONS = [changeProject, changePolicy, addAndDeleteProject, replaceTokens];

@@ -11,8 +11,15 @@ import {
 import { defaultSleepTime } from "../kit/sleep-time.ts";
 import { json, table } from "../kit/table.ts";
 import { quotaText, registerQuota, toQuota, withQuotaOptions, type QuotaFlags } from "./quota.ts";
+import {
+  policyText,
+  registerPolicy,
+  toPolicyRequest,
+  withPolicyOptions,
+  type PolicyFlags,
+} from "./project-policy.ts";
 
-interface Flags extends QuotaFlags, DurableDefaultFlags {
+interface Flags extends QuotaFlags, PolicyFlags, DurableDefaultFlags {
   readonly json?: boolean;
   readonly allowImagePath?: string[];
   readonly allowAddress?: string[];
@@ -23,7 +30,7 @@ interface Flags extends QuotaFlags, DurableDefaultFlags {
 const NAME = ["<name>", "its name, as `project list` shows it"] as const;
 
 const withSettings = (command: Command): Command =>
-  withQuotaOptions(withJson(command))
+  withPolicyOptions(withQuotaOptions(withJson(command)))
     .option(
       "--allow-image-path <folder>",
       "folder of the hosts below which its tokens may name images; repeat for more, or none",
@@ -61,6 +68,7 @@ const parseList = (values: readonly string[] | undefined) =>
 
 const toSettings = (flags: Flags) => ({
   ...toQuota(flags),
+  ...toPolicyRequest(flags),
   sleep_after_s: flags.sleepAfter === "none" ? null : flags.sleepAfter,
   ...durableDefaults(flags),
   image_paths: parseList(flags.allowImagePath),
@@ -106,6 +114,7 @@ export function registerProject(program: Command, context: CliContext): void {
       }),
     );
   registerQuota(group, context);
+  registerPolicy(group, context);
   withSettings(group.command("update"))
     .description("change a project's settings; those that are not given stay")
     .argument(...NAME)
@@ -115,7 +124,10 @@ export function registerProject(program: Command, context: CliContext): void {
           params: { name },
           body: toSettings(flags),
         });
-        io.out(flags.json === true ? json(project) : formatProjects([project]));
+        if (flags.json === true) return io.out(json(project));
+        io.out(formatProjects([project]));
+        if (Object.values<unknown>(toPolicyRequest(flags)).some((value) => value !== undefined))
+          io.out(policyText(project));
       }),
     );
   group

@@ -63,6 +63,8 @@ const INPUTS = new Map<string, readonly string[]>(
     cpu_millis: ["cpu-limit"],
     disk_bytes_per_s: ["disk-rate"],
     network_bytes_per_s: ["network-rate"],
+    max_disk_bytes_per_s: ["max-disk-rate"],
+    max_network_bytes_per_s: ["max-network-rate"],
     ttl_seconds: ["ttl", "expires"],
     image_paths: ["allow-image-path"],
     private_addresses: ["allow-address"],

@@ -41,6 +41,9 @@ const PROJECT: Groups = {
   Quotas:
     "max-sandboxes max-memory max-cpus max-disk max-lifetime max-paused max-starts-per-minute " +
     "max-networks",
+  "Policy of guests":
+    "allow-out deny-out no-allow-internet-access open-network max-disk-rate max-disk-iops " +
+    "max-network-rate",
   Permissions: "allow-image-path allow-address allow-login",
   "Defaults of sandboxes": "sleep-after durable checkpoint-every",
   Output: "json help",

@@ -12,7 +12,7 @@ export interface LimitFlags {
 }
 
 /** Accepts `10m` and `10MiB/s`. */
-function bytesPerSecond(text: string): number {
+export function bytesPerSecond(text: string): number {
   const bytes = parseSizeBytes(text.replace(/\/s$/, ""), 1);
   if (bytes !== undefined && bytes >= 1) return Math.floor(bytes);
   throw new InvalidArgumentError("must be bytes in a second, such as 500k or 20MiB.");

@@ -80,6 +80,7 @@ export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined 
 export const networkRows = ({
   network,
   inherited_network = [],
+  project_policy,
   suspended_network,
   warning,
 }: SandboxInfo): [string, string | undefined][] => [
@@ -89,6 +90,7 @@ export const networkRows = ({
     network?.allow_internet_access === false ? "everything else" : network?.deny_out?.join(", "),
   ],
   ["inherited", inherited_network.map(formatNetworkRules).join("; ")],
+  ["project_rules", formatNetworkRules(project_policy?.network ?? {})],
   ["way_out", formatNoWayOut(suspended_network)],
   ["warning", warning],
 ];

@@ -363,6 +363,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["mounts", mountsText(one.mounts, "share")],
     ...sizeRows(one),
     ["limits", formatLimits(one.limits) || undefined],
+    ["requested_limits", one.requested_limits && (formatLimits(one.requested_limits) || "none")],
     ...networkRows(one),
     ...egressRows(one),
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),

@@ -7,10 +7,12 @@ import {
   findCarriedId,
   type Project,
   type ProjectService,
-  assertNetwork,
   enforcesRestrictions,
-  hasPolicy,
   type ProjectPolicy,
+  assertDriverEnforces,
+  nodeCapabilities,
+  normalizePolicy,
+  toPolicy,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
@@ -63,9 +65,16 @@ export function createProjects(deps: ProjectDeps): Projects {
     const text = `${subject} needs this release on all nodes: upgrade ${behind.join(", ")}`;
     throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind } });
   };
-  const assertPolicy = (policy: ProjectPolicy): void => {
-    if (policy.network) assertNetwork(policy.network, "/network");
-    if (hasPolicy(policy)) assertEnforced("a project's network rule or rate ceiling");
+  const checkPolicy = <T extends ProjectPolicy>(given: T): T => {
+    const request = normalizePolicy(given);
+    const policy = toPolicy(request);
+    if (policy === undefined) return request;
+    assertEnforced("a project's policy");
+    for (const node of nodes.all()) {
+      const name = `${node.driver} of node ${node.node_id}`;
+      assertDriverEnforces({ name, capabilities: nodeCapabilities(node) }, policy);
+    }
+    return request;
   };
 
   return {
@@ -83,10 +92,9 @@ export function createProjects(deps: ProjectDeps): Projects {
       if (all().size >= LIMITS.projects) {
         throw new AppError("invalid_request", `there are ${all().size} projects: delete some`);
       }
-      assertPolicy(request);
       const { name } = request;
       const project = {
-        ...request,
+        ...checkPolicy(request),
         created_at: timestampNow(clock),
         created_by: actor.slice(0, 256),
       };
@@ -105,11 +113,11 @@ export function createProjects(deps: ProjectDeps): Projects {
     },
     async change(name, request) {
       await read(name);
-      assertPolicy(request);
+      const settings = checkPolicy(request);
       const written = await records.update(
         "project",
         name,
-        (record) => record?.project && { project: { ...record.project, ...request } },
+        (record) => record?.project && { project: { ...record.project, ...settings } },
       );
       return written?.project ?? notFound(name);
     },

@@ -1,5 +1,6 @@
 /** A guest in which steps of a build run. It continues from the result of earlier steps. */
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import {
   CHUNK_HASH_BYTES,
   CHUNK_SIZE_BYTES,
@@ -8,6 +9,8 @@ import {
   type SaveSize,
   assertCapability,
   buildGuestId,
+  errorText,
+  isAppError,
 } from "../../../domain/index.ts";
 import { estimateSave, withSpace, type Space } from "../disk/space.ts";
 import { cacheHolding } from "../quotas/holdings.ts";
@@ -15,6 +18,7 @@ import type { Quotas } from "../quotas/quotas.ts";
 import type { BuildDisks } from "./build-disks.ts";
 import { type BuildSecretDeps, BuildSecrets } from "./build-secrets.ts";
 import type { StepCache, StepResult } from "./step-cache.ts";
+import { findPolicy, restrictGuest, watchPolicy } from "../deps/guest-policy.ts";
 
 /** Reserves memory of this node for the guests in which steps run. */
 export interface GuestMemory {
@@ -59,6 +63,7 @@ export class BuildGuest {
   readonly access: GuestAccess;
   readonly secrets: BuildSecrets;
   readonly #memory: GuestReservation;
+  readonly #unwatch: () => void;
   readonly #onAbort = (): void => void this.#stop().catch(() => undefined);
 
   private constructor(deps: GuestDeps, id: string, access: GuestAccess, memory: GuestReservation) {
@@ -69,6 +74,17 @@ export class BuildGuest {
     this.#memory = memory;
     // A step that is running then loses its guest, and fails.
     deps.signal.addEventListener("abort", this.#onAbort, { once: true });
+    this.#unwatch = watchPolicy(deps, deps.owner, () => void this.#applyPolicy());
+  }
+
+  /** Ends a guest that would otherwise continue under the earlier policy. */
+  async #applyPolicy(): Promise<void> {
+    await this.secrets.update().catch((error: unknown) => {
+      // The last save may have ended the guest.
+      if (isAppError(error, "sandbox_not_found")) return;
+      this.#deps.say(`the project's new policy cannot be applied: ${errorText(error)}`);
+      this.#onAbort();
+    });
   }
 
   /** @throws AppError driver_unsupported, no_capacity, restore_failed, sandbox_unavailable */
@@ -80,19 +96,22 @@ export class BuildGuest {
     const reservation = await memory.reserveBuild(from.key, guest.memoryMib * MEBIBYTE);
     buildDisks.add(id, deps.owner);
     try {
+      const policy = findPolicy(deps, deps.owner);
       await driver.restore(
         {
           sandboxId: id,
           snapshot: from.snapshot,
           // After a power cut, the step runs again.
-          guest: { ...guest, skipsDiskSync: true },
+          guest: { ...restrictGuest(deps, guest, deps.owner), skipsDiskSync: true },
           ...(guest.options && { newOptions: guest.options }),
           dir,
         },
         { signal, onRefusal: deps.say },
       );
       reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
-      return new BuildGuest(deps, id, await driver.guest(id), reservation);
+      const started = new BuildGuest(deps, id, await driver.guest(id), reservation);
+      if (!isDeepStrictEqual(policy, findPolicy(deps, deps.owner))) await started.#applyPolicy();
+      return started;
     } catch (error) {
       buildDisks.remove(id);
       await driver.remove(id).finally(() => reservation.release());
@@ -145,6 +164,7 @@ export class BuildGuest {
   }
 
   #stop(): Promise<void> {
+    this.#unwatch();
     this.#deps.buildDisks.remove(this.#id);
     this.#deps.buildEgress.delete(this.#id);
     return this.#deps.driver.remove(this.#id);

@@ -8,10 +8,12 @@ import {
   toSecretVariable,
   withJavaTrustStore,
   withNodeCertificates,
+  KeyedLock,
 } from "../../../domain/index.ts";
 import { type NodeTrustDeps, listNodeCertificates } from "../deps/node-guest.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import type { BuildOwner } from "./build-disks.ts";
+import { type GuestPolicyDeps, restrictGuest, updateGuest } from "../deps/guest-policy.ts";
 
 /** By the id of each build's guest: what the proxy applies to its requests now. */
 export type BuildEgress = Map<
@@ -19,7 +21,7 @@ export type BuildEgress = Map<
   Pick<GuestSpec, "network"> & { readonly egress: StoredEgress | undefined }
 >;
 
-export interface BuildSecretDeps extends NodeTrustDeps {
+export interface BuildSecretDeps extends NodeTrustDeps, GuestPolicyDeps {
   readonly driver: RuntimeDriver;
   readonly guest: GuestSpec;
   readonly owner: BuildOwner;
@@ -34,12 +36,31 @@ export class BuildSecrets {
   readonly #guestId: string;
   /** A step may write a placeholder into a file for the next step. */
   #earlier: StoredEgress | undefined;
+  #current: StoredEgress | undefined;
+  readonly #updates = new KeyedLock();
 
   constructor(deps: BuildSecretDeps, guestId: string) {
     this.#deps = deps;
     this.#guestId = guestId;
     this.#earlier = deps.stepRules;
-    deps.buildEgress.set(guestId, { egress: deps.stepRules, network: deps.guest.network });
+    this.#current = deps.stepRules;
+    this.#publish();
+  }
+
+  /** Gives the proxy the present rules. @returns the guest with these rules */
+  #publish(): GuestSpec {
+    const { guest, owner, buildEgress } = this.#deps;
+    const restricted = restrictGuest(this.#deps, guest, owner);
+    buildEgress.set(this.#guestId, { egress: this.#current, network: restricted.network });
+    return { ...restricted, redirectedPorts: this.#current?.ports };
+  }
+
+  /** Gives the guest its step's rules and its project's present policy, unless the guest has ended. */
+  update(): Promise<void> {
+    const { driver, buildEgress } = this.#deps;
+    return this.#updates.run("", async () => {
+      if (buildEgress.has(this.#guestId)) await updateGuest(driver, this.#guestId, this.#publish());
+    });
   }
 
   /** @param run gets the environment with the placeholders */
@@ -48,7 +69,7 @@ export class BuildSecrets {
     env: readonly string[],
     run: (env: readonly string[]) => Promise<void>,
   ): Promise<void> {
-    const { driver, guest, owner, egress, buildEgress, stepRules } = this.#deps;
+    const { owner, egress, stepRules } = this.#deps;
     if (secrets.length === 0 && stepRules === undefined) return run(await this.#trust({ env }));
     const id = this.#guestId;
     this.#earlier = await egress.plan(this.#earlier, { secrets: [...secrets] }, owner);
@@ -58,8 +79,8 @@ export class BuildSecrets {
       secrets: this.#earlier.secrets.filter((one) => variables.includes(toSecretVariable(one))),
     };
     const apply = async (stored: StoredEgress | undefined) => {
-      buildEgress.set(id, { egress: stored, network: guest.network });
-      await driver.setNetwork(id, { ...guest, redirectedPorts: stored?.ports });
+      this.#current = stored;
+      await this.update();
       await egress.refresh(id);
     };
     await apply(own);

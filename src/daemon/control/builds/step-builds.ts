@@ -68,7 +68,7 @@ export interface StepBuildDeps
   extends
     ChangesDeps,
     Pick<DerivedPackageDeps, "listPackages">,
-    Pick<StageDeps, "egress" | "buildEgress" | "readNodeCertificates"> {
+    Pick<StageDeps, "egress" | "buildEgress" | "projects" | "readNodeCertificates"> {
   readonly cache: StepCache;
   readonly imageSupply?: Pick<ImageSupply, "ensure">;
   readonly secretKeys: Pick<SecretKeys, "decrypt">;

@@ -1,4 +1,4 @@
-/** Adds to a request's guest what this node decides for all of its guests. */
+/** Adds to a request's guest what this node and the guest's project decide. */
 import {
   type GuestSpec,
   type RuntimeDriver,
@@ -8,6 +8,7 @@ import {
   withNodeCertificates,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "./node-deps.ts";
+import { type GuestOwner, type GuestPolicyDeps, restrictGuest } from "./guest-policy.ts";
 
 export interface NodeTrustDeps extends NodeDeps<"readNodeCertificates"> {
   readonly driver: Pick<RuntimeDriver, "redirectsToProxy">;
@@ -20,12 +21,22 @@ export const listNodeCertificates = (
 ): readonly string[] =>
   (driver.redirectsToProxy && !declinesNodeCa(request) && readNodeCertificates?.()) || [];
 
-/** For calls of the driver that start the guest's command, or install its certificates. */
-export const toNodeGuest = (
-  deps: NodeTrustDeps & NodeDeps<"isolateGuests">,
+type NodeGuestDeps = GuestPolicyDeps & NodeDeps<"isolateGuests">;
+
+/** For every call of the driver that gives a guest its rules and limits. @throws AppError driver_unsupported */
+export const toRestrictedGuest = (
+  deps: NodeGuestDeps,
   request: SandboxRequest,
+  owner: GuestOwner,
+): GuestSpec => restrictGuest(deps, toGuestSpec(request, deps.isolateGuests), owner);
+
+/** Like `toRestrictedGuest`, for calls that start the guest's command, or install its certificates. */
+export const toNodeGuest = (
+  deps: NodeTrustDeps & NodeGuestDeps,
+  request: SandboxRequest,
+  owner: GuestOwner,
 ): GuestSpec =>
   withNodeCertificates(
-    toGuestSpec(request, deps.isolateGuests),
+    toRestrictedGuest(deps, request, owner),
     listNodeCertificates(deps, request),
   );

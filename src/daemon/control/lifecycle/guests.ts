@@ -14,6 +14,7 @@ import {
   assertCapability,
   fromMainCommand,
   unsupportedError,
+  toCeilings,
 } from "../../../domain/index.ts";
 import type { PacketSwitch } from "../networks/packet-switch.ts";
 import type { AutoDelete } from "../sandboxes/background/auto-delete.ts";
@@ -127,7 +128,10 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
       const mountPaths = [...(info?.mounts ?? []), ...(spec?.guest?.folders ?? [])].map(
         ({ path }) => path,
       );
-      return driver.stoppedFiles(sandboxId, { mountPaths });
+      return driver.stoppedFiles(sandboxId, {
+        mountPaths,
+        limits: toCeilings(info?.project_policy),
+      });
     },
     defaults,
     tokens: (idOrName, recipient) => sandboxes.tokens(idOrName, recipient),

@@ -6,7 +6,6 @@ import {
   startsFromBase,
   type ArtifactRecord,
   type DriverSnapshot,
-  type RuntimeDriver,
   type TemplateRecord,
   type Waiter,
   type WithSpace,
@@ -16,12 +15,19 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { SpaceWaits } from "../disk/space-waits.ts";
 import { snapshotBytes, withSpace, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
+import { type GuestPolicyDeps, watchPolicy } from "../deps/guest-policy.ts";
 
-export interface BootDeps extends NodeDeps<"facts" | "isolateGuests" | "readNodeCertificates"> {
-  readonly driver: RuntimeDriver;
+export interface BootDeps
+  extends GuestPolicyDeps, NodeDeps<"facts" | "isolateGuests" | "readNodeCertificates"> {
   readonly space: Pick<Space, "reserve">;
   readonly spaceWaits: Pick<SpaceWaits, "run">;
   readonly jobLog: Pick<JobLog, "append">;
+}
+
+interface BootPlace {
+  readonly rootfsPath: string;
+  readonly dir: string;
+  readonly signal: AbortSignal;
 }
 
 /** The job waits for all its nodes, and the replica is tried again after its failure. */
@@ -48,12 +54,43 @@ function createWaiter({ facts }: BootDeps, templateId: string): Waiter {
  */
 export async function bootReplica(
   deps: BootDeps,
-  { template_id: templateId, job_id: job = templateId, request, on_demand, status }: TemplateRecord,
-  at: { readonly rootfsPath: string; readonly dir: string; readonly signal: AbortSignal },
+  template: TemplateRecord,
+  at: BootPlace,
+): Promise<DriverSnapshot> {
+  const { template_id, job_id: job = template_id, project } = template;
+  for (;;) {
+    // A booting guest takes no new rules, and may wait long for its probe.
+    const outdated = new AbortController();
+    const unwatch = watchPolicy(deps, { project }, () => outdated.abort());
+    try {
+      return await bootOnce(deps, template, {
+        ...at,
+        signal: AbortSignal.any([at.signal, outdated.signal]),
+      });
+    } catch (error) {
+      if (at.signal.aborted || !outdated.signal.aborted) throw error;
+      deps.jobLog.append(job, "info", "the project's policy has changed: booting again");
+    } finally {
+      unwatch();
+    }
+  }
+}
+
+async function bootOnce(
+  deps: BootDeps,
+  {
+    template_id: templateId,
+    job_id: job = templateId,
+    request,
+    on_demand,
+    status,
+    project,
+  }: TemplateRecord,
+  at: BootPlace,
 ): Promise<DriverSnapshot> {
   const { driver, space, jobLog, isolateGuests } = deps;
   const { signal, ...where } = at;
-  const guest = toNodeGuest(deps, request);
+  const guest = toNodeGuest(deps, request, { project });
   const warning = networkWarning(request.cube_network_config, driver, isolateGuests);
   if (warning !== "") jobLog.append(job, "warn", warning);
   const usesBase = driver.capabilities.baseSnapshot && startsFromBase({ on_demand, request });

@@ -1,5 +1,5 @@
 /** What the replica worker and its parts work with. */
-import type { ArtifactRecord, RuntimeDriver, ChunkStore } from "../../../domain/index.ts";
+import type { ArtifactRecord, ChunkStore } from "../../../domain/index.ts";
 import type { Swarm } from "../../../gossip/index.ts";
 import type { OnDemandIndex } from "../artifacts/on-demand-index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -8,20 +8,24 @@ import type { Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import type { SharedBoots } from "./shared-boot.ts";
 import { SnapshotLayers } from "./snapshot-layers.ts";
+import type { GuestPolicyDeps } from "../deps/guest-policy.ts";
 
-export interface ReplicaDeps extends NodeDeps<
-  | "clock"
-  | "log"
-  | "tracer"
-  | "queues"
-  | "catalog"
-  | "records"
-  | "facts"
-  | "store"
-  | "folders"
-  | "isolateGuests"
-  | "readNodeCertificates"
-> {
+export interface ReplicaDeps
+  extends
+    GuestPolicyDeps,
+    NodeDeps<
+      | "clock"
+      | "log"
+      | "tracer"
+      | "queues"
+      | "catalog"
+      | "records"
+      | "facts"
+      | "store"
+      | "folders"
+      | "isolateGuests"
+      | "readNodeCertificates"
+    > {
   /** Fetches artifacts from other nodes into the store. */
   readonly swarm: Pick<Swarm, "fetch">;
   readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared" | "release">;
@@ -29,7 +33,6 @@ export interface ReplicaDeps extends NodeDeps<
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
   readonly sharedBoots: Pick<SharedBoots, "find">;
   readonly snapshotLayers: Pick<SnapshotLayers, "fetch">;
-  readonly driver: RuntimeDriver;
   readonly jobLog: JobLog;
   readonly nodeIp: string;
   readonly templatesDir: string;

@@ -17,10 +17,12 @@ import type { SandboxRegistry } from "./state/registry.ts";
 import type { SandboxAdmission } from "./admission/sandbox-admission.ts";
 import type { SandboxDeps } from "./state/sandbox.ts";
 import { StartSlots } from "./admission/start-slots.ts";
+import type { GuestPolicyDeps } from "../deps/guest-policy.ts";
 
 export interface SandboxesDeps
   extends
     SandboxDeps,
+    GuestPolicyDeps,
     NodeDeps<"nodeId" | "tracer" | "queues" | "isolateGuests" | "readNodeCertificates"> {
   /** Sandboxes of other drivers. Absent if there is only one driver. */
   readonly foreignSandboxes?: ForeignSandboxes;

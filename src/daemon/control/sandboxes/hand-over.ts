@@ -9,7 +9,6 @@ import {
   isAsleep,
   pickFields,
   timestampNow,
-  toGuestSpec,
   toSandboxModel,
   transition,
   withoutFields,
@@ -30,6 +29,7 @@ import { suspendGuest } from "./operations/pause.ts";
 import { networkFacts } from "./operations/sandbox-network.ts";
 import type { SandboxRow } from "./state/sandbox-row.ts";
 import { notFoundError, type Sandbox } from "./state/sandbox.ts";
+import { toRestrictedGuest } from "../deps/node-guest.ts";
 
 type MovableRow = SandboxRow & { readonly spec: SandboxRequest };
 
@@ -41,6 +41,7 @@ const STALE_COPY_FIELDS = [
   ...(["project", "template_id", "generation", "snapshot_id", "node_id", "labels"] as const),
   ...(["cpu_count", "memory_mib", "max_cpu_count", "max_memory_mib", "limits"] as const),
   ...(["started_by", "token_id", "network", "inherited_network", "pause_mode"] as const),
+  ...(["requested_limits", "project_policy"] as const),
 ];
 
 const toRef = (info: SandboxInfo, binding_type: string) => ({
@@ -115,7 +116,7 @@ export class SandboxHandOver {
     options: { signal: AbortSignal; beforeRun?: () => Promise<void> },
   ): Promise<DriverSandbox> {
     this.assertHostStays();
-    const guest = toGuestSpec(spec, this.#context.isolateGuests);
+    const guest = toRestrictedGuest(this.#context, spec, info);
     return this.#context.driver.resume({ sandboxId: info.sandbox_id, guest }, options);
   }
 

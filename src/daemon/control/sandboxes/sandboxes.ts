@@ -64,6 +64,7 @@ import { keepStandby } from "./pools/standby.ts";
 import { StartSlots } from "./admission/start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./operations/start.ts";
 import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./background/timeouts.ts";
+import { watchPolicies } from "./operations/sandbox-policy.ts";
 
 type Work<R, T> = (
   context: SandboxContext,
@@ -130,6 +131,7 @@ export class Sandboxes {
   readonly #endListeners: ((sandboxId: string) => Promise<void>)[] = [];
   #deadlines: WorkQueue | undefined;
   #filters: WorkQueue | undefined;
+  #policies: WorkQueue | undefined;
   #kills: WorkQueue | undefined;
   #standby: WorkQueue | undefined;
   #memoryGuard: WorkQueue | undefined;
@@ -171,6 +173,7 @@ export class Sandboxes {
     await recoverSandboxes(this.#context);
     this.#deadlines = watchDeadlines(this.#context);
     this.#filters = watchFilters(this.#context);
+    this.#policies = watchPolicies(this.#context);
     this.#kills = watchPendingKills(this.#context);
     const { memoryBrake: brake } = this.#context;
     this.#memoryGuard = brake && new MemoryGuard(this.#context, brake, this.#sleep).queue;
@@ -198,7 +201,14 @@ export class Sandboxes {
     this.#context.demand.close();
     this.#sleep.close();
     // The queues' runs may be waiting for the lock of a sandbox.
-    const queues = [this.#deadlines, this.#filters, this.#kills, this.#standby, this.#memoryGuard];
+    const queues = [
+      this.#deadlines,
+      this.#filters,
+      this.#policies,
+      this.#kills,
+      this.#standby,
+      this.#memoryGuard,
+    ];
     for (const queue of queues) void queue?.stop();
     return this.#registry.close();
   }

@@ -21,6 +21,7 @@ import {
   startsOnDemand,
   isTooOld,
   waitsForKvm,
+  enforcesRestrictions,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -93,6 +94,7 @@ export class Candidates {
       isCold,
       lacksArchitecture: runsArchitecture(fact, needed) ? undefined : needed,
       isTooOld: isTooOld(fact),
+      ignoresRestrictions: !enforcesRestrictions(fact),
       isEmulated: needed !== getPreferredArchitecture(fact),
       yieldsToKvm: this.#hasAnyKvm() && lacksKvm(fact, needed),
       waitsForKvm: waitsForKvm(fact, needed),

@@ -30,16 +30,19 @@ import {
   readPlatform,
   sampleNodes,
   withoutFields,
+  isRestricted,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
 import { noMemoryError, type Loads } from "./loads.ts";
 import { type ListMembers, assertFieldsKnown } from "./new-fields.ts";
 import type { StartOnNode } from "./scheduler-rpc.ts";
+import type { Projects } from "../access/projects.ts";
 
 export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
   readonly candidates: Candidates;
   readonly loads: Loads;
+  readonly projects: Pick<Projects, "find">;
   readonly listMembers: ListMembers;
   readonly startOn: StartOnNode;
   /**
@@ -149,6 +152,7 @@ export class Scheduler {
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
     const nodeId = await this.#nodeWithVolumes(request, named, context);
     const { among } = options;
+    const { project } = context.caller ?? {};
     if (nodeId !== undefined && among?.includes(nodeId) === false) {
       const text = `the volumes are on node ${nodeId}, but the request allows only ${among.join(", ")}`;
       throw new AppError("volume_elsewhere", text, { meta: { node_id: nodeId } });
@@ -165,6 +169,7 @@ export class Scheduler {
       },
       needs: {
         capabilities: neededCapabilities(request, options),
+        isRestricted: project !== undefined && isRestricted(this.#deps.projects.find(project)),
         labels: node_labels,
         nodeId,
         among,

@@ -33,6 +33,7 @@ export const VERDICTS = {
   notPublic: 4,
   inherited: 5,
   own: 6,
+  project: 7,
 } as const;
 
 export const LOOPBACK = toV4Address([127, 0, 0, 1]);
@@ -160,6 +161,7 @@ export function formatGuestRules(
   const host = findHost(subnet);
   return toSet("guest", [
     ...redirects,
+    ...(network.project ? groupLines(network.project, VERDICTS.project, host) : []),
     ...(network.inherited ?? []).flatMap((one) => groupLines(one, VERDICTS.inherited, host)),
     ...groupLines(network, VERDICTS.own, host),
   ]);

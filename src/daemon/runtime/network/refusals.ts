@@ -56,6 +56,8 @@ function explain(
       const found = classifyAddress(host);
       return `this is a ${found === "public" ? "6to4" : found} address; ${allowIt}`;
     }
+    case VERDICTS.project:
+      return `the project's rules deny it; an operator can add ${host} to the project's allow_out`;
     case VERDICTS.inherited:
       return `the template's rules deny it; the role write can add ${host} to allow_out`;
     default:

@@ -2,7 +2,12 @@
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Duplex } from "node:stream";
-import { DamagedFile, type Clock, type GuestTraffic } from "../../../domain/index.ts";
+import {
+  DamagedFile,
+  type Clock,
+  type GuestTraffic,
+  type SandboxLimits,
+} from "../../../domain/index.ts";
 import type { ProcessId } from "../../host/process-id.ts";
 import { DISK_SOCKET } from "../nbd/messages.ts";
 import type {
@@ -42,6 +47,7 @@ import { CONTROL_SOCKET } from "./network/network.ts";
 import type { Qmp } from "./qmp.ts";
 import { type RootDriveDeps, createRootDrive } from "./drives/root-drive.ts";
 import { driveName } from "./drives/volume-drives.ts";
+import { replaceDiskLimits } from "./drives/disk-limits.ts";
 
 /** If the disk is still full, a resumed guest stops again within this time. */
 const RELAPSE_MS = 250;
@@ -161,6 +167,7 @@ export class QemuVm implements Vm {
     return this.#filter.change(this.dir, network, Object.keys(ports));
   }
 
+  limitDisks = (limits: SandboxLimits): Promise<void> => replaceDiskLimits(this.qmp, limits);
   isUnfiltered = (): boolean => this.#filter.isMissing;
   onRefusal = (listener: (message: string) => void): void => this.#filter.onRefusal(listener);
   traffic = (): Promise<GuestTraffic | undefined> => this.#filter.traffic();

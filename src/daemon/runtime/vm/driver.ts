@@ -142,12 +142,13 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       assertCapability({ name: format.driver, capabilities }, "networkRules");
       await vms.withLive(id, ({ vm, record }) => vm.setNetwork(guest, record.sandbox.ports));
     },
+    limitDisks: (id, limits) => vms.withLive(id, ({ vm }) => vm.limitDisks(limits)),
     bindPorts: (id, hostPorts) => vms.withLive(id, (live) => bindHostPorts(live, hostPorts)),
     remove: vms.remove,
 
     guest: (id) => agents.guest(id),
     commandLog: (id, options) => agents.commandLog(id, options),
-    stoppedFiles: (id, { mountPaths = [] } = {}) => readers.files(id, mountPaths),
+    stoppedFiles: (id, options = {}) => readers.files(id, options),
     clockOffset: vms.clocks.offset,
     watchExits(listener) {
       exits.listener = (id, pid) => {

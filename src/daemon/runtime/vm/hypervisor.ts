@@ -20,6 +20,7 @@ import {
   type RuntimeDriver,
   type Random,
   type SaveSize,
+  type SandboxLimits,
 } from "../../../domain/index.ts";
 import type { DiskEntry, DiskLocation } from "../disk/disk-folder.ts";
 import { LayeredDisks } from "../disk/layered-disks.ts";
@@ -323,6 +324,8 @@ export interface Vm {
    * @throws AppError driver_unsupported when the VM was started by a release without rules
    */
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void>;
+  /** Replaces the rates that the guest's drives share. */
+  limitDisks(limits: SandboxLimits): Promise<void>;
   /**
    * Whether the VM needs `setNetwork` for its node's rules to hold, or to have a network at all.
    */

@@ -43,6 +43,8 @@ const ACTIONS = {
   isolation: "cut guests off from the network",
   /** `GuestSpec.network` and `setNetwork` */
   networkRules: "enforce network rules",
+  /** The rates of `GuestSpec.limits`, and `limitDisks` */
+  rateLimits: "limit the rates of disk and network",
   /** `guest`, which may still be refused for a guest without the agent */
   guestAccess: "access processes and files in sandboxes",
   commandLog: "read the logs of sandboxes",
@@ -87,6 +89,7 @@ export function nodeCapabilities({ driver, driver_capabilities: names }: Node): 
       restart: false,
       restartPolicy: false,
       diskSync: false,
+      rateLimits: false,
       bootSnapshot: false,
       sleep: false,
       onDemand: false,

@@ -49,6 +49,8 @@ export interface GuestSpec {
   readonly cpuMillis: number;
   readonly memoryMib: number;
   readonly limits?: SandboxLimits;
+  /** Those of its project. `limits` is within them, but only these bind the disk during a boot. */
+  readonly ceilings?: SandboxLimits;
   /** Its syncs do not reach the host's disk. Those of its volumes always do. */
   readonly skipsDiskSync?: boolean;
   readonly exposedPorts: readonly number[];
@@ -98,6 +100,8 @@ export interface GuestNetwork {
   readonly denyOut: readonly string[];
   /** Rules of the guest's template, each set of which must allow a destination as well. */
   readonly inherited?: readonly GuestNetwork[];
+  /** Rules of the guest's project, which must allow a destination as well. */
+  readonly project?: GuestNetwork;
 }
 
 export interface GuestProbe {
@@ -197,6 +201,12 @@ export interface DriverExit {
   readonly signal?: number;
   readonly detail?: string;
   readonly exceeded?: SandboxEnd["exceeded"];
+}
+
+export interface StoppedFilesOptions {
+  readonly mountPaths?: readonly string[];
+  /** The rates at which the disk may be read. */
+  readonly limits?: SandboxLimits | undefined;
 }
 
 export type GuestLog = (line: string) => void;
@@ -453,7 +463,7 @@ export interface RuntimeDriver {
    * They throw wrong_status with `meta.needs_guest` if the result depends on a volume or a mount.
    * @param options.mountPaths of served volumes and clients' folders, which only the caller knows
    */
-  stoppedFiles?(sandboxId: string, options?: { mountPaths?: readonly string[] }): GuestFiles;
+  stoppedFiles?(sandboxId: string, options?: StoppedFilesOptions): GuestFiles;
   /**
    * Starts copies of a running sandbox, which is suspended for a moment. Each begins with its
    * memory and disk, and gets its own names, randomness and time, like a restored one.
@@ -554,6 +564,11 @@ export interface RuntimeDriver {
    *   was started by a release without this
    */
   setNetwork(sandboxId: string, guest: GuestSpec): Promise<void>;
+  /**
+   * Replaces the rates of a running sandbox's disks. `setNetwork` replaces the rate of its network.
+   * @throws AppError sandbox_not_found, sandbox_unavailable
+   */
+  limitDisks?(sandboxId: string, limits: SandboxLimits): Promise<void>;
   /**
    * Gives a running sandbox the processors and memory of `guest`. Memory must not shrink. Only
    * drivers with `resize` have this.

@@ -13,7 +13,7 @@ import type { networkConfigSchema } from "../../base/network-schema.ts";
 
 export type NetworkConfig = z.infer<typeof networkConfigSchema>;
 
-/** Most sets of rules that a sandbox has besides its own. The filter has room for that many. */
+/** Most sets of rules that a sandbox inherits from templates. The filter has room for that many. */
 export const MAX_INHERITED_NETWORKS = 3;
 
 /** Names every destination, also those with IPv6. */
@@ -96,13 +96,20 @@ const deniesEverything = ({ allowOut, denyOut }: GuestNetwork): boolean =>
  * Combines a guest's own and inherited rules, for a driver that takes one set.
  * @throws AppError driver_unsupported when no single set has the same effect
  */
-export function toSingleRuleSet({ inherited = [], ...own }: GuestNetwork): GuestNetwork {
-  const denying = [own, ...inherited].filter(({ denyOut }) => denyOut.length > 0);
+export function toSingleRuleSet({ inherited = [], project, ...own }: GuestNetwork): GuestNetwork {
+  const denying = [own, ...inherited, ...(project ? [project] : [])].filter(
+    ({ denyOut }) => denyOut.length > 0,
+  );
   const sets = [...new Map(denying.map((one) => [JSON.stringify(one), one])).values()];
   const strictest = sets.length <= 1 ? (sets[0] ?? own) : sets.find(deniesEverything);
   if (strictest !== undefined) return strictest;
   if (sets.every(({ allowOut }) => allowOut.length === 0)) {
     return { allowOut: [], denyOut: [...new Set(sets.flatMap(({ denyOut }) => denyOut))] };
+  }
+  if (project !== undefined) {
+    const text =
+      "this node's driver cannot combine a sandbox's network rules with its project's when one of them has allow_out";
+    throw new AppError("driver_unsupported", text);
   }
   throw new AppError(
     "driver_unsupported",

@@ -14,6 +14,7 @@ import {
   qualifiedName,
   volumeKey,
   type InventoryItem,
+  isRestricted,
 } from "../../../../domain/index.ts";
 import { itemRecordId, type SavedRecord, type SubjectKind } from "../../inventory/saved-index.ts";
 import { compareByKvm, filterNodes, orderNodes } from "../moves/choose-target.ts";
@@ -169,6 +170,9 @@ export class Takeovers implements WorkKind {
     const needs = {
       driver: subject.sandbox && driver.name,
       hasVolumes: subject.volumes.length > 0,
+      isRestricted: isRestricted(
+        this.#deps.records.get("project", subject.sandbox?.info.project ?? "")?.project,
+      ),
       labels: {},
       scope: [],
     };

@@ -16,6 +16,7 @@ import {
   leastLoaded,
   reaches,
   templateScope,
+  isRestricted,
 } from "../../../../domain/index.ts";
 import type { MovesDeps } from "./deps.ts";
 import type { MoveSubject } from "./move-rpc.ts";
@@ -49,6 +50,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     hasVolumes: volumes.length > 0,
     isWanted: order.isWanted,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
+    isRestricted: isRestricted(deps.records.get("project", info?.project ?? "")?.project),
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: templateScope(template),
   };

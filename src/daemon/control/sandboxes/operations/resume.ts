@@ -68,7 +68,7 @@ export async function wakeSandbox(
   sandbox.readings.idle?.idleness.noteUse(began);
   if (state.kind !== "asleep") return;
   assertHostStays(context);
-  const guest = toNodeGuest(context, sandbox.requireSpec());
+  const guest = toNodeGuest(context, sandbox.requireSpec(), info);
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   // A sleeping sandbox has kept its share of its project's quota.
   await withReservation(memory.reserve(originSnapshotId(info)), async () => {
@@ -110,7 +110,7 @@ export async function resumeSandbox(
   }
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
   assertBootConfirmed(info);
-  const guest = toNodeGuest(context, sandbox.requireSpec());
+  const guest = toNodeGuest(context, sandbox.requireSpec(), info);
   assertCapability(driver, boots ? "restart" : "pause");
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   assertHostStays(context);
@@ -184,7 +184,7 @@ export async function bootStopped(
   if (info.status !== "STOPPED") throw refuseEvent(sandbox, "start");
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
-  const guest = toNodeGuest(context, sandbox.requireSpec());
+  const guest = toNodeGuest(context, sandbox.requireSpec(), info);
   // A lease lets users copy the intact files out of a sandbox whose image is damaged.
   if (lease === undefined) await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   await admission.assertMayRestart(sandbox, isIdle);

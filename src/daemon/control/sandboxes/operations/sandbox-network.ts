@@ -11,7 +11,6 @@ import {
   describeEgress,
   limitsWarning,
   networkWarning,
-  toGuestSpec,
   withOwnRules,
   findRemovedEgress,
   findSuspendedRules,
@@ -19,7 +18,7 @@ import {
   isAppError,
   withTimeLimit,
 } from "../../../../domain/index.ts";
-import { toNodeGuest } from "../../deps/node-guest.ts";
+import { toNodeGuest, toRestrictedGuest } from "../../deps/node-guest.ts";
 import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import type { Sandbox } from "../state/sandbox.ts";
@@ -57,10 +56,11 @@ export function changeNetwork(
   sandbox: Sandbox,
   { network, caller }: { readonly network: NetworkConfig; readonly caller?: Caller },
 ): Promise<SandboxInfo> {
-  const { driver, isolateGuests } = context;
+  const { driver } = context;
   const spec = withOwnRules(sandbox.requireRunning().spec, network, caller);
   assertCapability(driver, "networkRules");
-  const apply = () => driver.setNetwork(sandbox.id, toGuestSpec(spec, isolateGuests));
+  const apply = async () =>
+    driver.setNetwork(sandbox.id, toRestrictedGuest(context, spec, sandbox.info));
   return sandbox.reconfigure(spec, networkFacts(spec, context), apply);
 }
 
@@ -80,7 +80,7 @@ export const toLockedAccess = (context: SandboxContext, sandbox: Sandbox): Locke
     await sandbox.reconfigure(spec, networkFacts(spec, context), async () => {
       if (!hasProcess(sandbox.info) || spec.cube_network_config === before) return;
       await context.driver
-        .setNetwork(sandbox.id, toGuestSpec(spec, context.isolateGuests))
+        .setNetwork(sandbox.id, toRestrictedGuest(context, spec, sandbox.info))
         .catch((error: unknown) => {
           // The guest has just ended.
           if (!isAppError(error, "sandbox_not_found")) throw error;
@@ -114,7 +114,7 @@ export async function changeEgress(
 ): Promise<ChangedEgress> {
   const { info, spec: before } = sandbox.requireRunning();
   const spec = { ...before, egress: await plan(before.egress, info.project) };
-  const guest = toNodeGuest(context, spec);
+  const guest = toNodeGuest(context, spec, info);
   await installGuestTrust(context, sandbox.id, guest);
   const changed = await sandbox.reconfigure(spec, networkFacts(spec, context), () =>
     context.driver.setNetwork(sandbox.id, guest),
@@ -124,10 +124,10 @@ export async function changeEgress(
 
 /** Gives a new filter to each sandbox that the driver lists as unfiltered. */
 export function watchFilters(context: SandboxContext): WorkQueue {
-  const { queues, registry, driver, isolateGuests, log } = context;
+  const { queues, registry, driver, log } = context;
   const repair = async ({ id, state, info, row: { spec } }: Sandbox): Promise<void> => {
     if (state.kind !== "running" || info.note !== undefined || spec === undefined) return;
-    await driver.setNetwork(id, toGuestSpec(spec, isolateGuests));
+    await driver.setNetwork(id, toRestrictedGuest(context, spec, info));
     log.info("a sandbox has a new network filter", { sandbox_id: id });
   };
   const list = () => driver.listUnfiltered?.() ?? [];

@@ -6,13 +6,12 @@ import {
   withoutFields,
   originSnapshotId,
   timestampNow,
-  toGuestSpec,
   type DriverSnapshot,
   type SandboxInfo,
   type SandboxRequest,
   type SavedVolume,
 } from "../../../../domain/index.ts";
-import { toNodeGuest } from "../../deps/node-guest.ts";
+import { toNodeGuest, toRestrictedGuest } from "../../deps/node-guest.ts";
 import { assertOnlyAnonymous, describeSavedVolumes } from "../../volumes/anonymous-disks.ts";
 import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { SandboxContext } from "../context.ts";
@@ -62,10 +61,11 @@ export async function planSnapshot(
 
 /** The sandbox continues to run in any case. @throws AppError snapshot_failed */
 export function snapshotSandbox(
-  { driver, isolateGuests, volumes }: SandboxContext,
+  context: SandboxContext,
   sandbox: Sandbox,
   { isDiskOnly = false, described = [], signal, onStep, ...input }: SnapshotOrder,
 ): Promise<DriverSnapshot> {
+  const { driver, volumes } = context;
   const { info, spec } = sandbox.requireRunning();
   const saved = input.isNeverRestored === true ? [] : describeSavedVolumes(volumes, info);
   if (JSON.stringify(saved) !== JSON.stringify(described))
@@ -75,7 +75,7 @@ export function snapshotSandbox(
     );
   const savedVolumes = saved.length === 0 ? undefined : info.volumes?.map(({ name }) => name);
   if (isDiskOnly) assertCapability(driver, "restart");
-  const boot = isDiskOnly ? toGuestSpec(spec, isolateGuests) : undefined;
+  const boot = isDiskOnly ? toRestrictedGuest(context, spec, info) : undefined;
   return driver.snapshotSandbox(
     { ...input, sandboxId: sandbox.id, boot, savedVolumes },
     { signal, onStep },
@@ -109,7 +109,7 @@ async function switchToSnapshot(
   sandbox.targetRef = { snapshot_id: snapshotId, sandbox_id, binding_type: ROLLBACK_TARGET };
   try {
     await refs.acquire(sandbox.targetRef, "driver");
-    const guest = toNodeGuest(context, spec);
+    const guest = toNodeGuest(context, spec, info);
     await context.beforeProcessEnds(sandbox_id);
     const beforeGuestEnds = async () => {
       await sandbox.commit({ type: "update", fields: { stop_keeps: true, stop_requested: true } });

@@ -43,7 +43,7 @@ import {
   type Wanted,
 } from "../../../../domain/index.ts";
 import { estimateSave, withSpace } from "../../disk/space.ts";
-import { toNodeGuest } from "../../deps/node-guest.ts";
+import { toNodeGuest, toRestrictedGuest } from "../../deps/node-guest.ts";
 import { assertOnlyAnonymous } from "../../volumes/anonymous-disks.ts";
 import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
 import { assertHostStays } from "../admission/host-stopping.ts";
@@ -56,6 +56,7 @@ import { networkFacts } from "./sandbox-network.ts";
 import { createTokens } from "../access/sandbox-tokens.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 import { assignDisks } from "../../volumes/assign-disks.ts";
+import { policyFacts } from "./sandbox-policy.ts";
 
 export interface RunInput {
   readonly request: RunSandboxRequest & Pick<SandboxInfo, "deferred_mounts">;
@@ -151,7 +152,7 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     on_timeout: request.on_timeout === "delete" ? undefined : request.on_timeout,
     cpu_count: cpus,
     memory_mib: memoryMib,
-    limits: effective.limits,
+    ...policyFacts(context, effective, input.startedBy ?? {}),
     main: request.main && { pending: true },
     wanted: input.wanted,
     has_config:
@@ -257,6 +258,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       const guest = toNodeGuest(
         context,
         skipsSync ? { ...effective, disk_sync: false } : effective,
+        info,
       );
       const dir = join(context.dir, sandboxId);
       const wanted = {
@@ -332,6 +334,7 @@ async function startCopies(
     // No client is attached to a copy.
     delete_when: info.delete_when && "stopped",
     forked_from: original.id,
+    ...policyFacts(context, spec, info),
     wanted: toWantedOfCopy(info),
     mounts: request.mounts[index],
     volumes: undefined,
@@ -356,7 +359,7 @@ async function startCopies(
       );
       copies.push({ sandboxId: sandbox.id, dir: join(context.dir, sandbox.id), volumes: disks });
     }
-    const guest = toGuestSpec(spec, context.isolateGuests);
+    const guest = toRestrictedGuest(context, spec, info);
     const { newBytes } = await estimateSave(driver, original.id, guest);
     const fork = () => driver.fork({ sandboxId: original.id, copies, guest }, { signal });
     return withSpace(context.space, newBytes, fork, "save");

@@ -4,6 +4,7 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import {
   AppError,
   errorText,
@@ -12,6 +13,8 @@ import {
   type GuestFiles,
   type GuestSpec,
   type Random,
+  type SandboxLimits,
+  type StoppedFilesOptions,
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
@@ -52,6 +55,7 @@ interface Reader {
   /** Requests and streams that are under way. */
   users: number;
   wasUsed: boolean;
+  limits?: SandboxLimits;
 }
 
 export class DiskReaders {
@@ -66,8 +70,8 @@ export class DiskReaders {
 
   owns = (dir: string): boolean => [...this.#readers.values()].some((one) => one.dir === dir);
 
-  files(sandboxId: string, mountPaths: readonly string[]): GuestFiles {
-    return limitToRootDisk(sandboxId, this.#openFiles(sandboxId), async () => {
+  files(sandboxId: string, { mountPaths = [], limits = {} }: StoppedFilesOptions): GuestFiles {
+    return limitToRootDisk(sandboxId, this.#openFiles(sandboxId, limits), async () => {
       // The boot reports a record that cannot be read.
       const record = await readVmRecord(join(this.#deps.sandboxesDir, sandboxId));
       const diskPaths = (record?.sandbox.volumes ?? []).flatMap(
@@ -78,15 +82,15 @@ export class DiskReaders {
   }
 
   /** The first call of a method boots the guest. */
-  #openFiles(sandboxId: string): GuestFiles {
+  #openFiles(sandboxId: string, limits: SandboxLimits): GuestFiles {
     const use = async <T>(work: (client: AgentClient) => Promise<T>): Promise<T> => {
-      const { client, release } = await this.#acquire(sandboxId);
+      const { client, release } = await this.#acquire(sandboxId, limits);
       return work(client).finally(release);
     };
     const stream = async (
       open: (client: AgentClient) => Promise<AsyncGenerator<Uint8Array, void>>,
     ) => {
-      const { client, release } = await this.#acquire(sandboxId);
+      const { client, release } = await this.#acquire(sandboxId, limits);
       try {
         return releaseAtEnd(await open(client), release);
       } catch (error) {
@@ -117,7 +121,10 @@ export class DiskReaders {
     await Promise.all([...this.#readers.keys()].map((sandboxId) => this.close(sandboxId)));
   }
 
-  async #acquire(sandboxId: string): Promise<{ client: AgentClient; release: () => void }> {
+  async #acquire(
+    sandboxId: string,
+    limits: SandboxLimits,
+  ): Promise<{ client: AgentClient; release: () => void }> {
     const reader = this.#readers.get(sandboxId) ?? this.#open(sandboxId);
     this.#readers.delete(sandboxId);
     this.#readers.set(sandboxId, reader);
@@ -126,7 +133,14 @@ export class DiskReaders {
       reader.users--;
       reader.wasUsed = true;
     };
-    const { client } = await reader.booted;
+    const { vm, client } = await reader.booted;
+    if (!isDeepStrictEqual(limits, reader.limits ?? {})) {
+      await vm.limitDisks(limits).catch((error: unknown) => {
+        release();
+        throw error;
+      });
+      reader.limits = limits;
+    }
     return { client, release };
   }
 

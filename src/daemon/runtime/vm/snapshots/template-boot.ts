@@ -241,6 +241,8 @@ function follow(
   }
   async function mountAndStart() {
     const { guest, volumes = [] } = boot;
+    // No program of the image has run so far, so the kernel's boot need not be slowed down.
+    if (guest.ceilings !== undefined) await vm.limitDisks(guest.ceilings);
     if (volumes.length === 0) return startGuest(connection, guest);
     // A later tmpfs would hide the volumes inside it.
     const { tmpfs, ...options } = guest.options ?? {};

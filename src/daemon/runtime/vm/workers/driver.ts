@@ -10,6 +10,7 @@ import type {
   DriverSleep,
   GuestFiles,
   RuntimeDriver,
+  StoppedFilesOptions,
 } from "../../../../domain/index.ts";
 import { expose, type Remote } from "../../../../system/threads/remote.ts";
 import type { LayeredDisks } from "../../disk/layered-disks.ts";
@@ -189,10 +190,10 @@ function routeLayers(pool: WorkerPool, disks: LayeredDisks): DriverLayers {
 function routeStoppedFiles(
   assignments: Assignments,
   id: string,
-  mountPaths: readonly string[],
+  options: StoppedFilesOptions,
 ): GuestFiles {
   const use = <T>(work: (files: GuestFiles) => Promise<T>): Promise<T> =>
-    assignments.use(id, async ({ driver }) => work(await driver.stoppedFiles(id, { mountPaths })));
+    assignments.use(id, async ({ driver }) => work(await driver.stoppedFiles(id, options)));
   return {
     stat: (path) => use((files) => files.stat(path)),
     read: (path) => use((files) => files.read(path)),
@@ -251,6 +252,7 @@ export function createWorkerDriver(
     resume: routeResume(assignments),
     setNetwork: (id, guest) => assignments.use(id, (remote) => remote.setNetwork(id, guest)),
     resize: (id, guest) => assignments.use(id, ({ driver }) => driver.resize(id, guest)),
+    limitDisks: (id, limits) => assignments.use(id, ({ driver }) => driver.limitDisks(id, limits)),
     bindPorts: (id, ports) => assignments.use(id, ({ driver }) => driver.bindPorts(id, ports)),
     remove: (id, options) =>
       useToRemove(assignments, id, ({ driver }) => driver.remove(id, options)),
@@ -264,7 +266,7 @@ export function createWorkerDriver(
       onPart === undefined || page !== undefined || signal?.aborted === true
         ? assignments.use(id, ({ driver }) => driver.commandLog(id, page && { page }))
         : followers.follow(id, onPart, signal),
-    stoppedFiles: (id, { mountPaths = [] } = {}) => routeStoppedFiles(assignments, id, mountPaths),
+    stoppedFiles: (id, options = {}) => routeStoppedFiles(assignments, id, options),
     clockOffset: (id) => assignments.find(id)?.status?.clockOffsetMs,
     listUnfiltered() {
       for (const id of pool.unfiltered)
