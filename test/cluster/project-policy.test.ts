@@ -80,11 +80,11 @@ it("binds guests that were saved before the policy, and is not saved with a gues
 
 it("binds the sandboxes of the other APIs, and the drives of volumes", async () => {
   await setPolicy(POLICY);
-  for (const path of ["/sandboxes", "/cubeapi/sandboxes"]) {
+  for (const path of ["/e2b/sandboxes", "/cubeapi/sandboxes"]) {
     const { sandboxID } = await customer.json("POST", path, { templateID: "web", timeout: 300 });
     expect(await examine(String(sandboxID))).toEqual(RESTRICTED);
   }
-  await customer.json("POST", "/v1/volumes", { name: "data", size: "16Mi", node: "a" });
+  await customer.json("POST", "/v1/volumes", { name: "data", size_bytes: 2 ** 26 });
   expect(await examine(await run({ volumes: [{ name: "data", path: "/data" }] }))).toEqual(
     RESTRICTED,
   );
@@ -119,12 +119,14 @@ it("binds a step while it runs, steps after a cached step, and a template's boot
       stages: [
         {
           template: "web",
-          steps: commands.map((command) => ({ type: "run", command: ["sh", "-c", command] })),
+          steps: commands.map((command) => ({ type: "run", words: ["sh", "-c", command] })),
         },
       ],
       step_network: { allow_internet_access: false, allow_out: ["10.0.2.2"] },
       distribution_scope: ["a"],
-      container_overrides: { resources: { cpu: "1000m", mem: "128Mi" } },
+      cpu: "1000m",
+      memory: "128Mi",
+      writable_layer_size: "64Mi",
       ...more,
     });
   const untilRefused = `while ${toDownload("/step")}; do sleep 1; done`;
@@ -141,13 +143,10 @@ it("binds a step while it runs, steps after a cached step, and a template's boot
   );
 
   // The template becomes ready only once its guest reaches the server.
-  const container_overrides = {
-    resources: { cpu: "1000m", mem: "128Mi" },
-    start: { ready: toDownload("/boot") },
-  };
+  const start = { ready: toDownload("/boot") };
   const second = build([untilRefused, `! ${toDownload("/later")}`], {
     on_demand: true,
-    container_overrides,
+    start,
   });
   await Promise.race([second, awaitThrottles(/^templates\//)]);
   await waitFor("the refusal of the booting guest", async () => {

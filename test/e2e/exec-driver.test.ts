@@ -54,6 +54,13 @@ async function snapshot(sandboxId: string): Promise<string> {
 }
 
 describe("a daemon with an exec driver", () => {
+  it("refuses a project's policy that the driver cannot enforce", async () => {
+    for (const policy of [{ max_disk_iops: 100 }, { network: { deny_out: ["192.0.2.0/24"] } }]) {
+      const { body } = await daemon.request("POST", "/v1/projects", { name: "acme", ...policy });
+      expect(body).toMatchObject({ code: "driver_unsupported" });
+    }
+  });
+
   it("is shown by its node and by doctor", async () => {
     const detail = "reference 1.0: processes of this host";
     expect(await daemon.get("/v1/nodes/self")).toMatchObject({

@@ -65,6 +65,25 @@ test("a connection with HTTP rules follows a change of the proxy", async () => {
   expect([first.requests.length, second.requests.length]).toEqual([1, 1]);
 });
 
+test("a sandbox's own proxy must pass the rules of its project, also after their change", async () => {
+  const proxy = await useUpstream();
+  const loopback = { allowOut: [], denyOut: ["10.0.2.2"] };
+  await change({ network: loopback });
+  // The filter, which these tests lack, has judged the destination. Only the proxy is left to judge.
+  const request = "GET / HTTP/1.1\r\nHost: 10.0.2.2\r\nUpgrade: tcp\r\n";
+  const socket = await redirect(plainPort);
+  socket.write(`${request}\r\n`);
+  await once(socket, "data");
+  const closed = once(socket, "close");
+  await change({ network: { allowOut: [], denyOut: [], project: loopback } });
+  // The server itself would end an idle connection after some time.
+  socket.write(request + LAST);
+  socket.once("data", () => socket.destroy(new Error("the connection is still in use")));
+  await closed.catch((error: unknown) => expect(error).toHaveProperty("syscall"));
+  expect(await exchange(request + LAST)).toContain(`the project or the sandbox deny ${proxy.host}`);
+  expect(proxy.requests).toHaveLength(1);
+});
+
 test("with a rule that denies, a guest cannot use the node's proxy under any of its names", async () => {
   const proxy = await startCompanyProxy(plainPort);
   const port = Number(proxy.host.split(":")[1]);
@@ -84,8 +103,14 @@ test.each<[string, Partial<NodeNetwork>, GuestNetwork | undefined, string]>([
   ["a.test:443", {}, undefined, "allowed"],
   ["a.test:80", { deny: ["10.1.0.0/16", "11.0.0.1:22"] }, without("192.168.0.0/16"), "allowed"],
   ["x.a.test:443", {}, only("*.a.test"), "allowed"],
-  ["a.test:443", {}, only("*.a.test", "11.0.0.0/8"), "rules of the node or the sandbox deny"],
+  [
+    "a.test:443",
+    {},
+    only("*.a.test", "11.0.0.0/8"),
+    "rules of the node, the project or the sandbox deny",
+  ],
   ["a.test:443", {}, { ...only("a.test"), inherited: [only("b.test")] }, "sandbox deny"],
+  ["a.test:443", {}, { ...only("a.test"), project: only("b.test") }, "sandbox deny"],
   ["a.test:443", { mode: "isolated" }, undefined, "sandbox deny"],
   ["a.test:443", {}, without("11.0.0.1"), "rules that deny public addresses"],
   ["a.test:443", { deny: ["11.0.0.1"] }, only("a.test"), "rules that deny public addresses"],

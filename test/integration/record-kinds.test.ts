@@ -35,7 +35,13 @@ interface Case<T> {
 const at = "2026-01-02T03:04:05.000Z";
 const made = { created_at: at, created_by: "socket" };
 const project = "acme";
-const acme = { ...made, name: project, max_sandboxes: 3 };
+const acme = {
+  ...made,
+  name: project,
+  max_sandboxes: 3,
+  max_disk_iops: 100,
+  network: { deny_out: ["192.0.2.0/24"] },
+};
 const token = { ...made, token_id: "1", name: "ci", role: "write", secret_sha256: "ab" } as const;
 const ownedToken = { ...token, token_id: "2", project };
 const settings = { url: "https://example.com", secret: "s", events: ["*"], attempts: 1 };

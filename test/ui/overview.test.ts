@@ -100,6 +100,26 @@ test("a project is created with limits, and a wrong limit keeps what was typed",
   await page.locator("#graphs svg").nth(3).waitFor();
 });
 
+test("a project's policy is set, kept by other changes, and lifted in its form", async () => {
+  await daemon.request("POST", "/v1/projects", { name: "shop" });
+  const edit = async (texts: Record<string, string>, isClosed?: boolean) => {
+    await page.goto(`${daemon.url}/ui/projects/shop/edit`);
+    await fillForm(page, texts);
+    if (isClosed !== undefined) await page.getByLabel("Deny everything else").setChecked(isClosed);
+    await pressButton(page, "Save project");
+    await page.getByRole("heading", { name: "Policy of each guest" }).waitFor();
+  };
+  await edit({ "Allowed destinations": "example.com", "Network rate": "5Mi" }, true);
+  await edit({ Memory: "2Gi" });
+  await page.getByText("denies everything, except example.com").waitFor();
+  await page.getByText("network 5.0 MiB/s").waitFor();
+  await edit({ "Allowed destinations": "", "Network rate": "" }, false);
+  expect(await daemon.get("/v1/projects/shop")).toMatchObject({
+    network: null,
+    max_network_bytes_per_s: null,
+  });
+});
+
 test("on a phone, the menu opens the grouped pages", async () => {
   await page.setViewportSize({ width: 390, height: 800 });
   await page.goto(`${daemon.url}/ui/jobs`);

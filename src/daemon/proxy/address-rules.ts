@@ -93,7 +93,7 @@ export function findNameRefusal(
 ): string | undefined {
   const rules = formatNodeRules(node) + formatGuestRules(guest);
   if (!passes(rules, allowsAll, port, name))
-    return `the network rules of the node or the sandbox deny ${name}:${port}`;
+    return `the network rules of the node, the project or the sandbox deny ${name}:${port}`;
   const unknown = `the node cannot resolve ${name}`;
   if (!passes(rules, (...rule) => allowsAll(...rule) || deniesSomePublic(...rule), port, name))
     return `${unknown}, so it cannot apply the rules that deny public addresses`;

@@ -21,7 +21,13 @@ import type { Endpoint } from "../host/outgoing/proxies.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../system/tls-failures.ts";
 import { awaitReady, startTls } from "../host/outgoing/tunnels.ts";
 import { HostCertificates } from "./certificates.ts";
-import { type AllowedServer, type DialerDeps, findForwarder, isStillAllowed } from "./dialer.ts";
+import {
+  type AllowedServer,
+  type DialerDeps,
+  findForwarder,
+  isStillAllowed,
+  toRouteOfProxy,
+} from "./dialer.ts";
 import { type Interception, ProxyExchange } from "./exchange.ts";
 import { type Greeting, readGreeting } from "./greeting.ts";
 import { hasDenials, isHttpPort, isIntercepted, selectRules } from "./http-rules.ts";
@@ -72,6 +78,8 @@ export class ProxyConnection {
   readonly #closed = new AbortController();
   /** The server of the latest connection. */
   #latest: AllowedServer | undefined;
+  /** The sandbox's own proxies that are in use. The filter does not see connections to them. */
+  readonly #proxies = new Map<Socket, AllowedServer>();
   /** The filter has applied no rules, and will not end the connection when they change. */
   #isByName = false;
 
@@ -102,7 +110,7 @@ export class ProxyConnection {
     const { tunnels } = this.#client;
     const isByName = (this.#isByName = isFallback(destination, policy));
     if (origin !== undefined && isIntercepted(policy, origin)) {
-      if (isByName) tunnels.set(this.#guest, this.#isAllowed);
+      tunnels.set(this.#guest, this.#isAllowed);
       return this.#intercept(policy, origin, greeting ?? {});
     }
     tunnels.set(
@@ -122,7 +130,8 @@ export class ProxyConnection {
   }
 
   #isAllowed = (policy: RoutedPolicy): boolean =>
-    !this.#isByName || this.#latest === undefined || isStillAllowed(this.#latest, policy);
+    (!this.#isByName || this.#latest === undefined || isStillAllowed(this.#latest, policy)) &&
+    [...this.#proxies.values()].every((proxy) => isStillAllowed(proxy, toRouteOfProxy(policy)));
 
   async #readGreeting(timeoutMs: number): Promise<Greeting> {
     return (await peek(this.#guest, this.#deps.clock, timeoutMs, readGreeting)) ?? {};
@@ -202,12 +211,19 @@ export class ProxyConnection {
     // The rules may have changed while the name was looked up.
     if (this.#isByName && !this.#isAllowed(await this.#client.readPolicy()))
       throw new AppError("forbidden", `the network rules now deny ${server.host}:${server.port}`);
+    let proxy: AllowedServer | undefined;
+    const onProxy = (found: AllowedServer) => void (proxy = found);
     const onSocket = (socket: Socket) => {
+      if (proxy !== undefined)
+        this.#proxies.set(
+          socket.once("close", () => this.#proxies.delete(socket)),
+          proxy,
+        );
       if (this.#guest.destroyed) socket.destroy();
       this.#servers.add(socket.once("close", () => this.#servers.delete(socket)));
     };
     const { signal } = this.#closed;
-    return this.#client.dialer.connect(server, policy, { signal, onSocket, endsAtProxy });
+    return this.#client.dialer.connect(server, policy, { signal, onSocket, onProxy, endsAtProxy });
   }
 
   /** Many proxies open tunnels only to port 443, so they get plain HTTP as single requests. */

@@ -46,6 +46,8 @@ export interface ConnectOptions {
   readonly signal: AbortSignal;
   /** Gets the connection before its tunnels are opened, so that the caller can end it. */
   readonly onSocket: (socket: Socket) => void;
+  /** Gets the sandbox's own proxy, if the connection goes there. */
+  readonly onProxy?: (proxy: AllowedServer) => void;
   /** The connection ends at the proxy that `findForwarder` has named. */
   readonly endsAtProxy?: boolean;
 }
@@ -61,6 +63,12 @@ function findNodeProxy(server: AllowedServer, node: NodeNetwork): UpstreamProxy 
 export function findForwarder(server: AllowedServer, route: EgressRoute) {
   const last = route.proxy ?? findNodeProxy(server, route.node);
   return last !== undefined && speaksHttp(last.url) ? last : undefined;
+}
+
+/** Whoever may lift a sandbox's rules may also choose any proxy, but none that the project denies. */
+export function toRouteOfProxy({ node, network, subnet, isNarrowed }: EgressRoute): EgressRoute {
+  const ofProject = network?.project && { allowOut: [], denyOut: [], project: network.project };
+  return { node, subnet, network: isNarrowed ? network : ofProject };
 }
 
 /** Whether other rules would still allow a server that `resolve` has returned. */
@@ -100,7 +108,7 @@ export class Dialer {
     if (addresses.length > 0) return { host, port, addresses };
     throw new AppError(
       "forbidden",
-      `the network rules of the node or the sandbox deny ${host}:${port}`,
+      `the network rules of the node, the project or the sandbox deny ${host}:${port}`,
     );
   }
 
@@ -113,18 +121,15 @@ export class Dialer {
   async connect(
     server: AllowedServer,
     route: EgressRoute,
-    { signal, onSocket, endsAtProxy = false }: ConnectOptions,
+    { signal, onSocket, onProxy, endsAtProxy = false }: ConnectOptions,
   ): Promise<Socket> {
-    const { node, proxy, network, subnet, isNarrowed } = route;
+    const { node, proxy } = route;
     const tunnels: [UpstreamProxy, Endpoint][] = [];
     let first = server;
     if (proxy !== undefined) {
       tunnels.push([proxy, server]);
-      first = await this.resolve(toEndpoint(proxy.url), {
-        node,
-        subnet,
-        network: isNarrowed ? network : undefined,
-      });
+      first = await this.resolve(toEndpoint(proxy.url), toRouteOfProxy(route));
+      onProxy?.(first);
     }
     const ofNode = findNodeProxy(first, node);
     if (ofNode !== undefined) tunnels.unshift([ofNode, first]);
