@@ -15,7 +15,6 @@ type Name =
   | "netfilter"
   | "spawner"
   | "file-calls"
-  | "listen-shim"
   | "open-shim";
 
 export const SOURCES: string;

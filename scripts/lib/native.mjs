@@ -41,7 +41,7 @@ const TARGETS = {
 };
 const FOLDERS = [
   ...["guest/agent", "guest/grow-volume", "guest/mount-volumes", "guest/run-command"],
-  ...["host/launcher", "host/netfilter", "host/listen-shim", "host/open-shim"],
+  ...["host/launcher", "host/netfilter", "host/open-shim"],
   ...["host/file-calls", "host/spawner"],
 ];
 

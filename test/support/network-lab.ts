@@ -1,5 +1,5 @@
 /** Guests in a network namespace of the test's own, in which all that they may reach stands. */
-import { spawn, type ChildProcess } from "node:child_process";
+import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import {
   mkdtempSync,
   readdirSync,
@@ -24,8 +24,11 @@ export const HOSTS = [
 export const DOMAINS: Readonly<Record<string, string>> = {
   "api.example.com": "198.51.100.7",
   "other.example.com": "198.51.100.8",
+  "far.example.com": "203.0.113.77",
   "example.org": "203.0.113.9",
 };
+/** `echo` has TCP and UDP. `reset` resets a connection at the end of its input. */
+export const LAB_PORTS = { echo: 7, reset: 82, closed: 83 } as const;
 
 export type Rules = NetworkConfig;
 
@@ -53,6 +56,8 @@ export interface Calls {
 
 export interface NetworkLab extends Calls {
   readonly dir: string;
+  /** Compiles a C program, and copies it into a guest. */
+  install(sandboxId: string, source: string, path: string): Promise<void>;
   close(): Promise<void>;
 }
 
@@ -60,7 +65,7 @@ export interface NetworkLab extends Calls {
 const SET_UP = `
 ip link set lo up
 sysctl -qw net.ipv4.ping_group_range="0 0"
-for one in 198.51.100.7 198.51.100.8 198.51.100.53 203.0.113.9; do ip addr add $one/32 dev lo; done
+for one in 198.51.100.7 198.51.100.8 198.51.100.53 198.51.100.54 203.0.113.9; do ip addr add $one/32 dev lo; done
 for one in 2001:db8::7 2001:db8:1::8; do ip addr add $one/128 dev lo nodad; done
 mount --bind "$1" /etc/resolv.conf
 shift
@@ -100,6 +105,15 @@ export async function openNetworkLab(): Promise<NetworkLab> {
     ...calls,
     dir,
     end: () => Promise.resolve(),
+    async install(sandboxId, source, path) {
+      const program = join(dir, "program");
+      execFileSync("musl-gcc", ["-static", "-Os", "-s", "-o", program, source]);
+      for (const part of readFileSync(program, "base64").match(/.{1,40000}/g) ?? [])
+        await calls.run(
+          sandboxId,
+          `echo ${part} | busybox base64 -d >> ${path}; busybox chmod +x ${path}`,
+        );
+    },
     async close() {
       const ended = new Promise((resolve) => lab.once("exit", resolve));
       await call("end", []);

@@ -2,13 +2,19 @@
  * The connection to the daemon (../../network/filter-connection.ts): lines of text both ways. The
  * daemon sends rules (rules.c) and these commands:
  *
- *   rate BYTES    bytes a second in each direction; 0 for no limit
- *   port PORT     a forwarded port that may have connections already
- *   proxy PORT TOKEN  for redirects.c, until this connection ends; the filter asks with "proxy"
- *   sync          asks for "done SENT RECEIVED", the bytes that have passed
+ *   rate BYTES        bytes a second in each direction; 0 for no limit
+ *   port PORT         a forwarded port that may have connections already
+ *   proxy PORT TOKEN  for proxy.c, until this connection ends; the filter asks with "proxy"
+ *   sync [VERSION]    asks for "done SENT RECEIVED [VERSION]", the bytes that have passed
+ *   subnet ADDRESS    at the start: the guest's range, unless that is 10.0.2.0/24
+ *   server ADDRESS    at the start: a name server
  *
- * A malformed line ends the connection. The filter reports "refused VERDICT PROTOCOL ADDRESS PORT",
- * and keeps some reports while the daemon is away.
+ * The filter reports "refused VERDICT PROTOCOL ADDRESS PORT [NAME]", and keeps some reports while the
+ * daemon is away. A malformed line ends the connection, and a filter outlives its daemon's release. So
+ * the name, which is "." if none was found, and these commands need both sides to have named version 2:
+ *
+ *   listen PORT                      QEMU may get one listener; 0 for a free port
+ *   resolver 4|6 ADDRESS PORT SCOPE  the server behind 10.0.2.3 or fec0::3; the filter asks with "resolvers"
  */
 #define _GNU_SOURCE
 #include "netfilter.h"
@@ -20,30 +26,31 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { MAX_LINE = 128, MAX_REPORTS = 20, PERIOD_MS = 60000 };
+enum { VERSION = 2, RESOLVERS_MS = 1000 };
 enum { MALFORMED = -1, MORE, STARTED };
 
 int control_fd = -1;
-static char input[4096], reports[MAX_REPORTS * MAX_LINE];
-static size_t input_bytes, report_bytes;
-static int responses_due, has_asked_for_proxy;
-
-/* The destinations reported in the current period, each once. */
-static struct reported { uint8_t address[16]; uint16_t port, protocol; } reported[MAX_REPORTS];
-static int reported_count;
-static int64_t period_end;
+static char input[4096];
+static size_t input_bytes;
+static int responses_due, has_asked_for_proxy, wants_resolvers;
+/* 0 until the daemon's first "sync". */
+static int daemon_version;
 
 static int take_line(char *verb) {
   char *value = strchrnul(verb, ' ');
   if (*value) *value++ = 0;
   if (!strcmp(verb, "start")) return STARTED;
   if (!strcmp(verb, "proxy")) return set_proxy(value) ? MORE : MALFORMED;
-  if (!strcmp(verb, "sync")) responses_due++;
+  if (!strcmp(verb, "subnet")) return set_subnet(value) ? MORE : MALFORMED;
+  if (!strcmp(verb, "server")) return add_name_server(value) ? MORE : MALFORMED;
+  if (!strcmp(verb, "resolver")) return set_resolver(value) ? MORE : MALFORMED;
+  if (!strcmp(verb, "sync")) responses_due++, daemon_version = *value ? atoi(value) : 1;
+  else if (!strcmp(verb, "listen")) grant_listener(atoi(value));
   else if (!strcmp(verb, "rate")) set_rate(strtoull(value, 0, 10));
   else if (!strcmp(verb, "port")) expect_forward(atoi(value));
   else if (!take_rule(verb, value)) return MALFORMED;
   /* New rules may refuse a destination for another reason. */
-  if (!strcmp(verb, "end")) reported_count = 0;
+  if (!strcmp(verb, "end")) forget_reported(), end_denied_connections();
   return MORE;
 }
 
@@ -70,9 +77,9 @@ int read_start(int fd) {
 
 static void disconnect(void) {
   if (control_fd >= 0) close(control_fd);
-  control_fd = -1, input_bytes = 0, responses_due = 0, has_asked_for_proxy = 0;
+  control_fd = -1, input_bytes = 0, responses_due = 0, has_asked_for_proxy = 0, daemon_version = 0;
   /* Another program may get the port. */
-  forget_proxy();
+  proxy_port = 0;
 }
 
 /* The newest connection wins: it comes from the daemon that runs now. */
@@ -95,37 +102,27 @@ static int send_text(const char *text, size_t bytes) {
 }
 
 static int needs_proxy(void) { return !has_asked_for_proxy && has_redirects(); }
+static int needs_resolvers(void) { return wants_resolvers && daemon_version >= 2; }
+static int has_reports(void) { return waiting_reports && daemon_version; }
 
-int has_control_output(void) { return report_bytes || responses_due || needs_proxy(); }
+int has_control_output(void) { return has_reports() || responses_due || needs_proxy() || needs_resolvers(); }
 
 void write_control(void) {
-  if (control_fd < 0 || (report_bytes && !send_text(reports, report_bytes))) return;
-  report_bytes = 0;
+  char line[MAX_LINE];
+  if (control_fd < 0) return;
+  for (; has_reports(); remove_report())
+    if (!send_text(line, format_report(line, daemon_version >= 2))) return;
   if (needs_proxy() && !(has_asked_for_proxy = send_text("proxy\n", 6))) return;
-  for (char line[MAX_LINE]; responses_due; responses_due--) {
-    int bytes = snprintf(line, sizeof line, "done %" PRIu64 " %" PRIu64 "\n", passed_bytes[GUEST],
-                         passed_bytes[HOST]);
+  if (needs_resolvers() && (wants_resolvers = !send_text("resolvers\n", 10))) return;
+  for (; responses_due; responses_due--) {
+    int bytes = sprintf(line, "done %" PRIu64 " %" PRIu64, passed_bytes[GUEST], passed_bytes[HOST]);
+    if (daemon_version >= 2) bytes += sprintf(line + bytes, " %d", VERSION);
+    line[bytes++] = '\n';
     if (!send_text(line, bytes)) return;
   }
 }
 
-/* Limits the reports, so that a port scan fills no log. */
-static int is_new(int protocol, const uint8_t *address, uint16_t port) {
-  struct reported one = {.port = port, .protocol = protocol};
-  int64_t time = now_ms();
-  memcpy(one.address, address, 16);
-  if (time >= period_end) reported_count = 0, period_end = time + PERIOD_MS;
-  if (reported_count == MAX_REPORTS) return 0;
-  for (int at = 0; at < reported_count; at++)
-    if (!memcmp(&reported[at], &one, sizeof one)) return 0;
-  reported[reported_count++] = one;
-  return 1;
-}
-
-void report_refusal(int verdict, int protocol, const uint8_t *address, uint16_t port) {
-  if (report_bytes + MAX_LINE > sizeof reports || !is_new(protocol, address, port)) return;
-  char *at = reports + report_bytes;
-  at += sprintf(at, "refused %d %d ", verdict, protocol);
-  for (int byte = 0; byte < 16; byte++) at += sprintf(at, "%02x", address[byte]);
-  report_bytes = at + sprintf(at, " %d\n", port) - reports;
+void refresh_resolvers(void) {
+  static int64_t next;
+  if (now_ms() >= next) wants_resolvers = 1, next = now_ms() + RESOLVERS_MS;
 }

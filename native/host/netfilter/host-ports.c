@@ -3,7 +3,6 @@
  * the listener (sock_diag), because no list could be complete at every moment: ports come and go
  * while the daemon is away, and a host may have several daemons.
  */
-#include "../listen-shim/port-mark.h"
 #include "netfilter.h"
 #include <errno.h>
 #include <string.h>

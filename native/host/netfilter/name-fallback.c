@@ -8,11 +8,10 @@
 #include <string.h>
 #include <strings.h>
 
-enum { MAX_WAITING = 128, HEAD_BYTES = 12, UDP_BYTES = 8, RECORD_BYTES = 16, A = 1, AAAA = 28 };
+enum { MAX_WAITING = 128, RECORD_BYTES = 16, A = 1, AAAA = 28 };
 /* The second is for servers that have let a question pass without an answer. */
 enum { WAIT_MS = 1000, SILENT_WAIT_MS = 250, TTL_SECONDS = 10 };
 enum { FLAGS_AT = 2, ANSWERS_AT = 6, OPCODE = 0x7800, RECURSES = 0x80, ERROR = 15, SUCCESS = 0x8180 };
-enum { FRAME_BYTES = 14 + 40 + UDP_BYTES + HEAD_BYTES + NAME_BYTES + 5 + RECORD_BYTES };
 
 /* These two are also in src/domain/guest/network/proxied-names.ts. */
 const uint8_t fallback_address[16] = {[10] = 0xff, 0xff, 198, 19, 255, 254};
@@ -24,9 +23,10 @@ static const char *const local_domains[] = {
 static struct waiting {
   int64_t due;
   size_t bytes; /* 0 while the place is free */
-  uint16_t port, id;
+  struct sender sender;
+  uint16_t id;
   int has_failed;
-  uint8_t server[16], frame[FRAME_BYTES];
+  uint8_t server[16], answer[MAX_REFUSAL_BYTES + RECORD_BYTES];
 } waiting[MAX_WAITING];
 static int waiting_count, is_silent;
 
@@ -39,23 +39,19 @@ static int may_be_public(const char *name) {
 }
 
 /* A question for IPv6 gets no record, because an error would also void the answer for IPv4. */
-static size_t write_answer(const struct packet *question, size_t end, int type, uint8_t *frame) {
-  memset(frame, 0, FRAME_BYTES);
-  uint8_t *udp = find_reply_load(question, frame), *text = udp + UDP_BYTES;
-  memcpy(udp, question->load + 2, 2), memcpy(udp + 2, question->load, 2);
+static size_t write_answer(const struct packet *question, size_t end, int type, uint8_t *text) {
   memcpy(text, question->load + UDP_BYTES, end);
   put16(text + FLAGS_AT, SUCCESS);
-  memset(text + ANSWERS_AT, 0, HEAD_BYTES - ANSWERS_AT);
+  memset(text + ANSWERS_AT, 0, DNS_HEAD_BYTES - ANSWERS_AT);
   if (type == A) {
     uint8_t *record = text + end;
     put16(text + ANSWERS_AT, 1);
-    put16(record, 0xc000 | HEAD_BYTES), memcpy(record + 2, record - 4, 4);
+    put16(record, 0xc000 | DNS_HEAD_BYTES), memcpy(record + 2, record - 4, 4);
     put32(record + 6, TTL_SECONDS), put16(record + 10, 4);
     memcpy(record + 12, fallback_address + 12, 4);
     end += RECORD_BYTES;
   }
-  put16(udp + 4, UDP_BYTES + end);
-  return finish_reply(question, UDP, UDP_BYTES + end, frame);
+  return end;
 }
 
 void prepare_fallback(const struct packet *question) {
@@ -68,25 +64,23 @@ void prepare_fallback(const struct packet *question) {
   struct waiting *one = waiting;
   while (one->bytes) one++;
   one->due = now_ms() + (is_silent ? SILENT_WAIT_MS : WAIT_MS);
-  one->port = get16(question->load), one->id = get16(text), one->has_failed = 0;
+  one->sender = find_sender(question), one->id = get16(text), one->has_failed = 0;
   memcpy(one->server, question->to, 16);
-  one->bytes = write_answer(question, end, type, one->frame);
+  one->bytes = write_answer(question, end, type, one->answer);
   waiting_count++;
 }
 
-int replaces_answer(const struct packet *answer) {
-  const uint8_t *text = answer->load + UDP_BYTES;
-  if (answer->load_bytes < UDP_BYTES + HEAD_BYTES) return 0;
+int replaces_answer(uint16_t port, const uint8_t *server, const uint8_t *text) {
   uint16_t flags = get16(text + FLAGS_AT);
   /* A server that does not recurse only refers to others. */
   int has_failed = flags & ERROR || !(flags & RECURSES || get16(text + ANSWERS_AT));
   if (!has_failed) is_silent = 0;
   int is_replaced = 0;
   for (struct waiting *one = waiting; waiting_count && one < waiting + MAX_WAITING; one++) {
-    if (!one->bytes || one->port != get16(answer->load + 2) || one->id != get16(text)) continue;
+    if (!one->bytes || one->sender.port != port || one->id != get16(text)) continue;
     /* Some resolvers ask all servers at once. */
     if (!has_failed) one->bytes = 0, waiting_count--;
-    else if (!memcmp(one->server, answer->from, 16)) one->due = 0, one->has_failed = is_replaced = 1;
+    else if (!memcmp(one->server, server, 16)) one->due = 0, one->has_failed = is_replaced = 1;
   }
   return is_replaced;
 }
@@ -95,7 +89,7 @@ int replaces_error(uint16_t port) {
   int64_t due = now_ms() + SILENT_WAIT_MS;
   int is_replaced = 0;
   for (struct waiting *one = waiting; one < waiting + MAX_WAITING; one++) {
-    if (!one->bytes || one->port != port) continue;
+    if (!one->bytes || one->sender.port != port) continue;
     if (due < one->due) one->due = due;
     is_replaced = 1;
   }
@@ -109,13 +103,14 @@ static struct waiting *find_earliest(void) {
   return first;
 }
 
-const uint8_t *next_fallback(size_t *bytes) {
+int send_fallback(void) {
   struct waiting *first = find_earliest();
   if (!first || first->due > now_ms()) return 0;
   if (!first->has_failed) is_silent = 1;
-  *bytes = first->bytes;
+  memcpy(begin_reply(&first->sender) + UDP_BYTES, first->answer, first->bytes);
+  send_udp_reply(&first->sender, first->server, DNS, first->bytes);
   first->bytes = 0, waiting_count--;
-  return first->frame;
+  return 1;
 }
 
 int fallback_delay(void) {

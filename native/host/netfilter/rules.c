@@ -6,15 +6,11 @@
  *   rules node|guest            begins a set
  *   net ADDRESS BITS PORT V     a network; PORT 0 for all ports; V is the verdict
  *   domain NAME PORT            allows the addresses of a name
- *   otherwise V NAMES           ends a group: the verdicts for other addresses, and for questions
+ *   otherwise V DNS [NAMES]     ends a group: the verdicts for other addresses, for all queries, and
+ *                               for queries of other names than the group's domains
  *   redirect PORT               what passes to this TCP port goes to the proxy; 0 for all ports
  *   redirect PORT guarded       the same, but only if the guest's set has redirects
  *   end                         the set replaces the previous one
- *
- * Two lines come only at the start:
- *
- *   subnet ADDRESS              the guest's range, unless that is 10.0.2.0/24
- *   server ADDRESS              a name server
  */
 #include "netfilter.h"
 #include <stdio.h>
@@ -25,7 +21,7 @@ enum { NET, DOMAIN, OTHERWISE };
 enum { NODE_SET, GUEST_SET, SETS };
 enum { MAX_REDIRECTS = 64 };
 
-struct rule { int kind, verdict; uint16_t port, domain; struct net net; };
+struct rule { int kind, verdict, name_verdict; uint16_t port, domain; struct net net; };
 
 struct set {
   int count, domains, redirects, question_verdict;
@@ -39,13 +35,6 @@ static struct set *sets[SETS] = {&storage[0], &storage[1]}, *next = &storage[SET
 static int is_given[SETS];
 /* The set that is being read, or -1. */
 static int reading = -1;
-
-static int read_address(const char *hex, uint8_t *to) {
-  if (strlen(hex) != 32) return 0;
-  for (int at = 0; at < 16; at++)
-    if (sscanf(hex + 2 * at, "%2hhx", &to[at]) != 1) return 0;
-  return 1;
-}
 
 static int read_net(const char *text, struct rule *to) {
   char hex[33];
@@ -62,25 +51,14 @@ static int read_rule(const char *verb, const char *value, struct rule *to) {
     return sscanf(value, "%255s %hu", next->domain[to->domain], &to->port) == 2;
   }
   int question;
-  if (strcmp(verb, "otherwise") || sscanf(value, "%d %d", &to->verdict, &question) != 2) return 0;
+  if (strcmp(verb, "otherwise") || sscanf(value, "%d %d %d", &to->verdict, &question, &to->name_verdict) < 2)
+    return 0;
   to->kind = OTHERWISE;
   if (next->question_verdict == PASS) next->question_verdict = question;
   return 1;
 }
 
 int take_rule(const char *verb, const char *value) {
-  if (!strcmp(verb, "server")) {
-    uint8_t address[16];
-    if (!read_address(value, address)) return 0;
-    add_name_server(address);
-    return 1;
-  }
-  if (!strcmp(verb, "subnet")) {
-    uint8_t address[16];
-    if (!read_address(value, address)) return 0;
-    set_subnet(address);
-    return 1;
-  }
   if (!strcmp(verb, "rules")) {
     reading = !strcmp(value, "node") ? NODE_SET : !strcmp(value, "guest") ? GUEST_SET : -1;
     next->count = next->domains = next->redirects = 0, next->question_verdict = PASS;
@@ -102,9 +80,6 @@ int take_rule(const char *verb, const char *value) {
   return next->count < MAX_RULES && read_rule(verb, value, &next->rule[next->count++]);
 }
 
-static const uint8_t mapped[12] = {[10] = 0xff, [11] = 0xff};
-static int is_v4(const uint8_t *address) { return !memcmp(address, mapped, 12); }
-
 static int is_in(const struct net *net, const uint8_t *address) {
   /* ::/0 means IPv6 only, although its numbers include the way in which IPv4 is written here. */
   if (is_v4(address) != (net->bits >= 96 && is_v4(net->address))) return 0;
@@ -119,7 +94,7 @@ static int is_of_domain(const char *name, const char *domain) {
   return whole > end && !strcasecmp(name + whole - end, domain + 1);
 }
 
-struct destination { const uint8_t *address; uint16_t port; const char **names; int name_count; };
+struct destination { const uint8_t *address; uint16_t port; const char *const *names; int name_count; };
 
 static int matches(const struct set *set, const struct rule *rule, const struct destination *to) {
   if (rule->port && rule->port != to->port) return 0;
@@ -139,9 +114,8 @@ static int judge_by(const struct set *set, const struct destination *to) {
   return PASS;
 }
 
-int judge_address(const uint8_t *address, uint16_t port, int is_host) {
-  const char *names[MAX_NAMES_OF_ADDRESS];
-  struct destination to = {address, port, names, is_host ? 0 : find_names(address, names)};
+int judge_address(const uint8_t *address, uint16_t port, const char *const *names, int name_count) {
+  struct destination to = {address, port, names, name_count};
   int verdict = PASS;
   for (int at = 0; at < SETS && verdict == PASS; at++)
     verdict = is_given[at] ? judge_by(sets[at], &to) : NO_RULES;
@@ -155,7 +129,17 @@ int judge_question(void) {
   return verdict;
 }
 
-int has_domains(void) { return sets[NODE_SET]->domains || sets[GUEST_SET]->domains; }
+int judge_name(const char *name) {
+  int verdict = judge_question(), is_listed = 0;
+  for (int at = 0; at < SETS; at++) {
+    const struct set *set = sets[at];
+    for (const struct rule *rule = set->rule; verdict == PASS && rule < set->rule + set->count; rule++) {
+      if (rule->kind == DOMAIN && is_of_domain(name, set->domain[rule->domain])) is_listed = 1;
+      if (rule->kind == OTHERWISE) verdict = is_listed ? PASS : rule->name_verdict, is_listed = 0;
+    }
+  }
+  return verdict;
+}
 
 int is_wanted(const char *name) {
   for (int at = 0; at < SETS; at++)

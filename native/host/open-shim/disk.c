@@ -4,10 +4,9 @@
  * `connect` becomes an `accept`.
  */
 #define _GNU_SOURCE
-#include "flows.h"
 #include "open-shim.h"
+#include "sockets.h"
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,17 +15,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-int socket(int domain, int type, int protocol) {
-  if (domain == AF_INET || domain == AF_INET6) return open_flow(domain, type, protocol);
-  if (domain != AF_UNIX || !getenv(DISK_VARIABLE)) return syscall(SYS_socket, domain, type, protocol);
-  /* Only reserves a number, which `connect` gives to the connection. */
-  int pair[2];
-  if (syscall(SYS_socketpair, domain, type, protocol, pair)) return -1;
-  close(pair[1]);
-  return pair[0];
-}
-
-static int accept_server(void) {
+int accept_disk_server(void) {
   for (;;) {
     int fd = syscall(SYS_accept4, DISK_FD, 0, 0, SOCK_CLOEXEC);
     if (fd < 0 && errno != EINTR && errno != ECONNABORTED) return -1;
@@ -38,14 +27,8 @@ static int accept_server(void) {
   }
 }
 
-int connect(int fd, const struct sockaddr *address, socklen_t length) {
-  int is_disk = address && address->sa_family == AF_UNIX && getenv(DISK_VARIABLE) &&
-                length >= sizeof address->sa_family + sizeof DISK_ADDRESS &&
-                !strcmp(((const struct sockaddr_un *)address)->sun_path, DISK_ADDRESS);
-  if (!is_disk) return syscall(SYS_connect, fd, address, length);
-  int accepted = accept_server();
-  if (accepted < 0) return -1;
-  int result = syscall(SYS_dup3, accepted, fd, O_CLOEXEC);
-  close(accepted);
-  return result < 0 ? -1 : 0;
+int is_disk_address(const struct sockaddr *address, socklen_t length) {
+  return address && address->sa_family == AF_UNIX && getenv(DISK_VARIABLE) &&
+         length >= sizeof address->sa_family + sizeof DISK_ADDRESS &&
+         !strcmp(((const struct sockaddr_un *)address)->sun_path, DISK_ADDRESS);
 }

@@ -3,11 +3,11 @@
  * leaves it. The library enforces nothing. It names no C library, so it fits that of every host.
  */
 #define _GNU_SOURCE
+#include "../socket-requests.h"
 #include "layers.h"
 #include "memory.h"
 #include "open-shim.h"
 #include <dlfcn.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -18,8 +18,6 @@
 
 #undef open64
 #undef fopen64
-#define TEXT(number) #number
-#define DESCRIPTOR_PATH(number) "/proc/self/fd/" TEXT(number)
 
 /*
  * QEMU opens a memory file for writing even if it maps the file copy-on-write, and before 8.2 it
@@ -45,15 +43,11 @@ int open(const char *path, int flags, ...) {
 
 int __open_2(const char *path, int flags) { return open_file(path, flags, 0); }
 
-/*
- * The right to read the list of name servers belongs to the file that existed at the start. When a
- * DHCP client has replaced that file, the user-mode network continues with the earlier list.
- */
+/* libslirp reads this file when the guest connects to its name server. */
 FILE *fopen(const char *restrict path, const char *restrict mode) {
   FILE *(*real)(const char *, const char *) = dlsym(RTLD_NEXT, "fopen");
-  FILE *file = real(path, mode);
-  if (file || errno != EACCES || strcmp(path, RESOLVER_FILE)) return file;
-  return real(DESCRIPTOR_PATH(RESOLVER_FD), mode);
+  if (strcmp(path, "/etc/resolv.conf")) return real(path, mode);
+  return fmemopen(PLACEHOLDER_RESOLVERS, sizeof PLACEHOLDER_RESOLVERS - 1, "r");
 }
 
 int open64(const char *, int, ...) __attribute__((alias("open")));

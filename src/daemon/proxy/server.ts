@@ -1,5 +1,5 @@
 /**
- * Listens for the connections that guests' filters redirect (native/host/netfilter/redirects.c).
+ * Listens for the connections that guests' filters redirect (native/host/netfilter/proxy.c).
  */
 import { once } from "node:events";
 import { createServer, type AddressInfo, type Socket } from "node:net";

@@ -22,7 +22,7 @@ import { watchFolder } from "../../../src/daemon/runtime/agent/guest-watch.ts";
 import { readNote } from "../../../src/daemon/runtime/agent/process-note.ts";
 import { readConsole } from "../../../src/daemon/runtime/vm/guests/console.ts";
 import { joinStates } from "../../../src/daemon/runtime/qemu/memory/device-state.ts";
-import { readForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
+import { readForwards } from "../../../src/daemon/runtime/qemu/network/forwards.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import { realClock as clock } from "../../support/real-clock.ts";
 import { generateExamples } from "../examples.ts";

@@ -318,20 +318,6 @@ describe("with Landlock", () => {
       ...["environ", "mem"].map((one) => `read /proc/${bystander.pid}/${one}`),
     );
   });
-
-  test("it still reads its name servers when their file is replaced", async () => {
-    const [, args] = await withConfinement(["sed", ["-u", "", "-", "/etc/resolv.conf"]], {});
-    const own = 'mount -t tmpfs etc /etc && echo first > /etc/resolv.conf && exec "$@"';
-    const child = spawn("unshare", ["--mount", "sh", "-c", own, "sh", underTest.launcher, ...args]);
-    child.stdin.write("confined\n");
-    await once(child.stdout, "readable");
-    const etc = `/proc/${child.pid}/root/etc`;
-    expect(fs.readdirSync(etc)).toEqual(["resolv.conf"]);
-    fs.writeFileSync(join(etc, "new"), "second\n");
-    fs.renameSync(join(etc, "new"), join(etc, "resolv.conf"));
-    child.stdin.end();
-    expect(await text(child.stdout)).toBe("confined\nfirst\n");
-  });
 });
 
 describe.each([

@@ -1,129 +1,43 @@
-/** The network filter as an ordinary process, with the test in QEMU's place. */
-import { spawn, type ChildProcess } from "node:child_process";
+/** Which packets the network filter passes, and which sockets it gives to QEMU. */
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { connect, createServer, type AddressInfo, type Socket } from "node:net";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { BINARIES, NETFILTER } from "../../../scripts/lib/native.mjs";
-import { realClock } from "../../../src/system/clock.ts";
-import { FilterConnection } from "../../../src/daemon/runtime/network/filter-connection.ts";
-import {
-  formatGuestRules,
-  formatNodeRules,
-} from "../../../src/daemon/runtime/network/filter-rules.ts";
+import { createSocket } from "node:dgram";
+import { createServer, type AddressInfo, type Socket } from "node:net";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
+import { formatGuestRules } from "../../../src/daemon/runtime/network/filter-rules.ts";
 import {
   FALLBACK_ADDRESS,
-  parseNetwork,
-  toGuestNetwork,
   type GuestNetwork,
   type NodeNetwork,
 } from "../../../src/domain/index.ts";
 import { waitFor } from "../../support/daemon.ts";
+import {
+  ALL,
+  answered,
+  ARP,
+  connecting,
+  control,
+  framed,
+  nodeRules,
+  open,
+  packet,
+  passed,
+  PING,
+  startFilter,
+  startWithProgram,
+  SYN,
+  TCP,
+  UDP,
+  type Sent,
+} from "./filter-process.ts";
 
-const dir = mkdtempSync(join(tmpdir(), "tc-filter-"));
-const filters: ChildProcess[] = [];
-afterEach(() => {
-  for (const filter of filters.splice(0)) filter.kill();
-});
-/** A service on the host's loopback. The filter looks it up, and nothing connects to it. */
+/** A service on the host's loopback. */
 const service = createServer();
 let servicePort = 0;
 beforeAll(async () => {
   await once(service.listen(0, "127.0.0.1"), "listening");
   servicePort = (service.address() as AddressInfo).port;
 });
-afterAll(() => {
-  service.close();
-  rmSync(dir, { recursive: true });
-});
-
-async function open(name: string): Promise<Socket> {
-  const socket = connect(join(dir, name));
-  await once(socket, "connect");
-  return socket;
-}
-
-const nodeRules = (node: Partial<NodeNetwork> = {}): string =>
-  formatNodeRules({ mode: "open", allow: [], deny: [], hosts: [], ...node });
-
-/** @param commands the node's rules, and what else the filter starts with */
-async function startFilter(rules?: GuestNetwork, commands = nodeRules()) {
-  const filter = spawn(NETFILTER, [], { cwd: dir, stdio: ["pipe", "pipe", "inherit"] });
-  filters.push(filter);
-  filter.stdin.write(`${commands}${formatGuestRules(rules)}start\n`);
-  await Promise.race([once(filter.stdout, "data"), once(filter, "exit")]);
-  if (filter.exitCode !== null) return { filter, exitCode: filter.exitCode };
-  return { filter, guest: await open("net-guest.sock"), host: await open("net-host.sock") };
-}
-
-const framed = (packet: Buffer): Buffer => {
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(packet.length);
-  return Buffer.concat([length, packet]);
-};
-const TCP = 6;
-const UDP = 17;
-const SYN = 2;
-
-interface Sent {
-  readonly from?: string;
-  readonly protocol?: number;
-  readonly ports?: readonly [number, number];
-  readonly flags?: number;
-  readonly sequence?: number;
-  readonly load?: Buffer;
-}
-/** Builds a packet as a guest's network card sends it; the filter does not check checksums. */
-function packet(to: string, sent: Sent = {}): Buffer {
-  const { from = "10.0.2.15", protocol = TCP, ports = [4_000, servicePort], flags = SYN } = sent;
-  const isV6 = to.includes(":");
-  const bytes = (address: string) => {
-    const all = parseNetwork(address)?.address ?? [];
-    return Buffer.from(isV6 ? all : all.slice(12));
-  };
-  const head = Buffer.alloc(protocol === TCP ? 20 : 8);
-  head.writeUInt16BE(ports[0], 0);
-  head.writeUInt16BE(ports[1], 2);
-  if (protocol === TCP) head.writeUInt32BE((sent.sequence ?? 0) >>> 0, 4);
-  if (protocol === TCP) head.writeUInt16BE((5 << 12) | flags, 12);
-  const load = Buffer.concat([head, sent.load ?? Buffer.alloc(0)]);
-  const ip = Buffer.alloc(isV6 ? 8 : 12);
-  if (isV6) {
-    ip[0] = 0x60;
-    ip.writeUInt16BE(load.length, 4);
-    ip[6] = protocol;
-  } else {
-    ip[0] = 0x45;
-    ip.writeUInt16BE(20 + load.length, 2);
-    ip[9] = protocol;
-  }
-  const ethernet = Buffer.alloc(14);
-  ethernet.writeUInt16BE(isV6 ? 0x86dd : 0x0800, 12);
-  return Buffer.concat([ethernet, ip, bytes(isV6 ? "fec0::15" : from), bytes(to), load]);
-}
-
-const ARP = Buffer.from(`${"00".repeat(12)}0806${"00".repeat(28)}`, "hex");
-
-/** Returns the packets that come through, in their order. */
-async function passed(from: Socket, to: Socket, packets: readonly Buffer[]): Promise<Buffer[]> {
-  // A packet that always passes marks the end.
-  for (const one of [...packets, ARP]) from.write(framed(one));
-  let text = Buffer.alloc(0);
-  const found: Buffer[] = [];
-  for (;;) {
-    while (text.length >= 4 && text.length >= 4 + text.readUInt32BE()) {
-      const end = 4 + text.readUInt32BE();
-      const one = text.subarray(4, end);
-      text = text.subarray(end);
-      if (one.equals(ARP)) return found;
-      found.push(one);
-    }
-    const [more] = (await once(to, "data")) as [Buffer];
-    text = Buffer.concat([text, more]);
-  }
-}
+afterAll(() => void service.close());
 
 /** Lists those of the destinations to which a first packet passes. */
 async function allowed(
@@ -133,12 +47,21 @@ async function allowed(
   node?: Partial<NodeNetwork>,
 ) {
   const { guest, host } = await startFilter(rules, nodeRules(node));
-  const packets = hosts.map((to) => packet(to, sent));
-  const through = await passed(guest!, host!, packets);
-  return hosts.filter((_, at) => through.some((one) => one.equals(packets[at]!)));
+  const found: string[] = [];
+  for (const to of hosts) {
+    const packets = [packet(to, { ports: [4_000, servicePort], ...sent })];
+    if ((sent.protocol ?? TCP) === TCP) {
+      if ((await passed(guest!, host!, packets))[0]?.equals(packets[0]!) === true) found.push(to);
+      continue;
+    }
+    // An allowed datagram fails for lack of hops, or of a name server.
+    const [answer] = await answered(guest!, host!, packets);
+    const [at, prohibited] = to.includes(":") ? [54, 0x0101] : [34, 0x030d];
+    if (answer !== undefined && answer.readUInt16BE(at) !== prohibited) found.push(to);
+  }
+  return found;
 }
 
-const ALL = "0.0.0.0/0";
 const HOST = ["10.0.2.2", "10.0.2.77", "127.0.0.1", "0.0.0.0", "255.255.255.255", "::1", "fec0::2"];
 const OUTSIDE = ["198.51.100.7", "2001:db8::7"];
 
@@ -149,7 +72,7 @@ describe("the filter", () => {
     const through = ["10.9.0.1", "11.0.0.1", "198.51.100.6"];
     expect(await allowed(rules, hosts)).toEqual(through);
     expect(await allowed(rules, hosts, { protocol: UDP })).toEqual(through);
-    expect(await allowed(rules, hosts, { protocol: 1 })).toEqual(through);
+    expect(await allowed(rules, hosts, { protocol: PING })).toEqual(through);
     expect(await allowed(undefined, [...hosts, ...HOST])).toEqual([...hosts, ...HOST]);
   });
 
@@ -219,45 +142,10 @@ describe("the filter", () => {
     await waitFor("the third SYN", () => peers.at(-1) === 3);
   });
 
-  test("refuses questions if a sandbox that allows only some addresses denies its name server", async () => {
-    const closed = { allow_internet_access: false, allow_out: ["198.51.100.7"] };
-    const silent = toGuestNetwork({ ...closed, deny_out: ["10.0.2.3", "198.51.100.7"] }).network;
-    const question = { protocol: UDP, ports: [4_000, 53] } as const;
-    const server = ["10.0.2.3"];
-    expect(await allowed(toGuestNetwork(closed).network, server, question)).toEqual(server);
-    expect(await allowed(silent, server, question)).toEqual([]);
-    expect(await allowed(silent, ["198.51.100.7", "203.0.113.9"])).toEqual(["198.51.100.7"]);
-  });
-
-  test("learns a domain only from an answer to the question that it has sent", async () => {
-    const rules = { allowOut: ["api.example.com"], denyOut: [ALL] };
-    const { guest, host } = await startFilter(rules);
-    const name = Buffer.from("\x03api\x07example\x03com\0\0\x01\0\x01", "latin1");
-    const question = Buffer.concat([Buffer.from("123401000001000000000000", "hex"), name]);
-    const asked = { protocol: UDP, ports: [4_000, 53], load: question } as const;
-    const [sent, ...others] = await passed(guest!, host!, [packet("10.0.2.3", asked)]);
-    expect(others).toEqual([]);
-    const id = sent!.readUInt16BE(42);
-    const answer = (number: number, address: string) => {
-      const record = Buffer.from(`c00c000100010000003c0004${address}`, "hex");
-      const load = Buffer.concat([question, record]);
-      load.writeUInt16BE(number, 0);
-      load.writeUInt16BE(0x8180, 2);
-      load.writeUInt16BE(1, 6);
-      return packet("10.0.2.15", { from: "10.0.2.3", protocol: UDP, ports: [53, 4_000], load });
-    };
-    const forged = answer((id + 1) % 65_536, "cb007109");
-    expect(await passed(host!, guest!, [forged])).toEqual([]);
-    const [heard] = await passed(host!, guest!, [answer(id, "c6336407")]);
-    expect(heard!.readUInt16BE(42)).toBe(0x1234);
-    const [right, wrong] = [packet("198.51.100.7"), packet("203.0.113.9")];
-    expect(await passed(guest!, host!, [wrong, right])).toEqual([right]);
-  });
-
   test("carries many packets at once, in both directions", async () => {
     const { guest, host } = await startFilter({ allowOut: [], denyOut: ["203.0.113.9"] });
     const many = Array.from({ length: 2_000 }, (_, n) =>
-      packet("198.51.100.7", { load: Buffer.alloc(1_400, n) }),
+      packet("198.51.100.7", { flags: 16, load: Buffer.alloc(1_400, n) }),
     );
     const [there, back] = await Promise.all([
       passed(guest!, host!, many),
@@ -277,168 +165,152 @@ describe("the filter", () => {
   });
 });
 
-describe("a long answer of the name server", () => {
-  const RULES = { allowOut: ["api.example.com"], denyOut: [ALL] };
-  const ACK = 16;
-  /** Near the end of the range, so that the numbers wrap around within an answer. */
-  const FIRST_SEQUENCE = 0xffff_fff0;
-  const number = (value: number) => Buffer.of(value >> 8, value);
-  const withLength = (bytes: Buffer) => Buffer.concat([number(bytes.length), bytes]);
-  const record = (type: number, data: Buffer) =>
-    Buffer.concat([number(0xc00c), number(type), Buffer.of(0, 1, 0, 0, 0, 60), withLength(data)]);
-  const address = (last: number) => record(1, Buffer.of(198, 51, 100, last));
-  const message = (host: string, records: Buffer[], flags = 0x8180) =>
-    Buffer.concat([
-      ...[0x1234, flags, 1, records.length, 0, 0].map(number),
-      Buffer.from(`\x03${host}\x07example\x03com\0\0\x01\0\x01`, "latin1"),
-      ...records,
-    ]);
-  const fromServer = (sent: Sent) =>
-    packet("10.0.2.15", { from: "10.0.2.3", ports: [53, 4_000], ...sent });
-  const begin = (sent: Sent = {}) =>
-    fromServer({ flags: SYN | ACK, sequence: FIRST_SEQUENCE - 1, ...sent });
-  const segment = (stream: Buffer, from: number, to?: number, sent: Sent = {}) =>
-    fromServer({
-      flags: ACK,
-      sequence: FIRST_SEQUENCE + from,
-      load: stream.subarray(from, to),
-      ...sent,
-    });
-
-  /** Lists the addresses that are allowed after the segments, by their last byte. */
-  async function learned(segments: Buffer[], candidates: number[]) {
-    const { guest, host } = await startFilter(RULES);
-    expect(await passed(host!, guest!, segments)).toEqual(segments);
-    const connections = candidates.map((last) => packet(`198.51.100.${last}`));
-    return (await passed(guest!, host!, connections)).map((one) => one[33]);
-  }
-
-  test("is learned by TCP, however its segments are split, repeated and mixed with others", async () => {
-    const many = Array.from({ length: 200 }, (_, index) => address(index + 1));
-    const answers = [message("www", [address(201)]), message("api", many)];
-    const stream = Buffer.concat([...answers, message("api", [address(202)])].map(withLength));
-    const other = withLength(message("api", [address(203)]));
-    const otherPort = { ports: [53, 4_001] } as const;
-    const segments = [
-      ...[begin(), begin(otherPort), segment(stream, 0, 1), segment(other, 0, 20, otherPort)],
-      ...[segment(stream, 1, 1_400), segment(stream, 0, 700), segment(stream, 1_000, 2_400)],
-      ...[segment(other, 20, undefined, otherPort), segment(stream, 2_400)],
-    ];
-    expect(await learned(segments, [1, 200, 201, 202, 203, 204])).toEqual([1, 200, 202, 203]);
-  });
-
-  test("teaches nothing from a record's text, a refusal, or another sender", async () => {
-    const inner = withLength(message("api", [address(1)]));
-    const outer = withLength(message("www", [record(16, inner)]));
-    const at = outer.indexOf(inner);
-    const refusal = withLength(message("api", [address(2)], 0x8185));
-    const stream = Buffer.concat([outer, refusal, withLength(message("api", [address(3)]))]);
-    const stranger = { from: "198.51.100.9" };
-    const segments = [
-      ...[segment(inner, 0), begin(), segment(outer, at), segment(outer, 0, at)],
-      ...[segment(stream, at), segment(outer, at), begin(stranger)],
-      segment(inner, 0, undefined, stranger),
-    ];
-    expect(await learned(segments, [1, 2, 3])).toEqual([3]);
-  });
-
-  test("in fragments of UDP is marked as truncated, so that the guest asks by TCP", async () => {
-    const { guest, host } = await startFilter(RULES);
-    const question = {
-      protocol: UDP,
-      ports: [4_000, 53],
-      load: message("api", [], 0x100),
-    } as const;
-    const [sent] = await passed(guest!, host!, [packet("10.0.2.3", question)]);
-    const first = fromServer({ protocol: UDP, load: message("api", [address(1)]) });
-    first.writeUInt16BE(0x2000, 14 + 6);
-    sent!.copy(first, 42, 42, 44);
-    const [heard] = await passed(host!, guest!, [first]);
-    expect(heard!.toString("hex", 42, 46)).toBe("12348380");
-  });
-});
-
-describe("behind the node's proxy", () => {
-  const NODE = { mode: "internet", proxy: "http://proxy:3128" } as const;
-  const FALLBACK = Buffer.from(parseNetwork(FALLBACK_ADDRESS)!.address.slice(12));
-  const message = (name: string, flags: number, type = 1) => {
-    const labels = name.split(".").flatMap((one) => [one.length, ...Buffer.from(one)]);
-    const head = [0x12, 0x34, flags >> 8, flags & 255, 0, 1, 0, 0, 0, 0, 0, 0];
-    return Buffer.of(...head, ...labels, 0, 0, type, 0, 1);
-  };
-  const ask = (name: string, type?: number, server = "10.0.2.3") =>
-    packet(server, { protocol: UDP, ports: [4_000, 53], load: message(name, 0x100, type) });
-  const answer = (load: Buffer) =>
-    packet("10.0.2.15", { from: "10.0.2.3", protocol: UDP, ports: [53, 4_000], load });
-
-  test.each([
-    ["no such name", 0x8183],
-    ["a failure", 0x8182],
-    ["a referral", 0x8100],
-  ])("%s becomes the fallback address, and no record for IPv6", async (_name, flags) => {
-    const { guest, host } = await startFilter(undefined, nodeRules(NODE));
-    for (const type of [1, 28]) {
-      await passed(guest!, host!, [ask("a.test", type)]);
-      host!.write(framed(answer(message("a.test", flags, type))));
-      const [bytes] = (await once(guest!, "data")) as [Buffer];
-      expect(bytes.toString("hex", 4 + 42, 4 + 50)).toBe(`123481800001000${Number(type === 1)}`);
-      expect(bytes.subarray(-4).equals(FALLBACK)).toBe(type === 1);
-    }
-  });
-
-  test.each(["10.0.2.3", "fec0::3"])("a question to a silent %s gets it too", async (server) => {
-    const { guest, host } = await startFilter(undefined, nodeRules(NODE));
-    await passed(guest!, host!, [ask("a.test", 1, server)]);
-    expect(((await once(guest!, "data")) as [Buffer])[0].subarray(-4)).toEqual(FALLBACK);
-  });
-
-  test.each([
-    ["a success", NODE, "a.test", 0x8180, 1],
-    ["a local name", NODE, "db.internal", 0x8183, 1],
-    ["a name without a domain", NODE, "db", 0x8183, 1],
-    ["another type", NODE, "a.test", 0x8183, 15],
-    ["a node without a proxy", {}, "a.test", 0x8183, 1],
-  ])("the server's answer passes for %s", async (_what, node, name, flags, type) => {
-    const { guest, host } = await startFilter(undefined, nodeRules(node));
-    await passed(guest!, host!, [ask(name, type)]);
-    const sent = answer(message(name, flags, type));
-    expect(await passed(host!, guest!, [sent])).toEqual([sent]);
-  });
-
-  /** Lists the destination ports of the packets that pass. */
-  async function listPorts(commands: string, packets: Buffer[]) {
-    const { guest, host } = await startFilter();
-    await (await control()).daemon.send(`${commands}proxy 7 ${"t".repeat(32)}\n`);
-    return (await passed(guest!, host!, packets)).map((one) => one.readUInt16BE(36));
-  }
-
-  test("only TCP reaches the fallback address, at the daemon, and only of guests with DNS", async () => {
-    const packets = [TCP, UDP].map((protocol) => packet(FALLBACK_ADDRESS, { protocol }));
-    const listWith = (...allowOut: string[]) =>
-      listPorts(nodeRules(NODE) + formatGuestRules({ allowOut, denyOut: [ALL] }), packets);
-    expect(await listWith("a.test")).toEqual([7]);
-    expect(await listWith()).toEqual([]);
-    expect(await listPorts(nodeRules({ mode: "internet" }), packets)).toEqual([]);
-  });
-
-  test("the port of any proxy leads to the daemon for guests with HTTP rules", async () => {
-    const node = nodeRules({ knownProxies: [{ host: "proxy", port: 3_128 }] });
-    const packets = [packet("10.1.2.3", { ports: [4_000, 3_128] })];
-    expect(await listPorts(node, packets)).toEqual([3_128]);
-    expect(await listPorts(node + formatGuestRules(undefined, [443]), packets)).toEqual([7]);
-  });
-});
-
-/** Connects as the daemon does. */
-async function control() {
-  const messages: string[] = [];
-  const socket = await open("net-control.sock");
-  const subnets = { guest: undefined, node: undefined };
-  return {
-    messages,
-    daemon: new FilterConnection(socket, subnets, realClock, (one) => messages.push(one)),
-  };
+/** Replaces 16 bits of a packet. */
+function withField(frame: Buffer, at: number, value: number): Buffer {
+  const copy = Buffer.from(frame);
+  copy.writeUInt16BE(value, at);
+  return copy;
 }
+
+describe("libslirp", () => {
+  const withOptions = (hex: string) =>
+    withField(packet("198.51.100.7", { load: Buffer.from(hex, "hex") }), 46, 0x6000 | SYN);
+  const data = packet("198.51.100.7", { flags: 16, load: Buffer.alloc(40, 0x50) });
+  const discovery = (type: number, bytes: number) =>
+    withField(
+      packet("fec0::2", { protocol: 58, ports: [type << 8, 0], load: Buffer.alloc(bytes) }),
+      20,
+      0x3aff,
+    );
+
+  test.each([
+    ["IP options", withField(data, 14, 0x4600)],
+    ["a first fragment", withField(data, 20, 0x2000)],
+    ["a later fragment", withField(data, 20, 1)],
+    ["a short TCP header", withField(data, 46, 0x4010)],
+    ["a TCP header beyond the packet", withField(packet("198.51.100.7"), 46, 0xf010)],
+    ["an option beyond the header", withOptions("01010308")],
+    ["a tiny segment size", withOptions("02040001")],
+    ["a SYN with data", withField(data, 46, 0x5000 | SYN)],
+    ["DHCP", packet("255.255.255.255", { protocol: UDP, ports: [68, 67] })],
+    ["DHCPv6", packet("ff02::1:2", { protocol: UDP, ports: [546, 547] })],
+    ["TFTP", packet("10.0.2.2", { protocol: UDP, ports: [4_000, 69] })],
+    ["UDP", packet("198.51.100.7", { protocol: UDP })],
+    ["ping", packet("198.51.100.7", { protocol: PING })],
+    ["another protocol", packet("198.51.100.7", { protocol: 47 })],
+    ["an extension header", packet("2001:db8::7", { protocol: 44 })],
+    ["a router's advertisement", discovery(134, 8)],
+    ["a short solicitation", discovery(135, 4)],
+    ["NC-SI", withField(ARP, 12, 0x88f8)],
+    ["a short ARP packet", ARP.subarray(0, 30)],
+  ])("does not get %s", async (_what, unusual) => {
+    const { guest, host } = await startFilter({ allowOut: [], denyOut: ["10.0.2.2"] });
+    const ordinary = [data, withOptions("020405b4"), discovery(135, 16)];
+    expect(await passed(guest!, host!, [unusual, ...ordinary])).toEqual(ordinary);
+  });
+
+  test("gets a segment without its urgent pointer, and without bytes behind the packet", async () => {
+    const { guest, host } = await startFilter();
+    const urgent = Buffer.concat([withField(withField(data, 46, 0x5030), 52, 9), Buffer.alloc(9)]);
+    // The checksum grows by what the two fields lose.
+    expect(await passed(guest!, host!, [urgent])).toEqual([withField(data, 50, 0x20 + 9)]);
+  });
+});
+
+test("a datagram is joined only from fragments that neither overlap nor leave a gap", async () => {
+  const received: string[] = [];
+  const server = createSocket("udp4", (bytes) => received.push(String(bytes)));
+  onTestFinished(() => void server.close());
+  await once(server.bind(0, "127.0.0.1"), "listening");
+  const split = (letter: string, ...ranges: [number, number][]) => {
+    const ports = [4_000, server.address().port] as const;
+    const whole = packet("10.0.2.2", { protocol: UDP, ports, load: Buffer.alloc(24, letter) });
+    return ranges.map(([from, to]) => {
+      const part = Buffer.concat([whole.subarray(0, 34), whole.subarray(34 + from, 34 + to)]);
+      return withField(
+        withField(part, 16, 20 + to - from),
+        20,
+        (to < 32 ? 0x2000 : 0) | (from / 8),
+      );
+    });
+  };
+  const { guest, host } = await startFilter();
+  const fragments = [
+    split("a", [0, 16], [8, 32]),
+    split("b", [0, 8], [16, 32]),
+    split("c", [0, 16], [16, 32]),
+  ];
+  expect(await passed(guest!, host!, fragments.flat())).toEqual([]);
+  await waitFor("a datagram", () => received.length > 0);
+  expect(received).toEqual(["c".repeat(24)]);
+});
+
+describe("a redirected connection", () => {
+  const BEHIND_PROXY = nodeRules({ mode: "internet", proxy: "http://proxy:3128" });
+  const TOKEN = "t".repeat(32);
+
+  /** Returns what the service, in the proxy's place, gets when QEMU connects and sends "hello". */
+  async function sendHello(rules: string, address: string, port: number): Promise<string> {
+    const commands = `${rules}proxy ${servicePort} ${TOKEN}\n`;
+    startWithProgram(commands, connecting(address, port)).input.end("hello");
+    const [socket] = (await once(service, "connection")) as [Socket];
+    return (await socket.setEncoding("latin1").toArray()).join("");
+  }
+
+  test("begins with a preamble that QEMU has no part in", async () => {
+    const rules = BEHIND_PROXY + formatGuestRules({ allowOut: ["a.test"], denyOut: [ALL] });
+    expect(await sendHello(rules, FALLBACK_ADDRESS, 80)).toBe(
+      `${TOKEN}\xc6\x13\xff\xfe\0\x50\0hello`,
+    );
+  });
+
+  test("to the fallback address needs TCP, a node's proxy, and a guest that may use DNS", async () => {
+    const packets = [TCP, UDP].map((protocol) => packet(FALLBACK_ADDRESS, { protocol }));
+    const listWith = (node: string, ...allowOut: string[]) => {
+      const rules = node + formatGuestRules({ allowOut, denyOut: [ALL] });
+      const { guest, host } = startWithProgram(`${rules}proxy ${servicePort} ${TOKEN}\n`, "");
+      return passed(guest, host, packets);
+    };
+    expect(await listWith(BEHIND_PROXY, "a.test")).toEqual([packets[0]]);
+    expect(await listWith(BEHIND_PROXY)).toEqual([]);
+    expect(await listWith(nodeRules({ mode: "internet" }), ALL)).toEqual([]);
+  });
+
+  test("is what guests with HTTP rules get at the port of any proxy", async () => {
+    const other = createServer((socket) => socket.end("direct"));
+    onTestFinished(() => void other.close());
+    await once(other.listen(0, "127.0.0.1"), "listening");
+    const { port } = other.address() as AddressInfo;
+    const node = nodeRules({ knownProxies: [{ host: "proxy", port }] });
+    expect(await sendHello(node + formatGuestRules(undefined, [443]), "127.0.0.1", port)).toContain(
+      "\x01hello",
+    );
+    const { input, output } = startWithProgram(
+      node + formatGuestRules(undefined),
+      connecting("127.0.0.1", port),
+    );
+    input.end();
+    expect(String(await once(output, "data"))).toBe("direct");
+  });
+
+  test("is refused for a QEMU of an earlier release, which would connect by itself", async () => {
+    const { guest, host } = await startFilter(undefined, BEHIND_PROXY);
+    const { daemon, messages } = await control();
+    await daemon.send(`proxy ${servicePort} ${TOKEN}\n`);
+    expect(await passed(guest!, host!, [packet("11.0.0.1")])).toEqual([]);
+    await daemon.send("");
+    expect(messages).toEqual([expect.stringMatching(/11.0.0.1:80: .* pause and resume/)]);
+  });
+});
+
+test("a daemon of an earlier release gets only lines that it knows", async () => {
+  const { guest, host } = await startFilter({ allowOut: ["a.test"], denyOut: [ALL] });
+  await passed(guest!, host!, [
+    packet("10.0.2.3", { protocol: UDP, ports: [4_000, 53], load: Buffer.alloc(12) }),
+  ]);
+  const daemon = (await open("net-control.sock")).end("sync\n");
+  expect((await daemon.toArray()).join("")).toMatch(/^refused 6 17 \w{32} 53\ndone \d+ \d+\n$/);
+});
 
 describe("the node's rules", () => {
   const PUBLIC = ["11.0.0.1", "172.32.0.1", "2600::1", "64:ff9b::b00:1"];
@@ -452,11 +324,11 @@ describe("the node's rules", () => {
 
   test("with internet pass only public addresses of others, whatever the guest's allow", async () => {
     const wide = { allowOut: [ALL, "::/0", "10.0.2.2", ...MEMBERS], denyOut: [ALL] };
-    for (const protocol of [TCP, UDP, 1]) {
+    for (const protocol of [TCP, UDP, PING]) {
       expect(await allowed(undefined, everywhere, { protocol }, internet)).toEqual(PUBLIC);
       expect(await allowed(wide, everywhere, { protocol }, internet)).toEqual(PUBLIC);
     }
-    const question = { protocol: UDP, ports: [4_000, 53] } as const;
+    const question = { protocol: UDP, ports: [4_000, 53], load: Buffer.alloc(12) } as const;
     const servers = ["10.0.2.3", "10.0.2.2", "10.1.2.3"];
     expect(await allowed(undefined, servers, question, internet)).toEqual(["10.0.2.3"]);
     expect(await allowed(undefined, servers, question, { mode: "isolated" })).toEqual([]);
@@ -507,17 +379,16 @@ describe("the node's rules", () => {
   });
 });
 
-test("no rule opens a port that QEMU listens on, with or without the shim", async () => {
-  const listen = async (backlog: number, env: Record<string, string>) => {
-    const script = `const s = net.createServer().listen(0, "127.0.0.1", ${backlog}, () => console.log(s.address().port))`;
-    const child = spawn(process.execPath, ["-e", script], { env });
-    filters.push(child);
-    return Number(String(await once(child.stdout, "data")));
-  };
-  const ports = await Promise.all([
-    listen(1, { LD_PRELOAD: BINARIES["listen-shim"].path }),
-    listen(1, {}),
-  ]);
+test("no rule opens a port that QEMU listens on, also a QEMU of an earlier release", async () => {
+  const script = `const s = net.createServer().listen(0, "127.0.0.1", () => console.log(s.address().port))`;
+  const { input, output } = startWithProgram("listen 0\n", script);
+  input.end();
+  const earlier = createServer().listen(0, "127.0.0.1", 1);
+  onTestFinished(() => void earlier.close());
+  const ports = [
+    Number(String(await once(output, "data"))),
+    (earlier.address() as AddressInfo).port,
+  ] as const;
   const ipv4 = HOST.filter((one) => !one.includes(":"));
   const rules = { allowOut: ["10.0.2.2"], denyOut: [ALL] };
   for (const port of ports) {
@@ -535,7 +406,7 @@ test("the filter counts what passes, and holds back what exceeds the rate", asyn
   const rules = { allowOut: [], denyOut: ["203.0.113.9"] };
   const { guest, host } = await startFilter(rules, `${nodeRules()}rate 100000\n`);
   const [one, denied] = [
-    packet("198.51.100.7", { load: Buffer.alloc(946) }),
+    packet("198.51.100.7", { flags: 16, load: Buffer.alloc(946) }),
     packet("203.0.113.9"),
   ];
   const forty = Array<Buffer>(40).fill(one);

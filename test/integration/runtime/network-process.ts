@@ -2,7 +2,7 @@
  * A driver, its guests and the servers that they reach, in a network namespace of its own. Takes
  * one call a line from its input, and answers each with a line.
  */
-import { createSocket, type RemoteInfo, type Socket } from "node:dgram";
+import { createSocket } from "node:dgram";
 import { createServer } from "node:http";
 import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ import {
   type NodeNetwork,
 } from "../../../src/domain/index.ts";
 import { fetchGuest, makeGuestRootfs, openDriver, webGuest } from "../../support/guest.ts";
-import { DOMAINS, HOSTS, type Calls, type Rules } from "../../support/network-lab.ts";
+import { DOMAINS, HOSTS, LAB_PORTS, type Calls, type Rules } from "../../support/network-lab.ts";
 
 const [dataDir = ""] = process.argv.slice(2);
 const OPEN: NodeNetwork = { mode: "open", allow: [], deny: [], hosts: [] };
@@ -43,7 +43,19 @@ const guestOf = (rules: Rules | "isolated"): GuestSpec =>
 for (const host of HOSTS) {
   const server = createServer((_, answer) => answer.end(`${host}\n`));
   server.listen(80, host);
+  serveDatagrams(host, LAB_PORTS.echo, (message) => message);
 }
+
+function serveDatagrams(host: string, port: number, respond: (message: Buffer) => Buffer): void {
+  const socket = createSocket(host.includes(":") ? "udp6" : "udp4").bind(port, host);
+  socket.on("message", (message, from) => socket.send(respond(message), from.port, from.address));
+}
+
+const halfOpen = { allowHalfOpen: true };
+createTcpServer(halfOpen, (socket) => socket.pipe(socket)).listen(LAB_PORTS.echo);
+createTcpServer(halfOpen, (socket) =>
+  socket.resume().once("end", () => socket.resetAndDestroy()),
+).listen(LAB_PORTS.reset);
 
 /** Takes the datagrams of udp-flows.c. */
 createSocket("udp4").bind(9, "198.51.100.7");
@@ -54,7 +66,7 @@ createTcpServer((socket) => {
 }).listen(81, "198.51.100.8");
 
 /** Answers questions for addresses from `DOMAINS`. The header is 12 bytes, the question follows. */
-function answerQuestion(this: Socket, question: Buffer, from: RemoteInfo) {
+function answerQuestion(question: Buffer): Buffer {
   const labels: string[] = [];
   let at = 12;
   for (; question[at] !== 0; at += 1 + question[at]!) {
@@ -81,10 +93,16 @@ function answerQuestion(this: Socket, question: Buffer, from: RemoteInfo) {
     4,
     ...(address ?? "").split(".").map(Number),
   ];
-  this.send(Buffer.concat([head, Buffer.from(isFound ? answer : [])]), from.port, from.address);
+  return Buffer.concat([head, Buffer.from(isFound ? answer : [])]);
 }
-createSocket("udp4", answerQuestion).bind(53, "198.51.100.53");
-createSocket("udp6", answerQuestion).bind(53, "2001:db8::7");
+for (const host of ["198.51.100.53", "198.51.100.54", "2001:db8::7"])
+  serveDatagrams(host, 53, answerQuestion);
+createTcpServer((socket) =>
+  socket.once("data", (bytes: Buffer) => {
+    const answer = answerQuestion(bytes.subarray(2));
+    socket.end(Buffer.concat([Buffer.of(0, answer.length), answer]));
+  }),
+).listen(53, "198.51.100.53");
 
 const calls: Calls = {
   async boot(templateId, rules) {

@@ -1,5 +1,4 @@
 /** Real guests with network rules, in a namespace with servers that the test has set up. */
-import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { release } from "node:os";
 import { join } from "node:path";
@@ -73,17 +72,8 @@ describe("a guest", () => {
         ([, port = ""]) => parseInt(port, 16),
       );
     const before = listPorts();
-    const program = join(lab.dir, "udp-flows");
-    execFileSync("musl-gcc", [
-      "-static",
-      "-Os",
-      "-s",
-      "-o",
-      program,
-      join(import.meta.dirname, "udp-flows.c"),
-    ]);
-    const install = `echo ${readFileSync(program, "base64")} | busybox base64 -d > /flows; busybox chmod +x /flows`;
-    expect(await lab.run("busy", `${install}; /flows`)).toEqual({ code: 0, text: "" });
+    await lab.install("busy", join(import.meta.dirname, "udp-flows.c"), "/flows");
+    expect(await lab.run("busy", "/flows")).toEqual({ code: 0, text: "" });
     expect(await reached("busy", SERVERS)).toEqual(SERVERS);
     expect(listPorts()).toHaveLength(before.length + 1_024);
     const upper = listPorts().filter((port) => port > 46_883 && !before.includes(port));

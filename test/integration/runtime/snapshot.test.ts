@@ -12,7 +12,7 @@ import {
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { realClock } from "../../../src/system/clock.ts";
-import { removeForwards } from "../../../src/daemon/runtime/qemu/machine.ts";
+import { removeForwards } from "../../../src/daemon/runtime/qemu/network/forwards.ts";
 import { Qmp } from "../../../src/daemon/runtime/qemu/qmp.ts";
 import type { SnapshotExport } from "../../../src/domain/index.ts";
 import { fetchState, openDriver } from "../../support/guest.ts";
@@ -31,7 +31,7 @@ describe("a snapshot of a running sandbox", () => {
       await take("often", `often-${number}`);
     }
     expect(readdirSync(sandboxDir("often")).sort()).toEqual([
-      ...["agent.sock", "disk", "driver", "net-control.sock"],
+      ...["agent.sock", "disk", "driver", "net-control.sock", "net-sockets.sock"],
       ...["origin-memory", "origin-state", "qemu.log", "qmp.sock", "scratch", "vm.json"],
     ]);
     for (const number of [3, 1, 2]) {

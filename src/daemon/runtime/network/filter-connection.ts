@@ -3,18 +3,23 @@ import { randomBytes } from "node:crypto";
 import type { Duplex } from "node:stream";
 import { AppError, type Clock, type GuestTraffic, withTimeLimit } from "../../../domain/index.ts";
 import { describeRefusal, type Subnets } from "./refusals.ts";
+import { formatListeners } from "./filter-rules.ts";
 
 /** The filter does nothing that takes long, but a busy host may not run it at once. */
 const RESPONSE_MS = 10_000;
-const MAX_LINE = 128;
-const DONE = /^done (\d+) (\d+)$/;
-const REFUSED = /^refused (-?\d+) (\d+) ([0-9a-f]{32}) (\d+)$/;
+/** Filters of earlier releases name no version, and disconnect at a command that they do not know. */
+const VERSION = 2;
+const MAX_LINE = 384;
+const DONE = /^done (\d+) (\d+)(?: (\d+))?$/;
+const REFUSED = /^refused (-?\d+) (\d+) ([0-9a-f]{32}) (\d+)(?: ([\w.:?-]{1,255}))?$/;
 
 export class FilterConnection {
   /** Tells the proxy whose connections the filter has redirected. */
   readonly proxyToken = randomBytes(16).toString("hex");
   /** Called when the filter first has rules that redirect. */
   onProxyNeeded: (() => void) | undefined;
+  /** Called while the guest uses its name servers, because the filter cannot read files. */
+  onResolversNeeded: (() => void) | undefined;
   readonly subnets: Subnets;
   readonly #socket: Duplex;
   readonly #clock: Clock;
@@ -22,6 +27,7 @@ export class FilterConnection {
   /** Commands that wait for their responses, oldest first. */
   readonly #waiting: ((response: GuestTraffic | undefined) => void)[] = [];
   #partialLine = "";
+  #version: number | undefined;
 
   constructor(
     socket: Duplex,
@@ -51,12 +57,21 @@ export class FilterConnection {
     const responding = new Promise<GuestTraffic | undefined>((resolve) => {
       if (!this.isOpen) return resolve(undefined);
       this.#waiting.push(resolve);
-      this.#socket.write(`${commands}sync\n`);
+      this.#socket.write(`${commands}sync ${VERSION}\n`);
     });
     const response = await withTimeLimit(responding, { clock: this.#clock, ms: RESPONSE_MS });
     if (response !== undefined) return response;
     this.close();
     throw new AppError("driver_unavailable", "the network filter does not respond");
+  }
+
+  /**
+   * Lets QEMU have one listener on each host port. With an earlier filter, QEMU listens by itself.
+   * @throws AppError driver_unavailable
+   */
+  async allowListeners(hostPorts: readonly number[]): Promise<void> {
+    if (this.#version === undefined) await this.send("");
+    if (this.#version !== 1) await this.send(formatListeners(hostPorts));
   }
 
   close(): void {
@@ -78,16 +93,21 @@ export class FilterConnection {
       this.onProxyNeeded = undefined;
       return true;
     }
-    const [, sent, received] = DONE.exec(line) ?? [];
+    if (line === "resolvers") {
+      this.onResolversNeeded?.();
+      return true;
+    }
+    const [, sent, received, version = "1"] = DONE.exec(line) ?? [];
     if (sent !== undefined) {
+      this.#version = Number(version);
       this.#waiting.shift()?.({ sentBytes: Number(sent), receivedBytes: Number(received) });
       return true;
     }
-    const [, verdict, protocol, hex, port] = REFUSED.exec(line) ?? [];
+    const [, verdict, protocol, hex, port, name] = REFUSED.exec(line) ?? [];
     if (hex === undefined) return false;
     const address = [...Buffer.from(hex, "hex")];
     const numbers = { verdict: Number(verdict), protocol: Number(protocol), port: Number(port) };
-    this.#onRefusal(describeRefusal({ ...numbers, address }, this.subnets));
+    this.#onRefusal(describeRefusal({ ...numbers, address, name }, this.subnets));
     return true;
   }
 }

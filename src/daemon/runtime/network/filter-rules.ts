@@ -24,6 +24,7 @@ import {
 
 /** Why a packet is refused. Running filters hold these numbers, so they never change. */
 export const VERDICTS = {
+  outdatedQemu: -5,
   portUnknown: -3,
   sandboxPort: -2,
   pass: 0,
@@ -79,6 +80,10 @@ export const formatSubnet = (subnet: string | undefined): string =>
   parseNetworks(subnet === undefined ? [] : [subnet])
     .map(({ address }) => `subnet ${Buffer.from(address).toString("hex")}\n`)
     .join("");
+
+/** Writes the commands that let QEMU have one listener on each host port. 0 is any free port. */
+export const formatListeners = (hostPorts: readonly number[]): string =>
+  hostPorts.map((port) => `listen ${port}\n`).join("");
 
 const netLine = ({ address, bits }: Network, verdict: number, port = 0): string =>
   `net ${Buffer.from(address).toString("hex")} ${bits} ${port} ${verdict}`;
@@ -142,12 +147,13 @@ function groupLines(
   const canResolveNames =
     allow.some(host.isNameServer) ||
     (!deny.some((one) => deniesNameServer(one, host)) && (isOpen || allowOut.length > 0));
+  const canResolveAll = isOpen || allow.some(host.isNameServer) || allowOut.includes(ALL_TRAFFIC);
   return [
     netLine(LOOPBACK, verdict(isHostOpen)),
     ...allow.map((one) => netLine(one, VERDICTS.pass)),
     ...domains.map((name) => `domain ${name} 0`),
     ...deny.map((one) => netLine(one, denied)),
-    `otherwise ${verdict(isOpen)} ${verdict(canResolveNames)}`,
+    `otherwise ${verdict(isOpen)} ${verdict(canResolveNames)} ${verdict(canResolveAll)}`,
   ];
 }
 

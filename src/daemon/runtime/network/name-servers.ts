@@ -1,5 +1,5 @@
 /**
- * The host's name servers as a guest reaches them. QEMU forwards one address of each IP version to
+ * The host's name servers as a guest reaches them. The filter forwards one address of each IP version to
  * the host's first server of that version. A guest asks the other servers at their own addresses.
  */
 import { readFileSync } from "node:fs";
@@ -27,6 +27,36 @@ function readResolverFile(): string {
   }
 }
 
+const parseServers = (resolverFile: string) =>
+  [...resolverFile.matchAll(/^nameserver[ \t]+([^\s#;%]+)(?:%([^\s#;]+))?/gm)].flatMap(
+    ([, address = "", zone]) => {
+      const network = isIP(address) === 0 ? undefined : parseNetwork(address);
+      return network === undefined ? [] : [{ address, network, zone }];
+    },
+  );
+
+/** Finds the number of the interface that a link-local address names after its `%`. */
+function findScope(zone: string | undefined): number {
+  if (zone === undefined || /^\d{1,9}$/.test(zone)) return Number(zone ?? 0);
+  try {
+    return Number(readFileSync(`/sys/class/net/${zone}/ifindex`, "utf8"));
+  } catch {
+    return 0;
+  }
+}
+
+/** Writes the commands that tell a filter to which servers it forwards. */
+export function formatResolvers(resolverFile = readResolverFile()): string {
+  const servers = parseServers(resolverFile);
+  const lines = [4, 6].map((version) => {
+    const server = servers.find(({ address }) => isIP(address) === version);
+    if (server === undefined) return "";
+    const hex = Buffer.from(server.network.address).toString("hex");
+    return `resolver ${version} ${hex} 53 ${findScope(server.zone)}\n`;
+  });
+  return lines.join("");
+}
+
 /** Lists the addresses for a guest's resolv.conf, in the host's order. */
 export function listNameServers(
   subnet = DEFAULT_GUEST_SUBNET,
@@ -35,9 +65,7 @@ export function listNameServers(
   const forwardedV4 = toSubnetAddress("nameServer", subnet);
   const unreachable = [...UNREACHABLE, ...parseNetworks([subnet])];
   const servers = new Set<string>();
-  for (const [, address = ""] of resolverFile.matchAll(/^nameserver[ \t]+([^\s#;%]+)/gm)) {
-    const network = isIP(address) === 0 ? undefined : parseNetwork(address);
-    if (network === undefined) continue;
+  for (const { address, network } of parseServers(resolverFile)) {
     const forwarded = isIP(address) === 4 ? forwardedV4 : FORWARDED_V6;
     if (!servers.has(forwarded)) servers.add(forwarded);
     else if (!isWithinAny(network, unreachable)) servers.add(address);

@@ -2,6 +2,7 @@
 import type { NodeNetworkSource } from "../../../domain/index.ts";
 import type { FilterConnection } from "./filter-connection.ts";
 import { formatNodeRules } from "./filter-rules.ts";
+import { formatResolvers } from "./name-servers.ts";
 
 export interface ProxyAddress {
   /** Starts the proxy, and reports its port, also after each restart, until the function's call. */
@@ -39,6 +40,11 @@ export class NodeRules {
   /** Gives the filter the rules, now and after each change. */
   add(filter: FilterConnection): Promise<void> {
     this.#filters.add(filter);
+    let resolvers = "";
+    filter.onResolversNeeded = () => {
+      const current = formatResolvers();
+      if (current !== resolvers) void this.#send(filter, (resolvers = current));
+    };
     filter.onProxyNeeded = () => {
       const { proxyToken } = filter;
       const unwatch = this.#proxy?.watchPort(

@@ -4,6 +4,9 @@ import { classifyAddress, isV4Network, toSubnetAddress } from "../../../domain/i
 import { isHostLoopback, VERDICTS } from "./filter-rules.ts";
 
 const PROTOCOLS: Readonly<Record<number, string>> = { 1: "ICMP", 6: "TCP", 17: "UDP", 58: "ICMP" };
+const UDP = 17;
+/** What the filter reports if it needed a name, and found none. */
+const NO_NAME = ".";
 
 /** Each is undefined for the default range. */
 export interface Subnets {
@@ -18,6 +21,8 @@ export interface Refusal {
   readonly address: readonly number[];
   /** 0 for a protocol without ports. */
   readonly port: number;
+  /** The name of a query or site, if that is what was refused. */
+  readonly name?: string | undefined;
 }
 
 function formatAddress(address: readonly number[]): string {
@@ -42,6 +47,8 @@ function explain(
   switch (verdict) {
     case VERDICTS.sandboxPort:
       return "guests never reach the host port of a sandbox, nor any listener with a backlog of 1";
+    case VERDICTS.outdatedQemu:
+      return "its rules need a QEMU that this release has started; pause and resume the sandbox";
     case VERDICTS.portUnknown:
       return "the host's kernel cannot tell whether a sandbox has this port; it needs the module tcp_diag";
     case VERDICTS.isolated:
@@ -53,7 +60,7 @@ function explain(
         ? `this is the host's loopback; ${allowIt}`
         : `this is an address of the host or of a member of its cluster; ${allowIt}`;
     case VERDICTS.notPublic: {
-      const found = classifyAddress(host);
+      const found = classifyAddress(formatAddress(address));
       return `this is a ${found === "public" ? "6to4" : found} address; ${allowIt}`;
     }
     case VERDICTS.project:
@@ -65,10 +72,30 @@ function explain(
   }
 }
 
+function describeName(
+  refusal: Refusal,
+  name: string,
+  host: string,
+  target: string,
+  subnets: Subnets,
+): string {
+  const isQuery = refusal.protocol === UDP;
+  if (name === NO_NAME) {
+    const what = isQuery
+      ? "a DNS message that is no plain query"
+      : `TCP to ${target} that names no single site`;
+    return `${what}: ${explain(refusal, host, target, subnets)}`;
+  }
+  const why = explain(refusal, name, `${name}:${refusal.port}`, subnets);
+  return isQuery ? `DNS for ${name}: ${why}` : `TCP to ${name} at ${target}: ${why}`;
+}
+
 export function describeRefusal(refusal: Refusal, subnets: Subnets): string {
-  const { protocol, port } = refusal;
+  const { protocol, port, name } = refusal;
   const host = formatAddress(refusal.address);
   const target = port === 0 ? host : `${host.includes(":") ? `[${host}]` : host}:${port}`;
+  if (name !== undefined)
+    return `network: refused ${describeName(refusal, name, host, target, subnets)}`;
   const nameServers = [`${toSubnetAddress("nameServer", subnets.guest)}:53`, "[fec0::3]:53"];
   const what = nameServers.includes(target) ? "DNS" : (PROTOCOLS[protocol] ?? `IP ${protocol}`);
   return `network: refused ${what} to ${target}: ${explain(refusal, host, target, subnets)}`;

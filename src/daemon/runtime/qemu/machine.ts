@@ -1,4 +1,4 @@
-/** Starts QEMU in a VM's folder, forwards ports, and loads and saves the state of devices. */
+/** Starts QEMU in a VM's folder, and loads and saves the state of devices. */
 import { once } from "node:events";
 import { createWriteStream } from "node:fs";
 import { open, readFile, writeFile, rm, type FileHandle } from "node:fs/promises";
@@ -16,7 +16,7 @@ import {
 import { connectUnix } from "../agent/unix-socket.ts";
 import type { DiskServer } from "../nbd/disk-server.ts";
 import type { VmCgroup } from "../vm/cgroups/cgroups.ts";
-import type { PortMap, SaveHold, VmProcess } from "../vm/hypervisor.ts";
+import type { SaveHold, VmProcess } from "../vm/hypervisor.ts";
 import { endProcess } from "../../host/process-id.ts";
 import { toAccess } from "./process/access.ts";
 import { VM_FDS, VM_FILES, vmArguments, type VmOptions } from "./command.ts";
@@ -133,67 +133,6 @@ export async function killMachine({ process, qmp }: Machine, clock: Clock): Prom
   qmp.close();
   process.agent.destroy();
   process.console.destroy();
-}
-
-/**
- * Parses lines such as `TCP[HOST_FORWARD]  12  127.0.0.1 35847  10.0.2.15 80 …`. Returns the host
- * port of each guest port.
- */
-export function readForwards(usernet: string): PortMap {
-  const ports: Record<string, { host: string; port: number }> = {};
-  const line = /TCP\[HOST_FORWARD\]\s+\d+\s+(\S+)\s+(\d+)\s+\S+\s+(\d+)/g;
-  for (const [, host, port, guest] of usernet.matchAll(line)) {
-    if (host !== undefined && guest !== undefined) ports[guest] = { host, port: Number(port) };
-  }
-  return ports;
-}
-
-/** Whether the output of `info usernet` has a TCP connection that can still carry data. */
-export const listsConnections = (usernet: string): boolean =>
-  /TCP\[(?!HOST_FORWARD|TIME_WAIT|CLOSED|CLOSING|LAST_ACK)\w+\]/.test(usernet);
-
-/** Forwards guest ports that are not forwarded yet, each from its given host port. */
-export async function addForwards(qmp: Qmp, ports: PortMap): Promise<void> {
-  const there = readForwards(await qmp.monitor("info usernet"));
-  for (const [guest, { host, port }] of Object.entries(ports)) {
-    if (there[guest] !== undefined) continue;
-    // The monitor prints something only on failure.
-    const output = await qmp.monitor(`hostfwd_add net tcp:${host}:${port}-:${guest}`);
-    if (output !== "") throw new Error(`host port ${port} could not be taken over: ${output}`);
-  }
-}
-
-export async function removeForwards(qmp: Qmp, ports: PortMap): Promise<void> {
-  for (const { host, port } of Object.values(ports)) {
-    await qmp.monitor(`hostfwd_remove net tcp:${host}:${port}`);
-  }
-}
-
-/** Forwards the guest's ports from the preferred host ports, or else from free ports. */
-export async function claimForwards(
-  qmp: Qmp,
-  guestPorts: readonly number[],
-  preferred: PortMap,
-): Promise<PortMap> {
-  for (const guest of guestPorts) {
-    const { host = "127.0.0.1", port = 0 } = preferred[guest] ?? {};
-    const forward = (from: number) => qmp.monitor(`hostfwd_add net tcp:${host}:${from}-:${guest}`);
-    // The monitor prints something only on failure.
-    if ((await forward(port)) !== "") await forward(0);
-  }
-  return forwardedPorts(qmp, guestPorts);
-}
-
-/** @throws AppError guest_boot_failed when QEMU does not forward one of the ports */
-export async function forwardedPorts(qmp: Qmp, guestPorts: readonly number[]): Promise<PortMap> {
-  if (guestPorts.length === 0) return {};
-  const ports = readForwards(await qmp.monitor("info usernet"));
-  for (const port of guestPorts) {
-    if (ports[port] === undefined) {
-      throw new AppError("guest_boot_failed", `guest port ${port} is not forwarded`);
-    }
-  }
-  return ports;
 }
 
 /**

@@ -31,23 +31,20 @@ import { VM_FILES } from "./command.ts";
 import type { VmFilter } from "./network/filter.ts";
 import { freeze } from "./memory/freeze.ts";
 import { LiveDrives } from "./drives/live-drives.ts";
-import {
-  addForwards,
-  claimForwards,
-  forwardedPorts,
-  killMachine,
-  listsConnections,
-  readState,
-  removeForwards,
-  saveState,
-  type Machine,
-} from "./machine.ts";
+import { killMachine, readState, saveState, type Machine } from "./machine.ts";
 import { BOOT_FILES } from "./machines/machine-type.ts";
-import { CONTROL_SOCKET } from "./network/network.ts";
+import { CONTROL_SOCKET, REQUESTS_SOCKET } from "./network/network.ts";
 import type { Qmp } from "./qmp.ts";
 import { type RootDriveDeps, createRootDrive } from "./drives/root-drive.ts";
 import { driveName } from "./drives/volume-drives.ts";
 import { replaceDiskLimits } from "./drives/disk-limits.ts";
+import {
+  addForwards,
+  claimForwards,
+  forwardedPorts,
+  listsConnections,
+  removeForwards,
+} from "./network/forwards.ts";
 
 /** If the disk is still full, a resumed guest stops again within this time. */
 const RELAPSE_MS = 250;
@@ -67,7 +64,7 @@ export class QemuVm implements Vm {
   readonly id: ProcessId;
   readonly subnet: string | undefined;
   readonly drives: VmDrives;
-  readonly #filter: VmFilter;
+  protected readonly filter: VmFilter;
   #isSaving = false;
 
   constructor(
@@ -76,7 +73,7 @@ export class QemuVm implements Vm {
     filter: VmFilter,
     { clock, layeredDisks }: RootDriveDeps,
   ) {
-    this.#filter = filter;
+    this.filter = filter;
     this.subnet = filter.subnet;
     this.dir = dir;
     this.closed = qmp.closed;
@@ -157,21 +154,21 @@ export class QemuVm implements Vm {
 
   connectAgent = (): Promise<Duplex> => connectAgent(this.qmp, this.dir, () => this.#isSaving);
   isAgentListening = (): Promise<boolean> => isAgentListening(this.qmp);
-  addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, ports);
+  addPorts = (ports: PortMap): Promise<void> => addForwards(this.qmp, this.filter, ports);
   removePorts = (ports: PortMap): Promise<void> => removeForwards(this.qmp, ports);
 
   hasConnections = async (): Promise<boolean> =>
     listsConnections(await this.qmp.monitor("info usernet"));
 
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void> {
-    return this.#filter.change(this.dir, network, Object.keys(ports));
+    return this.filter.change(this.dir, network, Object.keys(ports));
   }
 
   limitDisks = (limits: SandboxLimits): Promise<void> => replaceDiskLimits(this.qmp, limits);
-  isUnfiltered = (): boolean => this.#filter.isMissing;
-  onRefusal = (listener: (message: string) => void): void => this.#filter.onRefusal(listener);
-  traffic = (): Promise<GuestTraffic | undefined> => this.#filter.traffic();
-  assignTo = (sandboxId: string): void => this.#filter.assignTo(sandboxId);
+  isUnfiltered = (): boolean => this.filter.isMissing;
+  onRefusal = (listener: (message: string) => void): void => this.filter.onRefusal(listener);
+  traffic = (): Promise<GuestTraffic | undefined> => this.filter.traffic();
+  assignTo = (sandboxId: string): void => this.filter.assignTo(sandboxId);
 
   close(): void {
     this.qmp.close();
@@ -215,7 +212,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
   }
 
   claimPorts(guestPorts: readonly number[], preferred: PortMap): Promise<PortMap> {
-    return claimForwards(this.qmp, guestPorts, preferred);
+    return claimForwards(this.qmp, this.filter, guestPorts, preferred);
   }
 
   async removeRuntimeFiles(): Promise<void> {
@@ -225,6 +222,7 @@ export class OwnQemuVm extends QemuVm implements BootedVm, PreparedVm {
       VM_FILES.incoming,
       ...Object.values(BOOT_FILES),
       CONTROL_SOCKET,
+      REQUESTS_SOCKET,
       DISK_SOCKET,
     ]) {
       await rm(join(this.dir, name), { force: true });

@@ -74,6 +74,11 @@ export class VmFilter {
     for (const message of this.#unheard.splice(0)) listener(message);
   }
 
+  /** Without a filter, QEMU's own attempt to listen fails, and says so. */
+  async allowListeners(hostPorts: readonly number[]): Promise<void> {
+    await this.#connection?.allowListeners(hostPorts).catch(() => undefined);
+  }
+
   async traffic(): Promise<GuestTraffic | undefined> {
     return this.#connection?.send("").catch(() => undefined);
   }

@@ -7,14 +7,12 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { ALL_TRAFFIC } from "../../../../domain/index.ts";
 import { findProgram } from "../../../host/architecture.ts";
-import { formatGuestRules, formatSubnet } from "../../network/filter-rules.ts";
-import { formatNameServers } from "../../network/name-servers.ts";
+import { formatGuestRules, formatSubnet, formatListeners } from "../../network/filter-rules.ts";
+import { formatNameServers, formatResolvers } from "../../network/name-servers.ts";
 import type { NetworkPolicy } from "../../vm/hypervisor.ts";
 import type { Qmp } from "../qmp.ts";
 
 export const FILTER_PROGRAM = findProgram("netfilter");
-/** Gives forwarded ports a long backlog, and a mark by which filters recognize them. */
-const LISTEN_SHIM = findProgram("listen-shim.so");
 /** Sockets of a filter in its VM's folder; the first two exist only until QEMU has come. */
 const SOCKETS = {
   guest: "net-guest.sock",
@@ -22,6 +20,8 @@ const SOCKETS = {
   control: "net-control.sock",
 } as const;
 export const CONTROL_SOCKET = SOCKETS.control;
+/** Where QEMU accepts its filters, to ask them for sockets. A QEMU of an earlier release has none. */
+export const REQUESTS_SOCKET = "net-sockets.sock";
 const CARD = "card";
 /** Joins the hub of the card with the user-mode network. */
 export const WIRE = "wire";
@@ -30,7 +30,7 @@ const RULES_FILE = "net-rules";
 
 /** Completes the commands with which a filter starts. */
 export const toFirstCommands = (rules: string, subnet: string | undefined): string =>
-  `${rules}${formatSubnet(subnet)}${formatNameServers(subnet)}start\n`;
+  `${rules}${formatSubnet(subnet)}${formatNameServers(subnet)}${formatResolvers()}start\n`;
 
 export interface VmNetwork {
   readonly guestPorts: readonly number[];
@@ -103,11 +103,12 @@ export function networkArguments({ guestPorts, isolated, rules, subnet }: VmNetw
 export async function withFilter(
   command: readonly [program: string, args: readonly string[]],
   dir: string,
-  { rules, subnet }: Pick<VmNetwork, "rules" | "subnet">,
+  { rules, subnet, guestPorts = [] }: Pick<VmNetwork, "rules"> & Partial<VmNetwork>,
 ): Promise<readonly [program: string, args: readonly string[]]> {
   if (rules === undefined) return command;
-  await writeFile(join(dir, RULES_FILE), toFirstCommands(rules, subnet), { mode: 0o640 });
-  return [FILTER_PROGRAM, [LISTEN_SHIM, command[0], ...command[1]]];
+  const commands = toFirstCommands(rules + formatListeners(guestPorts.map(() => 0)), subnet);
+  await writeFile(join(dir, RULES_FILE), commands, { mode: 0o640 });
+  return [FILTER_PROGRAM, [command[0], ...command[1]]];
 }
 
 /** False for a VM of the first release, whose card is joined to the network without a hub. */

@@ -6,7 +6,7 @@ import { readlinkSync } from "node:fs";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { AppError, errorText } from "../../../../domain/index.ts";
-import { formatNameServers } from "../../network/name-servers.ts";
+import { formatNameServers, formatResolvers } from "../../network/name-servers.ts";
 import type { VmCgroup } from "../../vm/cgroups/cgroups.ts";
 import type { FoundVm, VmProcess } from "../../vm/hypervisor.ts";
 import { raisedOomScore } from "../../../host/oom-score.ts";
@@ -49,7 +49,8 @@ function isProgramReplaced(pid: number): boolean {
 /** @throws AppError guest_boot_failed when the program cannot be started */
 export async function spawnVm(launch: Launch): Promise<Spawned> {
   const { cwd, cgroup, subnet, stateFd } = launch;
-  const nameServers = formatNameServers(subnet);
+  const readNameServers = () => formatNameServers(subnet) + formatResolvers();
+  const nameServers = readNameServers();
   const confined = await withConfinement(launch.command, launch.access, REFUSALS_FD);
   const [program, args] = withCgroup((await launch.withHelpers?.(confined)) ?? confined, cgroup);
   const log = { append: VM_FILES.log };
@@ -71,7 +72,7 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
   });
   void exited.then(() => cgroup?.release());
   const [qmp, console] = channels as readonly [Socket, Socket];
-  const isOutdated = () => isProgramReplaced(id.pid) || formatNameServers(subnet) !== nameServers;
+  const isOutdated = () => isProgramReplaced(id.pid) || readNameServers() !== nameServers;
   return { id, alive, isOutdated, exited, qmp, console };
 }
 

@@ -3,7 +3,7 @@ import { restoreMessage } from "../../../../../src/daemon/runtime/agent/legacy-a
 import { toMachineConfig, vmArguments } from "../../../../../src/daemon/runtime/qemu/command.ts";
 import { MICROVM } from "../../../../../src/daemon/runtime/qemu/machines/microvm.ts";
 import { readConsole } from "../../../../../src/daemon/runtime/vm/guests/console.ts";
-import { readForwards } from "../../../../../src/daemon/runtime/qemu/machine.ts";
+import { readForwards } from "../../../../../src/daemon/runtime/qemu/network/forwards.ts";
 import type { GuestSpec } from "../../../../../src/domain/index.ts";
 import { PassThrough } from "node:stream";
 
