@@ -101,7 +101,7 @@ long check_guest_bytes(struct site_check *check, const uint8_t *data, size_t byt
   }
   /* A short greeting of another protocol must not wait. No web server acts on so little. */
   if (!check->is_refused && may_be_other_protocol(check)) passed = at;
-  check->held_bytes = at - passed;
+  check->held_bytes = at - passed, check->waits_for_server = at < bytes;
   if (passed) check->has_passed_bytes = 1;
   if (bytes - passed >= MAX_UNCHECKED_BYTES) {
     refuse_unknown_site(check, "the client has not waited for the server");
@@ -123,6 +123,8 @@ void follow_server(struct site_check *check, const uint8_t *data, size_t bytes) 
   if (check->protocol == READS_TLS) follow_tls_server(&check->tls, data, bytes);
   if (check->protocol == READS_HTTP) follow_http_server(&check->http, data, bytes);
 }
+
+int waits_for_server(const struct site_check *check) { return check->waits_for_server; }
 
 int is_site_still_allowed(const struct site_check *check) {
   return !*check->site || check->judge(check->context, check->site);

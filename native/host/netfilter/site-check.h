@@ -24,6 +24,8 @@ struct site_check *open_site_check(uint16_t port, site_judge *, void *context);
 long check_guest_bytes(struct site_check *, const uint8_t *data, size_t bytes);
 /* Gets each byte of the server once, in order. */
 void follow_server(struct site_check *, const uint8_t *data, size_t bytes);
+/* Whether the remaining bytes wait for the server, and not for more bytes of the guest. */
+int waits_for_server(const struct site_check *);
 /* Asks the judge again about the connection's site, after a change of the rules. */
 int is_site_still_allowed(const struct site_check *);
 /* What the guest gets after a refusal, before the connection ends. With 0 bytes it gets a reset. */

@@ -57,7 +57,7 @@ struct site_check {
   int is_recognized;
   /* Web servers skip various prefixes, so unknown protocols are refused on their ports. */
   int expects_web;
-  int has_passed_bytes, is_refused;
+  int has_passed_bytes, is_refused, waits_for_server;
   /* Bytes that were read since the last approval, and how many of them the caller still has. */
   size_t unapproved_bytes, held_bytes;
   int is_approved;

@@ -68,6 +68,24 @@ function passes(rules: string, matches: NetworkMatch, port: number, name?: strin
   return true;
 }
 
+/** Whether the filter would pass the guest's own query for that name. */
+export function allowsQuery(
+  node: NodeNetwork,
+  guest: GuestNetwork | undefined,
+  name: string,
+  subnet?: string,
+): boolean {
+  let isListed = false;
+  for (const line of (formatNodeRules(node) + formatGuestRules(guest, [], subnet)).split("\n")) {
+    const [verb, first = "", forAllNames, forOtherNames = "0"] = line.split(" ");
+    if (verb === "domain") isListed ||= isOfDomain(name, first.toLowerCase());
+    if (verb !== "otherwise") continue;
+    if (forAllNames !== "0" || (!isListed && forOtherNames !== "0")) return false;
+    isListed = false;
+  }
+  return true;
+}
+
 const containing =
   (network: Network): NetworkMatch =>
   (outer) =>
@@ -75,6 +93,9 @@ const containing =
 
 const allowsAll: NetworkMatch = (outer, verdict) =>
   verdict === VERDICTS.pass && isV4Network(outer) && outer.bits === V4_BITS;
+
+export const allowsAllNames = (guest: GuestNetwork | undefined, port: number): boolean =>
+  passes(formatGuestRules(guest), allowsAll, port);
 
 /** The node's own denials of hosts and special networks are left to its proxy. */
 const deniesSomePublic: NetworkMatch = (outer, verdict) =>

@@ -20,6 +20,7 @@ import { peek } from "../host/outgoing/peek.ts";
 import type { Endpoint } from "../host/outgoing/proxies.ts";
 import { AUTHORITY_ADVICE, AUTHORITY_ERRORS, errorCode } from "../../system/tls-failures.ts";
 import { awaitReady, startTls } from "../host/outgoing/tunnels.ts";
+import { allowsAllNames, createAddressCheck } from "./address-rules.ts";
 import { HostCertificates } from "./certificates.ts";
 import {
   type AllowedServer,
@@ -184,12 +185,11 @@ export class ProxyConnection {
     destination: Endpoint,
     host: string | undefined,
   ): Promise<AllowedServer> {
-    const { dialer } = this.#client;
     const { port } = destination;
     const isByName = this.#isByName;
     // The address of a host with rules must not be reached under another name, or under none.
     if (isByName || (hasDenials(policy) && isHttpPort(policy, port))) {
-      if (host !== undefined) return dialer.resolve({ host, port }, policy);
+      if (host !== undefined) return this.#resolveUnread(policy, destination, host);
       const why = isByName
         ? "only the node's proxy can resolve this name, so a connection must name its host by TLS or HTTP"
         : `with rules that deny, a connection to port ${port} must name its host`;
@@ -198,8 +198,28 @@ export class ProxyConnection {
     const byAddress = toServer(destination);
     if (host === undefined || (policy.proxy ?? policy.node.proxy) === undefined) return byAddress;
     // Upstream proxies decide by names. A name without an address may be known only in the guest.
-    const byName = await dialer.resolve({ host, port }, policy).catch(() => byAddress);
+    const byName = await this.#resolveUnread(policy, destination, host).catch(() => byAddress);
     return byName.addresses.length > 0 ? byName : byAddress;
+  }
+
+  /**
+   * The filter checks no sites on a connection to an address that the rules allow as such. That
+   * connection must not lead to a server that only a domain allows, which may have other sites.
+   */
+  async #resolveUnread(
+    policy: RoutedPolicy,
+    { host: dialled, port }: Endpoint,
+    host: string,
+  ): Promise<AllowedServer> {
+    const server = await this.#client.dialer.resolve({ host, port }, policy);
+    const check = createAddressCheck(policy.node, policy.network, policy.subnet);
+    const allowsAllSites = (address: string) => check({ address, port });
+    if (this.#isByName || !allowsAllSites(dialled)) return server;
+    const addresses = server.addresses.filter(allowsAllSites);
+    const isOpen =
+      server.addresses.length === 0 ? allowsAllNames(policy.network, port) : addresses.length > 0;
+    if (isOpen) return { ...server, addresses };
+    throw new AppError("forbidden", `${dialled} is not an address of ${host}`);
   }
 
   async #connect(

@@ -16,7 +16,12 @@ import { connectTcp } from "../../system/tcp.ts";
 import { type Endpoint, speaksHttp, toEndpoint } from "../host/outgoing/proxies.ts";
 import { connectionError } from "../host/outgoing/proxy-error.ts";
 import { CONNECT_MS, greetProxy, openTunnel } from "../host/outgoing/tunnels.ts";
-import { createAddressCheck, findNameRefusal, isPublicAddress } from "./address-rules.ts";
+import {
+  allowsQuery,
+  createAddressCheck,
+  findNameRefusal,
+  isPublicAddress,
+} from "./address-rules.ts";
 import { isProxy } from "./known-proxies.ts";
 import type { NameCache } from "./name-cache.ts";
 
@@ -89,8 +94,23 @@ export class Dialer {
     this.#deps = deps;
   }
 
-  /** @throws AppError forbidden; Error for a name without addresses */
-  async resolve(
+  /**
+   * Resolves a host that the guest has named. A lookup would carry that name to the name servers,
+   * so the rules for the guest's own queries apply.
+   * @throws AppError forbidden; Error for a name without addresses
+   */
+  async resolve(server: Endpoint, route: EgressRoute): Promise<AllowedServer> {
+    const { host, port } = server;
+    const needsQuery = isIP(host) === 0 && host !== "localhost";
+    if (!needsQuery || allowsQuery(route.node, route.network, host, route.subnet))
+      return this.#findAllowed(server, route);
+    throw new AppError(
+      "forbidden",
+      `the network rules deny ${host}:${port}, because they allow no DNS query for that name`,
+    );
+  }
+
+  async #findAllowed(
     { host, port }: Endpoint,
     { node, network, subnet }: EgressRoute,
   ): Promise<AllowedServer> {
@@ -128,7 +148,7 @@ export class Dialer {
     let first = server;
     if (proxy !== undefined) {
       tunnels.push([proxy, server]);
-      first = await this.resolve(toEndpoint(proxy.url), toRouteOfProxy(route));
+      first = await this.#findAllowed(toEndpoint(proxy.url), toRouteOfProxy(route));
       onProxy?.(first);
     }
     const ofNode = findNodeProxy(first, node);

@@ -17,6 +17,7 @@ import { packets } from "./packets.ts";
 import { page } from "./page.ts";
 import { messages } from "./messages.ts";
 import { configuration, values } from "./settings.ts";
+import { sites } from "./sites.ts";
 import { overlays, snapshots } from "./snapshots.ts";
 import { logs, traces } from "./telemetry.ts";
 
@@ -40,6 +41,7 @@ export const TARGETS: Readonly<Record<string, Target>> = {
   nbd,
   folders,
   packets,
+  sites,
   proxy,
   api,
   page,

@@ -42,7 +42,7 @@ test.each([
 ])("a sandbox that denies %s has the loopback %s and names %s", (rule, loopback, names) => {
   const text = formatGuestRules({ allowOut: [], denyOut: [rule] }, [], subnet);
   expect(text).toContain(`${LOOPBACK} 0 ${loopback === "open" ? 0 : 6}\n`);
-  expect(text).toContain(`otherwise 0 ${names === "open" ? 0 : 6}\n`);
+  expect(text).toContain(`otherwise 0 ${names === "open" ? 0 : 6} 0\n`);
 });
 
 test("allowing a real address of the default range does not open the loopback", () => {
