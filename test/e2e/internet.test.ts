@@ -1,6 +1,6 @@
 /**
  * A daemon with the default network, in a namespace of the test's own. Its only link leads to a
- * second namespace, in which one mock server has a public and two private addresses.
+ * second namespace, in which one mock server has public and private addresses.
  */
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -12,14 +12,16 @@ import { buildExecutable } from "../support/build.ts";
 import { findFilters } from "../support/network-lab.ts";
 
 const [HOST_SPACE, WORLD_SPACE] = [`tc-host-${process.pid}`, `tc-world-${process.pid}`];
-const [PUBLIC, HOST, LATER] = ["11.0.0.1", "11.0.0.2", "11.0.0.3"];
+const [PUBLIC, HOST, LATER] = ["11.0.0.1", "11.0.1.2", "11.0.0.3"];
+const [NEIGHBOUR, GKE_SERVICE] = ["11.0.1.1", "34.118.230.50"];
+const [DISTANT, DISTANT_V6] = ["11.0.2.1", "2a00:2::1"];
 const [PRIVATE, MIRROR] = ["10.9.0.1", "10.9.0.3"];
 const LARGE_BYTES = 300_000;
 const SERVER = `http.createServer(({ url }, response) => response.end("x".repeat(url === "/large" ? ${LARGE_BYTES} : 1)))
   .listen(80, () => console.log("ready"))`;
 
 const servers: ChildProcess[] = [];
-const env: Record<string, string> = {};
+const env: Record<string, string> = { KUBERNETES_SERVICE_HOST: DISTANT };
 let daemon: TestDaemon;
 
 const ip = (command: string) => execFileSync("ip", command.split(" "));
@@ -29,7 +31,7 @@ beforeAll(async () => {
   ip(`link add eth0 netns ${HOST_SPACE} type veth peer name eth0 netns ${WORLD_SPACE}`);
   const addresses = {
     [HOST_SPACE]: [HOST, "10.9.0.2"],
-    [WORLD_SPACE]: [PUBLIC, LATER, PRIVATE, MIRROR],
+    [WORLD_SPACE]: [PUBLIC, LATER, PRIVATE, MIRROR, NEIGHBOUR, GKE_SERVICE, DISTANT],
   };
   for (const [space, own] of Object.entries(addresses)) {
     for (const address of own) ip(`-n ${space} addr add ${address}/24 dev eth0`);
@@ -38,6 +40,12 @@ beforeAll(async () => {
     servers.push(server);
     await once(server.stdout, "data");
   }
+  ip(`-n ${HOST_SPACE} addr add fd09::2/64 dev eth0 nodad`);
+  for (const address of ["fd09::1", DISTANT_V6])
+    ip(`-n ${WORLD_SPACE} addr add ${address}/64 dev eth0 nodad`);
+  // Without a gateway, like the half of a default route that a VPN installs.
+  ip(`-n ${HOST_SPACE} route add 0.0.0.0/1 dev eth0`);
+  ip(`-n ${HOST_SPACE} route add ::/0 via fd09::1`);
   const flags = ["--guest-network-allow", `${MIRROR}:80`];
   ({ daemon } = await startWebDaemon(flags, { namespace: HOST_SPACE, env }));
   await cli("sandbox", "run", "web", "--name", "one");
@@ -62,19 +70,19 @@ const download = (host: string, path = "") =>
   `busybox timeout 20 wget -q -O /dev/null http://${host}/${path}`;
 
 async function reached(hosts: readonly string[]): Promise<string[]> {
-  const script = hosts.map((host) => `${download(host)} && echo ${host};`).join(" ");
+  const script = hosts.map((host) => `${download(host)} && echo '${host}';`).join(" ");
   return (await cli("sandbox", "exec", "one", "--", "sh", "-c", `${script} true`))
     .split("\n")
     .slice(0, -1);
 }
 
-const ALL = [PUBLIC, MIRROR, PRIVATE, HOST, "10.0.2.2"];
+const ALL = [PUBLIC, MIRROR, PRIVATE, HOST, NEIGHBOUR, GKE_SERVICE, "10.0.2.2"];
 
 it("a sandbox reaches public and listed addresses only, and its log names the setting", async () => {
   expect(await reached(ALL)).toEqual([PUBLIC, MIRROR]);
   await waitFor("the refusals in the log", async () => {
     const log = await cli("sandbox", "logs", "one");
-    return [PRIVATE, HOST, "10.0.2.2"].every((host) =>
+    return [PRIVATE, HOST, NEIGHBOUR, GKE_SERVICE, "10.0.2.2"].every((host) =>
       log.includes(`add "${host}:80" to guest_network_allow`),
     );
   });
@@ -84,6 +92,41 @@ it("an address that the host gets later is denied as well", async () => {
   expect(await reached([LATER])).toEqual([LATER]);
   ip(`-n ${HOST_SPACE} addr add ${LATER}/32 dev lo`);
   await waitFor("the address to be denied", async () => (await reached([LATER])).length === 0);
+});
+
+it("a network is denied while the host is attached to it, and doctor warns of open Services", async () => {
+  const hosts = [DISTANT, `[${DISTANT_V6}]`];
+  const changeRoutes = (verb: string) => {
+    for (const range of ["11.0.2.0/24", "2a00:2::/64"])
+      ip(`-n ${HOST_SPACE} route ${verb} ${range} dev eth0`);
+  };
+  const findWarning = async () =>
+    (await daemon.items("/v1/doctor")).find(({ check }) => check === "service range");
+  await expect.poll(() => reached(hosts)).toEqual(hosts);
+  expect(await findWarning()).toMatchObject({
+    result: "warn",
+    fix: expect.stringContaining("guest_network_deny"),
+  });
+  changeRoutes("add");
+  await expect.poll(() => reached(hosts)).toEqual([]);
+  await expect
+    .poll(() => cli("sandbox", "logs", "one"))
+    .toContain(`the host is attached; the node's operator can add "[${DISTANT_V6}]:80"`);
+  expect(await findWarning()).toBeUndefined();
+  changeRoutes("delete");
+  await expect.poll(() => reached(hosts)).toEqual(hosts);
+});
+
+it("the daemon pulls nothing for a project from an attached network or a Service", async () => {
+  await cli("project", "create", "acme");
+  for (const [host, kind] of [
+    [NEIGHBOUR, "local"],
+    [HOST, "local"],
+    [GKE_SERVICE, "private"],
+  ] as const) {
+    const { stderr } = await daemon.cli(["--project", "acme", "pull", `${host}:80/app`]);
+    expect(stderr).toContain(`has a ${kind} address, which only an operator can allow`);
+  }
 });
 
 it("the rate limit slows a download down", async () => {

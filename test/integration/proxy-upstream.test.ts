@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { expect, test } from "vitest";
-import { findNameRefusal } from "../../src/daemon/proxy/address-rules.ts";
+import { createAddressCheck, findNameRefusal } from "../../src/daemon/proxy/address-rules.ts";
 import { LOCAL_DOMAINS, type GuestNetwork, type NodeNetwork } from "../../src/domain/index.ts";
 import { LOGIN, startCompanyProxy } from "../support/company-proxy.ts";
 import { useProxy } from "./proxy-setup.ts";
@@ -102,6 +102,7 @@ const without = (...denyOut: string[]): GuestNetwork => ({ allowOut: [], denyOut
 test.each<[string, Partial<NodeNetwork>, GuestNetwork | undefined, string]>([
   ["a.test:443", {}, undefined, "allowed"],
   ["a.test:80", { deny: ["10.1.0.0/16", "11.0.0.1:22"] }, without("192.168.0.0/16"), "allowed"],
+  ["a.test:443", { attached: ["11.0.1.0/24"] }, undefined, "allowed"],
   ["x.a.test:443", {}, only("*.a.test"), "allowed"],
   [
     "a.test:443",
@@ -123,6 +124,18 @@ test.each<[string, Partial<NodeNetwork>, GuestNetwork | undefined, string]>([
   const [name = "", port] = target.split(":");
   const refusal = findNameRefusal({ ...NODE, ...node }, guest, name, Number(port));
   expect(refusal ?? "allowed").toContain(expected);
+});
+
+test("the proxy refuses the host's attached networks, unless the node allows them", () => {
+  const addresses = ["11.0.1.7", "64:ff9b::11.0.1.7", "2a00:1::7", "11.0.2.7"];
+  const listAllowed = (node: Partial<NodeNetwork>) => {
+    const attached = ["11.0.1.2/24", "2a00:1::/64"];
+    const isAllowed = createAddressCheck({ ...NODE, attached, ...node }, undefined);
+    return addresses.filter((address) => isAllowed({ address, port: 443 }));
+  };
+  expect(listAllowed({})).toEqual(["11.0.2.7"]);
+  expect(listAllowed({ allow: ["11.0.0.0/8", "[2a00:1::7]:443"] })).toEqual(addresses);
+  expect(listAllowed({ mode: "open" })).toEqual(addresses);
 });
 
 test("the filter and the proxy take the same domains for local ones", () => {

@@ -6,6 +6,7 @@ import { existsSync } from "node:fs";
 import { isIP } from "node:net";
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import {
   type Catalog,
   type Clock,
@@ -17,6 +18,7 @@ import {
 } from "../../domain/index.ts";
 import { makeFolders, replaceFile } from "../../storage/durable.ts";
 import type { WorkQueues } from "../work/work-queues.ts";
+import { listAttachedNetworks } from "./attached-networks.ts";
 import type { Config } from "./config.ts";
 import { cannotCreate } from "./create-data-folder.ts";
 import { toGuestProxies } from "./outgoing/proxies.ts";
@@ -84,6 +86,7 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
   readonly #names = new Map<string, { addresses: readonly string[]; due: number }>();
   #network: NodeNetwork;
   #interfaces: readonly string[] = [];
+  #attached: readonly string[] = [];
   #stopRefreshes: (() => Promise<void>) | undefined;
   #unsubscribe: (() => void) | undefined;
 
@@ -140,28 +143,30 @@ export class NodeNetworkWatcher implements NodeNetworkSource {
     }
   }
 
-  #readInterfaces(): readonly string[] {
+  #readInterfaces(): void {
     try {
       const all = Object.values(networkInterfaces()).flatMap((one) => one ?? []);
       this.#interfaces = all.map(({ address }) => address);
+      this.#attached = listAttachedNetworks();
     } catch {
       // No descriptor is free. The last addresses hold until the next attempt.
     }
-    return this.#interfaces;
   }
 
   /** @returns the members' names */
   #update(): string[] {
     const members = [...new Set(listMemberHosts(this.#deps.catalog, this.#deps.config))];
     const names = members.filter((one) => one !== "" && isIP(one) === 0);
+    this.#readInterfaces();
     const all = [
-      ...this.#readInterfaces(),
+      ...this.#interfaces,
       ...members.filter((one) => isIP(one) !== 0),
       ...names.flatMap((name) => this.#names.get(name)?.addresses ?? []),
     ];
     const hosts = [...new Set(all)].sort();
-    if (hosts.join() !== this.#network.hosts.join()) {
-      this.#network = { ...this.#network, hosts };
+    const network = { ...this.#network, hosts, attached: this.#attached };
+    if (!isDeepStrictEqual(network, this.#network)) {
+      this.#network = network;
       for (const listener of this.#listeners) listener();
     }
     return names;

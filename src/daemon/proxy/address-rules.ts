@@ -97,10 +97,11 @@ const allowsAll: NetworkMatch = (outer, verdict) =>
 export const allowsAllNames = (guest: GuestNetwork | undefined, port: number): boolean =>
   passes(formatGuestRules(guest), allowsAll, port);
 
-/** The node's own denials of hosts and special networks are left to its proxy. */
+/** The node's own denials of hosts, and of special and attached networks, are left to its proxy. */
 const deniesSomePublic: NetworkMatch = (outer, verdict) =>
-  ![VERDICTS.pass, VERDICTS.host, VERDICTS.notPublic].some((one) => one === verdict) &&
-  !isWithinAny(outer, NOT_PUBLIC);
+  ![VERDICTS.pass, VERDICTS.host, VERDICTS.notPublic, VERDICTS.attached].some(
+    (one) => one === verdict,
+  ) && !isWithinAny(outer, NOT_PUBLIC);
 
 /**
  * Decides about a name that only the node's proxy can resolve. It must be allowed whichever public

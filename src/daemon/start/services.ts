@@ -56,6 +56,7 @@ import { createMoves } from "./moves.ts";
 import { createRemovalWork } from "./removals.ts";
 import { createSnapshotWork, type Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
+import { checkServiceRange } from "./service-range-check.ts";
 import { guestNetworkMode } from "../host/guest-network.ts";
 import type { State } from "./state.ts";
 import { createUsage, type Usage } from "./usage.ts";
@@ -304,7 +305,11 @@ export function createControl(
           import("./proxy-check.ts"),
         ]);
         const authorities = await checkAuthorities(config, clock.now());
-        return [...(await checkProxies(state, process.env, url)), ...authorities];
+        return [
+          ...(await checkProxies(state, process.env, url)),
+          ...authorities,
+          ...checkServiceRange(config, process.env),
+        ];
       },
       caughtUp: () => allCaughtUp(clock, [state.coverage, compat, resnapshot]),
     },

@@ -28,9 +28,15 @@ export function isListedServer({ private_addresses = [] }: ProjectReach, server:
 /**
  * Returns why the daemon must not connect to the address for this project. Undefined if it may, and
  * for a host name. The reason does not quote the address, which a name may have been resolved to.
+ * @param attached the host's own networks, which are local although their addresses are public
  */
-export function whyRefusedAddress(reach: ProjectReach, address: string): string | undefined {
-  const kind = classifyAddress(address) ?? "public";
+export function whyRefusedAddress(
+  reach: ProjectReach,
+  address: string,
+  attached: readonly string[] = [],
+): string | undefined {
+  const found = classifyAddress(address) ?? "public";
+  const kind = found === "public" && isAddressIn(address, attached) ? "local" : found;
   if (kind === "public" || isAddressIn(address, reach.private_addresses ?? [])) return undefined;
   const command = `project update ${reach.name} --allow-address HOST:PORT`;
   return `has a ${kind} address, which only an operator can allow: ${command}`;

@@ -25,6 +25,8 @@ export const SPECIAL_NETWORKS = {
     "100.64.0.0/10",
     // Azure's platform address, which only reaches the VM's own host.
     "168.63.129.16",
+    // The Services of every GKE cluster. Google does not announce this range to the internet.
+    "34.118.224.0/20",
   ],
   multicast: ["224.0.0.0/4", "255.255.255.255", "ff00::/8"],
   reserved: [

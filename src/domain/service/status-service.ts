@@ -10,7 +10,7 @@ export interface StatusService {
   readonly queues?: () => readonly WorkQueueStatus[];
   /** Checks the keys that encrypt the cluster's secrets. */
   readonly checkKeys?: () => Promise<readonly SecretKeyStatus[]>;
-  /** Checks the node's proxies and its own authorities, and the way to the server of that URL. */
+  /** Checks the node's proxies, authorities and local ranges, and the way to the server of that URL. */
   readonly checkOutgoing?: (url?: string) => Promise<readonly Finding[]>;
   /**
    * Resolves when the overview, the cluster's view and the totals of compat include all changes.

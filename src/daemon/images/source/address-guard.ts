@@ -1,5 +1,5 @@
 /**
- * Keeps requests that the daemon sends for a project from loopback and private addresses. A name is
+ * Keeps requests that the daemon sends for a project from loopback and local networks. A name is
  * checked in the lookup of its connection, so that it can't change between check and use.
  */
 import { lookup } from "node:dns";
@@ -10,10 +10,19 @@ import {
   whyRefusedAddress,
   type ProjectReach,
 } from "../../../domain/index.ts";
+import { listAttachedNetworks } from "../../host/attached-networks.ts";
 import { lookUpBehindProxy } from "../../host/outgoing/proxied-lookup.ts";
 
 function findRefusal(reach: ProjectReach, host: string, addresses: readonly string[]) {
-  const why = addresses.map((address) => whyRefusedAddress(reach, address)).find(Boolean);
+  let attached: readonly string[];
+  try {
+    attached = listAttachedNetworks();
+  } catch (cause) {
+    return new AppError("internal", `${host} cannot be compared with the host's networks`, {
+      cause,
+    });
+  }
+  const why = addresses.map((address) => whyRefusedAddress(reach, address, attached)).find(Boolean);
   return why === undefined ? undefined : new AppError("address_not_allowed", `${host} ${why}`);
 }
 

@@ -35,6 +35,7 @@ export const VERDICTS = {
   inherited: 5,
   own: 6,
   project: 7,
+  attached: 8,
 } as const;
 
 export const LOOPBACK = toV4Address([127, 0, 0, 1]);
@@ -112,6 +113,7 @@ export function formatNodeRules(node: NodeNetwork): string {
     ...[LOOPBACK, ...parseNetworks(hosts)].map((one) => netLine(one, host)),
     ...allowed.filter((one) => !isExact(one, own)).map((one) => destinationLine(one, pass, own)),
     ...NOT_PUBLIC.map((one) => netLine(one, notPublic)),
+    ...parseNetworks(node.attached ?? []).map((one) => netLine(one, VERDICTS.attached)),
   ];
   const denied = parse(deny);
   const deniesNames = denied.some((one) => "network" in one && deniesNameServer(one.network, own));

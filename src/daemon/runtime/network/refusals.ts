@@ -59,6 +59,8 @@ function explain(
       return isLoopback
         ? `this is the host's loopback; ${allowIt}`
         : `this is an address of the host or of a member of its cluster; ${allowIt}`;
+    case VERDICTS.attached:
+      return `this address is in a network to which the host is attached; ${allowIt}`;
     case VERDICTS.notPublic: {
       const found = classifyAddress(formatAddress(address));
       return `this is a ${found === "public" ? "6to4" : found} address; ${allowIt}`;

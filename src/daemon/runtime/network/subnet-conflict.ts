@@ -1,25 +1,15 @@
 /** Finds out whether the host's networks use the guests' range, which guests then cannot reach. */
-import { readFileSync } from "node:fs";
-import { endianness, networkInterfaces } from "node:os";
+import { networkInterfaces } from "node:os";
 import { DEFAULT_GUEST_SUBNET, subnetsOverlap } from "../../../domain/index.ts";
+import { listV4Routes } from "../../host/routes.ts";
 
 /** Wider routes are default routes, which VPNs split into halves. */
 const MIN_ROUTE_BITS = 8;
 
-function toBytes(hex: string): number[] {
-  const bytes = [...Buffer.from(hex, "hex")];
-  return endianness() === "LE" ? bytes.reverse() : bytes;
-}
-
-function listRoutes() {
-  const [, ...lines] = readFileSync("/proc/net/route", "utf8").trim().split("\n");
-  return lines.flatMap((line) => {
-    const [device = "", destination = "", , , , , , mask = ""] = line.split(/\s+/);
-    const bits = Number.parseInt(mask, 16).toString(2).replaceAll("0", "").length;
-    const range = `${toBytes(destination).join(".")}/${bits}`;
-    return bits < MIN_ROUTE_BITS ? [] : { range, text: `a route to ${range} on ${device}` };
-  });
-}
+const listRoutes = () =>
+  listV4Routes()
+    .filter(({ bits }) => bits >= MIN_ROUTE_BITS)
+    .map(({ range, device }) => ({ range, text: `a route to ${range} on ${device}` }));
 
 const listAddresses = () =>
   Object.entries(networkInterfaces()).flatMap(([device, all = []]) =>

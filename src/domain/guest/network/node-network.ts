@@ -15,6 +15,8 @@ export interface NodeNetwork {
   readonly deny: readonly string[];
   /** Addresses of this host and of the cluster's members. */
   readonly hosts: readonly string[];
+  /** Networks with public addresses to which this host is attached. */
+  readonly attached?: readonly string[];
   /** The range of guests that boot here, in which the rules name the host. Absent: the default. */
   readonly subnet?: string;
   /** URL of the upstream proxy for TCP connections to public addresses. */
