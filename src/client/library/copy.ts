@@ -5,7 +5,7 @@ import { posix, resolve } from "node:path";
 import { AppError, invalidField } from "../../domain/core.ts";
 import { packFolder } from "./folder-packing.ts";
 import type { CopyResult, DownloadOptions, Files, UploadOptions } from "./types.ts";
-import { unpackDownload } from "./unpacking.ts";
+import { unpackDownload } from "../sandboxes/unpacking.ts";
 
 /** As in Linux. */
 const MAX_LINKS = 40;
@@ -34,7 +34,7 @@ export async function download(
   local: string,
   options: DownloadOptions = {},
 ): Promise<CopyResult> {
-  const { signal } = options;
+  const { signal, filter, maxBytes } = options;
   if (local === "") throw invalidField("/local", "must not be empty");
   let found = await files.info(path);
   // The archive of a link would have only the link.
@@ -45,5 +45,9 @@ export async function download(
   if (found.type === "other")
     throw new AppError("file_failed", `${path} is neither a file nor a folder`);
   const archive = files.readStream(found.path, { archive: true, signal });
-  return unpackDownload(archive, resolve(local), { ...options, isFolder: found.type === "folder" });
+  return unpackDownload(archive, resolve(local), {
+    filter,
+    maxBytes,
+    isFolder: found.type === "folder",
+  });
 }

@@ -10,6 +10,7 @@ import type { Client } from "../../../client/api/client.ts";
 import type { CliContext } from "../kit/context.ts";
 import { expandId } from "../../../client/api/id-prefix.ts";
 import type { CliIo } from "../../../client/api/io.ts";
+import { unpackDownload } from "../../../client/sandboxes/unpacking.ts";
 import { writeFailure } from "../kit/output-file.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { runTar } from "../../../system/tar-program.ts";
@@ -17,6 +18,8 @@ import type { SandboxFile } from "../../../client/api/schema.ts";
 import type { QueryOf } from "../../../client/api/route-types.ts";
 
 const BYTES = { "content-type": "application/octet-stream" };
+/** As many as Linux follows. */
+const MAX_LINKS = 40;
 
 export function registerCopy(group: Command, context: CliContext): void {
   group
@@ -149,10 +152,10 @@ async function receive(
   target: string,
 ): Promise<void> {
   const { id, path } = from;
-  const open = (archive: boolean) =>
+  const open = (archive: boolean, source = path) =>
     client.stream("GET /v1/sandboxes/{id}/files", {
       params: { id },
-      query: { path, archive: archive || undefined },
+      query: { path: source, archive: archive || undefined },
       silenceMs: 0,
     });
   if (target === "-") {
@@ -175,10 +178,26 @@ async function receive(
     return;
   }
   await makeFolders(local);
-  const args = isInto ? [] : ["--strip-components=1"];
-  const archive = await open(true);
-  await runTar(["-x", "-f", "-", "-C", local, ...args], ({ input, output }) => {
-    output.resume();
-    return pipeline(archive, input);
+  const archive = await open(true, isInto ? path : await followLinks(client, from));
+  const { skipped } = await unpackDownload(archive, local, {
+    isFolder: true,
+    name: isInto ? posix.basename(posix.resolve(path)) : undefined,
+    maxBytes: Infinity,
+    isLikeTar: true,
+  }).catch((error: unknown) => {
+    throw writeFailure(local, error);
   });
+  for (const name of skipped)
+    io.err(`warning: the special file ${JSON.stringify(name)} was not copied\n`);
+}
+
+/** The archive of a link to a folder would have only the link. */
+async function followLinks(client: Client, { id, path }: SandboxPath): Promise<string> {
+  let current = posix.resolve(path);
+  for (let links = 0; links < MAX_LINKS; links++) {
+    const target = (await fetchFileInfo(client, { id, path: current }))?.target;
+    if (target === undefined) break;
+    current = posix.resolve(posix.dirname(current), target);
+  }
+  return current;
 }

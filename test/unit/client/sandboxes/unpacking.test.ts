@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { afterAll, beforeEach, expect, test } from "vitest";
-import { unpackDownload } from "../../../../src/client/library/unpacking.ts";
+import { unpackDownload } from "../../../../src/client/sandboxes/unpacking.ts";
 import type { TarEntryKind } from "../../../../src/formats/tar/tar-entry.ts";
 import { paddingFor, tarHeaders } from "../../../../src/formats/tar/tar-writer.ts";
 
@@ -81,4 +81,18 @@ test("folders count towards the limit, and a single file brings no others", asyn
     "maxBytes",
   );
   await expect(unpack([entry("file", "w/e")], { isFolder: false })).rejects.toThrow("its type");
+});
+
+test("a copy like tar's keeps links to the outside, but writes through none", async () => {
+  const options = { isLikeTar: true, name: "asked" };
+  const link = entry("symlink", "w/a", dir);
+  await expect(unpack([link, entry("file", "w/a/outside")], options)).rejects.toThrow("link has");
+  expect(fs.readlinkSync(join(target, "asked/a"))).toBe(dir);
+  await unpack([entry("directory", "w/a"), entry("file", "other/a/outside")], options);
+  expect(fs.readdirSync(target, { recursive: true })).toEqual([
+    "asked",
+    "asked/a",
+    "asked/a/outside",
+  ]);
+  expect(fs.statSync(dir).mode & 0o7777).toBe(0o700);
 });

@@ -1,6 +1,6 @@
 /**
  * Unpacks a guest's archive on this machine. The guest chooses every byte, so nothing is written
- * through a link, and owners, set-user-ID bits and devices are left out. Names are byte strings.
+ * through a link, and set-user-ID bits and devices are left out. Names are byte strings.
  */
 import { randomUUID } from "node:crypto";
 import * as fs from "node:fs";
@@ -11,7 +11,21 @@ import { Dropped } from "../../formats/tar/dropped.ts";
 import { LAYER_LIMITS } from "../../formats/tar/limits.ts";
 import type { FileSink, TarEntry } from "../../formats/tar/tar-entry.ts";
 import { TarReader } from "../../formats/tar/tar-reader.ts";
-import type { CopyResult, DownloadOptions } from "./types.ts";
+
+interface UnpackOptions {
+  readonly isFolder: boolean;
+  /** The target is a folder, in which what was packed gets this name. */
+  readonly name?: string | undefined;
+  readonly filter?: ((path: string) => boolean) | undefined;
+  readonly maxBytes?: number | undefined;
+  /**
+   * Keeps what tar keeps: all symbolic links, the modes and times of folders, and for root the
+   * owners and the modes without the umask. A folder replaces a file or link of its name.
+   */
+  readonly isLikeTar?: boolean;
+}
+
+type Attributes = Pick<TarEntry, "kind" | "mode" | "uid" | "gid" | "mtimeSeconds">;
 
 const MAX_BYTES = 4 * 2 ** 30;
 /** Each entry counts as a block, so that the limit also bounds the number of entries. */
@@ -40,45 +54,74 @@ function staysInside(link: string, depth: number): boolean {
   return !link.startsWith("/") && climb.length <= depth && climb.every((part) => part === "..");
 }
 
+/** The file may be another user's, and its file system may lack owners or modes. */
+function ignoreUnsupported(change: () => void): void {
+  try {
+    change();
+  } catch (error) {
+    const { code = "" } = error as NodeJS.ErrnoException;
+    if (!["EPERM", "ENOTSUP", "EINVAL"].includes(code)) throw error;
+  }
+}
+
+function setAttributes(path: Buffer, { kind, mode, uid, gid, mtimeSeconds }: Attributes): void {
+  const isRoot = process.geteuid?.() === 0;
+  if (kind !== "file") ignoreUnsupported(() => fs.lutimesSync(path, mtimeSeconds, mtimeSeconds));
+  if (kind === "directory") {
+    // A folder's set-group-ID and sticky bits give no program any rights.
+    const kept = isRoot ? mode & 0o3777 : fs.lstatSync(path).mode & (mode | 0o3000);
+    ignoreUnsupported(() => fs.chmodSync(path, kept));
+  } else if (kind === "file" && isRoot) ignoreUnsupported(() => fs.chmodSync(path, mode & 0o777));
+  if (isRoot) ignoreUnsupported(() => fs.lchownSync(path, uid, gid));
+}
+
 class Unpacker {
   readonly dropped = new Dropped();
   readonly skipped: string[] = [];
   readonly #target: string;
-  readonly #isFolder: boolean;
-  readonly #options: DownloadOptions;
+  readonly #options: UnpackOptions;
+  readonly #prefix: readonly string[];
   /** Known to be no links. They stay so, because no entry replaces a folder. */
   readonly #folders = new Set<string>();
+  readonly #folderAttributes = new Map<string, Attributes>();
   readonly #files = new Set<string>();
   #bytes = 0;
   #nameBytes = 0;
   #temporary: Buffer | undefined;
   #descriptor: number | undefined;
 
-  constructor(target: string, isFolder: boolean, options: DownloadOptions) {
+  constructor(target: string, options: UnpackOptions) {
     this.#target = toByteString(target);
-    this.#isFolder = isFolder;
+    this.#prefix = splitPath(toByteString(options.name ?? ""));
     this.#options = options;
   }
 
   entry(entry: TarEntry): FileSink | undefined {
     const { kind, name, linkName } = entry;
-    const parts = parseName(name);
+    const { isFolder, isLikeTar = false } = this.#options;
+    const parts = [...this.#prefix, ...parseName(name)];
     const isTarget = parts.length === 0;
-    if (isTarget ? kind !== (this.#isFolder ? "directory" : "file") : !this.#isFolder)
+    if (isTarget ? kind !== (isFolder ? "directory" : "file") : !isFolder)
       throw refusal(name, "its type has changed");
     if (!this.#isWanted(parts)) return undefined;
     const path = posix.join(this.#target, ...parts);
     this.#count(path, entry.sizeBytes);
     this.#makeFolders(parts.slice(0, -1));
-    if (kind === "directory") this.#makeFolders(parts, entry.mode);
+    if (kind === "directory") this.#addFolder(path, parts, entry);
     else if (findFile(path)?.isDirectory()) throw refusal(path, "a folder has its name");
     else if (kind === "file") return this.#openFile(path, entry);
-    else if (kind === "symlink" && staysInside(linkName, parts.length - 1)) {
+    else if (kind === "symlink" && (isLikeTar || staysInside(linkName, parts.length - 1))) {
       fs.symlinkSync(toPath(linkName), this.#beginReplacement(path));
-      this.#replace(path);
+      this.#replace(path, entry);
     } else if (kind !== "hardlink" || !this.#link(path, linkName))
       this.skipped.push(fromByteString(parts.join("/")));
     return undefined;
+  }
+
+  /** Comes last, and for inner folders first, because a folder's mode may keep this user out. */
+  finishFolders(): void {
+    const folders = [...this.#folderAttributes].sort(([a], [b]) => b.length - a.length);
+    for (const [path, attributes] of folders) setAttributes(toPath(path), attributes);
   }
 
   /** Removes the temporary file. */
@@ -111,6 +154,18 @@ class Unpacker {
       );
   }
 
+  #addFolder(
+    path: string,
+    parts: readonly string[],
+    { kind, mode, uid, gid, mtimeSeconds }: TarEntry,
+  ): void {
+    if (this.#options.isLikeTar === true && parts.length > 0) {
+      if (findFile(path)?.isDirectory() === false) fs.unlinkSync(toPath(path));
+      this.#folderAttributes.set(path, { kind, mode, uid, gid, mtimeSeconds });
+    }
+    this.#makeFolders(parts, mode);
+  }
+
   /** @param mode of a folder that has an entry of its own, which is counted already */
   #makeFolders(parts: readonly string[], mode?: number): void {
     let path = this.#target;
@@ -127,14 +182,15 @@ class Unpacker {
 
   /** A second name of a symbolic link would lead elsewhere, so only this archive's files get one. */
   #link(path: string, linkName: string): boolean {
-    const source = posix.join(this.#target, ...parseName(linkName));
+    const source = posix.join(this.#target, ...this.#prefix, ...parseName(linkName));
     if (!this.#files.has(source) || findFile(source)?.isFile() !== true) return false;
     fs.linkSync(toPath(source), this.#beginReplacement(path));
     this.#replace(path);
     return true;
   }
 
-  #openFile(path: string, { mode, sizeBytes, mtimeSeconds }: TarEntry): FileSink {
+  #openFile(path: string, entry: TarEntry): FileSink {
+    const { mode, sizeBytes, mtimeSeconds } = entry;
     const descriptor = fs.openSync(this.#beginReplacement(path), "wx", mode & 0o777);
     this.#descriptor = descriptor;
     let position = 0;
@@ -148,7 +204,7 @@ class Unpacker {
       end: () => {
         fs.ftruncateSync(descriptor, sizeBytes);
         fs.futimesSync(descriptor, mtimeSeconds, mtimeSeconds);
-        this.#replace(path);
+        this.#replace(path, entry);
         this.#files.add(path);
       },
     };
@@ -159,8 +215,10 @@ class Unpacker {
   }
 
   /** A rename follows no link, and keeps the earlier file until the new file is whole. */
-  #replace(path: string): void {
-    fs.renameSync(this.#temporary as Buffer, toPath(path));
+  #replace(path: string, attributes?: Attributes): void {
+    const temporary = this.#temporary as Buffer;
+    if (attributes && this.#options.isLikeTar === true) setAttributes(temporary, attributes);
+    fs.renameSync(temporary, toPath(path));
     this.cleanUp();
   }
 }
@@ -172,15 +230,16 @@ class Unpacker {
 export async function unpackDownload(
   archive: AsyncIterable<Uint8Array>,
   target: string,
-  { isFolder, ...options }: DownloadOptions & { readonly isFolder: boolean },
-): Promise<CopyResult> {
-  fs.mkdirSync(isFolder ? target : posix.dirname(target), { recursive: true });
-  const unpacker = new Unpacker(target, isFolder, options);
+  options: UnpackOptions,
+): Promise<{ readonly skipped: string[] }> {
+  fs.mkdirSync(options.isFolder ? target : posix.dirname(target), { recursive: true });
+  const unpacker = new Unpacker(target, options);
   const reader = new TarReader(unpacker, LAYER_LIMITS);
   try {
     for await (const bytes of archive)
       reader.write(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length));
     reader.end();
+    unpacker.finishFolders();
   } catch (cause) {
     if (!isAppError(cause, "image_refused")) throw cause;
     throw new AppError("file_failed", "the sandbox has sent a damaged archive", { cause });
