@@ -5,6 +5,7 @@
 import { execFileSync, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
+import { execa } from "execa";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { runCli, waitFor, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
@@ -119,13 +120,21 @@ it("a network is denied while the host is attached to it, and doctor warns of op
 
 it("the daemon pulls nothing for a project from an attached network or a Service", async () => {
   await cli("project", "create", "acme");
+  await cli("token", "create", "--role", "admin");
+  const token = (await cli("token", "create", "--project", "acme", "--role", "write")).trim();
+  // By TCP, because every caller at the daemon's socket is the operator.
+  const script = `const [, url, token, body] = process.argv;
+    const headers = { authorization: "Bearer " + token, "content-type": "application/json" };
+    fetch(url, { method: "POST", headers, body }).then((one) => one.text()).then(console.log)`;
+  const client = [process.execPath, "-e", script, `${daemon.url}/v1/images/inspect`, token];
   for (const [host, kind] of [
     [NEIGHBOUR, "local"],
     [HOST, "local"],
     [GKE_SERVICE, "private"],
   ] as const) {
-    const { stderr } = await daemon.cli(["--project", "acme", "pull", `${host}:80/app`]);
-    expect(stderr).toContain(`has a ${kind} address, which only an operator can allow`);
+    const body = JSON.stringify({ image: `${host}:80/app` });
+    const { stdout } = await execa("ip", ["netns", "exec", HOST_SPACE, ...client, body]);
+    expect(stdout).toContain(`has a ${kind} address, which only an operator can allow`);
   }
 });
 
