@@ -21,6 +21,7 @@ const parts = {
   base: async () => (await import("./bench/base-snapshot.mjs")).benchBaseSnapshot(),
   processes: async () => (await import("./bench/processes.mjs")).benchProcesses(),
   transfers: async () => (await import("./bench/transfers.mjs")).benchTransfers(),
+  network: async (rounds) => (await import("./bench/network.mjs")).benchNetwork(rounds),
   sleep: async () => (await import("./bench/sleep.mjs")).benchSleep(),
   environments: async () => (await import("./bench/environments.mjs")).benchEnvironments(),
   binds: async () => (await import("./bench/binds.mjs")).benchBinds(),
@@ -61,6 +62,7 @@ if (wanted.includes("--help") || wanted.includes("-h")) {
     `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}\n` +
       "image-family=GROUP,... measures some of pulls, equal-files, builds, stages, large-builds, children, booted, sequential, runs, python\n" +
       "throughput=GROUP,... measures some of run, e2b, exec, floor, steady, download, output, pause, private, memory, full-node, dockerd-runs, dockerd-copies\n" +
+      "network=COUNT measures that many rounds in place of 7\n" +
       "image-fleet=COUNT pulls that many images in place of 500",
   );
   process.exit(0);

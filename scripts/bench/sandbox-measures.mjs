@@ -29,8 +29,8 @@ export async function startUntilOutput(daemon, request) {
 
 export const { readPrivateMib } = await importTypeScript("src/daemon/cli/host-check/processes.ts");
 
-/** Of the VM and of its filter, which is its child. */
-function readVmCpuS({ pid }) {
+/** Returns the pids of the VM and of its filter, which is its child. */
+export function listVmProcesses({ pid }) {
   const isChild = (name) => {
     try {
       return readFileSync(`/proc/${name}/status`, "utf8").includes(`PPid:\t${pid}\n`);
@@ -38,11 +38,11 @@ function readVmCpuS({ pid }) {
       return false;
     }
   };
-  return [pid, ...readdirSync("/proc").filter(isChild)].reduce(
-    (sum, one) => sum + readCpuS(one),
-    0,
-  );
+  return [pid, ...readdirSync("/proc").filter(isChild)];
 }
+
+const readVmCpuS = (sandbox) =>
+  listVmProcesses(sandbox).reduce((sum, pid) => sum + readCpuS(pid), 0);
 
 /** Serves a download and an upload of that size on loopback. `flags` let guests reach them. */
 export async function serveTransfers(mib) {

@@ -1,0 +1,168 @@
+// Compares a guest's network and memory with 0.4.0. Both daemons and all servers are in a network
+// namespace without a link, which needs root. The daemons take turns, in short rounds.
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { execa } from "execa";
+import { assembleDemoImage } from "../lib/demo-image.mjs";
+import { startDaemon } from "./daemon-process.mjs";
+import { inside } from "./namespaces.mjs";
+import { prepareRelease } from "./release.mjs";
+import { listVmProcesses, readPrivateMib } from "./sandbox-measures.mjs";
+import { median, printRow } from "./table.mjs";
+import { importTypeScript } from "./typescript.mjs";
+
+const RELEASE = "df53355a";
+const FLAGS = ["--log-level", "error", "--sandbox-pool-size", "0"];
+const ROUND_S = "0.8";
+/** For QEMU to translate the guest's code. */
+const WARM_UP_S = "0.3";
+const MIN_SPEED = 0.9;
+const MAX_GROWTH_MIB = 1;
+const GUEST_PORT = 9000;
+const CONTENT = Buffer.alloc(2 ** 20, "content");
+
+const RULES = {
+  "without rules": [],
+  "under an allow list by domain": [
+    "--no-allow-internet-access",
+    "--allow-out",
+    "bench.example.com",
+  ],
+};
+const KINDS = {
+  download: ["A download", "MB/s"],
+  upload: ["An upload", "MB/s"],
+  connect: ["New outgoing connections", "a second"],
+  incoming: ["Incoming connections", "a second"],
+  query: ["DNS queries", "a second"],
+};
+
+/** Serves the requests of network-client.c. */
+function respond(socket) {
+  socket.on("error", () => undefined);
+  socket.once("data", (bytes) => {
+    const head = bytes.toString("latin1", 0, 20);
+    if (head.startsWith("PUT")) return;
+    if (!head.includes("/endless")) return void socket.end("HTTP/1.1 204 No Content\r\n\r\n");
+    const send = (error) => error || socket.write(CONTENT, send);
+    socket.write("HTTP/1.1 200 OK\r\n\r\n", send);
+  });
+}
+
+async function createTemplate(daemon, image) {
+  const job = await daemon.call("POST", "/v1/templates/from-image", {
+    source_image_ref: image,
+    writable_layer_size: "64Mi",
+    exposed_ports: [GUEST_PORT],
+    container_overrides: { resources: { cpu: "1000m", mem: "256Mi" } },
+  });
+  return (await daemon.finish(job)).template_id;
+}
+
+async function startGuest({ daemon, templateId }, rules, { client, namespace }) {
+  const id = (await daemon.cli("sandbox", "run", ...rules, templateId)).stdout.trim();
+  const inGuest = (...words) => daemon.cli("exec", id, "/client", ...words);
+  await daemon.cli("cp", client, `${id}:/client`);
+  await inGuest("serve", String(GUEST_PORT));
+  await inGuest("connect", "0");
+  const sandbox = await daemon.call("GET", `/v1/sandboxes/${id}`);
+  const onHost = (...words) => {
+    const [program, ...args] = inside(namespace, [client, ...words]);
+    return execa(program, [...args, String(sandbox.ports[GUEST_PORT].port)]);
+  };
+  return {
+    pids: listVmProcesses(sandbox),
+    measure: async (kind, seconds) =>
+      Number((await (kind === "incoming" ? onHost : inGuest)(kind, seconds)).stdout),
+  };
+}
+
+/** Leaves out translated code and the guest's own pages, which grow with the amount of traffic. */
+function readOverheadMib({ pid }) {
+  const smaps = readFileSync(`/proc/${pid}/smaps`, "utf8");
+  return [...smaps.matchAll(/^\w+-\w+ (.*)[^]*?^Anonymous: +(\d+)/gm)]
+    .filter(([, mapping]) => !/^rwx|\/templatecenter-bench-/.test(mapping))
+    .reduce((sum, [, , kib]) => sum + kib / 1_024, 0);
+}
+
+function compareMemory(name, guests, read) {
+  const parts = guests.map(({ pids }) => pids.map((pid) => read({ pid })));
+  const [ours, theirs] = parts.map((all) => all.reduce((sum, mib) => sum + mib));
+  const format = (all) => `${all.map((mib) => mib.toFixed(2)).join(" + ")} MiB`;
+  return printRow({
+    name,
+    ours: format(parts[0]),
+    reference: `${format(parts[1])} of release ${RELEASE}`,
+    ratio: `${(ours - theirs).toFixed(2)} MiB more`,
+    target: `at most ${MAX_GROWTH_MIB} MiB more`,
+    met: ours - theirs <= MAX_GROWTH_MIB,
+  });
+}
+
+async function compareSpeed(kind, label, guests, rounds) {
+  const [name, unit] = KINDS[kind];
+  const rates = [[], []];
+  for (const guest of guests) await guest.measure(kind, WARM_UP_S);
+  for (let round = 0; round < rounds; round++)
+    for (const at of round % 2 === 0 ? [0, 1] : [1, 0])
+      rates[at].push(await guests[at].measure(kind, ROUND_S));
+  const [ours, theirs] = rates.map(median);
+  const row = printRow({
+    name: `${name} ${label}, median of ${rounds}`,
+    ours: `${ours.toFixed(0)} ${unit}`,
+    reference: `${theirs.toFixed(0)} ${unit} of release ${RELEASE}`,
+    ratio: (ours / theirs).toFixed(2),
+    target: `at least ${MIN_SPEED}`,
+    met: ours / theirs >= MIN_SPEED,
+  });
+  console.log(
+    `  each run: ${rates.map((all) => all.map(Math.round).join(", ")).join(" against ")}`,
+  );
+  return row;
+}
+
+export async function benchNetwork(rounds = "7") {
+  if (!/^[1-9]\d*$/.test(rounds)) throw new Error(`network=${rounds}: give a number of rounds`);
+  const release = await prepareRelease(RELEASE);
+  const { openSmallInternet } = await importTypeScript("test/support/small-internet.ts");
+  const { namespace, close } = await openSmallInternet({ 80: createServer(respond) });
+  const dir = mkdtempSync(join(tmpdir(), "templatecenter-bench-"));
+  const [sides, rows] = [[], []];
+  try {
+    const client = join(dir, "client");
+    await execa("gcc", [
+      "-static",
+      "-O2",
+      "-o",
+      client,
+      join(import.meta.dirname, "network-client.c"),
+    ]);
+    const { reference } = await assembleDemoImage(join(dir, "image"));
+    for (const { main, flags = [] } of [{}, release])
+      sides.push({ daemon: await startDaemon([...FLAGS, ...flags], namespace, [], main) });
+    for (const side of sides) side.templateId = await createTemplate(side.daemon, reference);
+    for (const [label, rules] of Object.entries(RULES)) {
+      const guests = [];
+      for (const side of sides) guests.push(await startGuest(side, rules, { client, namespace }));
+      const memory = `Private memory of QEMU + filter ${label}`;
+      rows.push(compareMemory(`${memory}, after one request`, guests, readPrivateMib));
+      for (const kind of Object.keys(KINDS))
+        rows.push(await compareSpeed(kind, label, guests, Number(rounds)));
+      rows.push(
+        compareMemory(
+          `${memory}, after all traffic, without the guest's pages`,
+          guests,
+          readOverheadMib,
+        ),
+      );
+      for (const { daemon } of sides) await daemon.deleteSandboxes();
+    }
+    return rows;
+  } finally {
+    for (const { daemon } of sides) await daemon.deleteSandboxes().finally(daemon.stop);
+    close();
+    rmSync(dir, { recursive: true, force: true });
+  }
+}
