@@ -145,6 +145,7 @@ export * from "./maintenance/compat-scan.ts";
 export * from "./maintenance/explain.ts";
 export * from "./maintenance/failed-builds.ts";
 export type * from "./maintenance/finding.ts";
+export * from "./maintenance/program-findings.ts";
 export type { WorkQueueStatus } from "./maintenance/work-findings.ts";
 export * from "./maintenance/findings.ts";
 export * from "./maintenance/gc.ts";

@@ -53,6 +53,7 @@ import { createDurability } from "./durability.ts";
 import { createHistory, type HistoryHost } from "./history.ts";
 import { createLifecycle, type Lifecycle } from "./lifecycle.ts";
 import { createMoves } from "./moves.ts";
+import { createProgramCheck } from "./program-check.ts";
 import { createRemovalWork } from "./removals.ts";
 import { createSnapshotWork, type Runtime } from "./runtime.ts";
 import { createScheduling, type Scheduling } from "./scheduler.ts";
@@ -299,6 +300,12 @@ export function createControl(
         }),
       queues: () => state.queues.status(),
       checkKeys: () => runtime.secretKeys.check(),
+      ...(runtime.driver.name === "qemu" && {
+        checkPrograms: createProgramCheck({
+          ...state,
+          isTemporary: (id) => services.sandboxes.listLocal(id)[0]?.purpose !== undefined,
+        }),
+      }),
       async checkOutgoing(url) {
         const [{ checkAuthorities }, { checkProxies }] = await Promise.all([
           import("./ca-check.ts"),

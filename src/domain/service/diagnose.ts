@@ -38,6 +38,7 @@ export async function diagnose(
   try {
     const self = services.nodes.get("self");
     findings.push(...hostFindings(self, await services.storage.refresh({ force: false })));
+    findings.push(...((await services.status.checkPrograms?.()) ?? []));
     await services.status.caughtUp?.();
     findings.push(...clusterFindings(services.cluster.view()));
     const nodes = services.nodes.list();

@@ -8,6 +8,8 @@ export interface StatusService {
   overview(): Overview;
   /** The queues of this node's background work. */
   readonly queues?: () => readonly WorkQueueStatus[];
+  /** Reports the versions of QEMU and libslirp, and the sandboxes that run replaced programs. */
+  readonly checkPrograms?: () => Promise<readonly Finding[]>;
   /** Checks the keys that encrypt the cluster's secrets. */
   readonly checkKeys?: () => Promise<readonly SecretKeyStatus[]>;
   /** Checks the node's proxies, authorities and local ranges, and the way to the server of that URL. */

@@ -13,6 +13,7 @@ import { raisedOomScore } from "../../../host/oom-score.ts";
 import { findProcesses } from "../../../host/process-id.ts";
 import { VM_FILES } from "../command.ts";
 import { SEARCH_PATH, withCgroup, withConfinement, type Access, type Command } from "./launcher.ts";
+import { watchPrograms } from "./program-files.ts";
 import type { Descriptor } from "./spawner-process.ts";
 import { spawnDetached } from "./spawner.ts";
 
@@ -38,14 +39,6 @@ export interface Launch {
   readonly stateFd?: number | undefined;
 }
 
-function isProgramReplaced(pid: number): boolean {
-  try {
-    return readlinkSync(`/proc/${pid}/exe`).endsWith(" (deleted)");
-  } catch {
-    return false;
-  }
-}
-
 /** @throws AppError guest_boot_failed when the program cannot be started */
 export async function spawnVm(launch: Launch): Promise<Spawned> {
   const { cwd, cgroup, subnet, stateFd } = launch;
@@ -53,6 +46,7 @@ export async function spawnVm(launch: Launch): Promise<Spawned> {
   const nameServers = readNameServers();
   const confined = await withConfinement(launch.command, launch.access, REFUSALS_FD);
   const [program, args] = withCgroup((await launch.withHelpers?.(confined)) ?? confined, cgroup);
+  const isProgramReplaced = watchPrograms(launch.command[0]);
   const log = { append: VM_FILES.log };
   // By path, because the spawner may not look into a daemon whose program has file capabilities.
   const state: Descriptor =
