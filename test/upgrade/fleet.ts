@@ -49,6 +49,8 @@ export class Fleet {
   readonly dir: string;
   /** An administrator's token, once the cluster requires tokens. */
   token: string | undefined;
+  /** The network namespace of the nodes that start from now on. */
+  namespace: string | undefined;
   readonly #execDriver: string;
 
   private constructor(dir: string, execDriver: string) {
@@ -69,7 +71,10 @@ export class Fleet {
     const flags = ["--node-id", name, "--p2p-listen", address, "--swarm-port", "0", ...moreFlags];
     if (driver === "exec") flags.push("--exec-driver", this.#execDriver);
     if (driver === "qemu") flags.push("--guest-dir", join(this.dir, `${name}-guest`));
-    const node = await TestDaemon.make(driver, flags, { main: join(this.dir, `${name}.js`) });
+    const node = await TestDaemon.make(driver, flags, {
+      main: join(this.dir, `${name}.js`),
+      ...(this.namespace !== undefined && { namespace: this.namespace }),
+    });
     this.nodes.push(node);
     if (driver === "qemu") await this.installGuest(node, version);
     await this.restart(node, version);
