@@ -4,12 +4,10 @@ import { readFile, readdir, readlink, realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import type { InstalledQemu, OutdatedGuest } from "../../../../domain/index.ts";
 import { findProgram } from "../../../host/architecture.ts";
+import { REQUESTS_SOCKET } from "../network/network.ts";
 import { parseProgramFiles, type ProgramFile } from "../process/program-files.ts";
 import { findVms } from "../process/vm-process.ts";
 import { isLibslirp } from "./installed-programs.ts";
-
-/** The VMs of 0.4.0 and earlier lack this listener, because their QEMU makes its own sockets. */
-const SOCKETS_LISTENER = "net-sockets.sock";
 
 /** Blank if the process has ended, or is another user's. */
 const readLink = (pid: number | string, name: string): Promise<string> =>
@@ -51,7 +49,8 @@ export async function findOutdatedGuests(
     const replaced = files.flatMap(nameIfReplaced);
     if (filters.has(dir)) replaced.push("the network filter");
     if (!files.some(({ path, isDeleted }) => path === shim && !isDeleted)) {
-      const isEarlier = !existsSync(join(dir, SOCKETS_LISTENER));
+      // The QEMU of those releases makes its own sockets, and so has no listener for a filter.
+      const isEarlier = !existsSync(join(dir, REQUESTS_SOCKET));
       replaced.push(
         isEarlier ? "the weaker confinement of 0.4.0 or earlier" : "QEMU's preloaded library",
       );
