@@ -15,6 +15,7 @@ const cache = join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "tem
 /** Tests that use every operation of the QEMU driver. */
 const DRIVER_TESTS = [
   "select",
+  "allowed-calls",
   "accelerator-trial",
   "qemu-guests",
   "qemu",
@@ -37,18 +38,18 @@ const DRIVER_TESTS = [
 const UNIT_TESTS = ["test/unit/", "test/property/", "test/compliance/", "--exclude=**/driver/*"];
 
 const debian = (suite, options) => () => {
-  const { qemuFrom, isDemoOnly = false, demos = 1 } = options ?? {};
+  const { qemuFrom, tests = DRIVER_TESTS, demos = 1 } = options ?? {};
   const root = openRoot(join(cache, qemuFrom ?? suite), suite);
   const packages =
-    "nodejs npm ca-certificates qemu-system-x86 qemu-utils e2fsprogs busybox-static cpio";
+    "nodejs npm ca-certificates qemu-system-x86 qemu-utils e2fsprogs busybox-static cpio iproute2 procps";
   root.install(packages.split(" "), qemuFrom);
   root.copy(source, "/src/templatecenter");
   for (let count = 1; count <= demos; count++) {
     console.error(`\n== demo ${count} of ${demos}`);
     if (root.run("cd /src/templatecenter && npm run demo -- --exit").status !== 0) return false;
   }
-  if (isDemoOnly) return true;
-  return root.run(`cd /src/templatecenter && npm run test:files -- ${DRIVER_TESTS}`).status === 0;
+  if (tests === "") return true;
+  return root.run(`cd /src/templatecenter && npm run test:files -- ${tests}`).status === 0;
 };
 
 /** Runs the fast tests with another Node.js, which comes from the npm registry. */
@@ -82,10 +83,17 @@ const HOSTS = {
   "node-26": node("26.15.1"),
 };
 
-/** These run only when they are named: the demo once, or repeatedly to find rare faults. */
+const CALLS = { demos: 0, tests: "runtime/allowed-calls.test.ts runtime/on-demand.test.ts" };
+
+/**
+ * These run only when they are named: the demo once, or repeatedly to find rare faults, and the
+ * shortest check of QEMU's list of system calls.
+ */
 const SHORT = {
-  "debian-13-demo": debian("trixie", { isDemoOnly: true }),
-  "debian-13-demo-10": debian("trixie", { isDemoOnly: true, demos: 10 }),
+  "debian-13-demo": debian("trixie", { tests: "" }),
+  "debian-13-demo-10": debian("trixie", { tests: "", demos: 10 }),
+  "debian-13-calls": debian("trixie", CALLS),
+  "debian-13-backports-calls": debian("trixie", { ...CALLS, qemuFrom: "trixie-backports" }),
 };
 const KNOWN = { ...HOSTS, ...SHORT };
 

@@ -7,10 +7,11 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { assembleDemoImage } from "../lib/demo-image.mjs";
 import * as host from "./host.mjs";
+import { NETWORK_ENV, checkDownload } from "./network.mjs";
 
 const { PROGRAM, callApi, done, page } = host;
 const DATA = join(homedir(), "data");
-Object.assign(process.env, {
+Object.assign(process.env, NETWORK_ENV, {
   TEMPLATECENTER_KVM_TRIAL_TIMEOUT: "300s",
   TEMPLATECENTER_SESSION_TERM: "120",
   TEMPLATECENTER_SANDBOX_POOL_SIZE: "0",
@@ -44,6 +45,7 @@ async function check() {
   // The launcher's filter, and that of the preloaded library.
   assert.match(readFileSync(`/proc/${box.pid}/status`, "utf8"), /^Seccomp_filters:\s+2$/m);
   done("confinement");
+  await checkDownload("box", DATA);
 
   // The next daemon may not read the process, and gets the pages from QEMU's monitor.
   await cli("daemon", "stop");

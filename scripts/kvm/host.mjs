@@ -1,6 +1,8 @@
 // What the parts that run inside the emulated host share (see kvm.mjs).
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
@@ -58,6 +60,17 @@ export const end = (sandbox_id) => callApi("DELETE", `/v1/sandboxes/${sandbox_id
 export const snapshot = async (sandbox_id) =>
   (await callApi("POST", `/v1/sandboxes/${sandbox_id}/snapshots`, {})).snapshot_id;
 
+/** Reads the logs of the templates and sandboxes that exist now. */
+export function assertNoRefusedCalls(dataDir) {
+  const logs = ["templates", "sandboxes"]
+    .flatMap((kind) =>
+      readdirSync(join(dataDir, kind)).map((id) => join(dataDir, kind, id, "qemu.log")),
+    )
+    .filter(existsSync);
+  assert.notEqual(logs.length, 0);
+  for (const path of logs) assert.doesNotMatch(readFileSync(path, "utf8"), /^seccomp: /m);
+}
+
 /** Runs a sandbox on the machine with the most drives, each of which has its own interrupt. */
 export async function checkManyVolumes(templateId, dataDir) {
   const names = Array.from({ length: 16 }, (_, index) => `v${index + 10}`);
@@ -71,6 +84,7 @@ export async function checkManyVolumes(templateId, dataDir) {
     "cd /v; for name in *; do echo $name >$name/note; done; sync; echo 1 >/proc/sys/vm/drop_caches; cat */note";
   const exec = [PROGRAM, "--data-dir", dataDir, "exec", "sb-many", "busybox", "sh", "-c", script];
   assert.equal(await output(process.execPath, ...exec), `${names.join("\n")}\n`);
+  assertNoRefusedCalls(dataDir);
   await end("sb-many");
   done("16 volumes");
 }

@@ -11,6 +11,10 @@ mount -t tmpfs -o mode=1777 shm /dev/shm
 mount -t tmpfs -o mode=1777 tmp /tmp
 mount -t tmpfs run /run
 busybox ip link set lo up
+# For the servers of network.mjs.
+busybox ip addr add 198.51.100.7/32 dev lo
+echo nameserver 198.51.100.7 >/etc/resolv.conf
+echo 0 >/proc/sys/net/ipv4/ip_unprivileged_port_start
 busybox hostname kvm-host
 [ -e /dev/kvm ] || modprobe kvm_amd
 chmod 666 /dev/kvm

@@ -7,6 +7,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as host from "./host.mjs";
+import { NETWORK_ENV, checkDownload } from "./network.mjs";
 
 const { PROGRAM, callApi, done, end, page, snapshot, start } = host;
 const DATA = join(homedir(), "data");
@@ -19,7 +20,10 @@ async function startDaemon() {
   args.push("--storage-thresholds", "100,100,100", "--session-term", "120");
   // The part `bench` has the warm pool, whose guests would take the only processor here.
   args.push("--sandbox-pool-size", "0");
-  daemon = spawn(PROGRAM, args, { stdio: ["ignore", "pipe", "pipe"] });
+  daemon = spawn(PROGRAM, args, {
+    env: { ...process.env, ...NETWORK_ENV },
+    stdio: ["ignore", "pipe", "pipe"],
+  });
   const log = createWriteStream("/tmp/daemon.log", { flags: "a" });
   for (const stream of [daemon.stdout, daemon.stderr]) stream.pipe(log, { end: false });
   await host.waitFor("the daemon", () => {
@@ -64,6 +68,7 @@ async function operations() {
   assert.notEqual(one.split("\n")[0], two.split("\n")[0]);
   await end("sb-second");
   done("restore, twice, with different random numbers");
+  await checkDownload("sb-first", DATA);
 
   assert.equal(await page(first, "/cgi-bin/note?one"), "one");
   const before = await snapshot("sb-first");
@@ -132,6 +137,7 @@ async function operations() {
     await sleep(500);
   }
   done("commit");
+  host.assertNoRefusedCalls(DATA);
   console.log(await cli("doctor"));
   await stopDaemon();
 }

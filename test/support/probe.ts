@@ -16,20 +16,30 @@ const LINKING = {
   glibc: ["gcc", "-rdynamic"],
 } as const;
 
-export function compileProbe(path: string, linking: keyof typeof LINKING): void {
+export function compileProbe(
+  path: string,
+  linking: keyof typeof LINKING,
+  ...sources: string[]
+): void {
   const [compiler, ...flags] = LINKING[linking];
   mkdirSync(dirname(path), { recursive: true });
-  execFileSync(compiler, [...flags, "-o", path, SOURCE]);
+  execFileSync(compiler, [...flags, "-o", path, SOURCE, ...sources]);
 }
 
 /** Returns the numbers of this architecture's system calls by their names. */
-export function readCallNumbers(): Record<string, string> {
+function readCallNumbers(): Record<string, string> {
   const options = { input: "#include <sys/syscall.h>", encoding: "utf8" } as const;
   const macros = execFileSync("musl-gcc", ["-E", "-dM", "-"], options);
   return Object.fromEntries(
     [...macros.matchAll(/ SYS_(\w+) (\d+)/g)].map(([, name, number]) => [name!, number!]),
   );
 }
+
+let numbers: Record<string, string> | undefined;
+
+/** Writes the action for a system call, which is given as its name or number and its arguments. */
+export const call = (text: string): string =>
+  `call ${text.replace(/\w+/, (name) => (numbers ??= readCallNumbers())[name] ?? name)}`;
 
 /** @param readLog says why the probe has ended */
 export function controlProbe(channel: Duplex, readLog: () => string) {

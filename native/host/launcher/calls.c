@@ -47,6 +47,10 @@ static void load(int argument, uint32_t mask) {
   if (~mask) add(AND, 0, 0, mask);
 }
 
+static void require_null(int argument) {
+  for (int half = 0; half < 2; half++) add(LOAD, 0, 0, ARGUMENTS_AT + 8 * argument + 4 * half), require(0);
+}
+
 /* The steps up to `end` apply only if the loaded word has the value, and begin with the argument. */
 static int begin(uint32_t value, int argument, uint32_t mask) {
   add(IS_EQUAL, 0, 0, value);
@@ -92,28 +96,34 @@ static void allow_threads(void) {
 }
 
 /*
- * Without Unix sockets there is no way to the daemon's admin socket, the sockets of other VMs, or
- * the host's services. A pair of stream sockets stays connected to itself.
+ * QEMU uses only the sockets that it inherits or gets from the network filter, and can give none of
+ * them another peer. Seccomp cannot read the address of sendmsg, which is harmless only because
+ * QEMU never has a datagram socket.
  */
-static void allow_sockets(int is_offline) {
-  enum { SOCKET_TYPE = 0xf };
-  int begun = begin(SYS_socket, 1, SOCKET_TYPE);
-  if (is_offline) {
-    require(SOCK_STREAM);
-    load(2, ~0u);
-    add(IS_EQUAL, 2, 0, 0);
-    require(IPPROTO_TCP);
-  }
-  load(0, ~0u);
-  RETURN_FOR(ALLOW, AF_INET, AF_INET6);
+static void allow_sockets(void) {
+  /* Above all not MSG_FASTOPEN, with which sending connects. */
+  const uint32_t flags = MSG_NOSIGNAL | MSG_DONTWAIT | MSG_MORE;
+  allow_only(SYS_sendmsg, 2, ~flags, 0);
+  int begun = begin(SYS_sendto, 3, ~flags);
+  require(0);
+  require_null(4);
+  end(begun, ALLOW);
+  RETURN_FOR(ALLOW, SYS_accept, SYS_accept4, SYS_recvfrom, SYS_recvmsg, SYS_shutdown, SYS_getsockname,
+             SYS_getpeername);
+}
+
+/* Other options set routes, block the filter's `close`, or remove the mark of a sandbox's port. */
+static void allow_socket_options(uint32_t call) {
+  int begun = begin(call, 1, ~0u);
+  int level = begin(SOL_SOCKET, 2, ~0u);
+  RETURN_FOR(ALLOW, SO_ERROR, SO_TYPE, SO_ACCEPTCONN, SO_REUSEADDR, SO_OOBINLINE, SO_KEEPALIVE, SO_SNDBUF,
+             SO_RCVBUF);
+  RETURN_FOR(REFUSE(ENOPROTOOPT), SO_ZEROCOPY);
+  end(level, unlisted);
+  level = begin(IPPROTO_TCP, 2, ~0u);
+  RETURN_FOR(ALLOW, TCP_NODELAY, TCP_CORK, TCP_MAXSEG);
+  end(level, unlisted);
   end(begun, unlisted);
-  allow_only(SYS_socketpair, 1, SOCKET_TYPE, SOCK_STREAM);
-  if (!is_offline) RETURN_FOR(ALLOW, SYS_connect);
-  /* With this flag, sending connects. */
-  allow_only(SYS_sendto, 3, MSG_FASTOPEN, 0);
-  allow_only(SYS_sendmsg, 2, MSG_FASTOPEN, 0);
-  RETURN_FOR(ALLOW, SYS_bind, SYS_listen, SYS_accept, SYS_accept4, SYS_recvfrom, SYS_recvmsg,
-             SYS_shutdown, SYS_getsockname, SYS_getpeername, SYS_getsockopt, SYS_setsockopt);
 }
 
 /* Before Linux 6.2, Landlock lets a process truncate a file that it may only read. */
@@ -192,14 +202,14 @@ static void allow_own_process(void) {
 
 /* Every QEMU tries these calls and works without them, so they are not logged. */
 static void refuse_expected_calls(void) {
-  /* A filter can read neither the flags of clone3 nor the operations of io_uring. */
+  /* Seccomp can read neither the flags of clone3 nor the operations of io_uring. */
   RETURN_FOR(REFUSE(ENOSYS), SYS_clone3, SYS_io_uring_setup, SYS_userfaultfd, SYS_mbind,
              SYS_get_mempolicy, SYS_set_mempolicy);
   /* QEMU removes its sockets when it exits, and would log any other error. */
   RETURN_FOR(REFUSE(ENOENT), SYS_unlinkat, WITH_LEGACY_CALLS(SYS_unlink));
 }
 
-static struct steps build_filter(uint32_t for_unlisted, int is_offline) {
+static struct steps build_filter(uint32_t for_unlisted) {
   count = 0, unlisted = for_unlisted;
   add(LOAD, 0, 0, MACHINE_AT);
   require(AUDIT_MACHINE);
@@ -207,11 +217,13 @@ static struct steps build_filter(uint32_t for_unlisted, int is_offline) {
   /* Frequent calls with checked arguments come first. The kernel caches the other allowed calls. */
   allow_ioctls();
   allow_threads();
-  allow_sockets(is_offline);
+  allow_sockets();
   allow_files();
   allow_memory();
   allow_waiting();
   allow_signals(landlock_version() >= LANDLOCK_WITH_SCOPES);
+  allow_socket_options(SYS_setsockopt);
+  allow_socket_options(SYS_getsockopt);
   allow_own_process();
   refuse_expected_calls();
   add(RETURN, 0, 0, unlisted);
@@ -223,8 +235,8 @@ static struct steps build_filter(uint32_t for_unlisted, int is_offline) {
  * has the listener, the kernel returns the same error. A signal could not report the calls, because
  * it kills a thread that blocks signals, as QEMU's threads do.
  */
-static int install_with_listener(int spawner, int is_offline) {
-  struct steps filter = build_filter(NOTIFY, is_offline);
+static int install_with_listener(int spawner) {
+  struct steps filter = build_filter(NOTIFY);
   int listener = syscall(SYS_seccomp, SET_FILTER, NEW_LISTENER, &filter), pid = getpid();
   if (listener >= 0) {
     send_descriptors(spawner, (int[]){listener, STDERR_FILENO}, 2, &pid, sizeof pid);
@@ -235,9 +247,9 @@ static int install_with_listener(int spawner, int is_offline) {
   return listener >= 0;
 }
 
-void restrict_calls(int spawner, int is_offline) {
+void restrict_calls(int spawner) {
   /* A process can have only one listener, which a container's manager may have taken. */
-  if (spawner >= 0 && install_with_listener(spawner, is_offline)) return;
-  struct steps filter = build_filter(REFUSE(ENOSYS), is_offline);
+  if (spawner >= 0 && install_with_listener(spawner)) return;
+  struct steps filter = build_filter(REFUSE(ENOSYS));
   if (prctl(PR_SET_SECCOMP, FILTERED, &filter)) fail("seccomp");
 }

@@ -21,7 +21,7 @@ void allow_path(const char *path, enum use use);
 void restrict_files(void);
 
 /* calls.c: takes the socket of the spawner that logs refused calls, or -1, and closes it. */
-void restrict_calls(int spawner, int is_offline);
+void restrict_calls(int spawner);
 
 /* sockets.c */
 int listen_at(const char *name);

@@ -22,7 +22,6 @@
  *   private=FILE   may read, and the shim turns requests to write into requests to read
  *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
  *   refusals=FD    has refused system calls logged by the spawner, whose socket this is
- *   offline        may accept TCP connections, but neither connect nor send datagrams
  */
 #include "launcher.h"
 #include "../open-shim/open-shim.h"
@@ -40,7 +39,7 @@
 
 /* The network filter passes 10 to 12. Descriptors from SPARE_FD on are nobody's. */
 enum { FIRST_LISTENER = 7, LISTENERS = 2, SHIM_FD = 13, SPARE_FD = 32, FILE_FD = 3 };
-/* Bounds the host's ports that one guest can take; see open-shim/flows.c. */
+/* Bounds the host's ports that one guest can take; see open-shim/sockets.c. */
 enum { MAX_OPEN_FILES = 8192 };
 /* From linux/prctl.h of Linux 6.4. */
 enum { SET_MEMORY_MERGE = 67 };
@@ -74,11 +73,6 @@ static void preload(const char *path) {
   snprintf(list, sizeof list, "/proc/self/fd/%d %s", SHIM_FD, others ? others : "");
   setenv("LD_PRELOAD", list, 1);
   allow_path(path, READ);
-  if ((fd = open(RESOLVER_FILE, O_RDONLY)) < 0) return;
-  inherit(fd, RESOLVER_FD);
-  char held[32];
-  snprintf(held, sizeof held, "/proc/self/fd/%d", RESOLVER_FD);
-  allow_path(held, READ);
 }
 
 static int is_denied(const char *path, int flags) {
@@ -119,7 +113,7 @@ static void limit_open_files(void) {
 }
 
 static void confine(char **options, int count) {
-  int is_offline = 0, spawner = -1, listeners = 0, layer_files = 0;
+  int spawner = -1, listeners = 0, layer_files = 0;
   for (int at = 0; at < count; at++) {
     const char *option = options[at], *value;
     if ((value = value_of(option, "system"))) allow_path(value, SYSTEM);
@@ -145,7 +139,6 @@ static void confine(char **options, int count) {
       inherit(listen_at(value), DISK_FD);
       setenv(DISK_VARIABLE, "1", 1);
     } else if ((value = value_of(option, "refusals"))) spawner = atoi(value);
-    else if (!strcmp(option, "offline")) is_offline = 1;
     else errno = EINVAL, fail(option);
   }
   limit_open_files();
@@ -155,7 +148,7 @@ static void confine(char **options, int count) {
   if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)) fail("no_new_privs");
   drop_capabilities(options, count);
   restrict_files();
-  restrict_calls(spawner, is_offline);
+  restrict_calls(spawner);
 }
 
 int spare(int fd) {

@@ -1,7 +1,5 @@
 /* What the launcher passes to the shim. */
 #define PRIVATE_FILE_VARIABLE "TEMPLATECENTER_PRIVATE_FILE"
-#define RESOLVER_FILE "/etc/resolv.conf"
-#define RESOLVER_FD 9
 
 /* Set when a memory layer is passed: its plan, and from the next descriptor on its packs. */
 #define LAYER_VARIABLE "TEMPLATECENTER_LAYER"

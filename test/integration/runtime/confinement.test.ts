@@ -23,7 +23,7 @@ import { withFilter } from "../../../src/daemon/runtime/qemu/network/network.ts"
 import { spawnVm } from "../../../src/daemon/runtime/qemu/process/vm-process.ts";
 import { endProcess } from "../../../src/daemon/host/process-id.ts";
 import { SANITIZER_ENV, underTest } from "../../support/native.ts";
-import { compileProbe, controlProbe, readCallNumbers } from "../../support/probe.ts";
+import { call, compileProbe, controlProbe } from "../../support/probe.ts";
 import { scaled } from "../../support/time-scale.ts";
 
 const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));
@@ -57,7 +57,7 @@ afterAll(() => {
 });
 
 /** @param options.fault of the kernel, which the probe simulates */
-async function launch({ isolated = true, fault = "", program = PROBE } = {}) {
+async function launch({ fault = "", program = PROBE } = {}) {
   const cwd = fs.mkdtempSync(at("vm-"));
   fs.mkdirSync(join(cwd, "disk/overlays"), { recursive: true });
   for (const name of ["disk/overlays/a", "disk/index.json", "vm.json"])
@@ -82,7 +82,7 @@ async function launch({ isolated = true, fault = "", program = PROBE } = {}) {
       { dir: at("volume"), files: [{ path: at("volume/overlays/a"), kind: "overlay" }] },
     ],
     guestPorts: [],
-    isolated,
+    isolated: false,
     rules: undefined,
     start: "incoming",
   };
@@ -181,16 +181,13 @@ describe("the launcher", () => {
 });
 
 describe("a system call that is not listed", () => {
-  let numbers: Record<string, string>;
-  beforeAll(() => void (numbers = readCallNumbers()));
-  const call = (text: string) => `call ${text.replace(/\w+/, (name) => numbers[name] ?? name)}`;
   const toLine = (name: string) => `seccomp: refused the system call ${name}\n`;
   const findSpawner = (pid: number) =>
     Number(/^PPid:\s+(\d+)/m.exec(fs.readFileSync(`/proc/${pid}/status`, "utf8"))![1]);
   const listOpenFiles = (pid: number) =>
     spawnSync("ls", ["-l", `/proc/${pid}/fd`], { encoding: "utf8" }).stdout;
 
-  test("fails, and is logged once with its operation, also while signals are blocked", async () => {
+  test("fails, and is logged once with its operation, also while SIGSYS is blocked", async () => {
     const { expectAll, readLog } = await launch();
     // With these arguments, a call that passed would change nothing.
     const logged = {
@@ -328,8 +325,9 @@ describe.each([
   test("it has no privileges, and reaches no socket and no other process", async () => {
     const before = connections;
     const { pid, attempt, expectAll } = await launch({ fault });
+    const ways = ["unix", "unix-by-listener", "unix-by-pair"];
     const sockets = ["admin.sock", "other/qmp.sock"];
-    await expectAll("ENOSYS", ...each("unix", sockets), "unix-datagram");
+    await expectAll("ENOSYS", ...ways.flatMap((way) => each(way, sockets)), "unix-datagram");
     await expectAll("ENOSYS", ...["tcp", "tcp-fast-open", "udp"].map((one) => `${one} ${port()}`));
     const onOthers = ["signal", "own-descriptor", "trace", "limit"];
     await expectAll("ENOSYS", ...onOthers.map((one) => `${one} ${bystander.pid}`), "fork");
@@ -344,15 +342,5 @@ describe.each([
     expect(status).toMatch(/^NoNewPrivs:\s+1$/m);
     await expectAll(fault === "no-landlock" ? "ok" : "EACCES", ...each("read", ["secret"]));
     expect([connections, bystander.signalCode]).toEqual([before, null]);
-  });
-
-  test("with a network it connects by TCP, but still to no Unix socket", async () => {
-    const before = connections;
-    const { attempt, expectAll } = await launch({ fault, isolated: false });
-    const ways = ["unix", "unix-by-listener", "unix-by-pair"];
-    const results = await attempt(...ways.flatMap((way) => each(way, ["admin.sock"])));
-    expect(Object.values(results)).not.toContain("ok");
-    await expectAll("ok", `tcp ${port()}`);
-    await expect.poll(() => connections).toBe(before + 1);
   });
 });

@@ -40,7 +40,6 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     listen: [VM_FILES.qmp, VM_FILES.agent],
     ...(rootfs?.onDemand === undefined && vm.changesRootfs !== true ? {} : { disk: DISK_SOCKET }),
     usesKvm: vm.accelerator === "kvm",
-    isOnline: !vm.isolated,
   };
 }
 

@@ -36,8 +36,6 @@ export interface Access {
   /** A Unix socket at which it accepts the disk server's connection. */
   readonly disk?: string;
   readonly usesKvm?: boolean;
-  /** Whether it may connect and send datagrams. It may always accept TCP connections. */
-  readonly isOnline?: boolean;
 }
 
 /** Not whole prefixes, whose `etc` and `var` may have the daemon's configuration and data. */
@@ -46,8 +44,6 @@ const PROGRAM_FOLDERS = ["bin", "lib", "lib64", "libexec", "share"];
 const SYSTEM_PATHS = [
   ...["/lib", "/lib64", "/nix/store", dirname(LAUNCHER)],
   ...["/etc/ld.so.cache", "/etc/localtime", "/etc/gnutls", "/etc/crypto-policies"],
-  // The usual targets of /etc/resolv.conf, whose files are replaced when name servers change.
-  ...["/run/systemd/resolve", "/run/resolvconf"],
   ...["/dev/urandom", "/proc/sys/crypto", "/proc/sys/vm/overcommit_memory"],
   ...["/proc/sys/vm/max_map_count", "/sys/devices/system/cpu", "/sys/devices/system/node"],
   ...["/sys/kernel/mm/transparent_hugepage", "/sys/module/kvm_intel", "/sys/module/kvm_amd"],
@@ -97,7 +93,6 @@ export async function withConfinement(
     ...option("listen", ...listen),
     ...option("disk", access.disk),
     ...option("refusals", refusalsFd?.toString()),
-    ...(access.isOnline === true ? [] : ["offline"]),
   ];
   return [LAUNCHER, ["confine", ...options, "--", program, ...args]];
 }
