@@ -5384,7 +5384,7 @@ export type Node = {
     seccomp: boolean;
     /** those that apply to each VM: cpu, io, memory, pids */
     cgroup_controllers: Array<string>;
-    /** its VMs' processes may connect by TCP, and its API needs no token there */
+    /** its VMs may connect to its API, which needs no token */
     reaches_open_api?: boolean;
     /** the host does not let its guests ping */
     lacks_ping?: boolean;

@@ -203,4 +203,5 @@ export function createForeignSandboxes(deps: {
   };
 }
 
+export { readQemuLog } from "./qemu/process/qemu-log.ts";
 export { VM_MARK, findVms } from "./qemu/process/vm-process.ts";

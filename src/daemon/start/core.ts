@@ -9,6 +9,8 @@ import { logRename } from "../control/records/former-name.ts";
 import type { HostLoad } from "../control/scheduler/local-starts.ts";
 import { RETRY, type WorkQueue } from "../work/work-queue.ts";
 import { listOwnArchitectures } from "../host/architecture.ts";
+import { guestNetworkMode } from "../host/guest-network.ts";
+import { opensLoopbackPort } from "../runtime/network/open-ports.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import type { HistoryHost } from "./history.ts";
@@ -55,6 +57,14 @@ export interface Core extends Control, Pick<UpperLayers, "findHoldings"> {
   readonly alive: () => boolean;
 }
 
+/** @param url of the API; blank until it listens */
+function isApiExposed({ config, accessTokens }: State, url: string): boolean {
+  if (config.api_token_file !== "" || accessTokens.isRequired() || url === "") return false;
+  const { guest_network_allow: allow, guest_network_deny: deny, guest_subnet: subnet } = config;
+  const port = Number(url.split(":").at(-1));
+  return opensLoopbackPort({ mode: guestNetworkMode(config), allow, deny, subnet }, port);
+}
+
 export function createCore(state: State, runtime: Runtime, work: Work, host: HostDeps): Core {
   const { config, log, clock, cluster } = state;
   const diskUse = createDiskUse(state, runtime, work);
@@ -68,8 +78,7 @@ export function createCore(state: State, runtime: Runtime, work: Work, host: Hos
     driverDetail: runtime.detail,
     diagnoseKvm: runtime.diagnoseKvm,
     ...(runtime.failure === undefined ? {} : { driverFailure: runtime.failure }),
-    isApiExposed: () =>
-      config.api_token_file === "" && !state.accessTokens.isRequired() && !state.isolateGuests,
+    isApiExposed: () => isApiExposed(state, host.address()),
     nodeIp: runtime.nodeIp,
     dataId: host.dataId,
     address: host.address,

@@ -55,8 +55,8 @@ function confinementFinding({ landlock, seccomp, reaches_open_api }: HostIsolati
       check,
       result: "warn",
       detail:
-        "each QEMU is confined, but a guest that escapes can use the API, which needs no token",
-      fix: "set api_token_file, or run `templatecenter token create`; see docs/operate/isolation.md",
+        "each QEMU is confined, but the network rules let guests use the API, which needs no token",
+      fix: "set api_token_file, or run `templatecenter token create`, or add the API's address to guest_network_deny; see docs/operate/isolation.md",
     };
   }
   if (landlock > 0) {

@@ -14,7 +14,7 @@ export const hostIsolationSchema = z.looseObject({
   reaches_open_api: z
     .boolean()
     .optional()
-    .describe("its VMs' processes may connect by TCP, and its API needs no token there"),
+    .describe("its VMs may connect to its API, which needs no token"),
   lacks_ping: z.boolean().optional().describe("the host does not let its guests ping"),
   subnet_conflict: z
     .string()

@@ -11,6 +11,7 @@ import { dirname, join } from "node:path";
 import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { NETFILTER } from "../../../scripts/lib/native.mjs";
+import { withRefusedCalls } from "../../../src/daemon/cli/host-check/confinement.ts";
 import { realClock } from "../../../src/system/clock.ts";
 import { formatNodeRules } from "../../../src/daemon/runtime/network/filter-rules.ts";
 import { toAccess } from "../../../src/daemon/runtime/qemu/process/access.ts";
@@ -212,9 +213,15 @@ describe("a system call that is not listed", () => {
     expect(readLog()).toBe(Object.values(logged).map(toLine).join(""));
   });
 
-  test("is named in the errors of a start and a trial", async () => {
+  test("is named in the errors of a start and a trial, and by the host check", async () => {
     const { cwd, expectAll } = await launch();
+    const finding = { check: "confinement", result: "ok", detail: "confined" } as const;
+    expect(await withRefusedCalls(finding, cwd)).toEqual(finding);
     await expectAll("ENOSYS", "fork", call("unshare"));
+    expect(await withRefusedCalls(finding, cwd)).toMatchObject({
+      result: "warn",
+      detail: expect.stringContaining("unshare"),
+    });
     fs.appendFileSync(join(cwd, "qemu.log"), "qemu: failed\n");
     const { meta } = await withQemuLog("guest_boot_failed", cwd, "no start", new Error("closed"));
     for (const text of [meta["qemu"], await describeEnd("QEMU ended", cwd)])

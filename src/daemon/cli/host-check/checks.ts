@@ -1,11 +1,12 @@
 /** The checks of `doctor --sandboxes`. Each tries one operation with real guests, and measures it. */
 import { readFile } from "node:fs/promises";
+import { join } from "node:path";
 import type { CliIo } from "../../../client/api/io.ts";
 import { followJob } from "../../../client/api/job-follow.ts";
 import { toSandbox } from "../../../client/library/sandbox.ts";
 import type { Sandbox } from "../../../client/library/types.ts";
 import { BUILTIN_IMAGE, type Finding, findAccelerator, isAppError } from "../../../domain/index.ts";
-import { listConfinementGaps } from "./confinement.ts";
+import { listConfinementGaps, withRefusedCalls } from "./confinement.ts";
 import { readMainThreadS, readPrivateMib, untilPoolIsIdle } from "./processes.ts";
 import type { HostReport } from "./report.ts";
 import type { TemporaryDaemon } from "./temporary-daemon.ts";
@@ -222,7 +223,8 @@ async function checkConfinement(context: CheckContext, sandbox: Sandbox): Promis
   const vm = await readStatus(await sandbox.info());
   const gaps = listConfinementGaps(vm, await readStatus(context.daemon));
   if (gaps.length > 0) throw new Error(`the VM's process ${gaps.join(", and ")}`);
-  const finding = await readFinding(context, "confinement");
+  const dir = join(context.daemon.dataDir, "sandboxes", sandbox.id);
+  const finding = await withRefusedCalls(await readFinding(context, "confinement"), dir);
   return { ...finding, detail: `a guest is refused at another port; ${finding.detail}` };
 }
 

@@ -1,4 +1,6 @@
 /** Judges by the kernel's own account whether a VM's process is confined. */
+import type { Finding } from "../../../domain/index.ts";
+import { readQemuLog } from "../../runtime/drivers.ts";
 
 /** A daemon of root may leave this capability to QEMU, so that QEMU can open the VM's files. */
 const CAP_DAC_OVERRIDE = 2n;
@@ -19,4 +21,14 @@ export function listConfinementGaps(vm: string, daemon: string): string[] {
     ...(readField(vm, "NoNewPrivs") === "1" ? [] : ["may gain privileges"]),
     ...(capabilities === 0n ? [] : [`has the capabilities 0x${capabilities.toString(16)}`]),
   ];
+}
+
+/** Adds a warning if this host's QEMU has made a system call that the launcher does not list. */
+export async function withRefusedCalls(finding: Finding, vmDir: string): Promise<Finding> {
+  const { refusals } = await readQemuLog(vmDir);
+  if (refusals.length === 0) return finding;
+  const detail = [finding.detail, ...refusals].join("; ");
+  if (finding.result !== "ok") return { ...finding, detail };
+  const fix = "report these calls with the version of QEMU; see docs/operate/isolation.md";
+  return { ...finding, result: "warn", detail, fix };
 }

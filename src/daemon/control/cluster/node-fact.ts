@@ -27,7 +27,7 @@ export interface NodeFactDeps extends AgreementDeps, NodeDeps<"clock" | "log" | 
   /** Reason why the driver does not respond, or undefined. */
   readonly driverFailure?: () => string | undefined;
   readonly diagnoseKvm?: (() => NodeFact["kvm_diagnosis"]) | undefined;
-  /** Whether guests have a network while the API on TCP needs no token. */
+  /** Whether the node's rules let guests connect to an API that needs no token. */
   readonly isApiExposed?: () => boolean;
   readonly meter: Pick<DiskMeter, "measure">;
   readonly version: string;

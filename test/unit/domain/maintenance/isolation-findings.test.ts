@@ -27,7 +27,7 @@ test("doctor fails on a host without seccomp", () => {
   expect(confinement?.detail).toContain("no VM can start");
 });
 
-test("doctor warns while a confined QEMU can connect to an API without tokens", () => {
+test("doctor warns while guests can connect to an API without tokens", () => {
   expect(isolationFindings({ ...full, reaches_open_api: true })[0]).toMatchObject({
     result: "warn",
     fix: expect.stringContaining("api_token_file") as unknown,
