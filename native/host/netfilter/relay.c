@@ -3,9 +3,8 @@
  * pair of Unix sockets, which must look like a TCP socket in two ways:
  *
  * - It becomes writable when the server has accepted. Until then, padding fills its buffer.
- * - It reports a reset, which Linux does if the other end is closed with unread data.
- *
- * For both, the relay writes into QEMU's end.
+ * - It reports a reset. The preloaded library takes it for one if the relay closes its end before QEMU
+ *   does, so a filter that is killed cannot make a download look complete.
  */
 #include "site-check.h"
 #include "sockets.h"
@@ -109,6 +108,7 @@ static int receive_from_qemu(struct relay *one) {
   if (count > 0) return has_room ? (one->end += count, 1) : fail(one);
   if (count < 0 && errno != EAGAIN) return fail(one);
   if (count < 0 && !one->has_input_ended) return 0;
+  if (one->end && !one->is_download_done && (one->sites ? waits_for_server(one->sites) : one->queries.bytes)) return 0;
   /* The server must not take an incomplete stream for the whole. */
   if (one->end) return fail(one);
   shutdown(one->options.server, SHUT_WR), one->is_upload_done = 1;
@@ -162,7 +162,7 @@ static void finish_connecting(struct relay *one) {
 }
 
 static int has_finished(const struct relay *one) {
-  return one->is_upload_done && one->is_download_done && !one->has_send_failed && !one->has_failed;
+  return one->is_closed && one->is_upload_done && !one->has_send_failed && !one->has_failed;
 }
 
 static void serve_relay(struct watcher *watcher, uint32_t events) {
@@ -221,7 +221,7 @@ int is_relay_allowed(const struct relay *one) { return !one->sites || is_site_st
 void close_relay(struct relay *one) {
   /* A process that reads /proc can keep a closed socket alive, and with it the socket's events. */
   watch(STREAMS, EPOLL_CTL_DEL, one->qemu, 0, 0), watch(STREAMS, EPOLL_CTL_DEL, one->options.server, 0, 0);
-  if (!has_finished(one)) reset_stream(one->options.server), send(one->passed, "", 1, AT_ONCE);
+  if (!has_finished(one)) reset_stream(one->options.server);
   close(one->qemu), close(one->passed);
   release_buffer(one), free(one->queries.message), free(one->sites), free(one);
 }

@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/syscall.h>
@@ -84,7 +85,14 @@ int setsockopt(int fd, int level, int name, const void *value, socklen_t length)
   return kind_of(fd) == OTHER ? syscall(SYS_setsockopt, fd, level, name, value, length) : 0;
 }
 
-/* The filter needs this direction of a relayed connection to pass a reset on; see netfilter/relay.c. */
+/* A Unix socket has no reset, so a relay that hangs up counts as one; see netfilter/relay.c. */
+ssize_t recv(int fd, void *data, size_t bytes, int flags) {
+  ssize_t count = recvfrom(fd, data, bytes, flags, NULL, NULL);
+  if (count || kind_of(fd) != RELAYED_CONNECTION) return count;
+  return poll(&(struct pollfd){fd, 0, 0}, 1, 0) > 0 ? (errno = ECONNRESET, -1) : 0;
+}
+
+/* A Unix socket that is shut down in both directions would look as if the relay had hung up. */
 int shutdown(int fd, int how) {
   if (kind_of(fd) != RELAYED_CONNECTION) return syscall(SYS_shutdown, fd, how);
   if (how != SHUT_RD) notify_filter((struct socket_request){.kind = END_OUTPUT_REQUEST, .fd = fd});

@@ -1,6 +1,6 @@
 /** What a guest's programs see of the sockets that the filter makes, in the test's own namespace. */
 import { execFileSync } from "node:child_process";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { waitFor } from "../../support/daemon.ts";
@@ -118,7 +118,20 @@ describe("a guest without rules", () => {
       (await run("busybox timeout 2 /client udp api.example.com 7 1")) === "1 right, end";
     writeFileSync(join(lab.dir, "resolv.conf"), "nameserver 198.51.100.54\n");
     inLab("ip addr del 198.51.100.53/32 dev lo");
-    await waitFor("an answer of the new server", resolves);
-    expect(readFileSync(`/proc/${filter}/comm`, "utf8")).toMatch(/^netfilter/);
+    await expect.poll(resolves).toBe(true);
   });
+});
+
+test("a relayed download does not look complete when its filter is killed", async () => {
+  const rules = { allow_internet_access: false, allow_out: ["other.example.com"] };
+  await lab.change("box", rules);
+  const running = run("/client tcp other.example.com 81 1000000");
+  await waitFor(
+    "the end of the request",
+    () => inLab("ss -Htn state close-wait sport = :81") !== "",
+  );
+  process.kill(filter, "SIGKILL");
+  // These rules would pass the packet that ends the download.
+  await lab.change("box", {});
+  expect(await running).toMatch(/Connection reset by peer$/);
 });

@@ -60,7 +60,8 @@ createTcpServer(halfOpen, (socket) =>
 /** Takes the datagrams of udp-flows.c. */
 createSocket("udp4").bind(9, "198.51.100.7");
 /** Sends without end. */
-createTcpServer((socket) => {
+createTcpServer(halfOpen, (socket) => {
+  socket.resume();
   const timer = setInterval(() => socket.write("more\n"), 20);
   socket.on("error", () => undefined).once("close", () => clearInterval(timer));
 }).listen(81, "198.51.100.8");

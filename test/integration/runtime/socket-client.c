@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <netdb.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,6 +26,9 @@ int main(int count, char **words) {
     write(fd, query, sizeof query - 1), recv(fd, back, size, MSG_WAITALL), back += size - 4;
     return printf("%d.%d.%d.%d\n", back[0], back[1], back[2], back[3]), 0;
   }
+  /* Finds out about a reset that was lost. */
+  setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, 4);
+  setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){3}, 4), setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &(int){3}, 4);
   if (is_expiring) setsockopt(fd, IPPROTO_IP, IP_TTL, &one, 4), setsockopt(fd, IPPROTO_IP, IP_RECVERR, &one, 4);
   if (is_udp) send(fd, pattern, size, 0);
   else if (!fork()) return send(fd, pattern, size, strcmp(mode, "urgent") ? 0 : MSG_OOB), shutdown(fd, SHUT_WR);

@@ -1,4 +1,4 @@
-/** QEMU sends a guest's pings through ping sockets, which Linux allows only to some groups. */
+/** The network filter sends a guest's pings through ping sockets, which Linux allows only to some groups. */
 import { readFileSync } from "node:fs";
 
 /** Undefined if the host does not tell. */

@@ -34,7 +34,7 @@ export const toFirstCommands = (rules: string, subnet: string | undefined): stri
 
 export interface VmNetwork {
   readonly guestPorts: readonly number[];
-  /** QEMU itself lets nothing out, whatever the filter passes. */
+  /** QEMU asks for no connection, whatever the filter passes. */
   readonly isolated: boolean;
   /**
    * The filter's first commands. Undefined for an isolated VM of the daemon's own, without filter.
