@@ -19,7 +19,14 @@ import {
   serveImage,
   toProxyUrl,
 } from "./setup/company-network.ts";
-import { NPM, PIP, assembleManagersImage, servePackages } from "./setup/company-packages.ts";
+import {
+  NPM_INSTALL,
+  PIP,
+  assembleManagersImage,
+  installWithApt,
+  servePackages,
+  toAptSource,
+} from "./setup/company-packages.ts";
 
 const IMAGE = "registry.example.test/managers";
 const HOST = "www.example.test";
@@ -34,12 +41,6 @@ let daemon: TestDaemon;
 const run = (line: string, ...last: string[]) => runAt(daemon, line, ...last);
 const sh = (name: string, script: string) => run(`exec ${name} sh -c`, script);
 const hasSeen = (url: string) => web.seen.some((one) => one.url === url);
-const toAptSource = (scheme: string) => `deb [trusted=yes] ${scheme}://deb.example.test/debian /`;
-const installWithApt = (scheme: string) =>
-  `echo '${toAptSource(scheme)}' >/etc/apt/sources.list; mkdir -p /var/cache/apt/archives/partial
-  apt-get -qq -oAcquire::Languages=none update && apt-get -qq install hello && cat /hello-apt`;
-const NPM_INSTALL = `mkdir /app; cd /app
-  ${NPM} --registry https://npm.example.test/npm install hello && node node_modules/hello`;
 
 beforeAll(async () => {
   await assembleManagersImage(join(dir, "image"));

@@ -110,7 +110,9 @@ test("network rules hold for names that only the proxy resolves", async () => {
   web.seen.length = 0;
   expect(await get("http://deb.example.test/allowed")).toMatch(/^got /);
   for (const url of ["http://other.example.test/", "https://other.example.test/"]) await get(url);
-  expect(await get(`https://${HOST}/`)).toContain("403");
+  expect(await get(`https://${HOST}/`)).toContain("bad address");
+  const other = "GET /other HTTP/1.1\\r\\nHost: other.example.test";
+  expect(await send("198.19.255.254 80", other)).toContain("do not allow the site other.example");
   expect(web.seen.map(({ url }) => url)).toEqual(["/allowed"]);
   await run("sandbox network box --open");
 });

@@ -7,27 +7,38 @@ import { once } from "node:events";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import type { Server } from "node:net";
 
-/** Names that begin with `private` have a private address, and those of `.invalid` have none. */
+const TYPE = { a: 1, cname: 5 };
+
+export const encodeName = (name: string): number[] =>
+  [...name.split("."), ""].flatMap((label) => [label.length, ...Buffer.from(label)]);
+
+/**
+ * Names that begin with `private` have a private address, and those of `.invalid` have none. The
+ * label `chain` leads through two CNAME records to 11.0.0.2. The label `alias` gets only a CNAME
+ * record, whose target `last.cdn.test` has 11.0.0.3.
+ */
+function listRecords(query: Buffer): [type: number, data: number[]][] {
+  if (query.includes("\x07invalid\0")) return [];
+  if (query.includes("\x05alias")) return [[TYPE.cname, encodeName("last.cdn.test")]];
+  if (query.includes("\x04last\x03cdn")) return [[TYPE.a, [11, 0, 0, 3]]];
+  if (!query.includes("\x05chain"))
+    return [[TYPE.a, query.includes("private") ? [10, 9, 0, 1] : [11, 0, 0, 1]]];
+  return [
+    [TYPE.cname, encodeName("first.cdn.test")],
+    [TYPE.cname, encodeName("second.cdn.test")],
+    [TYPE.a, [11, 0, 0, 2]],
+  ];
+}
+
 function answerQuery(query: Buffer): Buffer {
   const end = query.indexOf(0, 12) + 5;
-  const address = query.includes("private") ? [10, 9, 0, 1] : [11, 0, 0, 1];
-  const hasRecord = query.readUInt16BE(end - 4) === 1 && !query.includes("\x07invalid\0");
-  const record = hasRecord ? [0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, ...address] : [];
-  return Buffer.from([
-    ...query.subarray(0, 2),
-    0x81,
-    0x80,
-    0,
-    1,
-    0,
-    Math.sign(record.length),
-    0,
-    0,
-    0,
-    0,
-    ...query.subarray(12, end),
-    ...record,
-  ]);
+  const records = query.readUInt16BE(end - 4) === TYPE.a ? listRecords(query) : [];
+  const head = [0x81, 0x80, 0, 1, 0, records.length, 0, 0, 0, 0];
+  const answers = records.flatMap(([type, data], index) => {
+    const owner = records[index - 1]?.[1] ?? [0xc0, 12];
+    return [...owner, 0, type, 0, 1, 0, 0, 0, 0, 0, data.length, ...data];
+  });
+  return Buffer.from([...query.subarray(0, 2), ...head, ...query.subarray(12, end), ...answers]);
 }
 
 /** @param servers by their ports */

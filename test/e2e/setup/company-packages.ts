@@ -9,14 +9,21 @@ import { findPrograms } from "../../../scripts/lib/tools.mjs";
 import { unpackPackages } from "../../../scripts/lib/unpacked-packages.mjs";
 import type { SecretServer } from "../../support/secret-server.ts";
 
-export const NPM = "node /npm/bin/npm-cli.js --no-audit --no-fund --no-update-notifier";
+const NPM = "node /npm/bin/npm-cli.js --no-audit --no-fund --no-update-notifier";
 export const PIP = "python3 /pip.whl/pip --disable-pip-version-check";
+export const toAptSource = (scheme: string) =>
+  `deb [trusted=yes] ${scheme}://deb.example.test/debian /`;
+export const installWithApt = (scheme: string) =>
+  `echo '${toAptSource(scheme)}' >/etc/apt/sources.list; mkdir -p /var/cache/apt/archives/partial
+  apt-get -qq -oAcquire::Languages=none update && apt-get -qq install hello && cat /hello-apt`;
+export const NPM_INSTALL = `mkdir /app; cd /app
+  ${NPM} --registry https://npm.example.test/npm install hello && node node_modules/hello`;
 
-const pack = async (...args: string[]) =>
+export const pack = async (...args: string[]) =>
   (await execa("tar", ["-c", ...args], { encoding: "buffer", maxBuffer: 2 ** 30 })).stdout;
 
-/** Adds the host's npm to Debian's clients, and the pip of their release. */
-export async function assembleManagersImage(dir: string): Promise<void> {
+/** Adds the host's npm to Debian's clients, and the pip of their release, and the given tar archives. */
+export async function assembleManagersImage(dir: string, ...added: Uint8Array[]): Promise<void> {
   const blobs = join((await assembleClientsImage()).replace("oci:", ""), "blobs/sha256");
   const [base] = readdirSync(blobs)
     .map((name) => readFileSync(join(blobs, name)))
@@ -30,6 +37,7 @@ export async function assembleManagersImage(dir: string): Promise<void> {
       { tar: base!, compression: "none" },
       { tar: await pack("-h", "-C", dirname(npm), "npm"), compression: "none" },
       { entries: [{ path: "pip.whl", type: "file", sourceFile: join(wheels, wheel) }] },
+      ...added.map((tar) => ({ tar, compression: "none" as const })),
     ],
   });
 }
