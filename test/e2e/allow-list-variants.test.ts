@@ -1,6 +1,4 @@
 /** Allow lists with aliases, the proxy, private networks, builds, and changes of the sandbox. */
-import { mkdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import {
   ADD_OTHER_HOST,
@@ -103,20 +101,22 @@ test("the rules hold in a fork, and after a pause", async () => {
 
 test("the rules hold for the name server of a private network", async () => {
   await daemon.request("POST", "/v1/networks", { name: "inner" });
-  expect(await run(`run -d --name member --network inner ${RULES} web sleep 999`)).toContain("sb-");
+  expect(
+    await run(`run -d --name member --network inner --name-server ${RULES} web sleep 999`),
+  ).toContain("sb-");
   expect(await sh("cat /etc/resolv.conf", "member")).toContain("127.0.0.11");
   await expectRestricted("member");
   await run("rm -f member");
 });
 
 test("the rules hold for a build's steps", async () => {
-  const context = join(daemon.dataDir, "context");
-  mkdirSync(context);
-  writeFileSync(join(context, "Dockerfile"), `FROM web\nRUN ${PROBE}; true\n`);
-  const rules = RULES.replace("--allow-out", "--allow-out-cidr");
-  expect(
-    await run(`tpl build ${context} --name built --cpu 1000 --memory 128 --on-demand ${rules}`),
-  ).toContain("403 Forbidden");
+  const { body } = await daemon.request("POST", "/v1/templates/build", {
+    stages: [{ template: "web", steps: [{ type: "run", words: ["/bin/sh", "-c", PROBE] }] }],
+    step_network: { allow_internet_access: false, allow_out: [ALLOWED] },
+  });
+  const jobId = String(body["job_id"]);
+  expect(await daemon.ended(jobId)).toMatchObject({ status: "FAILED" });
+  expect((await daemon.log(jobId)).join()).toMatch(/403 Forbidden.*bad address/s);
   expectOnlyAllowed();
 });
 

@@ -1,5 +1,7 @@
 /** A sandbox that may reach one domain sends nothing to another, even at the same address. */
+import { createServer } from "node:https";
 import { beforeAll, expect, test } from "vitest";
+import { createAuthority, issueCertificate } from "../../src/daemon/proxy/certificates.ts";
 import {
   ADD_OTHER_HOST,
   ALLOWED,
@@ -10,7 +12,19 @@ import {
   useAllowListNode,
 } from "./setup/allow-list-node.ts";
 
-const { run, sh, queries, listHosts, awaitLog } = await useAllowListNode();
+const hellos: string[] = [];
+const server = createServer({
+  ...(await issueCertificate(await createAuthority("sites", Date.now()), ALLOWED, Date.now())),
+  // busybox's client needs SHA-1.
+  ciphers: "ECDHE+AES:@SECLEVEL=0",
+  sigalgs: "RSA+SHA256:RSA+SHA1",
+  SNICallback(name, done) {
+    hellos.push(name);
+    done(null);
+  },
+});
+const { web, run, sh, queries, listHosts, awaitLog } = await useAllowListNode({ 443: server });
+server.on("request", web.handle as never);
 
 beforeAll(async () => {
   expect(await run(`sandbox run web --name box ${RULES}`)).toContain("sb-");
@@ -33,5 +47,6 @@ test.each([
   expect(await sh(download(`${scheme}://${ALLOWED}/`))).toMatch(/^got /);
   expect(await sh(`${ADD_OTHER_HOST}; ${download(`${scheme}://${OTHER}/`)}`)).toContain(refusal);
   expect(listHosts()).toEqual([ALLOWED]);
+  expect(hellos).toEqual(scheme === "https" ? [ALLOWED] : []);
   await awaitLog(`refused TCP to ${OTHER} at 11.0.0.1:${port}:`);
 });

@@ -48,6 +48,8 @@ enum { PASS = 0, NO_RULES = -1, SANDBOX_PORT = -2, PORT_UNKNOWN = -3, PORT_CLOSE
 int take_rule(const char *verb, const char *value);
 /* For an address that has these names. The port is 0 for a packet without one. */
 int judge_address(const uint8_t *address, uint16_t port, const char *const *names, int name_count);
+/* By the guest's rules, for a name whose address only the node's proxy knows. The name may be empty. */
+int judge_unresolved(const char *name, uint16_t port);
 /* Whether the guest may use the name servers at all. */
 int judge_question(void);
 /* For a query. The empty name passes only if all names do. */

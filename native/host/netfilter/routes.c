@@ -24,6 +24,8 @@ static int judge_host(int protocol, const uint8_t *address, uint16_t port, int i
   return verdict == PASS || by_port == SANDBOX_PORT ? by_port : verdict;
 }
 
+static int is_fallback(const uint8_t *address) { return !memcmp(address, fallback_address, 16) && has_node_proxy(); }
+
 struct route find_route(int protocol, const uint8_t *dialled, uint16_t port, int is_new) {
   uint8_t inner[16];
   const uint8_t *address = unwrap(dialled, inner);
@@ -32,9 +34,10 @@ struct route find_route(int protocol, const uint8_t *dialled, uint16_t port, int
   struct route route = {0};
   if (is_host(address)) {
     route.verdict = address == dialled ? judge_host(protocol, address, port, is_new) : PORT_CLOSED;
-  } else if (!memcmp(address, fallback_address, 16) && has_node_proxy()) {
-    /* Only the daemon's proxy learns which name is meant, so it applies the rules. */
+  } else if (is_fallback(address)) {
+    /* The daemon's proxy applies the rules to the first name, but may not read the later names. */
     route.verdict = protocol == TCP ? judge_question() : PORT_CLOSED;
+    if (judge_unresolved("", port) != PASS) route.check = SITES;
   } else if (judge_address(address, port, 0, 0) != PASS) {
     route.verdict = judge_address(address, port, names, find_names(address, names));
     route.check = SITES;
@@ -50,5 +53,6 @@ struct route find_route(int protocol, const uint8_t *dialled, uint16_t port, int
 
 int judge_site(const uint8_t *dialled, uint16_t port, const char *name) {
   uint8_t inner[16];
+  if (is_fallback(dialled)) return judge_unresolved(name, port);
   return judge_address(unwrap(dialled, inner), port, &name, *name != 0);
 }

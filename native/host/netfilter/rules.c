@@ -94,11 +94,16 @@ static int is_of_domain(const char *name, const char *domain) {
   return whole > end && !strcasecmp(name + whole - end, domain + 1);
 }
 
+static int allows_all(const struct rule *rule) {
+  return rule->verdict == PASS && rule->net.bits == 96 && is_v4(rule->net.address);
+}
+
+/* `address` is 0 if it is unknown. */
 struct destination { const uint8_t *address; uint16_t port; const char *const *names; int name_count; };
 
 static int matches(const struct set *set, const struct rule *rule, const struct destination *to) {
   if (rule->port && rule->port != to->port) return 0;
-  if (rule->kind == NET) return is_in(&rule->net, to->address);
+  if (rule->kind == NET) return to->address ? is_in(&rule->net, to->address) : allows_all(rule);
   if (rule->kind == OTHERWISE) return 1;
   for (int at = 0; at < to->name_count; at++)
     if (is_of_domain(to->names[at], set->domain[rule->domain])) return 1;
@@ -120,6 +125,10 @@ int judge_address(const uint8_t *address, uint16_t port, const char *const *name
   for (int at = 0; at < SETS && verdict == PASS; at++)
     verdict = is_given[at] ? judge_by(sets[at], &to) : NO_RULES;
   return verdict;
+}
+
+int judge_unresolved(const char *name, uint16_t port) {
+  return judge_by(sets[GUEST_SET], &(struct destination){0, port, &name, *name != 0});
 }
 
 int judge_question(void) {
