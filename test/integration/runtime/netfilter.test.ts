@@ -259,8 +259,8 @@ describe("a redirected connection", () => {
 
   test("begins with a preamble that QEMU has no part in", async () => {
     const rules = BEHIND_PROXY + formatGuestRules({ allowOut: ["a.test"], denyOut: [ALL] });
-    expect(await sendHello(rules, FALLBACK_ADDRESS, 80)).toBe(
-      `${TOKEN}\xc6\x13\xff\xfe\0\x50\0hello`,
+    expect(await sendHello(rules, FALLBACK_ADDRESS, 81)).toBe(
+      `${TOKEN}\xc6\x13\xff\xfe\0\x51\0hello`,
     );
   });
 
