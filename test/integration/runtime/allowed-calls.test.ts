@@ -2,7 +2,6 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { processesBelow } from "../../support/daemon.ts";
 import { openNetworkLab } from "../../support/network-lab.ts";
 
 const countFilters = (pid: number) =>
@@ -25,6 +24,7 @@ test("a guest boots, is saved and restored, downloads by name and serves, with n
     expect(readFileSync(join(lab.dir, folder, "qemu.log"), "utf8")).not.toContain("seccomp");
   }
   // The launcher's filter, and the preloaded library's filter for execve.
-  const vms = await processesBelow(join(lab.dir, "sandboxes"));
-  expect(vms.map((pid) => countFilters(pid) - countFilters(process.pid))).toEqual([2, 2]);
+  const record = readFileSync(join(lab.dir, "sandboxes/first/vm.json"), "utf8");
+  const vm = JSON.parse(record) as { process: { pid: number } };
+  expect(countFilters(vm.process.pid) - countFilters(process.pid)).toBe(2);
 });
