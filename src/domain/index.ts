@@ -4,6 +4,7 @@ export type * from "./access/call-context.ts";
 export * from "./access/ownership.ts";
 export * from "./access/project-policy.ts";
 export * from "./access/project-reach.ts";
+export * from "./access/project-suspension.ts";
 export * from "./access/project.ts";
 export * from "./access/quota.ts";
 export * from "./access/usage.ts";
@@ -222,6 +223,7 @@ export * from "./sandbox/pending-kills.ts";
 
 export * from "./sandbox/released-containers.ts";
 export * from "./sandbox/sandbox.ts";
+export * from "./sandbox/suspended-time.ts";
 export * from "./sandbox/state.ts";
 export * from "./sandbox/start-steps.ts";
 export * from "./sandbox/unconfirmed-boot.ts";

@@ -93,6 +93,19 @@ export const fakeProjects = (
 ): ProjectService => ({
   list: () => [aProject("acme")],
   get: aProject,
+  async suspend(name, request, context) {
+    enter("suspendProject", { name, ...request }, context);
+    return {
+      project: { ...aProject(name), suspended: { at: AT, by: context.actor } },
+      confirmed: true,
+      nodes: [],
+    };
+  },
+  async resume(name, request, context) {
+    enter("resumeProject", { name, ...request }, context);
+    return { project: aProject(name), confirmed: true, nodes: [] };
+  },
+  readSuspension: async (name) => ({ project: aProject(name), confirmed: true, nodes: [] }),
   async create(request, context) {
     enter("createProject", request, context);
     return { ...aProject(request.name), ...request };

@@ -68,6 +68,11 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
   const healthChecks = new HealthChecks(deps);
   const autoDelete = new AutoDelete({
     ...base,
+    async awaitSuspensions({ status }) {
+      await given.durability.awaitChanges();
+      // Another node may have cut the client off, for a suspension that this node has yet to learn.
+      if (status !== "STOPPED") await state.catchUp();
+    },
     sandboxes: { list: (ids) => sandboxes.list(ids), remove: releasedContainers.remove },
   });
   const autoStarts = new AutoStarts({

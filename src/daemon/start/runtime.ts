@@ -246,6 +246,7 @@ export async function createRuntime(
     memoryBrake,
     cleanupPlans,
     getDurabilityHooks: () => state.getUpperLayers().durability.sandboxHooks,
+    awaitChanges: () => state.getUpperLayers().durability.awaitChanges(),
     dir: dirs.sandboxes,
     poolSize: config.sandbox_pool_size,
     cpuCount: usableCores(),

@@ -64,6 +64,7 @@ import { createUsage, type Usage } from "./usage.ts";
 import type { MembershipActions, SharedPort, Transport } from "../../gossip/index.ts";
 import type { DiskRpc } from "../control/disk/disk-rpc.ts";
 import { createStorageView } from "../control/disk/view.ts";
+import { createSuspensionService } from "../control/access/suspension-service.ts";
 
 /** The services, and the workers that they share with the timers. */
 export interface Control {
@@ -280,7 +281,15 @@ export function createControl(
     nodes: nodeService,
     cluster: { ...clusterService, moveAndLeave: ({ timeout_s }) => leaving.run(timeout_s) },
     accessTokens: state.accessTokens,
-    projects: { ...state.projects, delete: (name) => deleteProject({ records, services }, name) },
+    projects: {
+      ...state.projects,
+      ...createSuspensionService({
+        ...state,
+        listUnsettled: sandboxes.suspension.listUnsettled,
+        isBuilding: builds.isBuilding,
+      }),
+      delete: (name) => deleteProject({ records, services }, name),
+    },
     usage: usage.service,
     history: history.service,
     audit: state.auditTrail,

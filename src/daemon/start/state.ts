@@ -91,6 +91,7 @@ import { createCatchUp } from "../control/records/catch-up.ts";
 import { listOwnRecords } from "../control/cluster/own-records.ts";
 import { ImageDamage } from "../control/artifacts/image-damage.ts";
 import type { UpperLayers } from "./upper-layers.ts";
+import { ProjectSuspensions } from "../control/records/project-suspensions.ts";
 
 export type Closers = (() => Promise<void>)[];
 
@@ -163,6 +164,7 @@ export interface ClusterState {
 
 /** What is open before the node can convert images. */
 export interface BaseState extends DaemonDeps, AllNodeDeps, DiskState, ClusterState {
+  readonly projectSuspensions: ProjectSuspensions;
   readonly jobLog: JobLog;
   readonly getUpperLayers: () => UpperLayers;
   readonly takeReadRefs?: RefsAhead["take"];
@@ -440,7 +442,8 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       opened,
     );
   const projects = createProjects(node);
-  const accessTokens = createAccessTokens({ ...node, projects });
+  const projectSuspensions = new ProjectSuspensions(projects);
+  const accessTokens = createAccessTokens({ ...node, projects, projectSuspensions });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
   );
@@ -479,6 +482,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     isInBucket,
     accessTokens,
     projects,
+    projectSuspensions,
     quotas,
     templateSizes,
     templateQuota: createTemplateQuota(quotas, templateSizes, node),

@@ -11,6 +11,7 @@ export interface UpperLayers {
   readonly durability: {
     readonly sandboxHooks: DurabilityHooks;
     readonly volumeHooks: VolumeCopyHooks;
+    readonly awaitChanges: () => Promise<void>;
   };
   /** Sandboxes, volumes and builds claim quota, and the quotas count all of them. */
   readonly findHoldings: () => OwnHoldings | undefined;

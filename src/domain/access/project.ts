@@ -55,6 +55,10 @@ export const projectSchema = z.looseObject({
     .looseObject({ at: timestampSchema, by: shortTextSchema, reason: textSchema.optional() })
     .optional()
     .describe("present while the project is suspended"),
+  past_suspensions: z
+    .object({ total_ms: z.number(), ended_at: timestampSchema })
+    .optional()
+    .describe("the length of all its suspensions that have ended, and the end of the last"),
   created_at: timestampSchema,
   created_by: shortTextSchema,
 });

@@ -169,6 +169,7 @@ export const ERRORS = {
   project_not_found: row(404, 3, "project not found"),
   project_name_taken: row(409, 4, "a project has this name"),
   project_in_use: row(409, 4, "the project still owns something"),
+  project_suspended: row(403, 8, "the project is suspended"),
   address_not_allowed: row(403, 8, "the project may not use this address"),
   webhook_not_found: row(404, 3, "webhook not found"),
   webhook_name_taken: row(409, 4, "a webhook has this name"),

@@ -69,6 +69,8 @@ export interface ResnapshotSight {
   /** Finds the job with that request id. */
   readonly job: (requestId: string) => JobRecord | undefined;
   readonly hasActiveJob: (templateId: string) => boolean;
+  /** The jobs of a suspended project wait, and would delay all other templates. */
+  readonly isSuspended?: (templateId: string) => boolean;
   /** When a sandbox of the template last started or ended on any node; blank if never. */
   readonly lastUsedAt: (templateId: string) => string;
   /** Milliseconds since the epoch. */
@@ -156,6 +158,7 @@ function firstCandidate(sight: ResnapshotSight): TemplateCandidate | undefined {
   let first: TemplateCandidate | undefined;
   for (const [template_id, [replica]] of sight.candidates()) {
     if (replica === undefined || sight.hasActiveJob(template_id)) continue;
+    if (sight.isSuspended?.(template_id) === true) continue;
     const candidate = { template_id, usedAt: sight.lastUsedAt(template_id), ...replica };
     if (first === undefined || comesBefore(candidate, first)) first = candidate;
   }
@@ -188,6 +191,7 @@ export function resnapshotStep(
 
 function turnStep(turn: Turn, sight: ResnapshotSight): ResnapshotStep {
   const { template_id, node_id, request_id } = turn;
+  if (sight.isSuspended?.(template_id) === true) return { step: "drop" };
   const job = sight.job(request_id);
   if (job === undefined) return unrequestedStep(turn, sight);
   if (isActiveJob(job)) {

@@ -110,6 +110,8 @@ export const jobRecordSchema = z.looseObject({
   workers: z.array(shortTextSchema).optional(),
   /** Nodes that had too little disk space for the build. */
   no_room_on: z.array(shortTextSchema).optional(),
+  /** Runs that its project's suspensions have ended. They do not count as failed attempts. */
+  suspended_runs: z.number().int().optional(),
   trace_id: traceIdSchema.optional(),
   /** The job's span, to which every node adds its own. */
   trace: spanContextSchema.optional(),

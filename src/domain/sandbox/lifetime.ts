@@ -41,6 +41,9 @@ export const nextTimeoutAt = ({
     ? idle_end_at
     : end_at;
 
+const resumedAtMs = ({ project_resumed_at: at }: SandboxInfo): number =>
+  at === undefined ? -Infinity : Date.parse(at);
+
 /** Returns when `delete_after_s` ends a sandbox that is paused or stopped. */
 export function findDeletionAt(info: SandboxInfo): string | undefined {
   const { status, paused_at, end, delete_after_s, shutdown_pause, recovered } = info;
@@ -48,7 +51,11 @@ export function findDeletionAt(info: SandboxInfo): string | undefined {
   // A sandbox that its host's shutdown has paused is about to resume.
   if (since === undefined || shutdown_pause !== undefined) return undefined;
   // A recovered sandbox may have run after the pause that its checkpoint shows.
-  const sinceMs = Math.max(Date.parse(since), Date.parse(recovered?.at ?? since));
+  const sinceMs = Math.max(
+    Date.parse(since),
+    Date.parse(recovered?.at ?? since),
+    resumedAtMs(info),
+  );
   return endAfter(sinceMs, delete_after_s);
 }
 
@@ -107,8 +114,12 @@ export function withTimeLimits(sandbox: SandboxInfo, quota: Quota, nowMs: number
   if (sandbox.project === undefined || sandbox.status === "STOPPED") return sandbox;
   const info = withoutTimeLimits(sandbox);
   if (info.status === "PAUSED") {
+    if (info.shutdown_pause?.for_suspension === true) return info;
     const pausedAt = info.paused_at === undefined ? nowMs : Date.parse(info.paused_at);
-    const paused_until = endAfter(pausedAt, quota.max_paused_s ?? undefined);
+    const paused_until = endAfter(
+      Math.max(pausedAt, resumedAtMs(info)),
+      quota.max_paused_s ?? undefined,
+    );
     return paused_until === undefined ? info : { ...info, paused_until };
   }
   if (info.status !== "RUNNING") return info;

@@ -225,9 +225,22 @@ export const sandboxSchema = z.looseObject({
         .boolean()
         .optional()
         .describe("a move has paused it, so its restart policy does not boot it"),
+      for_suspension: z.boolean().optional().describe("it continues when its project is resumed"),
+      left_s: z.number().optional().describe("replaces end_at: seconds from the resume"),
+      was_asleep: z.boolean().optional().describe("it continues asleep"),
     })
     .optional()
-    .describe("it was paused for its host's shutdown or for a move, and resumes by itself"),
+    .describe(
+      "it was paused for its host's shutdown, a move or its project's suspension, and resumes by itself",
+    ),
+  project_suspended_ms: z
+    .number()
+    .optional()
+    .describe("the part of its project's past_suspensions that its deadlines take into account"),
+  project_resumed_at: z
+    .string()
+    .optional()
+    .describe("the end of its last suspension, from which its time paused or stopped counts anew"),
   pending_kills: z
     .object({
       pids: z.array(z.number()),

@@ -82,12 +82,13 @@ export interface StartFailure {
 function isStartRetried(info: SandboxInfo, { step, error, isRequested }: StartFailure): boolean {
   const { status, main, wanted } = info;
   if (wanted?.state === "stopped" || isBootUnconfirmed(info)) return true;
-  const mayPass = isAppError(error) && error.row.retryable;
+  const isSuspended = isAppError(error, "project_suspended");
+  const mayPass = isSuspended || (isAppError(error) && error.row.retryable);
   // The restart policy has its own delays, and its own limit of attempts.
   if (status === "STOPPED" || step === "resume")
     return mayPass && !isRequested && wanted?.cause !== "policy";
   // A row must not go on saying that a command runs unless the guest has confirmed that.
-  if (status === "PAUSED" || main?.pending !== true) return true;
+  if (status === "PAUSED" || isSuspended || main?.pending !== true) return true;
   if (isAppError(error, "driver_unavailable") || isAppError(error, "daemon_draining")) return true;
   return !isRequested && (mayPass || step !== "launch");
 }

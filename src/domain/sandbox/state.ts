@@ -9,7 +9,7 @@ import type { SandboxEnd } from "../guest/commands/end-reason.ts";
 import type { DriverSandbox } from "../guest/driver/runtime-driver.ts";
 import { endRun, withNewDeadline, withTimeLimits, withoutTimeLimits } from "./lifetime.ts";
 import { carryPendingKills } from "./pending-kills.ts";
-import type { PauseMode, SandboxInfo } from "./sandbox.ts";
+import { type PauseMode, type SandboxInfo, endAfter } from "./sandbox.ts";
 import { toWantedAfterExit } from "./wanted-changes.ts";
 
 /** The states in which a sandbox remains until something happens to it. */
@@ -73,7 +73,8 @@ export const SANDBOX_STATES: Readonly<
   },
   paused: {
     meaning: "It is saved, and its timeout does not run.",
-    accepts: ["update", "run", "exit", ...ENDINGS],
+    // A sandbox that slept before its project's suspension sleeps again afterwards.
+    accepts: ["update", "run", "sleep", "exit", ...ENDINGS],
   },
   stopped: {
     meaning: "Only its disk is left.",
@@ -202,6 +203,9 @@ export function transition(
 /** A move that fails leaves a sandbox paused as it was. */
 const KEEPS_PAUSE: readonly SandboxEvent["type"][] = ["leave", "cancel"];
 
+const findKeptEnd = ({ shutdown_pause: pause }: SandboxInfo, nowMs: number): string | undefined =>
+  pause?.end_at ?? endAfter(nowMs, pause?.left_s);
+
 function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): SandboxModel {
   const { state } = model;
   if (event.type === "update") return toSandboxModel({ ...model.info, ...event.fields }, state);
@@ -222,8 +226,13 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
       return toSandboxModel(info, { kind: "restarting", from: state });
     case "fall_asleep":
       return toSandboxModel(info, { kind: "falling_asleep", from: state, since });
-    case "sleep":
-      return toSandboxModel(info, { kind: "asleep", since });
+    case "sleep": {
+      const continued = state.kind === "paused" && {
+        shutdown_pause: undefined,
+        end_at: findKeptEnd(info, nowMs) ?? endAfter(nowMs, info.timeout_s),
+      };
+      return toSandboxModel({ ...info, ...continued }, { kind: "asleep", since });
+    }
     case "leave":
       return toSandboxModel(info, { kind: "leaving", from: state });
     case "cancel":
@@ -234,7 +243,7 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
       const isNewRun = info.status === "STARTING" || info.status === "PAUSED";
       const timed = isNewRun ? withNewDeadline(own, nowMs, timeoutS) : own;
       // Its owner has not asked for a shutdown's pause, so that pause does not renew the timeout.
-      const end_at = isNewRun && timeoutS === undefined ? info.shutdown_pause?.end_at : undefined;
+      const end_at = isNewRun && timeoutS === undefined ? findKeptEnd(info, nowMs) : undefined;
       const running = {
         ...withoutFields(timed, "shutdown_pause", "restart_error"),
         ...(end_at && { end_at }),

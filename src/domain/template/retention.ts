@@ -115,6 +115,8 @@ export interface RetentionSight {
     readonly saidAt?: readonly string[];
   };
   readonly hasActiveJob: (templateId: string) => boolean;
+  /** `suspendedUntilMs` of the template's project. */
+  readonly suspendedUntilMs?: (template: TemplateRecord) => number;
   /** Milliseconds since the epoch. */
   readonly now: number;
 }
@@ -208,12 +210,17 @@ export function planRetention(
       if (ttlMs === 0 && !superseded.has(one)) return [];
       const use = sight.use(one.template_id);
       const since = lastUse(one, use, sight.now);
-      const isUnused = ttlMs > 0 && (since === undefined || sight.now - since > ttlMs);
+      const resumedMs = sight.suspendedUntilMs?.(one) ?? -Infinity;
+      const isUnused =
+        ttlMs > 0 && (since === undefined || sight.now - Math.max(since, resumedMs) > ttlMs);
       if (!isUnused && !superseded.has(one)) return [];
       // Its own name does not keep a template that was made to expire.
       const ownName = one.expire_after_s && qualifiedName(one.project, one.display_name ?? "");
       const tag = tagged.get(one.template_id)?.findLast(({ name }) => name !== ownName);
-      const kept = keptBy(one, use.count, tag?.reason, sight);
+      const kept =
+        resumedMs === Infinity
+          ? "its project is suspended"
+          : keptBy(one, use.count, tag?.reason, sight);
       return [
         {
           template_id: one.template_id,

@@ -32,6 +32,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "webhooks",
   "history",
   "quotas",
+  "project-suspension",
   "usage",
   "move",
   "copies",

@@ -76,6 +76,8 @@ export type Protocol =
   | "idempotency"
   /** What a project has, and is about to get, on a node. */
   | "quotas"
+  /** How far a node is with the suspension or the resume of a project. */
+  | "project-suspension"
   /** What projects have consumed on a node. */
   | "usage"
   /** What a node, its projects and its sandboxes have used in the last day. */

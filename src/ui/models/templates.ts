@@ -487,6 +487,8 @@ const NOTICES = {
   "webhook-deleted": "The webhook was deleted.",
   "project-created": "The project was created. Make a token for its users.",
   "project-saved": "The project was saved.",
+  "project-suspended": "The project is suspended.",
+  "project-resumed": "The project is resumed.",
   "project-deleted": "The project was deleted.",
   "selection-done": "Done for all that were selected.",
   "signed-out": "You are signed out. You can still read everything but secret values.",

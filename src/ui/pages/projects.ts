@@ -5,6 +5,7 @@ import {
   type QuotaStatus,
   type Resource,
   type UsageReport,
+  type SuspensionReport,
 } from "../../domain/index.ts";
 import {
   commandBox,
@@ -26,6 +27,7 @@ import { limitsTable, usageTable } from "./usage.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
 import { policyCard } from "../fragments/project-policy.ts";
+import { suspensionCard } from "../fragments/suspension.ts";
 
 export const PROJECTS = { href: "/ui/projects", text: "Projects" } as const;
 export const projectPath = (name: string, more = ""): string =>
@@ -38,7 +40,9 @@ const COLUMNS: readonly (readonly [string, Resource, (value: number) => string])
   ["Disk", "disk_bytes", formatSize],
 ];
 
-function row({ project, limits, used }: QuotaStatus): Html {
+type ProjectRow = QuotaStatus & Pick<Project, "suspended">;
+
+function row({ project, limits, used, suspended }: ProjectRow): Html {
   const cells = COLUMNS.map(([label, resource, format]) => {
     const [use, limit] = [used[resource], findLimit(limits, resource)];
     return html`<td class="num">
@@ -50,7 +54,10 @@ function row({ project, limits, used }: QuotaStatus): Html {
     </td>`;
   });
   return html`<tr>
-    <th scope="row"><a class="row" href="${projectPath(project)}">${project}</a></th>
+    <th scope="row">
+      <a class="row" href="${projectPath(project)}">${project}</a
+      >${suspended === undefined ? nothing : html` <span class="sub">suspended</span>`}
+    </th>
     ${cells}
   </tr>`;
 }
@@ -62,7 +69,7 @@ const lastKnown = (quotas: readonly QuotaStatus[]): Html => {
     : html`<p class="err">No response from ${silent.join(", ")}: the last known use counts.</p>`;
 };
 
-export const projectsPage = (list: ListPage<QuotaStatus>): Html =>
+export const projectsPage = (list: ListPage<ProjectRow>): Html =>
   html`${pageHead({
     title: "Projects",
     lead: "A project's tokens see only what it owns, and what is shared with all projects.",
@@ -85,8 +92,13 @@ export function projectPage(
   quota: QuotaStatus,
   report: UsageReport,
   now: number,
+  suspension?: SuspensionReport,
 ): Html {
   const { name } = project;
+  const toggle =
+    project.suspended === undefined
+      ? html`<a class="btn" href="${projectPath(name, "/suspend")}">Suspend</a>`
+      : confirmLink(projectPath(name, "/resume"), "Resume");
   const disk = Object.entries(quota.disk).map(([kind, bytes]) => `${kind} ${formatSize(bytes)}`);
   return html`${pageHead({
       title: name,
@@ -95,8 +107,9 @@ export function projectPage(
       actions: html`<a class="btn" href="/ui/sandboxes?project=${name}">Sandboxes</a
         ><a class="btn" href="/ui/tokens/new?project=${name}">Make a token</a
         ><a class="btn" href="${projectPath(name, "/edit")}">Edit</a
-        >${confirmLink(projectPath(name, "/delete"), "Delete", "danger")}`,
+        >${toggle}${confirmLink(projectPath(name, "/delete"), "Delete", "danger")}`,
     })}
+    ${suspension === undefined ? nothing : suspensionCard(suspension, now)}
     ${lastKnown([quota])}${limitsTable(quota)}${graphsPlaceholder({ project: name })}
     <section>
       <h2>Usage since ${report.since.slice(0, 10)}</h2>

@@ -101,6 +101,8 @@ export const ACTION_ROLES: Readonly<Record<string, ActionNeed>> = {
   "/tokens/:id/revoke": "admin",
   "/new-project": "admin",
   "/projects/:name/edit": "admin",
+  "/projects/:name/suspend": "admin",
+  "/projects/:name/resume": "admin",
   "/projects/:name/delete": "admin",
   "/audit": "admin",
 };

@@ -10,6 +10,7 @@ import type { Ui, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { createSubmissions } from "./submissions.ts";
 import { takeListPage } from "../models/paging.ts";
+import { registerSuspensions } from "./project-suspensions.ts";
 
 /** Each row takes a request to every node. */
 const ROWS = 25;
@@ -23,7 +24,12 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, "/v1/projects");
     if (json !== undefined) return json;
     const list = takeListPage(services.projects.list(), pagePath(c), ({ name }) => [name], ROWS);
-    const items = await Promise.all(list.items.map(({ name }) => services.usage.quota(name)));
+    const items = await Promise.all(
+      list.items.map(async ({ name, suspended }) => ({
+        ...(await services.usage.quota(name)),
+        suspended,
+      })),
+    );
     return ui.show(c, {
       title: "Projects",
       tone: "idle",
@@ -39,9 +45,13 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
     const { name } = project;
     const json = redirectToJson(c, `/v1/projects/${name}`);
     if (json !== undefined) return json;
-    const [quota, report] = await Promise.all([
+    const showsNodes =
+      (project.suspended ?? project.past_suspensions) !== undefined &&
+      c.get("access").caller?.project === undefined;
+    const [quota, report, suspension] = await Promise.all([
       services.usage.quota(name),
       services.usage.report({ project: name, period: "day" }),
+      showsNodes ? services.projects.readSuspension(name) : undefined,
     ]);
     return ui.show(c, {
       title: `Project ${name}`,
@@ -51,7 +61,7 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
       jsonUrl: `/v1/projects/${name}`,
       command: commandLines.of("project", "quota", name),
       extras: ["graphScript"],
-      body: projectPage(project, quota, report, clock.now()),
+      body: projectPage(project, quota, report, clock.now(), suspension),
     });
   });
   app.get("/projects/:name/delete", (c) => {
@@ -76,6 +86,7 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
     }),
   );
   registerForms(app, ui);
+  registerSuspensions(app, ui);
 }
 
 function registerForms(app: Hono<UiEnv>, ui: Ui): void {

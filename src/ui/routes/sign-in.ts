@@ -102,7 +102,13 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
         path: "/ui/sign-in",
         body: signInPage(ui.pageContext(c), next, error),
       },
-      error === undefined ? 200 : error.code === "unauthorized" ? 401 : 429,
+      error === undefined
+        ? 200
+        : error.code === "unauthorized"
+          ? 401
+          : error.code === "project_suspended"
+            ? 403
+            : 429,
     );
   app.get("/sign-in", (c) => show(c, readNext(c.req.query("next"))));
   app.post("/sign-in", async (c) => {
@@ -118,7 +124,10 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
       c.set("actor", `token:${name}`);
       return c.redirect(next, 303);
     } catch (error) {
-      if (!isAppError(error) || !["unauthorized", "too_many_requests"].includes(error.code)) {
+      if (
+        !isAppError(error) ||
+        !["unauthorized", "project_suspended", "too_many_requests"].includes(error.code)
+      ) {
         throw error;
       }
       // Set for the audit row, because the request was refused although the response is a page.

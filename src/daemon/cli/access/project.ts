@@ -18,6 +18,7 @@ import {
   withPolicyOptions,
   type PolicyFlags,
 } from "./project-policy.ts";
+import { registerSuspension } from "./project-suspension.ts";
 
 interface Flags extends QuotaFlags, PolicyFlags, DurableDefaultFlags {
   readonly json?: boolean;
@@ -111,6 +112,11 @@ export function registerProject(program: Command, context: CliContext): void {
       context.withClient(command, async (client) => {
         const list = await client.call("GET /v1/projects");
         io.out(flags.json === true ? json(list) : formatProjects(list.items));
+        for (const { name, suspended } of flags.json === true ? [] : list.items) {
+          if (suspended === undefined) continue;
+          const { at, by, reason } = suspended;
+          io.err(`note: ${name} was suspended at ${at} by ${by}${reason ? `: ${reason}` : ""}\n`);
+        }
       }),
     );
   registerQuota(group, context);
@@ -130,6 +136,7 @@ export function registerProject(program: Command, context: CliContext): void {
           io.out(policyText(project));
       }),
     );
+  registerSuspension(group, context);
   group
     .command("delete")
     .alias("rm")

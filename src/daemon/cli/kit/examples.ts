@@ -126,6 +126,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "cluster status": ["@", "@ --json"],
   "cluster drain": ["@", "@ host-2"],
   "token create": ["@ --name ci --role write", "@ --name agent --role use --template 'web*'"],
+  "project suspend": ["@ shop", "@ shop --reason unpaid --timeout 5m"],
   "project create": ["@ shop"],
   "webhook create": ["@ alerts https://hooks.example.com/sandboxes"],
 };

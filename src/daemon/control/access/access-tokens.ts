@@ -39,13 +39,14 @@ export interface AccessTokens extends AccessTokenService {
   find(sha256: string): AccessToken | undefined;
   /** False for a token that was revoked, has expired or is unknown, unless none is required. */
   isActive(tokenId: string): boolean;
+  isSuspended(project: string): boolean;
   /** Records the time of last use, throttled and in the background. */
   used(token: AccessToken): void;
   stop(): void;
 }
 
 export interface AccessTokenDeps extends NodeDeps<
-  "clock" | "random" | "log" | "catalog" | "records"
+  "clock" | "random" | "log" | "catalog" | "records" | "projectSuspensions"
 > {
   readonly projects: Pick<Projects, "read">;
 }
@@ -133,6 +134,7 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
       const token = records.get("token", tokenId);
       return token === undefined ? !isRequired : accessTokenState(token, clock.now()) === "active";
     },
+    isSuspended: (project) => deps.projectSuspensions?.isSuspended({ project }) === true,
     list: () => ({
       items: all()
         .sort((a, b) => (a.created_at < b.created_at ? 1 : -1))

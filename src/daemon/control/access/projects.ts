@@ -16,7 +16,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
-export interface Projects extends Omit<ProjectService, "delete"> {
+export interface Projects extends Pick<ProjectService, "list" | "get" | "create" | "change"> {
   /** From memory, and cheap enough for every request. */
   find(name: string): Project | undefined;
   /**

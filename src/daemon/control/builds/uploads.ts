@@ -24,6 +24,7 @@ import {
   type UploadList,
   qualifiedName,
   uploadHash,
+  suspendedUntilMs,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
@@ -32,7 +33,7 @@ import { countUploadBytes, UploadClaim } from "./upload-claim.ts";
 
 export const UPLOAD_KEPT_MS = 24 * 60 * 60_000;
 
-export interface UploadDeps extends NodeDeps<"clock" | "log"> {
+export interface UploadDeps extends NodeDeps<"clock" | "log" | "projectSuspensions"> {
   readonly dir: string;
   readonly random: Pick<Random, "uuid">;
   readonly space: Pick<Space, "reserve">;
@@ -286,6 +287,8 @@ export class Uploads {
       if (name.endsWith(ORIGIN) && this.#stored.has(name.slice(0, -ORIGIN.length))) continue;
       const found = await stat(path).catch(() => undefined);
       if (found === undefined || clock.now() - found.mtimeMs < UPLOAD_KEPT_MS) continue;
+      const project = this.#deps.projectSuspensions?.find(this.#stored.get(name)?.origin);
+      if (clock.now() - suspendedUntilMs(project) < UPLOAD_KEPT_MS) continue;
       await (this.#stored.has(name) ? this.removeOwn(name) : rm(path, { force: true }));
       log.info("an unused upload was deleted", { name });
     }

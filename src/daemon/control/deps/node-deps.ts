@@ -18,6 +18,7 @@ import type { Leaderships } from "../records/leaderships.ts";
 import type { Nodes } from "../records/nodes.ts";
 import type { Facts, Records } from "../records/records.ts";
 import type { WorkQueues } from "../../work/work-queues.ts";
+import type { ProjectSuspensions } from "../records/project-suspensions.ts";
 
 export interface AllNodeDeps {
   /** The id of this node. */
@@ -35,6 +36,8 @@ export interface AllNodeDeps {
   /** Facts that this node publishes about itself. */
   readonly facts: Facts;
   readonly hub: EventHub;
+  /** Absent where there are no projects. */
+  readonly projectSuspensions?: ProjectSuspensions;
 
   readonly dataDir: string;
   readonly store: ArtifactStore;

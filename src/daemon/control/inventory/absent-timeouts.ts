@@ -8,6 +8,8 @@ import {
   volumeKey,
   type SandboxSummary,
   type VolumeSummary,
+  LIMITS,
+  suspendedUntilMs,
 } from "../../../domain/index.ts";
 import type { Liveness, Transport } from "../../../gossip/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -19,7 +21,9 @@ const MIN_DOWN_MS = 10_000;
 /** Each check reads all sandboxes of the node. */
 const MIN_CHECK_MS = 1_000;
 
-export interface AbsentTimeoutDeps extends NodeDeps<"clock" | "queues" | "members"> {
+export interface AbsentTimeoutDeps extends NodeDeps<
+  "clock" | "queues" | "members" | "projectSuspensions"
+> {
   readonly liveness: Pick<Liveness, "isUp" | "onChange">;
   readonly transport: Pick<Transport, "connections" | "onConnection">;
   readonly inventory: Inventory;
@@ -103,6 +107,9 @@ export function createAbsentTimeouts(deps: AbsentTimeoutDeps): WorkQueue {
       const nowMs = hasSkew(nodeId) ? undefined : clock.now();
       let nextMs = Infinity;
       for (const sandbox of inventory.sandboxes(nodeId)) {
+        // Only its node knows how a suspension has changed a sandbox's deadlines.
+        const resumedMs = suspendedUntilMs(deps.projectSuspensions?.find(sandbox));
+        if (resumedMs > clock.now() - downMs - LIMITS.clockSkewMs) continue;
         const leftMs = timeToExpiryMs(sandbox.expiry ?? {}, downMs, nowMs);
         if (leftMs <= 0) inventory.markExpired(sandbox);
         else nextMs = Math.min(nextMs, leftMs);

@@ -42,11 +42,15 @@ const runsNoCommand = ({ purpose, lease, mounts, main }: SandboxInfo): boolean =
 const isNotRunning = (error: unknown): boolean =>
   isAppError(error, "sandbox_not_found") || isAppError(error, "wrong_status");
 
-/** @throws AppError sandbox_unavailable if the guest will run soon, else volume_in_use */
+/** @throws AppError sandbox_unavailable if the guest will run soon, else project_suspended or volume_in_use */
 function assertRunning({ sandbox_id, status, shutdown_pause }: SandboxInfo, key: string): void {
   if (status === "RUNNING") return;
   const code = status === "STARTING" || shutdown_pause ? "sandbox_unavailable" : "volume_in_use";
   const what = `sandbox ${sandbox_id} has the volume ${splitName(key).name}, and is ${status}`;
+  if (shutdown_pause?.for_suspension === true)
+    throw new AppError("project_suspended", `${what} since the suspension of its project`, {
+      meta: { sandbox_id },
+    });
   throw new AppError(code, what, { meta: { sandbox_id } });
 }
 

@@ -8,13 +8,14 @@ import {
   isAppError,
   isBootUnconfirmed,
   withTimeLimit,
+  isPausedForSuspension,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
 import type { Release } from "../sandboxes/temporary-guests.ts";
 
-export interface LeaseDeps extends NodeDeps<"clock" | "queues" | "hub"> {
+export interface LeaseDeps extends NodeDeps<"clock" | "queues" | "hub" | "projectSuspensions"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "powerOff" | "update" | "remove" | "beginUse">;
 }
 
@@ -117,6 +118,9 @@ export class GuestLeases {
       const info = this.#find(id);
       if (info === undefined || this.isLeased(id)) return;
       const { purpose, lease, status, main } = info;
+      // A saved guest may have writes that its volume lacks. The guest ends after the resume.
+      if (this.#deps.projectSuspensions?.holds(info) === true || isPausedForSuspension(info))
+        return;
       if (purpose !== undefined) return sandboxes.remove(id, "the node, after its last lease");
       if (status === "PAUSED" || isBootUnconfirmed(info)) return;
       if (status === "RUNNING" && (lease !== undefined || (alsoPending && main?.pending === true)))

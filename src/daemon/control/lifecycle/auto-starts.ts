@@ -1,8 +1,13 @@
 /**
- * Runs sandboxes again without a request: those that were paused for their host's shutdown, and
- * stopped sandboxes with a restart policy.
+ * Runs sandboxes again without a request: those that were paused for their host's shutdown or their
+ * project's suspension, and stopped sandboxes with a restart policy.
  */
-import { restartDelayMs, wantsRestart, type SandboxInfo } from "../../../domain/index.ts";
+import {
+  restartDelayMs,
+  wantsRestart,
+  type SandboxInfo,
+  isPausedForSuspension,
+} from "../../../domain/index.ts";
 import type { WorkQueue } from "../../work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
@@ -31,7 +36,9 @@ export class AutoStarts {
   /** Call this when the node can start sandboxes. */
   watch(): WorkQueue[] {
     const { sandboxes, starts, releasedContainers, clock } = this.#deps;
-    for (const { sandbox_id } of sandboxes.list().filter(awaitsResume))
+    for (const { sandbox_id } of sandboxes
+      .list()
+      .filter((info) => awaitsResume(info) && !isPausedForSuspension(info)))
       this.#unresumed.add(sandbox_id);
     // Two queues, so that boots, which take seconds, delay no resume.
     return [
@@ -54,9 +61,14 @@ export class AutoStarts {
   /** Lists the sandboxes that were paused for the shutdown, and whose resume was not tried yet. */
   listUnresumed = (): string[] =>
     [...this.#unresumed].filter((id) => {
-      const info = this.#deps.sandboxes.findSettled(id);
+      const info = this.#findStartable(id);
       return info !== undefined && awaitsResume(info);
     });
+
+  #findStartable(id: string): SandboxInfo | undefined {
+    const info = this.#deps.sandboxes.findSettled(id);
+    return info && this.#deps.projectSuspensions?.holds(info) === true ? undefined : info;
+  }
 
   /** @param findDelayMs returns undefined for a sandbox that is to stay as it is */
   #startQueue(
@@ -66,7 +78,7 @@ export class AutoStarts {
   ): WorkQueue {
     const { sandboxes, queues, concurrency } = this.#deps;
     const delayOf = (id: string) => {
-      const info = sandboxes.findSettled(id);
+      const info = this.#findStartable(id);
       return info && findDelayMs(info);
     };
     const queue: WorkQueue = queues.start({

@@ -139,7 +139,8 @@ export class SandboxStarts {
         const { sandbox_id: id } = created;
         const run = () => this.#run(id, { isRequested: true });
         await this.#exclusively(id, run).then(leaveOutput, async (error: unknown) => {
-          if (sandboxes.find(id)?.status === "PAUSED") return;
+          if (sandboxes.find(id)?.status === "PAUSED" || isAppError(error, "project_suspended"))
+            return;
           // The caller does not learn the id, and so could not delete the sandbox.
           await sandboxes.remove(id, context.actor).catch(ignoreMissing);
           throw error;
@@ -316,6 +317,7 @@ export class SandboxStarts {
     const { status } = await sandboxes.note(id, (info) => {
       const wanted = decide(info);
       if (wanted === undefined) return {};
+      this.#deps.projectSuspensions?.assertActive(info);
       assertBootConfirmed(info);
       isStored = true;
       return { wanted: replaceStart(info, wanted) };
@@ -573,6 +575,7 @@ export class SandboxStarts {
     if (info === undefined || isBootUnconfirmed(info)) return false;
     const { wanted, status, lease } = info;
     if (wanted === undefined || this.#busy.has(id) || this.#creations.has(wanted)) return false;
+    if (this.#deps.projectSuspensions?.holds(info) === true) return false;
     if (wanted.join_error !== undefined) return false;
     if (status === "PAUSED") return wanted.resumes === true || wanted.joins !== undefined;
     return lease === undefined && (status === "RUNNING" || status === "STOPPED");

@@ -6,10 +6,15 @@ import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 
 const MAX_ERROR_LENGTH = 1_000;
 export const START_RETRY = { firstMs: 1_000, maxMs: 60_000 };
-/** A deletion, a stop, a pause or the daemon's end has come between, which is no fault. */
-const OVERTAKEN: readonly ErrorCode[] = ["sandbox_not_found", "wrong_status", "daemon_draining"];
+/** A deletion, a stop, a pause, a suspension or the daemon's end has come between, which is no fault. */
+const OVERTAKEN: readonly ErrorCode[] = [
+  "sandbox_not_found",
+  "wrong_status",
+  "daemon_draining",
+  "project_suspended",
+];
 
-export interface UnattendedDeps extends NodeDeps<"log"> {
+export interface UnattendedDeps extends NodeDeps<"log" | "projectSuspensions"> {
   readonly sandboxes: Pick<Sandboxes, "findRow" | "note" | "save" | "isHostStopping">;
   /** Reports whether the sandbox was deleted in this node's absence, and is about to be removed. */
   readonly wasDeleted: (info: SandboxInfo) => Promise<boolean>;
@@ -17,13 +22,14 @@ export interface UnattendedDeps extends NodeDeps<"log"> {
 
 /** @returns the result for a work queue */
 export async function tryUnattended(
-  { sandboxes, wasDeleted, log }: UnattendedDeps,
+  { sandboxes, wasDeleted, log, projectSuspensions }: UnattendedDeps,
   sandbox_id: string,
   start: () => Promise<unknown>,
 ): Promise<unknown> {
   const info = sandboxes.findRow(sandbox_id)?.info;
   if (info === undefined) return undefined;
   if ((await wasDeleted(info)) || sandboxes.isHostStopping()) return NOT_YET;
+  if (projectSuspensions?.holds(info) === true) return NOT_YET;
   try {
     return await start();
   } catch (error) {

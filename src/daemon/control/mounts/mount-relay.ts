@@ -9,6 +9,7 @@ import {
   type GuestMessages,
   backoffMs,
   toSessionEnd,
+  isAppError,
 } from "../../../domain/index.ts";
 import type { VolumeChannel } from "./volume-channel.ts";
 
@@ -36,6 +37,7 @@ interface RelayDeps {
   readonly connect: () => Promise<Channel>;
   /** A process that waits for a response cannot be killed, so a stop shortens the wait. */
   readonly isStopping: () => boolean;
+  readonly isSuspended?: () => boolean;
   /** Called when requests begin to fail. */
   readonly onFailure: (cause: unknown) => void;
 }
@@ -192,6 +194,12 @@ export class MountRelay {
       this.#timer = undefined;
       if (this.#requests.size === 0) return;
       if (this.#silentMs > 0 && this.#deps.isStopping()) this.#silentMs = MAX_SILENCE_MS;
+      // After a suspension, the guest with the disk may have to wait for memory.
+      else if (
+        this.#deps.isSuspended?.() === true ||
+        isAppError(this.#lastError, "project_suspended")
+      )
+        this.#silentMs = 0;
       this.#silentMs += KEEP_ALIVE.ms;
       if (this.#silentMs === MAX_SILENCE_MS)
         this.#deps.onFailure(this.#lastError ?? "the guest with its disk does not respond");

@@ -32,9 +32,11 @@ const PASSING: readonly string[] = [
   "wrong_status",
   "volume_busy",
   "move_in_progress",
+  "project_suspended",
 ];
 
-export interface ServedMountsDeps extends VolumeClientDeps, NodeDeps<"queues" | "hub" | "log"> {
+export interface ServedMountsDeps
+  extends VolumeClientDeps, NodeDeps<"queues" | "hub" | "log" | "projectSuspensions"> {
   readonly sandboxes: Pick<Sandboxes, "list" | "read" | "isStopping">;
   readonly driver: Pick<RuntimeDriver, "guest">;
 }
@@ -202,6 +204,7 @@ export class ServedMounts {
         attach: (onRequest) => links.attachFolder(folder, this.#listInner(info, path), onRequest),
         connect: () => this.#open(info, mount),
         isStopping: () => sandboxes.isStopping(info.sandbox_id),
+        isSuspended: () => this.#deps.projectSuspensions?.isSuspended(info) === true,
         onFailure(cause) {
           const fields = { sandbox_id: info.sandbox_id, volume: name, reason: errorText(cause) };
           log.warn("a shared volume cannot be reached, so its sandbox gets I/O errors", fields);

@@ -21,7 +21,9 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { DiskRpc } from "../disk/disk-rpc.ts";
 import { sumBytes } from "./file-space.ts";
 
-interface PruningDeps extends NodeDeps<"records" | "nodes" | "isUp" | "catchUp"> {
+interface PruningDeps extends NodeDeps<
+  "records" | "nodes" | "isUp" | "catchUp" | "projectSuspensions"
+> {
   readonly templates: Pick<TemplateService, "getImage" | "removeImage">;
   readonly cleanup: Pick<Cleanup, "survey" | "advance">;
   readonly diskRpc: Pick<DiskRpc, "pruning">;
@@ -99,7 +101,7 @@ async function askNodes<T>(
 }
 
 async function deleteImages(
-  { templates, records }: PruningDeps,
+  { templates, records, projectSuspensions }: PruningDeps,
   names: readonly string[],
   context: CallContext,
 ) {
@@ -108,6 +110,7 @@ async function deleteImages(
   for (const name of names) {
     try {
       const { template_id } = await templates.getImage(name, context);
+      if (projectSuspensions?.isSuspended(records.get("template", template_id)) === true) continue;
       const own = [template_id, ...listVariantIds(records.get("template", template_id))].flatMap(
         (id) => records.get("artifact", records.get("template", id)?.artifact_id ?? "") ?? [],
       );

@@ -23,6 +23,7 @@ export interface ReplicaDeps
       | "facts"
       | "store"
       | "folders"
+      | "projectSuspensions"
       | "isolateGuests"
       | "readNodeCertificates"
     > {

@@ -18,6 +18,7 @@ import {
   findSubnetDemand,
   isOfImage,
   withSubnetVersion,
+  startsFromBase,
 } from "../../../domain/index.ts";
 import type { JobLog } from "../jobs/job-log.ts";
 import { bootReplica, consoleTail, describeFailure } from "./boot-replica.ts";
@@ -139,7 +140,7 @@ export class ReplicaMaker {
       await this.#publish(template, { status: "PENDING", phase: "DISTRIBUTED" });
       step = "SNAPSHOTTING";
       trace?.step("wait");
-      const snapshot = await this.#boots.run(template.project, async () => {
+      const snapshot = await this.#inBootSlot(template, signal, async () => {
         trace?.step(thawed === undefined ? "boot" : "restore");
         const restored = kept ?? (await thawed?.(artifact.path));
         return restored ?? (await this.#boot(template, artifact.path, signal));
@@ -172,6 +173,22 @@ export class ReplicaMaker {
       // The copies of an on-demand image are repaired without an operator.
       const isKeptUp = template.kind === "snapshot" || template.on_demand === true;
       if (isKeptUp || mayPass(error)) throw new AttemptFailed(toErrorCode(error), message);
+    }
+  }
+
+  /** A boot that a suspension has ended is repeated after the resume, and has no slot meanwhile. */
+  async #inBootSlot(
+    template: TemplateRecord,
+    signal: AbortSignal,
+    make: () => Promise<DriverSnapshot>,
+  ): Promise<DriverSnapshot> {
+    for (;;) {
+      try {
+        return await this.#boots.run(template.project, make);
+      } catch (error) {
+        if (!isAppError(error, "project_suspended")) throw error;
+      }
+      await this.#deps.projectSuspensions?.awaitResume(template, signal);
     }
   }
 
@@ -221,14 +238,16 @@ export class ReplicaMaker {
       generation,
       signal,
     });
-    return (
-      known ??
-      bootReplica({ ...this.#deps, jobLog: this.#jobLog(template) }, template, {
-        rootfsPath,
-        dir,
-        signal,
-      })
-    );
+    if (known !== undefined) return known;
+    const { projectSuspensions, driver } = this.#deps;
+    const deps = { ...this.#deps, jobLog: this.#jobLog(template) };
+    const boot = (until: AbortSignal) =>
+      bootReplica(deps, template, { rootfsPath, dir, signal: until });
+    // A link to the base snapshot runs nothing of the project.
+    const usesBase = driver.capabilities.baseSnapshot && startsFromBase(template);
+    return usesBase || projectSuspensions === undefined
+      ? boot(signal)
+      : projectSuspensions.whileActive(template, signal, boot);
   }
 
   async publishReady(template: TemplateRecord, snapshot: DriverSnapshot): Promise<void> {

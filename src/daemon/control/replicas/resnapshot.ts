@@ -25,7 +25,7 @@ import { compatTraits } from "./matrix-totals.ts";
 import { trackTemplates } from "./template-results.ts";
 
 export interface ResnapshotDeps extends NodeDeps<
-  "clock" | "log" | "queues" | "catalog" | "records" | "nodes"
+  "projectSuspensions" | "clock" | "log" | "queues" | "catalog" | "records" | "nodes"
 > {
   /** Requests a redo of that node's replica. The root filesystem is kept. */
   readonly redo: (templateId: string, nodeId: string, requestId: string) => Promise<unknown>;
@@ -68,6 +68,7 @@ function resnapshotSight(
       return undefined;
     },
     hasActiveJob: (id) => active.has(id),
+    isSuspended: (id) => deps.projectSuspensions?.isSuspended(records.get("template", id)) === true,
     lastUsedAt: (id) =>
       Array.from(catalog.list("refs", { id }), ({ value }) => value?.last_used_at ?? "")
         .sort()
@@ -92,6 +93,9 @@ export class ResnapshotWorker {
       watch: () => [
         deps.catalog.subscribe(({ kind }) => WATCHED.has(kind) && this.queue.add()),
         deps.nodes.onChange(() => this.queue.add()),
+        ...(deps.projectSuspensions
+          ? [deps.projectSuspensions.onChange(() => this.queue.add())]
+          : []),
       ],
       list: () => [""],
       isDue: () => !this.#isIdle(),

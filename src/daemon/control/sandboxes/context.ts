@@ -36,6 +36,8 @@ export interface SandboxesDeps
   readonly cleanupPlans: Pick<CleanupPlans, "withAnonymousVolumes" | "awaitCleanup">;
   /** Absent where no sandbox can be durable. */
   readonly getDurabilityHooks?: () => DurabilityHooks;
+  /** Resolves when the daemon has learned what has changed before its start. */
+  readonly awaitChanges?: () => Promise<void>;
   readonly memory: MemoryAdmission;
   /** Absent for a driver that runs no VMs of its own. */
   readonly memoryBrake?: MemoryBrake | undefined;

@@ -116,6 +116,7 @@ export class SandboxHandOver {
     options: { signal: AbortSignal; beforeRun?: () => Promise<void> },
   ): Promise<DriverSandbox> {
     this.assertHostStays();
+    this.#context.projectSuspensions?.assertActive(info);
     const guest = toRestrictedGuest(this.#context, spec, info);
     return this.#context.driver.resume({ sandboxId: info.sandbox_id, guest }, options);
   }

@@ -65,6 +65,7 @@ import { StartSlots } from "./admission/start-slots.ts";
 import { forkSandbox, startSandbox, type RunInput } from "./operations/start.ts";
 import { applyLimits, changeTimeout, watchDeadlines, withIdleEnd } from "./background/timeouts.ts";
 import { watchPolicies } from "./operations/sandbox-policy.ts";
+import { SandboxSuspension } from "./background/suspension.ts";
 
 type Work<R, T> = (
   context: SandboxContext,
@@ -122,6 +123,7 @@ export class Sandboxes {
   );
   readonly handOver: SandboxHandOver;
   readonly gate: RequestGate;
+  readonly suspension: SandboxSuspension;
   readonly reclaimer: Reclaimer;
   readonly #context: SandboxContext;
   readonly #registry: SandboxRegistry;
@@ -154,6 +156,7 @@ export class Sandboxes {
     };
     this.#sleep = new SandboxSleep(this.#context);
     this.handOver = new SandboxHandOver(this.#context);
+    this.suspension = new SandboxSuspension(this.#context);
     this.gate = new RequestGate(deps.clock);
     this.reclaimer = this.#sleep;
     deps.driver.sleep?.onDemand(async (id) => this.#endSleep(this.#registry.require(id)));
@@ -171,6 +174,7 @@ export class Sandboxes {
     await this.#registry.load();
     await claimMoving?.();
     await recoverSandboxes(this.#context);
+    this.suspension.start();
     this.#deadlines = watchDeadlines(this.#context);
     this.#filters = watchFilters(this.#context);
     this.#policies = watchPolicies(this.#context);
@@ -200,6 +204,7 @@ export class Sandboxes {
   close(): Promise<void> {
     this.#context.demand.close();
     this.#sleep.close();
+    void this.suspension.queue.stop();
     // The queues' runs may be waiting for the lock of a sandbox.
     const queues = [
       this.#deadlines,
@@ -309,6 +314,7 @@ export class Sandboxes {
    */
   async wake(idOrName: string, { resumes = true } = {}): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
+    this.#context.projectSuspensions?.assertActive(sandbox.info);
     await this.#endSleep(sandbox);
     if (!resumes) return;
     if (sandbox.operation === "resume") await sandbox.untilOperationEnds();
@@ -534,6 +540,7 @@ export class Sandboxes {
   /** Like `#used`, for work that needs the sandbox's process. */
   #awake<R, T>(operation: Operation, work: Work<R, T>) {
     return this.#used<R, T>(operation, async (context, sandbox, request, signal) => {
+      if (operation !== "update") context.projectSuspensions?.assertActive(sandbox.info);
       await wakeSandbox(context, sandbox, signal);
       return work(context, sandbox, request, signal);
     });

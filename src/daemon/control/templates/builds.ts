@@ -13,6 +13,7 @@ import {
   timeLimitMs,
   type JobRecord,
   type RegistryCredentials,
+  suspendedError,
 } from "../../../domain/index.ts";
 import type { Leadership } from "../../../gossip/index.ts";
 import { JobTimes } from "../jobs/job-record.ts";
@@ -50,7 +51,7 @@ export class BuildsWorker {
     this.#times = new JobTimes(deps.clock);
     this.#slots = new FairSlots(deps.concurrency);
     this.#variantSlots = new FairSlots(deps.concurrency);
-    const { catalog, records, leaderships } = deps;
+    const { catalog, records, leaderships, projectSuspensions } = deps;
     this.queue = deps.queues.create({
       name: "builds",
       resyncMs: RESYNC_MS,
@@ -58,6 +59,9 @@ export class BuildsWorker {
       concurrency: Infinity,
       watch: () => [
         catalog.subscribe((entry) => entry.kind === "job" && this.#follow(entry.id)),
+        ...(projectSuspensions
+          ? [projectSuspensions.onChange((name) => this.#followProject(name))]
+          : []),
         leaderships.onOpportunity(() => {
           for (const id of this.#open) if (!this.queue.running(id)) this.queue.hurry(id);
         }),
@@ -84,6 +88,24 @@ export class BuildsWorker {
     return this.#credentials.get(jobId);
   }
 
+  isBuilding = (project: string): boolean =>
+    this.#listJobs(project).some(({ job_id }) => this.queue.running(job_id) !== undefined);
+
+  #listJobs = (project: string): JobRecord[] =>
+    [...this.#open]
+      .flatMap((id) => this.#deps.records.get("job", id) ?? [])
+      .filter((job) => job.project === project);
+
+  #isSuspended = (job: JobRecord): boolean =>
+    job.cancel_requested !== true && this.#deps.projectSuspensions?.isSuspended(job) === true;
+
+  #followProject(project: string): void {
+    for (const job of this.#listJobs(project)) {
+      if (this.#isSuspended(job)) this.queue.abort(job.job_id, suspendedError(project));
+      else this.queue.add(job.job_id);
+    }
+  }
+
   #follow(id: string): void {
     const job = this.#deps.records.get("job", id);
     if (job !== undefined && isActiveJob(job)) {
@@ -102,6 +124,7 @@ export class BuildsWorker {
     if (job === undefined || !isTemplateJob(job) || !isActiveJob(job)) return false;
     this.#open.add(id);
     this.#times.see(id);
+    if (this.#isSuspended(job)) return false;
     if (awaitsSteps(job) && this.#times.leftMs(job) > 0) return false;
     return !isLeftToOthers(job, this.#deps.nodes);
   }
@@ -139,6 +162,7 @@ export class BuildsWorker {
       // When a step was aborted, the reason for the abort matters, not the error that it caused.
       const error: unknown = signal.aborted ? signal.reason : thrown;
       if (isAppError(error) && PARKED.has(error.code)) throw error;
+      if (isAppError(error, "project_suspended")) return await run.suspend();
       if (await run.leave(error)) return await leaderships.release(job.template_id);
       log.warn("job failed", { job_id: jobId, template_id: job.template_id, err: error });
       // Removes scratch files before the job ends, because a finished job leaves nothing behind.

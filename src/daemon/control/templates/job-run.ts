@@ -57,7 +57,7 @@ import { createProgress, type ProgressReporter } from "./progress.ts";
 import { Variants } from "./variants.ts";
 
 export interface BuildDeps extends NodeDeps<
-  "clock" | "log" | "catalog" | "records" | "facts" | "nodes" | "leaderships"
+  "clock" | "log" | "catalog" | "records" | "facts" | "nodes" | "leaderships" | "projectSuspensions"
 > {
   readonly templateQuota: Pick<TemplateQuota, "within">;
   /**
@@ -211,7 +211,7 @@ export class JobRun {
     if (parseReservedBuild(job) !== undefined) {
       throw new AppError("job_deadline_exceeded", "the steps of the build were never sent");
     }
-    if (job.runs - (job.no_room_on?.length ?? 0) >= MAX_RUNS) {
+    if (job.runs - (job.no_room_on?.length ?? 0) - (job.suspended_runs ?? 0) >= MAX_RUNS) {
       throw new AppError(
         "job_interrupted",
         `the job was started ${job.runs} times and never finished`,
@@ -486,6 +486,17 @@ export class JobRun {
     if (job === undefined || job.no_room_on?.includes(nodes.self) !== true) return false;
     jobLog.append(jobId, "warn", `left to another node: ${errorText(error)}`);
     return true;
+  }
+
+  /** Leaves the job in its phase until its project is resumed. */
+  async suspend(): Promise<void> {
+    const { jobId } = this.#input;
+    this.#deps.jobLog.append(jobId, "warn", "waiting for the resume of its suspended project");
+    await this.#records.update("job", jobId, (job) =>
+      job && isActiveJob(job)
+        ? { ...job, suspended_runs: (job.suspended_runs ?? 0) + 1 }
+        : undefined,
+    );
   }
 
   /**

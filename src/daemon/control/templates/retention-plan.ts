@@ -15,11 +15,12 @@ import {
   listVariantIds,
   planRetention,
   slicesInTurns,
+  suspendedUntilMs,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 
-type PlanDeps = RefFactDeps & NodeDeps<"clock" | "records">;
+type PlanDeps = RefFactDeps & NodeDeps<"clock" | "records" | "projectSuspensions">;
 
 /** Judges one template by the state of this moment. */
 export function planOne(
@@ -74,6 +75,8 @@ function retentionInput(deps: PlanDeps, templates: readonly TemplateRecord[]) {
       return use;
     },
     hasActiveJob: (id: string) => active.has(id),
+    suspendedUntilMs: (template: TemplateRecord) =>
+      suspendedUntilMs(deps.projectSuspensions?.find(template)),
     now: clock.now(),
   };
 }

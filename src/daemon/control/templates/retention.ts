@@ -25,7 +25,9 @@ import { RetentionGrace, isAnnounced } from "./retention-grace.ts";
 import { planAll, planOne } from "./retention-plan.ts";
 import type { Nodes } from "../records/nodes.ts";
 
-export interface RetentionDeps extends NodeDeps<"clock" | "log" | "catalog" | "records"> {
+export interface RetentionDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "records" | "projectSuspensions"
+> {
   readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
   readonly deletions: Pick<Deletions, "remove">;
   /** Reason why this node may lack references; blank if it is up to date. */

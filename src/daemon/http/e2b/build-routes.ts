@@ -39,6 +39,7 @@ import {
 } from "./names.ts";
 import { parseTag } from "./tag-routes.ts";
 import { findTemplate } from "./templates.ts";
+import { assertNotSuspended } from "../kit/callers.ts";
 
 const MEBIBYTES = "Mi";
 /** Entries of a build's log in one response. */
@@ -144,6 +145,7 @@ const upload: E2bRoute = {
   upload: { type: "application/x-tar" },
   async handle(deps, c) {
     const { project, name } = splitName(deps.permits.take(c.req.query("permit") ?? ""));
+    assertNotSuspended(deps.auth, { project });
     const storeAs = projectUploadName(project, name);
     await receiveUpload(deps, c, name, { isNamed: true, project, storeAs });
     return json({});

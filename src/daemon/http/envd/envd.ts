@@ -188,7 +188,7 @@ export function createEnvd(deps: EnvdDeps) {
       try {
         if (url.pathname === "/health") return await serveHealth(deps, call);
         audit.recipient = identifyRecipient(deps, request, about);
-        deps.revocations.watch(audit.recipient, response);
+        deps.revocations.watch(audit.recipient, response, sandbox);
         deps.guests.noteUse(sandbox.sandbox_id, response);
         await route(deps, states, call);
         audit.record();

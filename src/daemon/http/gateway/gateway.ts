@@ -145,6 +145,7 @@ function createReach(deps: GatewayDeps) {
       return { connection, headers };
     }
     const { sandbox } = location;
+    deps.revocations.assertPortsOpen(sandbox);
     if (port === ENVD_PORT && (await ports.hasAgent(sandbox))) {
       return { sandbox, from: admitted.from };
     }
@@ -154,7 +155,7 @@ function createReach(deps: GatewayDeps) {
     const recipient = admitToPorts(deps, sandbox, { ...admitted, trafficToken });
     deps.guests?.noteUse(sandbox.sandbox_id, client);
     const connection = await securePort(await ports.connect(sandbox, port), sandbox, port);
-    if (recipient !== undefined) deps.revocations.watch(recipient, connection);
+    deps.revocations.watch(recipient ?? { actor: "anonymous" }, connection, sandbox);
     const headers = headersFor(incoming, target, { isNode: false, door: listener, admitted });
     return {
       connection,

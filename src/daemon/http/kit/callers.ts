@@ -14,6 +14,8 @@ import {
   type AccessToken,
   type Caller,
   type Clock,
+  suspendedError,
+  type Owned,
 } from "../../../domain/index.ts";
 import type { AuthConfig, ListenerKind } from "./ports.ts";
 
@@ -34,6 +36,14 @@ export function bound(map: Map<string, unknown>, max: number): void {
 /** True if callers over TCP are trusted without a token. */
 export const isOpen = ({ tokens, issued }: AuthConfig): boolean =>
   tokens.length === 0 && issued?.isRequired() !== true;
+
+export const isSuspended = ({ issued }: AuthConfig, { project }: Owned): boolean =>
+  project !== undefined && issued?.isSuspended?.(project) === true;
+
+/** @throws AppError project_suspended */
+export function assertNotSuspended(auth: AuthConfig, owned: Owned): void {
+  if (isSuspended(auth, owned)) throw suspendedError(owned.project);
+}
 
 /** The caller over TCP without a token. */
 export function anonymousCaller(auth: AuthConfig): Caller {
@@ -108,7 +118,7 @@ export interface TokenCheck {
   identify(token: string, from: string): Caller;
   /**
    * Checks again a caller that was identified before. Undefined once its token has expired, or was
-   * revoked or replaced.
+   * revoked or replaced, and while its project is suspended.
    */
   renewed(caller: Caller, sha256: string): Caller | undefined;
 }
@@ -164,7 +174,7 @@ export function createTokenCheck(
       if (caller.token_id === undefined) return findConfigured(Buffer.from(hash, "hex"));
       const token = auth.issued?.find(hash);
       const isValid = token !== undefined && accessTokenState(token, clock.now()) === "active";
-      return isValid ? tokenCaller(token) : undefined;
+      return isValid && !isSuspended(auth, token) ? tokenCaller(token) : undefined;
     },
   };
 }

@@ -131,6 +131,8 @@ export interface IssuedTokens {
   find(sha256: string): AccessToken | undefined;
   /** False for a token that was revoked, has expired or is unknown, unless none is required. */
   isActive(tokenId: string): boolean;
+  /** Absent where there are no projects. */
+  isSuspended?(project: string): boolean;
   used(token: AccessToken): void;
 }
 
@@ -186,7 +188,7 @@ export interface AppDeps {
   readonly ui?: Hono & {
     readonly uploadPaths?: readonly string[];
     /** Finds who is signed in with that Cookie header. */
-    readonly findVisitor?: (cookies: string) => Owned | undefined;
+    readonly findVisitor?: (cookies: string) => Caller | undefined;
   };
   readonly auth: AuthConfig;
   readonly log: Log;

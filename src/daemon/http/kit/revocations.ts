@@ -1,11 +1,12 @@
-/** Ends streams, terminals and connections when the access token that opened them has ended. */
-import { AppError, type Clock } from "../../../domain/index.ts";
+/** Ends streams, terminals and connections when their access token has ended, or their project is suspended. */
+import { AppError, type Clock, suspendedError, type Owned } from "../../../domain/index.ts";
 import type { AuthConfig } from "./ports.ts";
+import { isSuspended } from "./callers.ts";
 
 /** A timer notices expiry as well as revocation, and runs only while something is open. */
 const CHECK_MS = 1_000;
 
-interface Recipient {
+interface Recipient extends Owned {
   readonly actor: string;
   readonly token_id?: string | undefined;
 }
@@ -18,8 +19,13 @@ interface Closable {
 export interface Revocations {
   /** @throws AppError unauthorized if the recipient's access token was revoked or has expired */
   assertActive(recipient: Recipient): void;
-  /** Destroys the connection when the recipient's access token ends. */
-  watch(recipient: Recipient, connection: Closable): void;
+  /** @throws AppError project_suspended, whoever the caller is */
+  assertPortsOpen(sandbox: Owned): void;
+  /**
+   * Destroys the connection when the recipient's access token ends, or the project is suspended.
+   * @param owner has that project; default: the recipient
+   */
+  watch(recipient: Recipient, connection: Closable, owner?: Owned): void;
 }
 
 export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {
@@ -49,13 +55,20 @@ export function createRevocations(auth: AuthConfig, clock: Clock): Revocations {
         "the access token that obtained this token was revoked or has expired; connect to the sandbox again",
       );
     },
-    watch({ actor, token_id }, connection) {
+    assertPortsOpen(sandbox) {
+      if (isSuspended(auth, sandbox)) throw suspendedError();
+    },
+    watch(recipient, connection, { project } = recipient) {
+      const { actor, token_id } = recipient;
       const hashes = token_id === undefined ? listConfigured(actor) : [];
-      if (token_id === undefined && hashes.length === 0) return;
+      if (token_id === undefined && hashes.length === 0 && project === undefined) return;
       if ("destroyed" in connection && connection.destroyed === true) return;
       open.set(
         connection,
-        () => isActive(token_id) && hashes.every((hash) => listConfigured(actor).includes(hash)),
+        () =>
+          isActive(token_id) &&
+          !isSuspended(auth, { project }) &&
+          hashes.every((hash) => listConfigured(actor).includes(hash)),
       );
       connection.once("close", () => open.delete(connection));
       if (!isChecking) clock.after(CHECK_MS, check);

@@ -5,7 +5,7 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { AppError, isAppError, reaches, type Caller } from "../../../domain/index.ts";
-import { isOpen, isTrusted, sha256, tokenIn } from "../kit/callers.ts";
+import { isOpen, isTrusted, sha256, tokenIn, assertNotSuspended } from "../kit/callers.ts";
 import { isChange, routePolicy } from "../kit/route-table.ts";
 import { type TokenCipher, callerAddress, listenerKind } from "../kit/ports.ts";
 import type { AppContext, AppDeps, AuthConfig, ListenerKind } from "../kit/ports.ts";
@@ -46,20 +46,22 @@ function assertRole(c: AppContext, caller: Caller): void {
   );
 }
 
-function admit(c: AppContext, caller: Caller): void {
+function admit(c: AppContext, auth: AuthConfig, caller: Caller): void {
   c.set("actor", caller.actor);
   c.set("caller", caller);
   c.set("trusted", isTrusted(caller));
+  assertNotSuspended(auth, caller);
   assertRole(c, caller);
 }
 
 /**
  * Sets the caller. Leaves paths below `/ui/` to the status page, which has its own sign-in.
  * @returns a promise only if a volume's token has to be decrypted
- * @throws AppError unauthorized, forbidden, too_many_requests
+ * @throws AppError unauthorized, forbidden, project_suspended, too_many_requests
  */
 function authenticate(
   c: AppContext,
+  auth: AuthConfig,
   identify: Identify,
   cipher?: TokenCipher,
 ): Promise<void> | undefined {
@@ -73,9 +75,11 @@ function authenticate(
     c.set("from", passed.from);
     c.set("via", passed.via);
   } else if (routePolicy(c).takesVolumeToken) {
-    return readVolumeToken(c, cipher).then((header) => admit(c, identify(listener, header, from)));
+    return readVolumeToken(c, cipher).then((header) =>
+      admit(c, auth, identify(listener, header, from)),
+    );
   }
-  admit(c, passed?.caller ?? identify(listener, (name) => c.req.header(name), from));
+  admit(c, auth, passed?.caller ?? identify(listener, (name) => c.req.header(name), from));
   return undefined;
 }
 
@@ -91,7 +95,7 @@ export function authenticateAnyToken(
   identify: Identify,
 ): Promise<void> | undefined {
   try {
-    return authenticate(c, identify, tokenCipher);
+    return authenticate(c, auth, identify, tokenCipher);
   } catch (error) {
     const token = tokenIn((name) => c.req.header(name)) ?? "";
     const isKnown = () => auth.issued?.find(sha256(token).toString("hex")) !== undefined;
@@ -99,7 +103,7 @@ export function authenticateAnyToken(
     if (!mayBeNew || catchUp === undefined) throw error;
     return catchUp().then(() => {
       if (!isKnown()) throw error;
-      return authenticate(c, identify, tokenCipher);
+      return authenticate(c, auth, identify, tokenCipher);
     });
   }
 }

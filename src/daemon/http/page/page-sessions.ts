@@ -11,7 +11,7 @@ import {
   type Random,
   type SignIns,
 } from "../../../domain/index.ts";
-import { createTokenCheck, isOpen } from "../kit/callers.ts";
+import { createTokenCheck, isOpen, assertNotSuspended } from "../kit/callers.ts";
 import type { AuthConfig } from "../kit/ports.ts";
 
 interface PageSession {
@@ -56,6 +56,7 @@ export function createPageSessions(deps: {
     signIn(given, from) {
       const token = given.trim();
       const caller = check.identify(token, from);
+      assertNotSuspended(auth, caller);
       const secret = Buffer.from(random.bytes(32)).toString("hex");
       const endsAt = clock.monotonic() + LIMITS.pageSessionMs;
       sessions.set(sha256(secret), { caller, token: sha256(token), endsAt });

@@ -51,7 +51,7 @@ export function requestSteps(
     assertSameOrigin(c);
     const identifying = authenticateAnyToken(deps, c, identify);
     if (identifying !== undefined) await identifying;
-    endWithToken(revocations, c);
+    endWithToken(revocations, c, deps.ui);
     const forwarded = routePolicy(c).target === "local" ? undefined : await relayToNode(deps, c);
     if (forwarded !== undefined) return void (c.res = forwarded);
     noteSubject(deps, c);

@@ -42,6 +42,7 @@ import { uploadRoutes } from "./uploads.ts";
 import { usageRoutes } from "./usage.ts";
 import { volumeRoutes } from "./volumes.ts";
 import { webhookRoutes } from "./webhooks.ts";
+import { projectSuspensionRoutes } from "./project-suspensions.ts";
 
 export const ROUTES: readonly Route[] = [
   ...templateRoutes,
@@ -78,6 +79,7 @@ export const ROUTES: readonly Route[] = [
   ...clusterRoutes,
   ...accessRoutes,
   ...projectRoutes,
+  ...projectSuspensionRoutes,
   ...usageRoutes,
   ...auditRoutes,
   ...eventRoutes,

@@ -26,6 +26,7 @@ import {
   type ReadManifest,
   type RuntimeDriver,
   type SnapshotExport,
+  FROZEN_NOTE,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import { findProblem } from "../vm/folders/data-paths.ts";
@@ -367,10 +368,17 @@ export class ExecDriver implements RuntimeDriver {
   }
 
   async usage() {
-    const { length } = await this.list();
-    const instances = await this.#sandboxes.instances();
+    const found = await this.list();
+    const frozen = new Set(
+      found.flatMap(({ sandboxId, note }) => (note === FROZEN_NOTE ? sandboxId : [])),
+    );
+    const instances = (await this.#sandboxes.instances()).filter(({ id }) => !frozen.has(id));
     const response = await this.#executable.call("usage", { instances });
-    return { sandboxes: length, processes: response.processes, memoryBytes: response.memory_bytes };
+    return {
+      sandboxes: found.length,
+      processes: response.processes,
+      memoryBytes: response.memory_bytes,
+    };
   }
 
   /** The contract has no pre-started processes. */
@@ -381,6 +389,10 @@ export class ExecDriver implements RuntimeDriver {
   async setNetwork(sandboxId: string, guest: GuestSpec): Promise<void> {
     assertCapability(this, "networkRules");
     await this.#sandboxes.setNetwork(sandboxId, guest, this.#until(undefined));
+  }
+
+  setFrozen(sandboxId: string, isFrozen: boolean): Promise<void> {
+    return this.#sandboxes.setFrozen(sandboxId, isFrozen, this.#until(undefined));
   }
 
   guest(sandboxId: string): Promise<GuestAccess> {

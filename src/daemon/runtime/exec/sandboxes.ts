@@ -13,6 +13,7 @@ import {
   type GuestSpec,
   type Log,
   type RuntimeDriver,
+  FROZEN_NOTE,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
 import {
@@ -48,6 +49,7 @@ import {
   toSnapshotRequest,
   type SnapshotRecord,
 } from "./snapshot-folder.ts";
+import { FrozenInstances } from "./frozen-instances.ts";
 
 export interface ExecSandboxDeps {
   readonly executable: Executable;
@@ -64,6 +66,8 @@ type RollbackInput = Parameters<RuntimeDriver["rollback"]>[0];
 export class ExecSandboxes {
   readonly #deps: ExecSandboxDeps;
   readonly #lock = new KeyedLock();
+  /** The executable is not asked about these, because it may wait for their response. */
+  readonly #frozen = new FrozenInstances();
   /** Ids of sandboxes that are being started. */
   readonly #starting = new Set<string>();
 
@@ -287,7 +291,8 @@ export class ExecSandboxes {
   /** @throws AppError sandbox_not_found, sandbox_unavailable */
   setNetwork(sandboxId: string, guest: GuestSpec, until: AbortSignal): Promise<void> {
     return this.#withLock(sandboxId, until, async (signal) => {
-      await this.#running(sandboxId);
+      if (await this.#isFrozen(await this.#running(sandboxId)))
+        throw unavailable(sandboxId, FROZEN_NOTE);
       const instance = toInstance(sandboxId, this.#folder(sandboxId));
       const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };
       const request = { instance, guest: toGuestRequest(guest) };
@@ -299,6 +304,26 @@ export class ExecSandboxes {
       }
     });
   }
+
+  /** See `RuntimeDriver.setFrozen`. */
+  setFrozen(sandboxId: string, isFrozen: boolean, until: AbortSignal): Promise<void> {
+    return this.#withLock(sandboxId, until, async () => {
+      const [record, dir] = [await this.#running(sandboxId), this.#folder(sandboxId)];
+      if (!isFrozen) return this.#frozen.thaw(dir, record.pid);
+      if (!(await this.#isFrozen(record))) {
+        // Another process may have got the pid of an instance that has ended.
+        const { instances } = await this.#deps.executable.call("list", {
+          instances: [toInstance(sandboxId, dir)],
+        });
+        if (!instances.some(({ id, pid }) => id === sandboxId && pid === record.pid))
+          throw unavailable(sandboxId, "its process has ended");
+      }
+      await this.#frozen.freeze(dir, record.pid);
+    });
+  }
+
+  #isFrozen = ({ sandbox_id, pid }: SandboxRecord): Promise<boolean> =>
+    this.#frozen.has(this.#folder(sandbox_id), pid);
 
   /**
    * Called after a call failed or was interrupted. The executable repairs the instance and reports
@@ -364,7 +389,7 @@ export class ExecSandboxes {
     const running: SandboxRecord[] = [];
     const unusable: DriverSandbox[] = [];
     for (const record of await this.#records()) {
-      const note = this.#explainForeign(record);
+      const note = (await this.#isFrozen(record)) ? FROZEN_NOTE : this.#explainForeign(record);
       const sandbox = toSandbox(record);
       if (note !== undefined && sandbox !== undefined) unusable.push({ ...sandbox, note });
       else if (this.#lock.isBusy(record.sandbox_id)) running.push(record);
@@ -450,7 +475,9 @@ export class ExecSandboxes {
     if (dir === undefined) return;
     await this.#lock.interrupt(sandboxId, beingDeleted(sandboxId));
     if (!(await exists(dir))) return;
-    this.#assertOwn(sandboxId, await readSandbox(dir));
+    const record = await readSandbox(dir);
+    this.#assertOwn(sandboxId, record);
+    await this.#frozen.thaw(dir, record?.pid);
     const instance = toInstance(sandboxId, dir);
     await executable.call("stop", { instance }, { dir: instance.dir });
     await rm(dir, { recursive: true, force: true });

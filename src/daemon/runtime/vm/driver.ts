@@ -37,6 +37,7 @@ import { Supervisor, type VmDriverDeps } from "./supervision/supervisor.ts";
 import { TrafficReader } from "./supervision/traffic.ts";
 import { measureMemory, measureUsage } from "./supervision/usage.ts";
 import { RETRY } from "../../work/work-queue.ts";
+import { keepFrozen, resumeForVolumes, setFrozen, thawIfFrozen } from "./operations/frozen.ts";
 
 /** What concerns the whole node, and so stays in the main thread. */
 type OfNode =
@@ -105,15 +106,20 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     snapshotDisk: (input, options) => snapshotSandboxDisk(vms, starts.bases, input, options),
     rollback: (input, options) => rollBack(vms, input, options),
     fork: (input, { signal } = {}) => forkGuest(vms, starts, input, { signal: vms.until(signal) }),
-    pause: ({ sandboxId, isDiskOnly = false, sync }, { signal, thaw } = {}) =>
-      pauseSandbox(vms, sandboxId, { signal, thaw }, (live) =>
-        isDiskOnly
-          ? pauseDisk(live)
-          : pauseGuest(live, () => agents.hold(sandboxId), {
-              sync,
-              isSuspended: thaw !== undefined,
-            }),
-      ),
+    pause(
+      { sandboxId, isDiskOnly = false, sync },
+      { signal, thaw = thawIfFrozen(vms, sandboxId) } = {},
+    ) {
+      const isSuspended = thaw !== undefined;
+      const pausing = pauseSandbox(vms, sandboxId, { signal, thaw }, async (live) => {
+        if (!isDiskOnly)
+          return pauseGuest(live, () => agents.hold(sandboxId), { sync, isSuspended });
+        if (isSuspended) await live.vm.resume();
+        return pauseDisk(live);
+      });
+      return keepFrozen(vms, sandboxId, pausing);
+    },
+    setFrozen: (id, isFrozen) => setFrozen(vms, id, isFrozen),
     resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun } = {}) =>
       running.withFolderLock(sandboxId, vms.until(until), async (signal) => {
         const dir = running.folder(sandboxId);
@@ -140,11 +146,16 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     async setNetwork(id, guest) {
       const { format, capabilities } = hypervisor;
       assertCapability({ name: format.driver, capabilities }, "networkRules");
-      await vms.withLive(id, ({ vm, record }) => vm.setNetwork(guest, record.sandbox.ports));
+      await vms.withLive(id, ({ vm, record }) => vm.setNetwork(guest, record.sandbox.ports), {
+        thaw: thawIfFrozen(vms, id),
+      });
     },
     limitDisks: (id, limits) => vms.withLive(id, ({ vm }) => vm.limitDisks(limits)),
     bindPorts: (id, hostPorts) => vms.withLive(id, (live) => bindHostPorts(live, hostPorts)),
-    remove: vms.remove,
+    async remove(id, options) {
+      if (running.health.isFrozen(id)) await resumeForVolumes(vms, id);
+      await vms.remove(id, options);
+    },
 
     guest: (id) => agents.guest(id),
     commandLog: (id, options) => agents.commandLog(id, options),

@@ -430,6 +430,13 @@ export interface RuntimeDriver {
     options?: { signal?: AbortSignal; thaw?: (() => Promise<void>) | undefined },
   ): Promise<DriverSandbox>;
   /**
+   * Keeps a guest that cannot be saved from running, or lets it continue. Needs neither disk space
+   * nor the guest's help, and may be repeated. `list` gives a frozen sandbox `FROZEN_NOTE`, also
+   * after a restart of the daemon. `pause` and `remove` still work.
+   * @throws AppError sandbox_not_found, sandbox_unavailable, driver_unsupported
+   */
+  setFrozen?(sandboxId: string, isFrozen: boolean): Promise<void>;
+  /**
    * Lets a paused sandbox continue where it was paused, with its host ports if they are free.
    * Without saved memory, or with `boots`, it is booted from its disk as by `restart`.
    * @param options.beforeRun awaited when the saved memory is loaded; if it fails, nothing runs

@@ -17,3 +17,7 @@ export async function surveyDriver(
     ...entries("running", running),
   ]);
 }
+
+/** The note of a sandbox after `RuntimeDriver.setFrozen`. */
+export const FROZEN_NOTE =
+  "its guest could not be saved, and is frozen in memory while its project is suspended";

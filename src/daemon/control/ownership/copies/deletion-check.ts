@@ -7,8 +7,8 @@ import type { CopyDeps } from "./deps.ts";
 const MAX_WAIT_MS = { usual: 10_000, rejoining: 60_000 };
 const POLL_MS = 100;
 
-/** Returns a check that first waits for the other members' changes. */
-export function createDeletionCheck(deps: CopyDeps): (info: SandboxInfo) => Promise<boolean> {
+/** Returns a wait for the other members' changes, and a check that begins with that wait. */
+export function createDeletionCheck(deps: CopyDeps) {
   const { clock, inventory, closing: signal } = deps;
   const { members, replication, warnings } = deps.cluster;
   const isRejoining = () =>
@@ -25,8 +25,10 @@ export function createDeletionCheck(deps: CopyDeps): (info: SandboxInfo) => Prom
     }
   };
   let informed: Promise<void> | undefined;
-  return async (info) => {
-    await (informed ??= awaitChanges());
+  const awaitOnce = () => (informed ??= awaitChanges());
+  const wasDeleted = async (info: SandboxInfo): Promise<boolean> => {
+    await awaitOnce();
     return inventory.saved.get(sandboxRecordId(info))?.deleted_by !== undefined;
   };
+  return { awaitChanges: awaitOnce, wasDeleted };
 }

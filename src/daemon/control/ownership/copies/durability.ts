@@ -42,6 +42,8 @@ export class Durability {
   readonly absentDeletions: AbsentDeletions;
   /** Reports whether the sandbox was deleted in this node's absence, and is about to be removed. */
   readonly wasDeleted: (info: SandboxInfo) => Promise<boolean>;
+  /** Resolves when the daemon has learned what has changed before its start. */
+  readonly awaitChanges: () => Promise<void>;
   readonly #deps: CopyDeps;
   readonly #held: HeldCopies;
   readonly #polls: Polls;
@@ -59,7 +61,9 @@ export class Durability {
     this.lostSandboxes = new LostSandboxes(deps, this.takeovers);
     this.lostVolumes = new LostVolumes(deps, this.takeovers);
     this.absentDeletions = new AbsentDeletions(deps);
-    this.wasDeleted = createDeletionCheck(deps);
+    const check = createDeletionCheck(deps);
+    this.wasDeleted = check.wasDeleted;
+    this.awaitChanges = check.awaitChanges;
     this.#held = new HeldCopies(deps);
     const hurry = (recordId: string) => {
       // A run causes events about its own subject. Those must not shorten the back-off after its

@@ -56,7 +56,9 @@ export async function changeTimeout(
   if (request.idle !== true) assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
   const fields = {
     ...timeoutFields(info, request, clock.now()),
-    shutdown_pause: info.shutdown_pause && pickFields(info.shutdown_pause, ["for_move"]),
+    shutdown_pause:
+      info.shutdown_pause &&
+      pickFields(info.shutdown_pause, ["for_move", "for_suspension", "was_asleep"]),
   };
   const changed = await sandbox.commit({ type: "update", fields });
   sandbox.idleTimer.restart();
@@ -82,7 +84,9 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
   const fixedLeftMs = ({ deadline }: Sandbox) =>
     (deadline?.monotonic ?? Infinity) - clock.monotonic();
   const leftMs = (sandbox: Sandbox | undefined) =>
-    sandbox === undefined || !isListed(sandbox.state)
+    sandbox === undefined ||
+    !isListed(sandbox.state) ||
+    context.projectSuspensions?.holds(sandbox.info) === true
       ? Infinity
       : Math.min(fixedLeftMs(sandbox), sandbox.idleLeftMs);
   const plan = (sandbox: Sandbox): void => {
@@ -94,9 +98,11 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
     concurrency: Infinity,
     retry: { firstMs: 10_000, maxMs: 10_000 },
     isDue: (id) => leftMs(registry.get(id)) !== Infinity,
-    run(id) {
+    async run(id) {
       const sandbox = registry.get(id);
       if (sandbox === undefined) return;
+      // The project may have been suspended while this node was away.
+      if (sandbox.info.project !== undefined) await context.awaitChanges?.();
       // This check needs no lock. With the lock held, requests would assume that a pause is under
       // way.
       if (leftMs(sandbox) > 0) return plan(sandbox);
@@ -150,6 +156,7 @@ async function expire(
   try {
     await pauseLocally(context, sandbox, info.timeout_pause_mode, signal);
   } catch (error) {
+    if (context.projectSuspensions?.holds(sandbox.info) === true) throw error;
     // A pause that keeps failing must not keep the sandbox longer than one that has succeeded.
     const lateMs = clock.monotonic() - (sandbox.deadline?.monotonic ?? Infinity);
     if (!signal.aborted && lateMs >= (delete_after_s ?? Infinity) * 1_000)

@@ -32,7 +32,10 @@ export const markForResume = (
 });
 
 /** Leaves the rest of a stop to the next daemon. */
-function markForStop({ clock }: SandboxContext, { info, graceEndsAt = 0 }: Sandbox): SandboxEvent {
+export function markForStop(
+  { clock }: SandboxContext,
+  { info, graceEndsAt = 0 }: Sandbox,
+): SandboxEvent {
   const grace_s = Math.max(0, Math.ceil((graceEndsAt - clock.monotonic()) / 1_000));
   const wanted = replaceStart(info, { state: "stopped", cause: "request", grace_s });
   return { type: "update", fields: { wanted } };
@@ -69,12 +72,13 @@ async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal:
 }
 
 /** Runs work under the sandbox's lock. A stop goes first, because a client waits for its end. */
-async function lockAfterStop(
+export async function lockAfterStop(
   { clock }: SandboxContext,
   sandbox: Sandbox,
   work: (signal: AbortSignal) => Promise<void>,
+  waitMs = STOP.waitMs,
 ): Promise<void> {
-  const deadline = clock.monotonic() + STOP.waitMs;
+  const deadline = clock.monotonic() + waitMs;
   const attempt = async (signal: AbortSignal): Promise<boolean> => {
     if (sandbox.stops > 0 && hasProcess(sandbox.info) && clock.monotonic() < deadline) return false;
     await work(signal);

@@ -7,6 +7,7 @@ import {
   type PauseSandboxRequest,
   type SandboxInfo,
   type SaveSize,
+  hasProcess,
 } from "../../../../domain/index.ts";
 import { estimateSave, toSaveSize, type BigWrite } from "../../disk/space.ts";
 import { NO_CLAIM } from "../../quotas/quotas.ts";
@@ -58,7 +59,11 @@ export async function pauseLocally(
   sandbox: Sandbox,
   mode: PauseMode | undefined,
   signal: AbortSignal,
-  urgent?: { readonly reason: string; readonly thaw: () => Promise<void> },
+  urgent?: {
+    readonly reason: string;
+    readonly thaw?: () => Promise<void>;
+    readonly beforeSave?: () => Promise<unknown>;
+  },
 ): Promise<void> {
   const { driver, admission } = context;
   const isDiskOnly = mode === "filesystem";
@@ -71,7 +76,9 @@ export async function pauseLocally(
   const { bytes, newBytes } =
     isDiskOnly || isSaved ? toSaveSize(0) : await measureSave(context, sandbox);
   // Like a stop, a pause without memory stores nothing more. A shutdown relies on that.
-  const claim = isDiskOnly ? NO_CLAIM : await admission.claimPause(sandbox, bytes);
+  // A project's own quota must not prevent its suspension.
+  const isExempt = isDiskOnly || context.projectSuspensions?.isSuspended(sandbox.info) === true;
+  const claim = isExempt ? NO_CLAIM : await admission.claimPause(sandbox, bytes);
   try {
     if (isSaved) {
       // Only the row tells a paused sandbox from a sleeping sandbox.
@@ -80,7 +87,11 @@ export async function pauseLocally(
     } else {
       const input = { sandboxId: sandbox.id, isDiskOnly, ...syncField(context) };
       const options = { signal, ...(urgent && { thaw: urgent.thaw }) };
-      await withSaveSpace(context, sandbox, () => driver.pause(input, options), newBytes);
+      const save = async () => {
+        if (urgent?.beforeSave) await urgent.beforeSave();
+        return driver.pause(input, options);
+      };
+      await withSaveSpace(context, sandbox, save, newBytes);
       await sandbox.record({ type: "pause", mode, ...(urgent && { reason: urgent.reason }) });
     }
     await sandbox.measureDisk();
@@ -100,7 +111,12 @@ export async function pauseSandbox(
   const isRepeated = sandbox.state.kind === "paused" && hooks?.isSaved(sandbox.info) === false;
   if (sandbox.state.kind === "paused" && sandbox.info.shutdown_pause !== undefined) {
     await sandbox.commit({ type: "update", fields: { shutdown_pause: undefined } });
-  } else if (!isRepeated) await pauseLocally(context, sandbox, mode, signal);
+  } else if (!isRepeated) {
+    // A suspension whose save has failed leaves its mark, which would end this pause.
+    if (hasProcess(sandbox.info) && sandbox.info.shutdown_pause?.for_suspension === true)
+      await sandbox.commit({ type: "update", fields: { shutdown_pause: undefined } });
+    await pauseLocally(context, sandbox, mode, signal);
+  }
   await hooks?.save(sandbox.info, signal);
   return context.durability.describe(sandbox.info);
 }

@@ -68,6 +68,7 @@ export async function wakeSandbox(
   sandbox.readings.idle?.idleness.noteUse(began);
   if (state.kind !== "asleep") return;
   assertHostStays(context);
+  context.projectSuspensions?.assertActive(info);
   const guest = toNodeGuest(context, sandbox.requireSpec(), info);
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   // A sleeping sandbox has kept its share of its project's quota.
@@ -91,6 +92,7 @@ export async function resumeSandbox(
   signal: AbortSignal,
 ): Promise<ResumedSandbox> {
   const { driver, admission, durability, clock } = context;
+  context.projectSuspensions?.assertActive(sandbox.info);
   await wakeSandbox(context, sandbox, signal).catch(async (error: unknown) => {
     // A sleeping sandbox is RUNNING, so it is booted only if its memory cannot run.
     if (!boots || !isAppError(error, "restore_failed")) throw error;
@@ -114,6 +116,7 @@ export async function resumeSandbox(
   assertCapability(driver, boots ? "restart" : "pause");
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   assertHostStays(context);
+  context.projectSuspensions?.assertActive(info);
   await withReservation(admission.reserve(info), async () => {
     await durability.of(info)?.beforeRun(info);
     const setWanted = (wanted: Wanted | undefined) =>
@@ -138,7 +141,7 @@ export async function resumeSandbox(
   return { sandbox: sandbox.info, resumed: true };
 }
 
-/** Does nothing unless the sandbox was paused for its host's shutdown, or left paused by a move. */
+/** Does nothing unless the sandbox was paused for its host's shutdown or a suspension, or left paused by a move. */
 export async function resumeAfterShutdown(
   context: SandboxContext,
   sandbox: Sandbox,
@@ -148,14 +151,23 @@ export async function resumeAfterShutdown(
   const { info, state } = sandbox;
   if (state.kind !== "paused" || info.shutdown_pause === undefined) return;
   const { failures = 0, ...pause } = info.shutdown_pause;
+  if (pause.was_asleep === true && context.driver.sleep !== undefined) {
+    context.projectSuspensions?.assertActive(info);
+    await context.driver.sleep.adopt({ sandboxId: sandbox.id, ports: info.ports });
+    await sandbox.record({ type: "sleep" });
+    return;
+  }
   const setMark = async (shutdown_pause: SandboxInfo["shutdown_pause"]) => {
     await sandbox.record({ type: "update", fields: { shutdown_pause } });
   };
   const boot = failures >= MAX_FAILED_RESUMES || info.pause_mode === "filesystem";
   // Only a restart policy allows that the sandbox loses its processes, and runs its command again.
-  // A move is no reason for that loss, because another node may be able to run the memory.
+  // A move or a suspension is no reason for that loss, because another node may be able to run the memory.
   const mayBoot =
-    hasRestartPolicy(info) && pause.for_move !== true && info.wanted?.state !== "stopped";
+    hasRestartPolicy(info) &&
+    pause.for_move !== true &&
+    pause.for_suspension !== true &&
+    info.wanted?.state !== "stopped";
   if (failures > MAX_FAILED_RESUMES || (boot && !mayBoot)) return setMark(undefined);
   await resumeSandbox(context, sandbox, { boot }, signal).catch(async (error: unknown) => {
     if (isAppError(error, "restore_failed")) await setMark({ ...pause, failures: failures + 1 });
@@ -180,6 +192,7 @@ export async function bootStopped(
   const lease = cause === "lease" ? { restarts: wantsRestart(info, clock.now()) } : undefined;
   if (lease === undefined && info.wanted !== wanted) return info;
   assertHostStays(context);
+  context.projectSuspensions?.assertActive(info);
   assertTimeoutAllowed(info, admission.limits(info), timeout_s);
   if (info.status !== "STOPPED") throw refuseEvent(sandbox, "start");
   const restart = driver.restart?.bind(driver);

@@ -186,6 +186,7 @@ function isTransient({ request, durability }: RunInput, hasDisks: boolean): bool
 /** @throws AppError sandbox_already_exists, daemon_draining */
 function claim(context: SandboxContext, info: SandboxInfo, spec: SandboxRequest): Sandbox {
   assertHostStays(context);
+  context.projectSuspensions?.assertActive(info);
   const tokens = createTokens(context.random);
   return context.registry.claim({ info, spec, tokens }, { kind: "reserved" });
 }

@@ -13,6 +13,7 @@ import {
 import type { SandboxContext } from "../context.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 import { awaitSandbox } from "./await-sandbox.ts";
+import { markForStop } from "./host-shutdown.ts";
 
 const SIGTERM = 15;
 const DEFAULT_GRACE_S = 10;
@@ -52,6 +53,7 @@ export async function stopSandbox(
   void sandbox.interrupt("use");
   const before = await sandbox.run("update", async () => {
     const { info } = sandbox;
+    if (info.status !== "STOPPED") context.projectSuspensions?.assertActive(info);
     if (order.keep === true && info.delete_when !== undefined && info.status === "RUNNING")
       await sandbox.commit({ type: "update", fields: { stop_keeps: true } });
     const fields = {
@@ -68,6 +70,9 @@ export async function stopSandbox(
   } catch (error) {
     const fields = { stop_requested: undefined, wanted: before.wanted };
     const isLeftToNextDaemon = context.isHostStopping && before.status === "RUNNING";
+    // The stop continues after the project's resume.
+    if (isAppError(error, "project_suspended") && order.endsStart)
+      await sandbox.run("update", () => sandbox.record(markForStop(context, sandbox)));
     if (isAppError(error, "wrong_status") && !isLeftToNextDaemon)
       await sandbox.run("update", () => sandbox.record({ type: "update", fields }));
     throw error;

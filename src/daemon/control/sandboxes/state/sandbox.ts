@@ -28,6 +28,7 @@ import {
   type SandboxRequest,
   type SandboxState,
   type SandboxTokens,
+  withSuspendedTime,
 } from "../../../../domain/index.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Quotas } from "../../quotas/quotas.ts";
@@ -45,7 +46,9 @@ import {
   type TokenRecipient,
 } from "../access/sandbox-tokens.ts";
 
-export interface SandboxDeps extends NodeDeps<"clock" | "random" | "log" | "catalog" | "hub"> {
+export interface SandboxDeps extends NodeDeps<
+  "clock" | "random" | "log" | "catalog" | "hub" | "projectSuspensions"
+> {
   readonly refs: RuntimeRefs;
   readonly ended: EndedSandboxes;
   readonly driver: RuntimeDriver;
@@ -374,9 +377,14 @@ export class Sandbox implements SandboxModel {
 
   #transition(version: Version, event: SandboxEvent): Version {
     assert(this.operation !== undefined, "a sandbox changes only under its lock");
-    const { clock, quotas } = this.#deps;
+    const { clock, quotas, projectSuspensions } = this.#deps;
     const limits = quotas?.limits(version.info.project);
-    return { ...transition(version, event, clock.now(), limits), spec: version.spec };
+    const project = projectSuspensions?.find(version.info) ?? {};
+    const info = withSuspendedTime(version.info, event, project, clock.now());
+    return {
+      ...transition({ state: version.state, info }, event, clock.now(), limits),
+      spec: version.spec,
+    };
   }
 
   #enter(before: Version, next: Version): void {
@@ -385,7 +393,8 @@ export class Sandbox implements SandboxModel {
     if (READING_FIELDS.some((field) => was[field] !== info[field])) this.readings = {};
     const hasNewTimeout = was.idle_timeout_s !== info.idle_timeout_s;
     const isNewRun = was.status !== info.status || before.state.kind === "arriving";
-    if (hasNewTimeout || isNewRun) this.idleTimer.restart();
+    const isResumed = was.project_resumed_at !== info.project_resumed_at;
+    if (hasNewTimeout || isNewRun || isResumed) this.idleTimer.restart();
     if (before.state.kind === "arriving") this.targetRef = undefined;
     if (next.state.kind === "deleted" && info.end !== undefined) this.#deps.ended.keep(info);
     this.#parent.reindex(this);

@@ -3,11 +3,17 @@
  * at all. Resumes a suspended guest if the cause can be repaired here.
  */
 import PQueue from "p-queue";
-import { errorText, findFileProblem, withTimeLimit } from "../../../../domain/index.ts";
+import {
+  errorText,
+  findFileProblem,
+  withTimeLimit,
+  FROZEN_NOTE,
+} from "../../../../domain/index.ts";
 import type { Living } from "../folders/sandbox-index.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
 import { DISK_FULL_NOTE, type PortMap, type Vm, type VmDeps } from "../hypervisor.ts";
 import { isAlive } from "../../../host/process-id.ts";
+import { FrozenMarks } from "../folders/frozen-mark.ts";
 
 /** A hypervisor that takes longer is busy, stopped or hung. The next check tries again. */
 export const RESPONSE_MS = 2_000;
@@ -70,12 +76,15 @@ interface Check extends Health {
 }
 
 interface Checked {
+  folder(sandboxId: string): string;
   isBusy(sandboxId: string): boolean;
   withVm<T>(sandboxId: string, use: (vm: Vm) => Promise<T>): Promise<T>;
 }
 
 /** Checks running sandboxes when that is due, and keeps the results. */
 export class HealthChecks {
+  readonly frozenMarks = new FrozenMarks();
+  readonly #frozenIds = new Set<string>();
   readonly #deps: VmDeps;
   readonly #sandboxes: Checked;
   /** Result of the latest check of each sandbox. */
@@ -103,6 +112,9 @@ export class HealthChecks {
   /** The check that is under way, if any. */
   pending = (sandboxId: string): Promise<void> | undefined => this.#checking.get(sandboxId);
 
+  /** As of the last check. */
+  isFrozen = (sandboxId: string): boolean => this.#frozenIds.has(sandboxId);
+
   /** Forces a new check at the next list. */
   expire = (sandboxId: string): void => void this.#checks.delete(sandboxId);
 
@@ -110,6 +122,7 @@ export class HealthChecks {
   beginOperation = (sandboxId: string): void => void this.#settledIds.delete(sandboxId);
 
   forget(sandboxId: string): void {
+    this.#frozenIds.delete(sandboxId);
     this.#checks.delete(sandboxId);
     this.#settledIds.delete(sandboxId);
   }
@@ -117,6 +130,7 @@ export class HealthChecks {
   note(sandboxId: string): string | undefined {
     const check = this.#checks.get(sandboxId);
     if (check !== undefined) return check.note;
+    if (this.isFrozen(sandboxId)) return FROZEN_NOTE;
     if (!this.#checking.has(sandboxId)) return undefined;
     return `its ${this.#deps.hypervisor.label} has not responded yet`;
   }
@@ -174,8 +188,17 @@ export class HealthChecks {
     this.record(sandboxId, health);
   }
 
-  async examine({ sandbox }: VmRecord, vm: Vm, responseMs = RESPONSE_MS): Promise<Health> {
+  async examine({ sandbox, process }: VmRecord, vm: Vm, responseMs = RESPONSE_MS): Promise<Health> {
     const { sandboxId, ports } = sandbox;
+    if (await this.frozenMarks.has(this.#sandboxes.folder(sandboxId), process)) {
+      if ((await vm.status(responseMs)).state === "running" || !this.isFrozen(sandboxId)) {
+        await vm.suspend();
+        await vm.removePorts(ports);
+      }
+      this.#frozenIds.add(sandboxId);
+      return { note: FROZEN_NOTE };
+    }
+    this.#frozenIds.delete(sandboxId);
     const mayBeInterrupted = !this.#settledIds.has(sandboxId);
     const health = await checkHealth(
       vm,

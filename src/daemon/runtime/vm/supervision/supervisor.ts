@@ -126,7 +126,7 @@ export class Supervisor {
       random,
       log,
       queues,
-      isBusy: this.running.isBusy,
+      isBusy: (id) => this.running.isBusy(id) || this.running.health.isFrozen(id),
       isDiskFull: (id) => this.running.connectedVm(id)?.isDiskFull === true,
       diskNote: this.running.diskNote,
       openChannel: (id) => this.running.withVm(id, (vm) => vm.connectAgent()),
@@ -136,7 +136,7 @@ export class Supervisor {
       queues,
       log,
       ids: () => this.running.known(),
-      isRunning: (id) => this.running.get(id) !== undefined,
+      isRunning: (id) => this.running.get(id) !== undefined && !this.running.health.isFrozen(id),
       connect: (id) => this.connect(id),
       onResponse: (id) => this.running.health.confirmRunning(id),
     });

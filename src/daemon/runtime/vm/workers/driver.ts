@@ -249,6 +249,8 @@ export function createWorkerDriver(
     rollback: (input, options) =>
       assignments.use(input.sandboxId, ({ driver }) => driver.rollback(input, options)),
     pause: routePause(assignments),
+    setFrozen: (id, isFrozen) =>
+      assignments.use(id, ({ driver }) => driver.setFrozen(id, isFrozen)),
     resume: routeResume(assignments),
     setNetwork: (id, guest) => assignments.use(id, (remote) => remote.setNetwork(id, guest)),
     resize: (id, guest) => assignments.use(id, ({ driver }) => driver.resize(id, guest)),

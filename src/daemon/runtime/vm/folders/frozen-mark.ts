@@ -1,0 +1,32 @@
+/**
+ * Tells the next daemon that a sandbox's process is frozen on purpose. The mark is an empty file,
+ * which a full disk still takes. Its name has the process, so that it applies to no later process.
+ */
+import { rm, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import type { ProcessId } from "../../../host/process-id.ts";
+import { exists } from "./sandbox-folders.ts";
+
+const toPath = (dir: string, { pid, startTicks }: ProcessId): string =>
+  join(dir, `frozen-${pid}-${startTicks}`);
+
+export class FrozenMarks {
+  /** The marks that the disk has refused. */
+  readonly #unwritten = new Set<string>();
+
+  async has(dir: string, process: ProcessId): Promise<boolean> {
+    const path = toPath(dir, process);
+    return this.#unwritten.has(path) || exists(path);
+  }
+
+  async add(dir: string, process: ProcessId): Promise<void> {
+    const path = toPath(dir, process);
+    await writeFile(path, "", { mode: 0o640 }).catch(() => this.#unwritten.add(path));
+  }
+
+  async delete(dir: string, process: ProcessId): Promise<void> {
+    const path = toPath(dir, process);
+    this.#unwritten.delete(path);
+    await rm(path, { force: true });
+  }
+}
