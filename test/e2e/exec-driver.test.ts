@@ -8,6 +8,9 @@ import { assembleOciLayout } from "../../scripts/lib/oci-layout.mjs";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
 import { TestDaemon, processesBelow, waitFor, type Row } from "../support/daemon.ts";
 import { referenceDriver } from "../support/exec-driver.ts";
+import { Customer } from "../support/projects.ts";
+import { FROZEN_NOTE } from "../../src/domain/index.ts";
+import { readThreadStates } from "../../src/daemon/runtime/vm/process-state.ts";
 
 let dir: string;
 let daemon: TestDaemon;
@@ -169,4 +172,27 @@ describe("a daemon with an exec driver", () => {
         (await processesBelow(daemon.dataDir)).length === 0,
     );
   });
+});
+
+// This comes last, because requests need a token from here on.
+it("a project's suspension stops the instance's process, also across a crash", async () => {
+  const operator = await Customer.operator(daemon);
+  await operator.json("POST", "/v1/projects", { name: "acme" });
+  const acme = await operator.issue({ project: "acme", role: "write" });
+  const sandbox = await acme.json("POST", "/v1/sandboxes", { template_id: templateId });
+  const path = `/v1/sandboxes/${String(sandbox["sandbox_id"])}`;
+  const send = async (verb: string) =>
+    expect(await operator.json("POST", `/v1/projects/acme/${verb}`)).toMatchObject({
+      confirmed: true,
+    });
+  await send("suspend");
+  await daemon.kill();
+  await daemon.start();
+  expect(await readThreadStates(Number(sandbox["pid"]))).toMatch(/^T+$/);
+  await send("resume");
+  await fetchSandbox(await acme.json("GET", path), "/");
+  await send("suspend");
+  expect(await operator.json("GET", path)).toMatchObject({ status: "RUNNING", note: FROZEN_NOTE });
+  await operator.json("DELETE", path);
+  expect(await readThreadStates(Number(sandbox["pid"]))).toMatch(/^Z?$/);
 });

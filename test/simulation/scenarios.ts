@@ -34,6 +34,7 @@ import { simulateShutdowns } from "./shutdown/each-step.ts";
 import { simulateConflicts } from "./starts/conflicts.ts";
 import { simulateStarts } from "./starts/each-step.ts";
 import { startRaces } from "./starts/races.ts";
+import { simulateSuspensions } from "./suspension/cases.ts";
 
 /** Stored in an extra field of a leader's record, which its schema allows. */
 interface Journal {
@@ -527,6 +528,7 @@ export async function simulate(name: string, seed: number): Promise<Outcome> {
   const [group, kind] = name.split("/");
   if (group === "starts") return simulateStarts(kind, seed);
   if (group === "start-conflicts") return simulateConflicts(kind, seed);
+  if (group === "suspension") return simulateSuspensions(kind, seed);
   if (group === "shutdown") return simulateShutdowns(kind, seed);
   const scenario = SCENARIOS[name];
   if (scenario === undefined) throw new Error(`there is no scenario ${name}`);

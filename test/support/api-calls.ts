@@ -379,6 +379,9 @@ export const apiCalls = (image: string): readonly ApiCall[] => [
   get("/v1/projects", 200),
   get("/v1/projects/{name}/quota", 200, { path: { name: "acme" } }),
   get("/v1/usage", 200, { query: { period: "day" } }),
+  post("/v1/projects/{name}/suspend", 200, { path: { name: "acme" }, body: { reason: "unpaid" } }),
+  get("/v1/projects/{name}/suspension", 200, { path: { name: "acme" } }),
+  post("/v1/projects/{name}/resume", 200, { path: { name: "acme" }, body: {} }),
   remove("/v1/projects/{name}", 204, { path: { name: "acme" } }),
   post("/v1/tokens", 201, { body: { role: "admin", name: "first" }, keep: { access: "token" } }),
   // Since the first token, every request needs one.

@@ -2081,6 +2081,35 @@ export interface Routes {
     };
     response: undefined;
   };
+  /** Pause a project's sandboxes, close its ports and refuse its tokens. Nothing is deleted */
+  "POST /v1/projects/{name}/suspend": {
+    request: {
+      params: {
+        name: string;
+      };
+      body?: SuspendProjectRequest;
+    };
+    response: SuspensionReport;
+  };
+  /** End a project's suspension, and continue the sandboxes that it has paused */
+  "POST /v1/projects/{name}/resume": {
+    request: {
+      params: {
+        name: string;
+      };
+      body?: ResumeProjectRequest;
+    };
+    response: SuspensionReport;
+  };
+  /** How far each node is with a project's last suspension or resume */
+  "GET /v1/projects/{name}/suspension": {
+    request: {
+      params: {
+        name: string;
+      };
+    };
+    response: SuspensionReport;
+  };
   /** A project's limits, and how much of each it uses on all nodes */
   "GET /v1/projects/{name}/quota": {
     request: {
@@ -2426,6 +2455,7 @@ export type ErrorCode =
   | "project_not_found"
   | "project_name_taken"
   | "project_in_use"
+  | "project_suspended"
   | "address_not_allowed"
   | "webhook_not_found"
   | "webhook_name_taken"
@@ -3457,7 +3487,7 @@ export type ChangedEgress = {
   stop_requested?: boolean;
   /** its last stop holds back delete_when */
   stop_keeps?: boolean;
-  /** it was paused for its host's shutdown or for a move, and resumes by itself */
+  /** it was paused for its host's shutdown, a move or its project's suspension, and resumes by itself */
   shutdown_pause?: {
     /** when its timeout expires after the resume */
     end_at?: string;
@@ -3465,7 +3495,17 @@ export type ChangedEgress = {
     failures?: number;
     /** a move has paused it, so its restart policy does not boot it */
     for_move?: boolean;
+    /** it continues when its project is resumed */
+    for_suspension?: boolean;
+    /** replaces end_at: seconds from the resume */
+    left_s?: number;
+    /** it continues asleep */
+    was_asleep?: boolean;
   };
+  /** the part of its project's past_suspensions that its deadlines take into account */
+  project_suspended_ms?: number;
+  /** the end of its last suspension, from which its time paused or stopped counts anew */
+  project_resumed_at?: string;
   /** processes that are killed as soon as it runs again */
   pending_kills?: {
     pids: Array<number>;
@@ -5105,6 +5145,7 @@ export type Job = {
   epoch?: number;
   workers?: Array<string>;
   no_room_on?: Array<string>;
+  suspended_runs?: number;
   /** its OpenTelemetry trace, if it has one */
   trace_id?: string;
   runs: number;
@@ -5824,6 +5865,11 @@ export type Project = {
     by: string;
     reason?: string;
     [field: string]: unknown;
+  };
+  /** the length of all its suspensions that have ended, and the end of the last */
+  past_suspensions?: {
+    total_ms: number;
+    ended_at: string;
   };
   created_at: string;
   created_by: string;
@@ -6943,6 +6989,11 @@ export type Restored = {
   warnings: Array<string>;
 };
 
+export type ResumeProjectRequest = {
+  /** longest wait for the nodes to confirm; default: 30 */
+  timeout_s?: number | undefined;
+};
+
 export type ResumeSandboxRequest = {
   /** boots a paused sandbox from its disk, without its memory */
   boot?: boolean | undefined;
@@ -7814,7 +7865,7 @@ export type Sandbox = {
   stop_requested?: boolean;
   /** its last stop holds back delete_when */
   stop_keeps?: boolean;
-  /** it was paused for its host's shutdown or for a move, and resumes by itself */
+  /** it was paused for its host's shutdown, a move or its project's suspension, and resumes by itself */
   shutdown_pause?: {
     /** when its timeout expires after the resume */
     end_at?: string;
@@ -7822,7 +7873,17 @@ export type Sandbox = {
     failures?: number;
     /** a move has paused it, so its restart policy does not boot it */
     for_move?: boolean;
+    /** it continues when its project is resumed */
+    for_suspension?: boolean;
+    /** replaces end_at: seconds from the resume */
+    left_s?: number;
+    /** it continues asleep */
+    was_asleep?: boolean;
   };
+  /** the part of its project's past_suspensions that its deadlines take into account */
+  project_suspended_ms?: number;
+  /** the end of its last suspension, from which its time paused or stopped counts anew */
+  project_resumed_at?: string;
   /** processes that are killed as soon as it runs again */
   pending_kills?: {
     pids: Array<number>;
@@ -8888,6 +8949,31 @@ export type StorageList = {
     writable: boolean;
   }>;
   error?: string;
+};
+
+export type SuspendProjectRequest = {
+  /** longest wait for the nodes to confirm; default: 30 */
+  timeout_s?: number | undefined;
+  /** a note for operators; the project never sees it */
+  reason?: string | undefined;
+};
+
+export type SuspensionReport = {
+  project: Project;
+  /** all nodes have confirmed */
+  confirmed: boolean;
+  nodes: Array<{
+    node_id: string;
+    /** nothing of a suspended project runs there; after a resume, all runs again */
+    confirmed: boolean;
+    /** why the node has not confirmed */
+    reason?: string;
+    /** up to 100 sandboxes that could not be paused, or could not continue */
+    sandboxes: Array<{
+      sandbox_id: string;
+      problem: string;
+    }>;
+  }>;
 };
 
 export type Swarm = {

@@ -3,6 +3,8 @@ import { expectRefusal } from "../client.ts";
 import { awaitAgreement } from "../finding.ts";
 import { NODES, PROJECTS, remove, SHORT_SLEEP_S, type Project } from "../model.ts";
 import type { Operation, Runner } from "../operation.ts";
+import { FROZEN_NOTE, type SuspensionReport } from "../../../src/domain/index.ts";
+import { awaitSandbox } from "./sandboxes.ts";
 
 const DELETE_PROJECT = "DELETE /v1/projects/{name}";
 
@@ -111,3 +113,51 @@ const replaceTokens: Operation = {
 };
 
 export const PROJECT_OPERATIONS = [changeProject, changePolicy, addAndDeleteProject, replaceTokens];
+const RESUME_PROJECT = "POST /v1/projects/{name}/resume";
+
+/** The model stays as it is, so the next check finds whatever the two requests have changed. */
+const suspendAndResume: Operation = {
+  name: "suspend and resume a project",
+  weight: 6,
+  routes: ["POST /v1/projects/{name}/suspend"],
+  alsoSends: [RESUME_PROJECT],
+  plan({ dice, route, node }) {
+    const [name, other, isKilled] = [dice.pick(PROJECTS), dice.pick(NODES), dice.below(3) === 0];
+    return {
+      detail: `${name}${isKilled ? `, killing ${other}` : ""}`,
+      async run({ cluster, model }) {
+        const confirm = (sent: string) =>
+          awaitAgreement(sent, async () => {
+            const { nodes } = await cluster
+              .api(node)
+              .send<SuspensionReport>(sent, { params: [name], body: {} });
+            return nodes.flatMap((one) => (one.confirmed ? [] : JSON.stringify(one)));
+          });
+        await cluster.api(node).send(route, { params: [name], body: { timeout_s: 0 } });
+        if (isKilled) {
+          await cluster.daemon(other).kill();
+          await cluster.restart(other);
+        }
+        await confirm(route);
+        await expectRefusal(cluster.api(other, name).get("/v1/sandboxes"), "project_suspended");
+        for (const sandbox of Object.values(model.sandboxes).filter(
+          ({ project }) => project === name,
+        ))
+          await awaitSandbox(
+            cluster.api(other),
+            sandbox,
+            "suspension",
+            ({ status, note }) => status !== "RUNNING" || note === FROZEN_NOTE,
+          );
+        await confirm(RESUME_PROJECT);
+      },
+    };
+  },
+};
+
+export const PROJECT_OPERATIONS = [
+  changeProject,
+  addAndDeleteProject,
+  replaceTokens,
+  suspendAndResume,
+];

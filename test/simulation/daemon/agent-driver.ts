@@ -12,6 +12,8 @@ import {
   type GuestAccess,
   type GuestSpec,
   type RuntimeDriver,
+  FROZEN_NOTE,
+  withoutFields,
 } from "../../../src/domain/index.ts";
 import { simAgent } from "./agent.ts";
 import { bootMemory, endGuest } from "./guest.ts";
@@ -102,9 +104,22 @@ export function withAgents(machine: Machine, base: RuntimeDriver): RuntimeDriver
     pause: ({ sandboxId, isDiskOnly }, { signal } = {}) =>
       call("pause", sandboxId, { signal, isConcluded: true }, () => {
         const vm = find(vms, sandboxId, "running");
+        if (machine.unsavable.has(sandboxId))
+          throw new AppError("disk_space_low", "no space for its memory");
         drop(sandboxId);
-        paused.set(sandboxId, { ...vm, memory: isDiskOnly ? undefined : vm.memory });
+        paused.set(sandboxId, {
+          ...vm,
+          sandbox: withoutFields(vm.sandbox, "note"),
+          memory: isDiskOnly ? undefined : vm.memory,
+        });
         return vm.sandbox;
+      }),
+    setFrozen: (id, isFrozen) =>
+      call("setFrozen", id, {}, () => {
+        const vm = find(vms, id, "running");
+        Object.assign(vm, {
+          sandbox: withoutUndefined({ ...vm.sandbox, note: isFrozen ? FROZEN_NOTE : undefined }),
+        });
       }),
     resume: ({ sandboxId, guest, boots }, { signal, beforeRun } = {}) =>
       call("resume", sandboxId, { signal, isConcluded: true }, async () => {

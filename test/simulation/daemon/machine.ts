@@ -100,6 +100,8 @@ export class Machine {
   readonly savedVms = new Map<string, Vm>();
   /** How often each sandbox has launched its main command. */
   readonly launches = new Map<string, number>();
+  /** The sandboxes whose pause fails. */
+  readonly unsavable = new Set<string>();
   /** By digest. */
   readonly files = new Map<string, HeldFile>();
   /** Digests that guests here may read from other nodes. */

@@ -245,7 +245,9 @@ export class ReplicaMaker {
       bootReplica(deps, template, { rootfsPath, dir, signal: until });
     // A link to the base snapshot runs nothing of the project.
     const usesBase = driver.capabilities.baseSnapshot && startsFromBase(template);
-    return usesBase || projectSuspensions === undefined
+    // Other projects may be waiting for the replica of a shared template.
+    const isShared = template.shared === true && template.status !== "PENDING";
+    return usesBase || isShared || projectSuspensions === undefined
       ? boot(signal)
       : projectSuspensions.whileActive(template, signal, boot);
   }

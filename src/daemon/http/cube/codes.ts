@@ -16,6 +16,7 @@ const NO_RESOURCES = 130_597;
 const BY_ERROR_CODE: Partial<Record<ErrorCode, number>> = {
   unauthorized: AUTH,
   forbidden: AUTH,
+  project_suspended: AUTH,
   host_not_allowed: AUTH,
   artifact_token_invalid: AUTH,
   too_many_requests: TOO_MANY,

@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { isAppError, type Caller, type Clock } from "../../../domain/index.ts";
-import { createIdentify, createTokenCheck, assertNotSuspended } from "../kit/callers.ts";
+import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { callerHeader, parseForwardedCaller } from "../kit/forwarded-caller.ts";
 import { CALLER_HEADER, type AuthConfig, type ListenerKind } from "../kit/ports.ts";
 import { single } from "./target.ts";
@@ -50,7 +50,6 @@ export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Adm
     const from = socket.remoteAddress ?? "unix";
     const token = single(headers[TOKEN_HEADER])?.trim();
     const caller = identify(listener, (name) => (name === "x-api-key" ? token : undefined), from);
-    assertNotSuspended(auth, caller);
     const hasOwnApiKey = isOwnKey(single(headers["x-api-key"]), from);
     return { caller, from, header: callerHeader({ caller, from, via: nodeId }), hasOwnApiKey };
   };

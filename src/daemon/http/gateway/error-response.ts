@@ -16,6 +16,7 @@ interface GatewayError {
 const CALLER_ERROR_STATUS: Readonly<Record<string, number>> = {
   unauthorized: 401,
   forbidden: 403,
+  project_suspended: 403,
   too_many_requests: 429,
 };
 

@@ -188,12 +188,14 @@ export function tokenIn(header: (name: string) => string | undefined): string | 
 
 /**
  * Identifies callers over TCP. Without any token in use, the header is ignored.
- * @throws like `TokenCheck.identify`
+ * @throws AppError project_suspended, and like `TokenCheck.identify`
  */
 export const createIdentify =
   (auth: AuthConfig, check: TokenCheck) =>
   (listener: ListenerKind, header: (name: string) => string | undefined, from: string): Caller => {
     if (listener === "unix") return { actor: "socket", role: "admin" };
     const token = isOpen(auth) ? undefined : tokenIn(header);
-    return token === undefined ? anonymousCaller(auth) : check.identify(token, from);
+    const caller = token === undefined ? anonymousCaller(auth) : check.identify(token, from);
+    assertNotSuspended(auth, caller);
+    return caller;
   };

@@ -16,6 +16,8 @@ import {
   portableTemplate,
   type NodeFact,
   type TagRecord,
+  timestampNow,
+  type SuspensionState,
 } from "../../../../../src/domain/index.ts";
 import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { memoryRecords } from "../../../../support/records.ts";
@@ -26,6 +28,7 @@ import {
   recordedLog,
   templateValue,
 } from "../../../../support/storage.ts";
+import { ProjectSuspensions } from "../../../../../src/daemon/control/records/project-suspensions.ts";
 
 let catalog: OpenedCatalog;
 let records: Records;
@@ -130,6 +133,30 @@ const rounds = async (one: ReturnType<typeof retention>, ms: number, step = MINU
 const findNotice = (id: string) => records.get("template", id)?.retention_notice;
 
 describe("the automatic retention", () => {
+  it.each([configured, { keep_last: 0, unused_ttl_ms: HOUR_MS }])(
+    "keeps a suspended project's templates, and counts anew after the resume: %o",
+    async (policy) => {
+      nodes = [node("a", policy)];
+      for (const id of left())
+        await records.update("template", id, (one) => one && { ...one, project: "acme" });
+      let project: SuspensionState = {};
+      const projectSuspensions = new ProjectSuspensions({
+        find: () => project,
+        onChange: () => () => undefined,
+      });
+      const one = createRetention({ ...deps("a"), projectSuspensions });
+      await rounds(one, 23 * HOUR_MS);
+      project = { suspended: { at: timestampNow(clock), by: "me" } };
+      await rounds(one, 2 * HOUR_MS);
+      await one.apply({ dryRun: false, actor: "me" });
+      project = { past_suspensions: { total_ms: 2 * HOUR_MS, ended_at: timestampNow(clock) } };
+      await rounds(one, 24 * HOUR_MS + policy.unused_ttl_ms - MINUTE_MS);
+      expect(left()).toHaveLength(3);
+      await rounds(one, 5 * MINUTE_MS);
+      expect(left()).toHaveLength(policy.keep_last);
+    },
+  );
+
   it("announces each deletion, and deletes after the grace period", async () => {
     const one = retention();
     await one.pass();

@@ -25,6 +25,7 @@ function open(...found: Partial<SandboxInfo>[]) {
   const autoDelete = new AutoDelete({
     sandboxes,
     hub,
+    clock,
     queues: new WorkQueues({ clock, log: SILENT_LOG }),
   });
   autoDelete.start();

@@ -1,0 +1,104 @@
+/** Suspends projects whose sandboxes cannot simply be paused. */
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, it, onTestFinished } from "vitest";
+import { FROZEN_NOTE } from "../../src/domain/index.ts";
+import { operate } from "../support/customers.ts";
+import { fetchSandbox } from "../support/fetch-sandbox.ts";
+import { scaled } from "../support/time-scale.ts";
+import {
+  MIB,
+  customer,
+  daemon,
+  disk,
+  get,
+  succeed,
+  useSmallDiskNode,
+} from "./setup/small-disk-node.ts";
+
+useSmallDiskNode();
+
+const POLL = { timeout: scaled(60_000), interval: 200 };
+const readUptimeS = async (id: string) => parseFloat(await succeed(id, "cat /proc/uptime"));
+
+async function expectFrozen(project: string, id: string): Promise<void> {
+  const { code, stderr } = await daemon.cli(["project", "suspend", project]);
+  expect([code, stderr]).toEqual([0, expect.stringContaining(`${id} on a: frozen in memory`)]);
+  const { note, ports } = await get(id);
+  expect(note).toBe(FROZEN_NOTE);
+  await expect(fetch(`http://127.0.0.1:${ports["8080"]!.port}/health`)).rejects.toMatchObject({
+    cause: { code: "ECONNREFUSED" },
+  });
+}
+
+it("a full disk freezes the guest, also across a crash, until it can be saved", async () => {
+  const id = await (await customer("full", 500)).run();
+  await succeed(id, "echo kept > /dev/shm/word");
+  await disk.fill(11 * MIB);
+  const began = performance.now();
+  const uptimeS = await readUptimeS(id);
+  await expectFrozen("full", id);
+  const frozenAt = performance.now();
+  await daemon.kill();
+  await daemon.start();
+  await expectFrozen("full", id);
+  const frozenMs = performance.now() - frozenAt;
+  await operate(daemon, "project resume full");
+  const ranMs = ((await readUptimeS(id)) - uptimeS) * 1_000;
+  expect(ranMs).toBeLessThan(performance.now() - began - frozenMs);
+  await fetchSandbox(await get(id), "/health");
+
+  await expectFrozen("full", id);
+  await daemon.kill();
+  await disk.free();
+  await daemon.start();
+  await expect.poll(() => get(id), POLL).toMatchObject({ status: "PAUSED" });
+  await operate(daemon, "project resume full");
+  expect(await succeed(id, "cat /dev/shm/word")).toBe("kept\n");
+  await fetchSandbox(await get(id), "/health");
+});
+
+it("neither a quota nor a guest that starves its agent prevents the pause", async () => {
+  const { run, limit } = await customer("busy", 500);
+  const id = await run();
+  await succeed(id, "echo kept > /dev/shm/word");
+  await limit({ max_disk_bytes: MIB });
+  await operate(daemon, "project suspend busy --timeout 5m");
+  expect(await get(id)).toMatchObject({ status: "PAUSED" });
+  await operate(daemon, "project resume busy");
+  expect(await succeed(id, "cat /dev/shm/word")).toBe("kept\n");
+});
+
+it("keeps the sandbox of run --rm, whose client the suspension ends, with its host folder", async () => {
+  const { token } = await customer("attached", 500);
+  const dir = await mkdtemp(join(tmpdir(), "tc-folder-"));
+  onTestFinished(() => rm(dir, { recursive: true, force: true }));
+  await writeFile(join(dir, "token"), token, { mode: 0o600 });
+  const asProject = (...words: string[]) =>
+    daemon.cli(["--server", daemon.url, "--token-file", join(dir, "token"), ...words]);
+  const script =
+    "echo begun > /work/log; until [ -e /work/go ]; do sleep 0.2; done; echo ended >> /work/log";
+  const readLog = () => readFile(join(dir, "log"), "utf8").catch(() => "");
+  const running = asProject(
+    "run",
+    "--rm",
+    "--name",
+    "job",
+    "-v",
+    `${dir}:/work`,
+    "web",
+    "sh",
+    "-c",
+    script,
+  );
+  await expect.poll(readLog, POLL).toBe("begun\n");
+  await operate(daemon, "project suspend attached");
+  expect((await running).stderr).toContain("project attached is suspended");
+  expect(await get("attached%2Fjob")).toMatchObject({ status: "PAUSED" });
+  await operate(daemon, "project resume attached");
+  await writeFile(join(dir, "go"), "");
+  // The command serves the folder until the sandbox is deleted.
+  expect(await asProject("sandbox", "mount", "job", `${dir}:/work`)).toMatchObject({ code: 0 });
+  expect(await readLog()).toBe("begun\nended\n");
+});
