@@ -84,8 +84,9 @@ async function signIn(): Promise<{ status: number; cookie: string }> {
 
 beforeAll(async () => {
   [a, b, c] = await startWebCluster();
-  await cli(a, "tpl redo web --node b --node c");
   operator = await Customer.operator(a);
+  const redo = { redo_mode: "NODES", distribution_scope: ["b", "c"] };
+  expect(await operator.job("/v1/templates/web/redo", redo)).toMatchObject({ status: "READY" });
   await operator.json("POST", "/v1/projects", { name: "acme" });
   acme = await operator.issue({ project: "acme", role: "write" });
   const mounts = [{ name: "data", path: "/data" }];

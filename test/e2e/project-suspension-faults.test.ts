@@ -16,6 +16,7 @@ import {
   succeed,
   useSmallDiskNode,
 } from "./setup/small-disk-node.ts";
+import { Customer } from "../support/projects.ts";
 
 useSmallDiskNode();
 
@@ -59,15 +60,23 @@ it("a full disk freezes the guest, also across a crash, until it can be saved", 
   await fetchSandbox(await get(id), "/health");
 });
 
-it("neither a quota nor a guest that starves its agent prevents the pause", async () => {
-  const { run, limit } = await customer("busy", 500);
+it("neither a quota nor a blocked agent prevents the pause", async () => {
+  const { run, limit, token } = await customer("busy", 500);
   const id = await run();
-  await succeed(id, "echo kept > /dev/shm/word");
+  // The agent blocks when it writes to a frozen file system.
+  await succeed(id, "fsfreeze -f /");
+  const caller = new Customer(daemon, token);
+  const binary = { "content-type": "application/octet-stream" };
+  const writing = caller
+    .send("PUT", `/v1/sandboxes/${id}/files?path=/file`, "text", binary)
+    .catch(() => undefined);
   await limit({ max_disk_bytes: MIB });
   await operate(daemon, "project suspend busy --timeout 5m");
   expect(await get(id)).toMatchObject({ status: "PAUSED" });
-  await operate(daemon, "project resume busy");
-  expect(await succeed(id, "cat /dev/shm/word")).toBe("kept\n");
+  expect(daemon.output).toContain("a guest is saved while its programs run");
+  await writing;
+  await operate(daemon, "project resume busy --timeout 5m");
+  await fetchSandbox(await get(id), "/health");
 });
 
 it("keeps the sandbox of run --rm, whose client the suspension ends, with its host folder", async () => {

@@ -56,7 +56,8 @@ function* findLeaks({ node, core }: Client, infos: readonly SandboxInfo[]): Gene
     yield "a temporary guest is left";
   const needed = infos.flatMap(listVolumeNames);
   const images = [...volumeFiles.keys()].filter((path) => path.endsWith(".ext4"));
-  const present = images.map((path) => basename(path, ".ext4"));
+  // The file of a project's volume begins with the project's name.
+  const present = images.map((path) => basename(path, ".ext4").replace(/^.*\./, ""));
   if (present.some((name) => name !== NAMED.name && !needed.includes(name)))
     yield "an anonymous volume is left";
   if (needed.some((name) => !present.includes(name))) yield "a sandbox has lost a volume";

@@ -150,7 +150,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
         thaw: thawIfFrozen(vms, id),
       });
     },
-    limitDisks: (id, limits) => vms.withLive(id, ({ vm }) => vm.limitDisks(limits)),
+    limitDisks: (id, limits) =>
+      vms.withLive(id, ({ vm }) => vm.limitDisks(limits), { thaw: thawIfFrozen(vms, id) }),
     bindPorts: (id, hostPorts) => vms.withLive(id, (live) => bindHostPorts(live, hostPorts)),
     async remove(id, options) {
       if (running.health.isFrozen(id)) await resumeForVolumes(vms, id);

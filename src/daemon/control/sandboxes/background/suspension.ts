@@ -47,7 +47,11 @@ export class SandboxSuspension {
     const { registry, projectSuspensions } = (this.#context = context);
     this.#saves = new FairSlots(findConcurrency(context.cpuCount).shutdownPauses);
     const hurry = (project: string) => {
-      for (const id of registry.byProject.listIds(project)) this.queue.hurry(id);
+      for (const id of registry.byProject.listIds(project)) {
+        // The failed saves of a frozen guest must not slow down its resume.
+        this.queue.forget(id);
+        this.queue.hurry(id);
+      }
     };
     this.queue = context.queues.create({
       name: "project-suspensions",
