@@ -99,7 +99,7 @@ beforeAll(async () => {
   await run("bystander", "a", {}, operator);
   await acme.json("POST", `${toPath("paused")}/pause`);
   await acme.shell("served", "echo before > /data/log");
-  await expect.poll(() => read("sleeper"), POLL).toHaveProperty("asleep_since");
+  await waitFor("the sleep", async () => "asleep_since" in (await read("sleeper")));
 }, scaled(180_000));
 afterAll(() => Promise.all([a, b, c].map((node) => node.remove())));
 

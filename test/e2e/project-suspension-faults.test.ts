@@ -35,7 +35,11 @@ async function expectFrozen(project: string, id: string): Promise<void> {
 
 it("a full disk freezes the guest, also across a crash, until it can be saved", async () => {
   const id = await (await customer("full", 500)).run();
-  await succeed(id, "echo kept > /dev/shm/word");
+  // The guest has more changed memory than the node has spare space.
+  await succeed(
+    id,
+    "echo kept > /dev/shm/word; busybox head -c 45000000 /dev/urandom > /dev/shm/data",
+  );
   await disk.fill(11 * MIB);
   const began = performance.now();
   const uptimeS = await readUptimeS(id);
@@ -64,7 +68,7 @@ it("neither a quota nor a blocked agent prevents the pause", async () => {
   const { run, limit, token } = await customer("busy", 500);
   const id = await run();
   // The agent blocks when it writes to a frozen file system.
-  await succeed(id, "fsfreeze -f /");
+  await succeed(id, "fsfreeze --freeze /");
   const caller = new Customer(daemon, token);
   const binary = { "content-type": "application/octet-stream" };
   const writing = caller

@@ -112,7 +112,6 @@ const replaceTokens: Operation = {
   }),
 };
 
-export const PROJECT_OPERATIONS = [changeProject, changePolicy, addAndDeleteProject, replaceTokens];
 const RESUME_PROJECT = "POST /v1/projects/{name}/resume";
 
 /** The model stays as it is, so the next check finds whatever the two requests have changed. */
@@ -157,6 +156,7 @@ const suspendAndResume: Operation = {
 
 export const PROJECT_OPERATIONS = [
   changeProject,
+  changePolicy,
   addAndDeleteProject,
   replaceTokens,
   suspendAndResume,

@@ -98,6 +98,7 @@ const PATHS = [
     `/ui/projects/acme${rest}`,
     `/ui/webhooks/ci${rest}`,
   ]),
+  ...["suspend", "resume"].map((verb) => `/ui/projects/acme/${verb}`),
   `/ui/templates/${tplId("a")}/share`,
   `/ui/selected/templates/delete?id=${tplId("a")}&id=gone`,
   "/ui/selected/sandboxes/pause",
