@@ -16,7 +16,7 @@ let operator: Customer;
 let acme: Customer;
 let build: Row;
 const started: Record<string, SandboxInfo> = {};
-const POLL = { timeout: scaled(60_000), interval: 200 };
+const POLL = { timeout: scaled(40_000), interval: 200 };
 const WITH_MEMORY = ["holder", "served", "durable", "sleeper"];
 
 const toPath = (name: string) => `/v1/sandboxes/${started[name]!.sandbox_id}`;
@@ -75,7 +75,7 @@ async function signIn(): Promise<{ status: number; cookie: string }> {
   const response = await a.fetch(a.url, "/ui/sign-in", {
     method: "POST",
     redirect: "manual",
-    headers: { cookie: toCookie(form.headers.getSetCookie()) },
+    headers: { origin: a.url, cookie: toCookie(form.headers.getSetCookie()) },
     body: new URLSearchParams({ csrf_token, api_token: acme.token }),
   });
   await response.text();
@@ -144,7 +144,7 @@ it("pauses sandboxes, ends streams and builds, and names the node that is away",
 
 it("a returning node follows by itself, and every node refuses tokens and ports", async () => {
   await c.start();
-  await waitFor("the pause", async () => !(await isPortOpen("durable")));
+  await expect.poll(() => isPortOpen("durable"), POLL).toBe(false);
   await expect
     .poll(() => operator.json("GET", "/v1/projects/acme/suspension"), POLL)
     .toMatchObject({ confirmed: true });

@@ -176,13 +176,19 @@ describe("a daemon with an exec driver", () => {
 
 // This comes last, because requests need a token from here on.
 it("a project's suspension stops the instance's process, also across a crash", async () => {
+  const { job_id, template_id } = await daemon.submit({
+    source_image_ref: `oci:${join(dir, "image")}:demo`,
+    writable_layer_size: "64Mi",
+    exposed_ports: [8080],
+  });
+  await daemon.ended(job_id);
   const operator = await Customer.operator(daemon);
-  await operator.json("POST", "/v1/projects", { name: "acme" });
-  const acme = await operator.issue({ project: "acme", role: "write" });
-  const sandbox = await acme.json("POST", "/v1/sandboxes", { template_id: templateId });
+  await operator.json("POST", "/v1/projects", { name: "unpaid" });
+  const unpaid = await operator.issue({ project: "unpaid", role: "write" });
+  const sandbox = await unpaid.json("POST", "/v1/sandboxes", { template_id });
   const path = `/v1/sandboxes/${String(sandbox["sandbox_id"])}`;
   const send = async (verb: string) =>
-    expect(await operator.json("POST", `/v1/projects/acme/${verb}`)).toMatchObject({
+    expect(await operator.json("POST", `/v1/projects/unpaid/${verb}`)).toMatchObject({
       confirmed: true,
     });
   await send("suspend");
@@ -190,7 +196,7 @@ it("a project's suspension stops the instance's process, also across a crash", a
   await daemon.start();
   expect(await readThreadStates(Number(sandbox["pid"]))).toMatch(/^T+$/);
   await send("resume");
-  await fetchSandbox(await acme.json("GET", path), "/");
+  await fetchSandbox(await unpaid.json("GET", path), "/");
   await send("suspend");
   expect(await operator.json("GET", path)).toMatchObject({ status: "RUNNING", note: FROZEN_NOTE });
   await operator.json("DELETE", path);

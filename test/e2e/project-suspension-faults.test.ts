@@ -91,7 +91,7 @@ it("keeps the sandbox of run --rm, whose client the suspension ends, with its ho
   const asProject = (...words: string[]) =>
     daemon.cli(["--server", daemon.url, "--token-file", join(dir, "token"), ...words]);
   const script =
-    "echo begun > /work/log; until [ -e /work/go ]; do sleep 0.2; done; echo ended >> /work/log";
+    "echo begun > /work/log; until [ -e /dev/shm/go ]; do sleep 0.2; done; echo ended >> /work/log";
   const readLog = () => readFile(join(dir, "log"), "utf8").catch(() => "");
   const running = asProject(
     "run",
@@ -110,8 +110,10 @@ it("keeps the sandbox of run --rm, whose client the suspension ends, with its ho
   expect((await running).stderr).toContain("project attached is suspended");
   expect(await get("attached%2Fjob")).toMatchObject({ status: "PAUSED" });
   await operate(daemon, "project resume attached");
-  await writeFile(join(dir, "go"), "");
   // The command serves the folder until the sandbox is deleted.
-  expect(await asProject("sandbox", "mount", "job", `${dir}:/work`)).toMatchObject({ code: 0 });
-  expect(await readLog()).toBe("begun\nended\n");
+  const serving = asProject("sandbox", "mount", "job", `${dir}:/work`);
+  await succeed("attached/job", ": > /dev/shm/go");
+  await expect.poll(readLog, POLL).toBe("begun\nended\n");
+  await operate(daemon, "rm -f attached/job");
+  expect(await serving).toMatchObject({ code: 0 });
 });
