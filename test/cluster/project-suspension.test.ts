@@ -25,7 +25,8 @@ const readBuild = () => operator.json("GET", `/v1/jobs/${String(build["job_id"])
 
 async function run(name: string, node: string, more: Row = {}, caller = acme): Promise<void> {
   const request = { template_id: "web", name, node, ...more };
-  started[name] = (await caller.json("POST", "/v1/sandboxes", request)) as SandboxInfo;
+  await caller.json("POST", "/v1/sandboxes", request);
+  started[name] = (await caller.json("GET", `/v1/sandboxes/${name}`)) as SandboxInfo;
   await caller.shell(
     name,
     `mkdir /memory; busybox mount -t tmpfs none /memory; echo ${name} > /memory/word`,
