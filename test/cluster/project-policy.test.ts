@@ -19,6 +19,7 @@ import {
   setPolicy,
   toDownload,
   useRestrictedProject,
+  tryServer,
 } from "../e2e/setup/restricted-project.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { scaled } from "../support/time-scale.ts";
@@ -90,7 +91,7 @@ it("binds the sandboxes of the other APIs, and the drives of volumes", async () 
   );
 });
 
-it("leaves a private network open, at the project's rate", async () => {
+it("leaves a private network and the ports open, at the project's rate", async () => {
   await customer.json("POST", "/v1/networks", { name: "inner" });
   const networks = [{ name: "inner" }];
   const [server, client] = [await run({ name: "server", networks }), await run({ networks })];
@@ -111,6 +112,16 @@ it("leaves a private network open, at the project's rate", async () => {
   expect(Number(output)).toBe(LARGE_BYTES);
   // A lower bound, which no slow machine can break.
   expect(performance.now() - began).toBeGreaterThan(1_500);
+
+  const tunnelBegan = performance.now();
+  const { text } = await customer.send(
+    "POST",
+    `/v1/sandboxes/${server}/ports/81`,
+    "GET /large HTTP/1.0\r\n\r\n",
+    { "content-type": "application/octet-stream" },
+  );
+  expect(text.split("\r\n\r\n")[1]).toHaveLength(LARGE_BYTES);
+  expect(performance.now() - tunnelBegan).toBeGreaterThan(3_000);
 });
 
 it("binds a step while it runs, steps after a cached step, and a template's boot", async () => {
@@ -173,9 +184,14 @@ it("follows a move and a takeover, and reaches a node that was away", async () =
   await setPolicy(POLICY);
   await b.start();
   await awaitPolicy(id, POLICY);
-  expect(await examine(id)).toEqual(RESTRICTED);
+  expect(await tryServer(id)).toBe("refused");
+  // A daemon occupies the monitor of a VM that it has adopted.
+  await b.kill();
+  expect(await readThrottles(join(b.dataDir, "sandboxes", id))).toEqual(RESTRICTED.disks);
+  await b.start();
 
   await setPolicy(undefined, id);
+  expect(await tryServer(id)).toBe("reached");
   await post(id, "pause");
   await b.kill();
   await setPolicy(POLICY);

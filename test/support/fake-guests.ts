@@ -78,6 +78,7 @@ export function fakeGuests(log = "started\nlistening on port 80\n"): FakeGuests 
     defaults: () => ({ env: [], user: "", workingDir: "/" }),
     tokens: async () => ({ envd: "an envd token", traffic: "a traffic token" }),
     heldTokens: () => [],
+    limitRate: (_id, connection) => connection,
     findSigner: () => undefined,
     access: async () => access as GuestAccess,
     readAccess: async () => access as GuestAccess,

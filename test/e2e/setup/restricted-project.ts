@@ -99,9 +99,12 @@ export async function readThrottles(vmDir: string): Promise<string[]> {
   return [...new Set(drives.map(({ inserted }) => `${inserted.bps}/${inserted.iops}`))];
 }
 
+export const tryServer = (id: string): Promise<string> =>
+  operator.shell(id, `${toDownload("/")} && printf reached || printf refused`);
+
 /** Finds out what holds for a guest, without trusting the sandbox's view. */
 export async function examine(id: string) {
-  const output = await operator.shell(id, `${toDownload("/")} && printf reached || printf refused`);
+  const output = await tryServer(id);
   const { dataDir } = nodes[String((await readInfo(id))["node_id"])]!;
   return { server: output, disks: await readThrottles(join(dataDir, "sandboxes", id)) };
 }

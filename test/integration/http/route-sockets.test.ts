@@ -40,6 +40,7 @@ async function serve() {
     return toConnection(echo.destroyed ? new PassThrough() : echo);
   };
   const guests = {
+    limitRate: (_id: string, connection: GuestConnection) => connection,
     access: async () => ({ connect }),
     lease: async () => vi.fn(),
     noteUse: vi.fn(),

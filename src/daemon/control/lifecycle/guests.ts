@@ -15,6 +15,7 @@ import {
   fromMainCommand,
   unsupportedError,
   toCeilings,
+  type GuestConnection,
 } from "../../../domain/index.ts";
 import type { PacketSwitch } from "../networks/packet-switch.ts";
 import type { AutoDelete } from "../sandboxes/background/auto-delete.ts";
@@ -31,6 +32,8 @@ import type { SignedFile } from "../sandboxes/access/signed-files.ts";
 import type { TemporaryGuests } from "../sandboxes/temporary-guests.ts";
 import type { ReleasedContainers } from "./released/released-containers.ts";
 import type { SandboxStarts } from "./starts.ts";
+import { PortRates } from "../sandboxes/access/port-rates.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 
 interface OpenRequest {
   readonly closed: boolean;
@@ -45,6 +48,8 @@ export interface SandboxGuests extends TemporaryGuests {
    * guest, for which `GuestFiles` then throws wrong_status with `needs_guest`.
    */
   readAccess(sandboxId: string): Promise<GuestFiles>;
+  /** Holds a connection to one of the sandbox's ports to its project's ceiling for the network. */
+  limitRate(sandboxId: string, connection: GuestConnection): GuestConnection;
   /** Like `access`, and waits for the host folders of a guest whose command is pending. */
   fileAccess(sandboxId: string): Promise<GuestAccess>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
@@ -85,7 +90,7 @@ export interface SandboxGuests extends TemporaryGuests {
   log(sandboxId: string, options: LogRequest): Promise<LogTail>;
 }
 
-interface GuestsDeps extends Pick<TemporaryGuests, "openVolume"> {
+interface GuestsDeps extends NodeDeps<"clock">, Pick<TemporaryGuests, "openVolume"> {
   readonly starts: Pick<SandboxStarts, "startMain" | "replaceMain" | "lease">;
   readonly releasedContainers: Pick<ReleasedContainers, "prepare">;
   readonly driver: RuntimeDriver;
@@ -115,8 +120,16 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
     if (info.main?.pending === true) await guest.links.awaitFolders(spec.guest?.folders ?? []);
     return guest;
   };
+  const portRates = new PortRates(
+    deps.clock,
+    (id) => sandboxes.findRow(id)?.info.project_policy?.max_network_bytes_per_s ?? undefined,
+  );
   return {
     access,
+    limitRate(idOrName, connection) {
+      const id = sandboxes.resolveId(idOrName);
+      return sandboxes.findProject(id) === undefined ? connection : portRates.limit(id, connection);
+    },
     fileAccess,
     lease: (id, options) => releasedContainers.prepare(id).then(() => starts.lease(id, options)),
     openVolume: deps.openVolume,

@@ -98,8 +98,11 @@ export class SandboxPorts {
   /** @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable, port_closed */
   async connect(sandbox: SandboxInfo, port: number): Promise<Duplex> {
     try {
-      const guest = await this.#deps.guests?.access(sandbox.sandbox_id);
-      if (guest !== undefined) return new GuestDuplex(await guest.connect(port));
+      const { guests } = this.#deps;
+      if (guests !== undefined) {
+        const guest = await guests.access(sandbox.sandbox_id);
+        return new GuestDuplex(guests.limitRate(sandbox.sandbox_id, await guest.connect(port)));
+      }
     } catch (error) {
       if (!isAppError(error, "driver_unsupported")) throw error;
     }

@@ -64,7 +64,8 @@ const tunnel = route(
     const guest = await guests.access(param(c));
     const routes =
       from === "outside" ? listInboundRoutes(guests.readConfig(param(c)).networks) : undefined;
-    return relayConnection(c, await guest.connect(port, { routes, protocol }));
+    const connection = await guest.connect(port, { routes, protocol });
+    return relayConnection(c, guests.limitRate(param(c), connection));
   },
 );
 
