@@ -47,6 +47,7 @@ function nodeWith(freeMib: number, memoryMib = 2_000) {
     sandboxesDir: "/sandboxes",
     buildDisks: new BuildDisks(driver),
     buildEgress: new Map(),
+    owner: { jobId: "job", project: undefined },
     cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     signal: new AbortController().signal,
   } as unknown as GuestDeps;
@@ -105,11 +106,12 @@ test("a guest that does not start gives its memory back", async () => {
     driver: { capabilities: toCapabilities(["buildSteps"]), ...failing },
     memory,
     guest: { memoryMib: 512 },
+    owner: { jobId: "job", project: undefined },
     cache: { allocate: () => ({ id: "x", dir: "/x" }) },
     sandboxesDir: "/sandboxes",
     signal: new AbortController().signal,
     buildDisks: new BuildDisks({}),
   } as unknown as GuestDeps;
-  await expect(BuildGuest.start(deps, { key: "k" } as StepResult)).rejects.toThrow("no");
+  await expect(BuildGuest.start(deps, { key: "k" } as StepResult)).rejects.toThrow(/^no$/);
   expect([host.running, await free()]).toEqual([[], 1_000]);
 });
