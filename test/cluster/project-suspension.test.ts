@@ -1,4 +1,4 @@
-/** Suspends a project that has real guests on three nodes. The tests are the steps of one story. */
+/** Suspends a project that has real guests on three nodes. Each test continues the previous test. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { join } from "node:path";

@@ -360,8 +360,8 @@ export const MUTANTS = [
   {
     name: "a sandbox boots during a shutdown",
     file: "src/daemon/control/sandboxes/operations/resume.ts",
-    find: "assertHostStays(context);\n  assertTimeoutAllowed",
-    replace: "assertTimeoutAllowed",
+    find: "info.wanted !== wanted) return info;\n  assertHostStays(context);",
+    replace: "info.wanted !== wanted) return info;",
     scenario: "shutdown/stopped-takes-disk",
     seeds: 2,
   },
