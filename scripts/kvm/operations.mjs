@@ -59,7 +59,6 @@ async function operations() {
   assert.equal(template.status, "READY");
   const { template_id: id } = template;
   done("boot");
-  await host.checkManyVolumes(id, DATA);
 
   const first = await start(id, "sb-first");
   assert.equal(await page(first, "/"), "hello from a sandbox");
@@ -69,6 +68,7 @@ async function operations() {
   await end("sb-second");
   done("restore, twice, with different random numbers");
   await checkDownload("sb-first", DATA);
+  host.assertNoRefusedCalls(DATA);
 
   assert.equal(await page(first, "/cgi-bin/note?one"), "one");
   const before = await snapshot("sb-first");
@@ -137,7 +137,7 @@ async function operations() {
     await sleep(500);
   }
   done("commit");
-  host.assertNoRefusedCalls(DATA);
+  await host.checkManyVolumes(id, DATA);
   console.log(await cli("doctor"));
   await stopDaemon();
 }
