@@ -1,11 +1,14 @@
 /** Suspends projects whose sandboxes cannot simply be paused. */
+import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { FROZEN_NOTE } from "../../src/domain/index.ts";
 import { operate } from "../support/customers.ts";
 import { fetchSandbox } from "../support/fetch-sandbox.ts";
+import { findFilters } from "../support/network-lab.ts";
 import { scaled } from "../support/time-scale.ts";
 import {
   MIB,
@@ -35,12 +38,8 @@ async function expectFrozen(project: string, id: string): Promise<void> {
 
 it("a full disk freezes the guest, also across a crash, until it can be saved", async () => {
   const id = await (await customer("full", 500)).run();
-  // The guest has more changed memory than the node has spare space.
-  await succeed(
-    id,
-    "echo kept > /dev/shm/word; busybox head -c 45000000 /dev/urandom > /dev/shm/data",
-  );
-  await disk.fill(11 * MIB);
+  await succeed(id, "echo kept > /dev/shm/word");
+  await preventSave(id);
   const began = performance.now();
   const uptimeS = await readUptimeS(id);
   await expectFrozen("full", id);
@@ -62,6 +61,41 @@ it("a full disk freezes the guest, also across a crash, until it can be saved", 
   await operate(daemon, "project resume full");
   expect(await succeed(id, "cat /dev/shm/word")).toBe("kept\n");
   await fetchSandbox(await get(id), "/health");
+});
+
+/** Gives the guest more changed memory than the node has space. */
+async function preventSave(id: string): Promise<void> {
+  await succeed(id, "busybox head -c 45000000 /dev/urandom > /dev/shm/data");
+  await disk.fill(11 * MIB);
+  onTestFinished(() => disk.free());
+}
+
+it("a frozen guest continues although its network filter has ended", async () => {
+  const id = await (await customer("unfiltered", 500)).run();
+  await preventSave(id);
+  await expectFrozen("unfiltered", id);
+  process.kill(findFilters(join(daemon.dataDir, "sandboxes", id))[0]!, "SIGKILL");
+  await operate(daemon, "project resume unfiltered --timeout 2m");
+  await fetchSandbox(await get(id), "/health");
+});
+
+it("deleting a frozen guest flushes its volume, although another program has its port", async () => {
+  const { run, call } = await customer("writer", 500);
+  expect(
+    await call(0, "POST", "/v1/volumes", { name: "data", size_bytes: 16 * MIB }),
+  ).toMatchObject({ status: 201 });
+  const volumes = [{ name: "data", path: "/data" }];
+  const id = await run({ volumes });
+  await preventSave(id);
+  await succeed(id, "echo kept > /data/word");
+  await expectFrozen("writer", id);
+  const other = createServer().listen((await get(id)).ports["8080"]!.port, "127.0.0.1");
+  onTestFinished(() => void other.close());
+  await once(other, "listening");
+  await operate(daemon, `rm -f ${id}`);
+  await disk.free();
+  await operate(daemon, "project resume writer");
+  expect(await succeed(await run({ volumes }), "cat /data/word")).toBe("kept\n");
 });
 
 it("neither a quota nor a blocked agent prevents the pause", async () => {

@@ -13,6 +13,9 @@ interface Flags {
   readonly timeout?: number;
 }
 
+/** The daemon sends nothing while it waits for the nodes. */
+const toSilenceMs = ({ timeout = 0 }: Flags): number => (timeout + 60) * 1_000;
+
 /** @throws ExitCode unless all nodes have confirmed */
 function printReport(io: CliIo, report: SuspensionReport, flags: Flags): void {
   const { project, nodes, confirmed } = report;
@@ -45,6 +48,7 @@ export function registerSuspension(group: Command, context: CliContext): void {
         const request = {
           params: { name },
           body: { reason: flags.reason, timeout_s: flags.timeout },
+          silenceMs: toSilenceMs(flags),
         };
         printReport(
           context.io,
@@ -56,7 +60,11 @@ export function registerSuspension(group: Command, context: CliContext): void {
   add("resume", "end a suspension, and continue the sandboxes that it has paused").action(
     async (name: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const request = { params: { name }, body: { timeout_s: flags.timeout } };
+        const request = {
+          params: { name },
+          body: { timeout_s: flags.timeout },
+          silenceMs: toSilenceMs(flags),
+        };
         printReport(
           context.io,
           await client.call("POST /v1/projects/{name}/resume", request),

@@ -7,6 +7,7 @@ import {
   type SandboxInfo,
   type SandboxRequest,
   type StoredEgress,
+  FROZEN_NOTE,
   assertCapability,
   describeEgress,
   limitsWarning,
@@ -126,7 +127,9 @@ export async function changeEgress(
 export function watchFilters(context: SandboxContext): WorkQueue {
   const { queues, registry, driver, log } = context;
   const repair = async ({ id, state, info, row: { spec } }: Sandbox): Promise<void> => {
-    if (state.kind !== "running" || info.note !== undefined || spec === undefined) return;
+    if (state.kind !== "running" || spec === undefined) return;
+    // A frozen guest needs a filter to get its ports back.
+    if (info.note !== undefined && info.note !== FROZEN_NOTE) return;
     await driver.setNetwork(id, toRestrictedGuest(context, spec, info));
     log.info("a sandbox has a new network filter", { sandbox_id: id });
   };

@@ -6,7 +6,12 @@ import type { Thaw } from "../supervision/running.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 
 /** See `RuntimeDriver.setFrozen`. Also takes a guest that has a note, such as for a full disk. */
-export function setFrozen(vms: Supervisor, sandboxId: string, isFrozen: boolean): Promise<void> {
+export function setFrozen(
+  vms: Supervisor,
+  sandboxId: string,
+  isFrozen: boolean,
+  { opensPorts = true } = {},
+): Promise<void> {
   const { running, clocks } = vms;
   const { health } = running;
   return running.withFolderLock(sandboxId, vms.until(undefined), async () => {
@@ -17,7 +22,7 @@ export function setFrozen(vms: Supervisor, sandboxId: string, isFrozen: boolean)
       if (isFrozen) await health.frozenMarks.add(dir, record.process);
       else {
         // The mark stays if another program has taken a port, so the call can be repeated.
-        await vm.addPorts(record.sandbox.ports);
+        if (opensPorts) await vm.addPorts(record.sandbox.ports);
         await vm.resume(OPERATION_RESPONSE_MS);
         await health.frozenMarks.delete(dir, record.process);
         clocks.soon(sandboxId);
@@ -49,6 +54,12 @@ export async function keepFrozen(
 /** Call this before the removal of a frozen guest: only a running guest can flush its volumes. */
 export async function resumeForVolumes(vms: Supervisor, sandboxId: string): Promise<void> {
   const { volumes = [] } = (await readVmRecord(vms.running.folder(sandboxId)))?.sandbox ?? {};
-  if (volumes.some(({ readOnly }) => !readOnly))
-    await setFrozen(vms, sandboxId, false).catch(() => undefined);
+  if (volumes.every(({ readOnly }) => readOnly)) return;
+  // Another program may have a port by now. A VM that does not respond must still be removable.
+  await setFrozen(vms, sandboxId, false, { opensPorts: false }).catch((err: unknown) => {
+    vms.deps.log.warn("a frozen guest could not be resumed to flush its volumes", {
+      sandbox_id: sandboxId,
+      err,
+    });
+  });
 }
