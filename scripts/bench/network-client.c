@@ -16,6 +16,8 @@
 
 #define HEADERS " HTTP/1.1\r\nHost: bench.example.com\r\n"
 enum { TIMEOUT_S = 30 };
+/* 0.4.0 keeps a socket for 10 s for each port from which a guest asks, and has only 1,024. */
+enum { FIRST_QUERY_PORT = 20000, QUERY_PORTS = 900 };
 
 static char buffer[128 * 1024];
 
@@ -28,6 +30,11 @@ static double now(void) {
 static int connect_to(int type, in_addr_t address, int port) {
   struct sockaddr_in to = {AF_INET, htons(port), {address}};
   int fd = socket(AF_INET, type, 0);
+  if (type == SOCK_DGRAM) {
+    static int queries;
+    struct sockaddr_in from = {AF_INET, htons(FIRST_QUERY_PORT + queries++ % QUERY_PORTS)};
+    if (bind(fd, (void *)&from, sizeof from)) err(1, "bind");
+  }
   if (connect(fd, (void *)&to, sizeof to)) err(1, "connect");
   return fd;
 }
