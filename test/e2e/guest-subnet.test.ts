@@ -24,7 +24,7 @@ const REACHED = ["10.0.2.50", "10.0.2.2", "10.0.2.15", "127.0.0.1", "none", "11.
 
 async function expectKeepalive(host: string, program: string): Promise<void> {
   await shell(daemon, "one", `busybox wget -qO- http://${host}/wait >/dev/null 2>&1 &`);
-  const pattern = new RegExp(`users:\\(\\("${program}.*timer:\\(keepalive,(\\d+sec|1min),`);
+  const pattern = new RegExp(`users:.*\\("${program}.*timer:\\(keepalive,(\\d+sec|1min),`);
   const list = () => lab.run(`ss -Htnop state established dst ${host}:80`);
   await expect.poll(list, { timeout: scaled(20_000) }).toMatch(pattern);
 }

@@ -203,5 +203,7 @@ export function createForeignSandboxes(deps: {
   };
 }
 
+export { findInstalledQemu } from "./qemu/host/installed-programs.ts";
+export { findOutdatedGuests } from "./qemu/host/outdated-guests.ts";
 export { readQemuLog } from "./qemu/process/qemu-log.ts";
 export { VM_MARK, findVms } from "./qemu/process/vm-process.ts";

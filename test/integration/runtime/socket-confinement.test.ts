@@ -76,7 +76,9 @@ beforeAll(async () => {
   reports = createInterface({ input: listeners.stdout })[Symbol.asyncIterator]();
   await takeReached();
 });
-beforeEach(async () => void (await takeReached()));
+beforeEach(async () => {
+  await takeReached();
+});
 afterAll(() => {
   listeners.kill();
   fs.rmSync(root, { recursive: true });

@@ -182,10 +182,9 @@ export const SUSPENSION_KINDS: Readonly<Record<string, Kind>> = {
     const readJob = () => client.node.daemon!.state.records.get("job", job_id)!;
     assert.equal(readJob().project, PROJECT);
     let suspending: Promise<unknown> | undefined;
-    const end = atStep(
-      /after write.*(job|replica) entry/,
-      () => (suspending = send(client, "suspend")),
-    );
+    const end = atStep(/after write.*(job|replica) entry/, () => {
+      suspending = send(client, "suspend");
+    });
     await client.until("the step", () => suspending !== undefined || readJob().status === "READY");
     end();
     await suspending;
