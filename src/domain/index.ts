@@ -115,6 +115,7 @@ export * from "./guest/network/proxied-names.ts";
 export * from "./guest/driver/pool-key.ts";
 export * from "./guest/driver/runtime-driver.ts";
 export * from "./guest/resources/sandbox-stats.ts";
+export * from "./guest/resources/file-caches.ts";
 export * from "./guest/resources/sleep.ts";
 export * from "./guest/driver/survey.ts";
 export * from "./base/sleep-setting.ts";

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, expect, it } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
+import { fill, watchGuest } from "./setup/guest-memory.ts";
 
 const hostFile = join(tmpdir(), `tc-small-host-${randomUUID()}`);
 let daemon: TestDaemon;
@@ -26,15 +27,8 @@ afterAll(() => daemon.remove());
 const run = (sandbox_id: string, more: Row = {}) =>
   daemon.request("POST", "/v1/sandboxes", { template_id: "web", sandbox_id, ...more });
 const get = (id: string) => daemon.get(`/v1/sandboxes/${id}`);
-async function sh(id: string, script: string): Promise<string> {
-  const done = await daemon.cli(["sandbox", "exec", id, "--", "sh", "-ec", script]);
-  expect(done, done.stderr).toMatchObject({ code: 0 });
-  return done.stdout;
-}
-async function privateMib(id: string): Promise<number> {
-  const text = await readFile(`/proc/${String((await get(id))["pid"])}/smaps_rollup`, "utf8");
-  return Number(/^Anonymous:\s+(\d+)/m.exec(text)![1]) / 1_024;
-}
+const sh = (id: string, script: string) => watchGuest(daemon, id).sh(script);
+const privateMib = (id: string) => watchGuest(daemon, id).privateMib();
 const untilBelow = (id: string, mib: number) =>
   waitFor(`${id} to take less than ${mib} MiB`, async () => (await privateMib(id)) < mib);
 async function templateDigest(): Promise<string> {
@@ -43,8 +37,6 @@ async function templateDigest(): Promise<string> {
   const memory = await readFile(join(templates, folder, "memory"));
   return createHash("sha256").update(memory).digest("hex");
 }
-const fill = (path: string, mib: number) =>
-  `busybox yes | busybox dd of=${path} bs=1M count=${mib} iflag=fullblock 2>/dev/null`;
 
 it("freed memory returns, also after a resume, and the template's memory stays as it is", async () => {
   const digest = await templateDigest();
@@ -67,9 +59,10 @@ it("freed memory returns, also after a resume, and the template's memory stays a
 it("an idle guest drops its file cache when memory is low, and keeps its files", async () => {
   await run("caches");
   const sum = await sh("caches", `${fill("/tmp/big", 40)}; busybox md5sum /tmp/big`);
+  // With ample memory, a file that was read twice would stay.
+  await sh("caches", "busybox cat /tmp/big /tmp/big >/dev/null");
   const used = await privateMib("caches");
   await writeFile(hostFile, "100");
-  await daemon.says("an idle guest has dropped its file cache", 120_000);
   await untilBelow("caches", used - 20);
   expect(await sh("caches", "busybox md5sum /tmp/big")).toBe(sum);
 });

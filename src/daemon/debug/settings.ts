@@ -20,7 +20,14 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
   ...["architectures", "no_proxy", "accelerator", "cluster_secret_file", "peers"],
   ...["log_level", "log_format", "api_token_file", "tls_cert_file", "tls_key_file", "ca_file"],
   ...["envd_path", "insecure_registries", "registry_ca_file", "registry_auth_file"],
-  ...["image_registries", "image_digests", "image_keys", "build_cache_size", "memory_reserve"],
+  ...[
+    "image_registries",
+    "image_digests",
+    "image_keys",
+    "build_cache_size",
+    "memory_reserve",
+    "keep_guest_caches",
+  ],
   ...[
     "job_deadline",
     "artifact_grace",

@@ -439,6 +439,12 @@ export const configSchema = z.strictObject({
     .describe(
       "memory in MiB that new sandboxes leave free; auto: 256 MiB, but from 1 % to 5 % of the memory",
     ),
+  keep_guest_caches: z
+    .union([z.boolean(), z.stringbool()], "must be true or false")
+    .default(false)
+    .describe(
+      "guests keep unused files in their cache, also in saves, until the node's memory runs out",
+    ),
   job_deadline: duration("30s, 15m or 2h")
     .default("1h")
     .describe(

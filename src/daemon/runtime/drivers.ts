@@ -37,7 +37,7 @@ import { endProcess } from "../host/process-id.ts";
 
 export interface DriverOptions extends Pick<
   QemuDriverDeps,
-  "accelerator" | "makeFileSystem" | "content" | "locks" | "workers" | "queues"
+  "accelerator" | "makeFileSystem" | "content" | "locks" | "workers" | "queues" | "keepsCaches"
 > {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */

@@ -183,6 +183,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     locks: state.locks,
     queues: state.queues,
     workers: { count: config.vm_workers },
+    keepsCaches: config.keep_guest_caches,
     makeFileSystem: volumeFileSystem.make,
     ...(state.chunkServices && { disks: state.chunkServices.disks }),
   });

@@ -8,6 +8,12 @@ const CPU_BURST_MS = 150;
 /** Packets of neighbour discovery stay below this. The shortest TCP connection takes more. */
 const IDLE_NETWORK_BYTES = 256;
 
+/** Linux counts processor time in such steps. */
+const CPU_STEP_MS = 10;
+
+export const isIdleCpuUse = (cpuMs: number, elapsedMs: number): boolean =>
+  cpuMs <= elapsedMs * IDLE_CPU_SHARE + CPU_STEP_MS;
+
 /** All times are monotonic milliseconds. An instance serves one process of a guest. */
 export class Idleness {
   #activeAt: number;
@@ -32,11 +38,6 @@ export class Idleness {
     this.#activeAt = Math.max(this.#activeAt, now);
   }
 
-  /** Keeps work that the host has asked for from counting as the guest's own. */
-  excuse(cpuMs: number): void {
-    this.#excessCpuMs = -cpuMs;
-  }
-
   /** @param reading undefined if there is none: such a guest does not count as idle */
   read(now: number, reading: GuestActivity | undefined): void {
     if (reading === undefined || this.#hasWorked(now, reading)) this.noteUse(now);
@@ -50,8 +51,8 @@ export class Idleness {
     if (last === undefined) return true;
     const excess = cpuMs - last.cpuMs - (now - this.#readAt) * IDLE_CPU_SHARE;
     const sum = this.#excessCpuMs + excess;
-    // Unused time is no credit for later work, and an excuse lasts only while the work does.
-    this.#excessCpuMs = excess > 0 ? Math.min(sum, CPU_BURST_MS) : Math.max(0, sum);
+    // Unused time is no credit for later work.
+    this.#excessCpuMs = Math.max(0, Math.min(sum, CPU_BURST_MS));
     const hasTraffic = Math.abs(networkBytes - last.networkBytes) > IDLE_NETWORK_BYTES;
     return sum > CPU_BURST_MS || hasConnections || hasTraffic;
   }

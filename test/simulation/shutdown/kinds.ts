@@ -50,7 +50,6 @@ async function runAsleep(client: Client): Promise<void> {
     adopt: async () => undefined,
     end: async () => undefined,
     onDemand: () => undefined,
-    dropCaches: async () => false,
   };
   Object.assign(driver, { sleep, capabilities: { ...driver.capabilities, sleep: true } });
   await runPlain(client, { sleep_after_s: 1 });

@@ -89,6 +89,10 @@ const FLAGS: readonly [flags: string, description: string][] = [
     "memory that new sandboxes leave free (default 256, within 1 % to 5 %)",
   ],
   [
+    "--keep-guest-caches [boolean]",
+    "guests keep unused files in their cache until memory runs out",
+  ],
+  [
     "--sandbox-pool-size <count>",
     "VM processes kept ready for images and each template in use, or auto",
   ],

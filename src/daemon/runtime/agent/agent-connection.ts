@@ -80,6 +80,7 @@ export interface GuestIdentity {
 
 export class AgentConnection implements Sender {
   #channel: Duplex;
+  #transferredBytes = 0;
   #deps: AgentConnectionDeps;
   readonly #streams = new Map<number, GuestStream>();
   readonly #found: Found[] = [];
@@ -161,6 +162,7 @@ export class AgentConnection implements Sender {
       if (channel === this.#channel && this.#held === undefined) this.close(error);
     };
     channel.on("data", (bytes: Buffer) => {
+      this.#transferredBytes += bytes.length;
       this.#read(bytes);
       // A socket makes a buffer for each read, and whatever is kept of a frame is a copy.
       if (channel instanceof Socket) freeBuffer(bytes);
@@ -343,6 +345,7 @@ export class AgentConnection implements Sender {
   resume(channel: Duplex, onLog: AgentConnectionDeps["onLog"], identity: GuestIdentity): void {
     const held = this.#held ?? [];
     this.#channel = channel;
+    this.#transferredBytes = 0;
     this.#deps = { ...this.#deps, onLog };
     this.renewed = new Promise((resolve) => (this.#onRenewed = resolve));
     this.#held = [];
@@ -367,6 +370,11 @@ export class AgentConnection implements Sender {
       () => false,
     );
     return (await withTimeLimit(succeeds, { clock: this.#deps.clock, ms: HOLD_MS })) ?? false;
+  }
+
+  /** Bytes that were exchanged with the guest's present VM. */
+  get transferredBytes(): number {
+    return this.#transferredBytes;
   }
 
   /** Bytes that wait for the guest. */
@@ -398,6 +406,7 @@ export class AgentConnection implements Sender {
     }
     this.#handshakeResponses = undefined;
     if (type !== REQUEST.adjust) this.#traffic.receivedBytes += payload.length;
+    this.#transferredBytes += payload.length;
     this.#noteUse(stream);
     const frame = encode(payload.length, type, stream, payload);
     if (this.#held !== undefined) return void this.#held.push(frame);

@@ -89,6 +89,10 @@ order=/sys/module/page_reporting/parameters/page_reporting_order
 # Free pages in the lists of single processors are not reported, and since Linux 6.7 those lists
 # grow to an eighth of the memory.
 echo 256 > /proc/sys/vm/percpu_pagelist_high_fraction
+# The host finds unused files by the size of the inactive list. With generations of pages, that
+# size would include the files that programs read repeatedly.
+generations=/sys/kernel/mm/lru_gen/enabled
+[ ! -e $generations ] || echo n > $generations
 hostname sandbox
 ip link set lo up
 # Container engines allow both to every user.

@@ -50,6 +50,20 @@ export interface LayerInput extends Target {
    * Unless the guest has written such a page again, its content does not matter.
    */
   readonly dropped?: Uint8Array;
+  /** Not 0 for pages that were free when the guest was suspended. */
+  readonly free?: Uint8Array | undefined;
+}
+
+function withoutFreePages(runs: readonly PageRun[], free: Uint8Array): PageRun[] {
+  const kept: PageRun[] = [];
+  for (const run of runs) {
+    for (let end = run.page; end < run.page + run.count; end++) {
+      const page = end;
+      while (end < run.page + run.count && !free[end]) end++;
+      if (end > page) kept.push({ page, count: end - page });
+    }
+  }
+  return kept;
 }
 
 /**
@@ -57,14 +71,17 @@ export interface LayerInput extends Target {
  * @throws Error, or the signal's reason
  */
 export async function writeLayer(input: LayerInput): Promise<MemoryLayer> {
-  const { from, written, dropped = new Uint8Array() } = input;
+  const { from, dropped = new Uint8Array(), free = new Uint8Array() } = input;
+  const written = { runs: withoutFreePages(input.written.runs, free), read: input.written.read };
   const full = await input.digests.describeFullMemory(from);
   const unchanged = toPageTable(full.memoryPages, from.layer?.runs ?? []);
   for (const { page, count } of written.runs) unchanged.fill(IN_FULL_MEMORY, page, page + count);
-  for (let page = 0; page < dropped.length; page++)
-    if (dropped[page]) unchanged[page] = IN_FULL_MEMORY;
+  for (const marks of [dropped, free]) {
+    for (let page = 0; page < marks.length; page++)
+      if (marks[page]) unchanged[page] = IN_FULL_MEMORY;
+  }
   const kept = choosePacks(from.layer?.packs ?? [], unchanged);
-  return compose({ ...input, full, unchanged, reused: keepPacks(from, kept) });
+  return compose({ ...input, full, written, unchanged, reused: keepPacks(from, kept) });
 }
 
 /**

@@ -37,6 +37,8 @@ export interface QemuDriverDeps
   extends Omit<HostsDeps, "onTried">, WorkerPoolDeps, Pick<HostServiceDeps, "disks" | "proxy"> {
   readonly nodeNetwork?: NodeNetworkSource;
   readonly cgroups?: CgroupMode;
+  /** Guests return their cache of files only when they are told to drop it. */
+  readonly keepsCaches?: boolean;
   readonly workers: {
     readonly count: number;
     /** The compiled worker-thread.ts, for callers that run this file as TypeScript. */
@@ -74,7 +76,7 @@ function createStarter(
   host: HypervisorHost,
   shared: HostServiceDeps,
 ): StartWorker {
-  const { sandboxesDir, templatesDir, buildsDir, nodeNetwork, workers } = deps;
+  const { sandboxesDir, templatesDir, buildsDir, nodeNetwork, workers, keepsCaches } = deps;
   const { count, entry = ENTRY } = workers;
   const poolConcurrency = Math.ceil(Math.max(1, usableCores() - 1) / count);
   const listeners = new Set<Remote<HostListener>>();
@@ -83,7 +85,13 @@ function createStarter(
   });
   return (port, link, ended) => {
     const setup = {
-      vms: { sandboxesDir, templatesDir, poolConcurrency, ...(buildsDir && { buildsDir }) },
+      vms: {
+        sandboxesDir,
+        templatesDir,
+        poolConcurrency,
+        keepsCaches,
+        ...(buildsDir && { buildsDir }),
+      },
       isolation: host.isolation(),
       isNested: deps.isNested === true,
       nodeNetwork: nodeNetwork?.current(),

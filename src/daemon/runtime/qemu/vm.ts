@@ -140,11 +140,12 @@ export class QemuVm implements Vm {
       vmDir: this.dir,
       digests: options.digests,
       beforePause: async () => {
-        await options.beforeSuspend();
+        const { kernelNote } = await options.beforeSuspend();
         this.#isSaving = true;
-        return this.drives.prepareSwitch(options.disks);
+        return { kernelNote, switchDisks: await this.drives.prepareSwitch(options.disks) };
       },
       hold: options.hold,
+      onStep,
       to,
       clock: this.clock,
       signal,
@@ -162,6 +163,13 @@ export class QemuVm implements Vm {
 
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void> {
     return this.filter.change(this.dir, network, Object.keys(ports));
+  }
+
+  async countDriveBytes(): Promise<number> {
+    const drives = (await this.qmp.execute("query-blockstats")) as {
+      stats: { rd_bytes: number; wr_bytes: number };
+    }[];
+    return drives.reduce((sum, { stats }) => sum + stats.rd_bytes + stats.wr_bytes, 0);
   }
 
   limitDisks = (limits: SandboxLimits): Promise<void> => replaceDiskLimits(this.qmp, limits);

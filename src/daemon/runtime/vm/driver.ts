@@ -92,6 +92,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
   const driver: VmDriver = {
     ...createSnapshotStore(vms, starts),
     sleep,
+    caches: vms.caches,
     moves: createVmMoves(vms),
     volumes: createLiveVolumes(vms),
     disks: vms.disks,

@@ -247,8 +247,11 @@ export interface SaveOptions {
   readonly digests: MemoryDigests;
   /** Leaves the guest suspended once its state is captured. */
   readonly staySuspended: boolean;
-  /** Called before the last preparations for the suspension. */
-  readonly beforeSuspend: () => Promise<void>;
+  /**
+   * Called before the last preparations for the suspension.
+   * @returns where the guest's kernel describes its memory; without that, free pages may be saved
+   */
+  readonly beforeSuspend: () => Promise<{ readonly kernelNote?: number | undefined }>;
   readonly hold: SaveHold;
   readonly signal: AbortSignal;
   readonly onStep: (step: string) => void;
@@ -326,6 +329,8 @@ export interface Vm {
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void>;
   /** Replaces the rates that the guest's drives share. */
   limitDisks(limits: SandboxLimits): Promise<void>;
+  /** Counts what the guest has read from its drives and written to them in this process. */
+  countDriveBytes(): Promise<number>;
   /**
    * Whether the VM needs `setNetwork` for its node's rules to hold, or to have a network at all.
    */

@@ -1,16 +1,40 @@
 /** Reads whether a VM's process runs, and for how long it has run. */
+import { readFileSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
+import { PAGE_BYTES } from "../memory/saved-memory.ts";
 
 /** Linux gives processor time in hundredths of a second on every architecture. */
 const TICK_MS = 10;
 
-/** Processor time that a process has used. Undefined when the process is gone. */
-export async function readCpuMs(pid: number): Promise<number | undefined> {
-  const stat = await readFile(`/proc/${pid}/stat`, "utf8").catch(() => undefined);
+export interface ProcessUse {
+  readonly cpuMs: number;
+  readonly residentBytes: number;
+}
+
+function parseStat(stat: string): ProcessUse {
   // The process name in parentheses may contain blanks, so count fields after the last one.
-  const fields = stat?.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return fields && (Number(fields[11]) + Number(fields[12])) * TICK_MS;
+  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  return {
+    cpuMs: (Number(fields[11]) + Number(fields[12])) * TICK_MS,
+    residentBytes: Number(fields[21]) * PAGE_BYTES,
+  };
+}
+
+/** Processor time that a process has used. Undefined when the process is gone. */
+export const readCpuMs = (pid: number): Promise<number | undefined> =>
+  readFile(`/proc/${pid}/stat`, "latin1").then(
+    (stat) => parseStat(stat).cpuMs,
+    () => undefined,
+  );
+
+/** Synchronous, which costs a tenth when all VMs are read. Undefined when the process is gone. */
+export function readProcessUse(pid: number): ProcessUse | undefined {
+  try {
+    return parseStat(readFileSync(`/proc/${pid}/stat`, "latin1"));
+  } catch {
+    return undefined;
+  }
 }
 
 /** The kernel's letter for the state of each of the process's threads. */

@@ -21,6 +21,7 @@ import type { GuestOptions } from "../agent/guest-options.ts";
 import type { SandboxLimits } from "../resources/sandbox-limits.ts";
 import type { LogPart, LogRequest, LogTail } from "../commands/sandbox-log.ts";
 import type { DriverUse, GuestTraffic } from "../resources/sandbox-stats.ts";
+import type { DriverCaches } from "../resources/file-caches.ts";
 import type { DriverSleep } from "../resources/sleep.ts";
 
 export interface DriverProbe {
@@ -492,6 +493,8 @@ export interface RuntimeDriver {
   ): Promise<readonly (DriverSandbox | Error)[]>;
   /** Only drivers with the capability `sleep` have this. */
   readonly sleep?: DriverSleep;
+  /** Only drivers whose guests can return memory have this. */
+  readonly caches?: DriverCaches;
   /** Only drivers with the capability `move` have this. */
   readonly moves?: DriverMoves;
   /** Only drivers with the capability `volumes` have this. */

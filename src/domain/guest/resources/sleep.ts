@@ -10,6 +10,7 @@ export interface GuestActivity {
   /** Whether the guest has an open network connection, in either direction. */
   readonly hasConnections: boolean;
   readonly networkBytes: number;
+  /** Without the time in which the guest has returned its cache. */
   readonly cpuMs: number;
 }
 
@@ -36,11 +37,6 @@ export interface DriverSleep {
    * rejects, that use fails.
    */
   onDemand(wake: (sandboxId: string) => Promise<void>): void;
-  /**
-   * Makes a guest free the files that it has cached, so that their memory returns to the host.
-   * @returns false when the guest's machine cannot return memory
-   */
-  dropCaches(sandboxId: string): Promise<boolean>;
 }
 
 type SleepingPorts = Readonly<Record<string, { host: string; port: number }>>;

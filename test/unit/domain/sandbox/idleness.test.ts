@@ -4,10 +4,9 @@ import { Idleness, type GuestActivity } from "../../../../src/domain/index.ts";
 const QUIET = { unusedMs: Infinity, hasConnections: false, networkBytes: 0, cpuMs: 0 };
 
 /** Reads a guest each second for a minute. @returns the idle seconds at the end */
-function idleS(at: (second: number) => Partial<GuestActivity> | undefined, excusedMs = 0): number {
+function idleS(at: (second: number) => Partial<GuestActivity> | undefined): number {
   const idleness = new Idleness(0);
   for (let second = 0; second <= 60; second++) {
-    if (second === 50) idleness.excuse(excusedMs);
     const reading = at(second);
     idleness.read(second * 1_000, reading && { ...QUIET, ...reading });
   }
@@ -30,11 +29,5 @@ describe("a guest is idle", () => {
 
   it("never while it uses a twentieth of a processor", () => {
     expect(idleS((s) => ({ cpuMs: s * 50 }))).toBe(0);
-  });
-
-  it("during work that the host has asked for, but not during later work", () => {
-    const dropping = (s: number) => (s < 50 ? 0 : 900);
-    expect(idleS((s) => ({ cpuMs: dropping(s) }), 10_000)).toBe(60);
-    expect(idleS((s) => ({ cpuMs: dropping(s) + (s < 55 ? 0 : 900) }), 10_000)).toBe(5);
   });
 });

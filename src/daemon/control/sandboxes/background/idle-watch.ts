@@ -1,7 +1,4 @@
-/**
- * Watches running sandboxes for idleness: those that may sleep, and all of them while memory is
- * low. Has no timer while there are none.
- */
+/** Watches the running sandboxes that may sleep for idleness. Has no timer while there are none. */
 import {
   Idleness,
   hasProcess,
@@ -20,14 +17,6 @@ const MAX_PERIOD_MS = 5_000;
 const READ_AT_ONCE = 64;
 /** A sandbox that was used within this time is not put to sleep for the sake of another one. */
 export const MIN_IDLE_MS = 2_000;
-/** A guest needs its cache between the commands of one task. */
-const DROP_CACHES_AFTER_MS = 10_000;
-/**
- * Below this much private memory, most of a guest's cache is shared, and dropping it gains little.
- */
-const MIN_DROP_BYTES = 64 * 1_048_576;
-/** The most processor time that dropping the cache and reporting its pages takes, emulated. */
-const DROP_CPU_MS = 10_000;
 
 const maySleep = ({ sleep_after_s = 0 }: SandboxInfo): boolean => sleep_after_s > 0;
 
@@ -37,7 +26,6 @@ const periodMs = ({ sleep_after_s = 0 }: SandboxInfo): number =>
 export class IdleWatch {
   readonly #context: SandboxContext;
   readonly #onDue: (sandboxId: string) => void;
-  #isMemoryLow = false;
   #timer: { cancel(): void } | undefined;
   #isClosed = false;
 
@@ -50,18 +38,12 @@ export class IdleWatch {
     });
   }
 
-  /** While memory is low, idle guests drop their file caches. */
-  setMemoryLow(isLow: boolean): void {
-    this.#isMemoryLow = isLow;
-    if (isLow) this.#schedule();
-  }
-
   /** Lists the sandboxes that could sleep now, the longest idle first. */
   listIdle(): { sandbox: Sandbox; idleMs: number; bytes: number }[] {
     const found = this.#context.registry.listed().flatMap((sandbox) => {
       const { info, readings, operation } = sandbox;
       const [bytes, idleMs = 0] = [readings.idle?.bytes, readings.idle?.idleness.idleMs];
-      const isFree = maySleep(info) && this.#isWanted(info) && operation === undefined;
+      const isFree = this.#isWanted(info) && operation === undefined;
       return isFree && idleMs >= MIN_IDLE_MS && bytes !== undefined
         ? { sandbox, idleMs, bytes }
         : [];
@@ -82,7 +64,6 @@ export class IdleWatch {
     watched.idleness.read(this.#context.clock.monotonic(), reading);
     if (watched.idleness.idleMs >= MIN_IDLE_MS) return watched.idleness.idleMs;
     watched.bytes = undefined;
-    watched.hasDroppedCaches = false;
     return watched.idleness.idleMs;
   }
 
@@ -92,7 +73,7 @@ export class IdleWatch {
   }
 
   #isWanted(info: SandboxInfo): boolean {
-    return hasProcess(info) && info.note === undefined && (this.#isMemoryLow || maySleep(info));
+    return hasProcess(info) && info.note === undefined && maySleep(info);
   }
 
   #schedule(): void {
@@ -135,22 +116,11 @@ export class IdleWatch {
   }
 
   async #check(sandbox: Sandbox, watched: Watched, idleMs: number): Promise<void> {
-    const { driver, log } = this.#context;
+    const { driver } = this.#context;
     const { info } = sandbox;
     const { sandbox_id: id, sleep_after_s = 0 } = info;
     if (maySleep(info) && idleMs >= sleep_after_s * 1_000) this.#onDue(id);
     if (idleMs < MIN_IDLE_MS) return;
     watched.bytes ??= (await driver.measure?.(id))?.ownMemoryBytes;
-    if (watched.hasDroppedCaches === true) {
-      // A guest's memory keeps shrinking for a while after it has dropped its cache.
-      if (this.#isMemoryLow) watched.bytes = (await driver.measure?.(id))?.ownMemoryBytes;
-      return;
-    }
-    const isWorthwhile = idleMs >= DROP_CACHES_AFTER_MS && (watched.bytes ?? 0) >= MIN_DROP_BYTES;
-    if (!this.#isMemoryLow || !isWorthwhile) return;
-    watched.hasDroppedCaches = true;
-    watched.idleness.excuse(DROP_CPU_MS);
-    if ((await driver.sleep?.dropCaches(id)) !== true) return;
-    log.info("memory is low: an idle guest has dropped its file cache", { sandbox_id: id });
   }
 }

@@ -32,7 +32,7 @@ export class SandboxSleep implements Reclaimer {
 
   async checkMemory(): Promise<void> {
     const { driver, memory } = this.#context;
-    if (driver.sleep !== undefined) this.#idle.setMemoryLow(await memory.isLow());
+    driver.caches?.setPressure((await memory.isLow()) ? 0.9 : 0);
   }
 
   reclaimableBytes(): number {

@@ -101,7 +101,6 @@ interface Readings {
     readonly idleness: Idleness;
     /** Memory that ends with the process. Measured once in each idle period, as that is costly. */
     bytes?: number;
-    hasDroppedCaches?: boolean;
     isReading?: boolean;
   };
 }

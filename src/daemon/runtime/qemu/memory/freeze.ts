@@ -6,6 +6,8 @@
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { readingFile, type Clock } from "../../../../domain/index.ts";
+import { findFreePages, type CapturedMemory } from "../../memory/free-pages.ts";
+import { UnknownKernel } from "../../memory/kernel-memory.ts";
 import { writeLayer } from "../../memory/layer-writer.ts";
 import type { MemoryDigests } from "../../memory/memory-digests.ts";
 import { readSavedMemory } from "../../memory/saved-memory.ts";
@@ -15,6 +17,7 @@ import { BACKING_FILES, VM_FILES } from "../command.ts";
 import { joinStates } from "./device-state.ts";
 import { ProcessMemory, type MemoryReader } from "./guest-memory.ts";
 import { readDroppedPages } from "./layer-plan.ts";
+import { readMemoryLayout, reportsFreePages } from "./memory-queries.ts";
 import { MonitorMemory } from "./monitor-memory.ts";
 import type { Qmp, QmpEvent } from "../qmp.ts";
 import { suspendGuest } from "../suspend.ts";
@@ -22,15 +25,23 @@ import { WrittenPages } from "./written-pages.ts";
 
 /** Temporary file in the folder of the result. */
 const OVERFLOW = "memory.overflow";
+/** A layer with fewer pages is written without a search for free pages, which would gain little. */
+const MIN_SEARCHED_PAGES = 4_096;
 
 export interface Freeze {
   readonly qmp: Qmp;
   readonly pid: number;
   readonly vmDir: string;
   readonly digests: MemoryDigests;
-  /** Called right before the pause. Its result is called in the pause, to switch the disks. */
-  readonly beforePause: () => Promise<() => Promise<unknown>>;
+  /** Called right before the pause. */
+  readonly beforePause: () => Promise<{
+    /** Called in the pause. */
+    readonly switchDisks: () => Promise<unknown>;
+    /** As in `SaveOptions`. */
+    readonly kernelNote: number | undefined;
+  }>;
   readonly hold: SaveHold;
+  readonly onStep: (step: string) => void;
   /** Folder for memory and state. */
   readonly to: string;
   readonly clock: Clock;
@@ -51,7 +62,7 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
   await digests.describeFullMemory(from);
   // The new layer may link the packs, and could not be loaded with a damaged pack.
   await digests.verify(from);
-  const switchDisks = await frozen.beforePause();
+  const { switchDisks, kernelNote } = await frozen.beforePause();
   await rm(join(vmDir, VM_FILES.devices), { force: true });
   const pages = await WrittenPages.open(frozen.pid, from);
   let memory: MemoryReader | undefined;
@@ -63,11 +74,34 @@ export async function freeze(frozen: Freeze): Promise<SaveTimings> {
     signal.throwIfAborted();
     const liveMs = clock.monotonic() - began;
     const { pauseMs, written } = await pause(frozen, reader, switchDisks);
-    await writeLayer({ from, written, dropped, to, digests, signal });
+    const free = await tryFindFreePages(frozen, pages, { from, written }, kernelNote);
+    await writeLayer({ from, written, dropped, free, to, digests, signal });
     await writeState(vmDir, to);
     return { pauseMs, liveMs };
   } finally {
     await Promise.all([memory?.close(), pages.close()]);
+  }
+}
+
+async function tryFindFreePages(
+  { qmp, onStep }: Freeze,
+  pages: WrittenPages,
+  memory: Pick<CapturedMemory, "from" | "written">,
+  noteAddress: number | undefined,
+): Promise<Uint8Array | undefined> {
+  const runs = [...memory.written.runs, ...(memory.from.layer?.runs ?? [])];
+  const isSmall = runs.reduce((sum, { count }) => sum + count, 0) < MIN_SEARCHED_PAGES;
+  if (noteAddress === undefined || isSmall || !(await reportsFreePages(qmp))) return undefined;
+  try {
+    return await findFreePages({
+      ...memory,
+      noteAddress,
+      layout: await readMemoryLayout(qmp, pages),
+    });
+  } catch (error) {
+    if (!(error instanceof UnknownKernel)) throw error;
+    onStep(`the guest's free pages are saved too: ${error.message}`);
+    return undefined;
   }
 }
 

@@ -12,7 +12,8 @@ import { readExactly } from "../../memory/page-reader.ts";
 import { PAGE_BYTES, type PageRun } from "../../memory/saved-memory.ts";
 import { VM_FILES } from "../command.ts";
 import type { MemoryReader } from "./guest-memory.ts";
-import { MACHINE_TYPES } from "../machines/machine-types.ts";
+import { toGuestAddress, type MemoryLayout } from "../../memory/memory-layout.ts";
+import { readMemoryLayout } from "./memory-queries.ts";
 import type { Qmp } from "../qmp.ts";
 import type { WrittenPages } from "./written-pages.ts";
 import { makeFolders } from "../../../../storage/durable.ts";
@@ -21,17 +22,12 @@ import { makeFolders } from "../../../../storage/durable.ts";
 const SAVED = `${VM_FILES.scratch}/memory`;
 /** Runs with smaller gaps are saved by one command, which takes longer than copying the gap. */
 const GAP_PAGES = 64;
-/** The guest's memory continues here when it does not fit below its devices. */
-const UPPER = 0x1_0000_0000;
 
 export class MonitorMemory implements MemoryReader {
   readonly #qmp: Qmp;
   readonly #folder: string;
   readonly #pages: WrittenPages;
-  /** Page from which on the guest has the memory at `UPPER`. */
-  #split = Number.POSITIVE_INFINITY;
-  /** The guest's address of the first page. */
-  #start = 0;
+  #layout: MemoryLayout = { pages: 0, start: 0, split: 0 };
 
   constructor(qmp: Qmp, vmDir: string, pages: WrittenPages) {
     this.#qmp = qmp;
@@ -42,18 +38,16 @@ export class MonitorMemory implements MemoryReader {
   async prepare(): Promise<void> {
     await this.close();
     await makeFolders(this.#folder, 0o700);
-    this.#start = await this.#findStart();
-    this.#split = (await this.#findPage(UPPER)) ?? Number.POSITIVE_INFINITY;
+    this.#layout = await readMemoryLayout(this.#qmp, this.#pages);
   }
 
   async take(): Promise<WrittenMemory> {
-    const split = this.#split;
+    const { split } = this.#layout;
     const runs = (await this.#pages.list()).flatMap((run) => cut(run, split));
     /** For each saved page the first page of its group, which names the group's file. */
     const starts = new Uint32Array(this.#pages.memoryPages);
     for (const { page, count } of groupRuns(runs, split)) {
-      const val =
-        page < split ? this.#start + page * PAGE_BYTES : (page - split) * PAGE_BYTES + UPPER;
+      const val = toGuestAddress(this.#layout, page);
       const filename = `${SAVED}/${page}`;
       await this.#qmp.execute("pmemsave", { val, size: count * PAGE_BYTES, filename });
       starts.fill(page, page, page + count);
@@ -72,20 +66,6 @@ export class MonitorMemory implements MemoryReader {
 
   close(): Promise<void> {
     return rm(this.#folder, { recursive: true, force: true });
-  }
-
-  async #findStart(): Promise<number> {
-    for (const { memoryAddress } of MACHINE_TYPES)
-      if ((await this.#findPage(memoryAddress)) === 0) return memoryAddress;
-    throw new Error("the guest's memory does not begin as expected");
-  }
-
-  /** Returns the page of the memory at a guest's address. Undefined if the guest has none there. */
-  async #findPage(guestAddress: number): Promise<number | undefined> {
-    const text = await this.#qmp.monitor(`gpa2hva 0x${guestAddress.toString(16)}`);
-    const address = Number(/ is (0x[0-9a-f]+)$/i.exec(text)?.[1]);
-    const page = (address - this.#pages.address) / PAGE_BYTES;
-    return page >= 0 && page < this.#pages.memoryPages ? page : undefined;
   }
 }
 

@@ -135,7 +135,13 @@ export const exportRunning = (
       // Fails before the guest is suspended.
       await readVersions(live);
       const volumes = listWrittenVolumes(live.vm.dir, live.record.sandbox);
-      const wanted = { snapshotId: "move", dir, sync: volumes.length > 0, volumes };
+      const wanted = {
+        snapshotId: "move",
+        dir,
+        sync: volumes.length > 0,
+        volumes,
+        reclaimsCache: true,
+      };
       const holdPolicy = purpose === "checkpoint" ? "optional" : "none";
       await snapshotLive(live, { ...wanted, holdPolicy }).finally(() => vms.clocks.soon(id));
       await copyVolumes(live, volumes, images);

@@ -123,6 +123,8 @@ export async function pauseGuest(
       to: work,
       volumes,
       staySuspended: true,
+      isSuspended,
+      reclaimsCache: !isSuspended,
       ...(isSuspended
         ? { sync: false, hold: programs, saveHold: holdSuspended(live, programs, beforeSuspend) }
         : { sync, hold: programs, beforeSuspend }),

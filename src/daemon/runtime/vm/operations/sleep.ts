@@ -4,7 +4,6 @@
  */
 import { AppError, type DriverSleep, type GuestActivity } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
-import { dropGuestCaches } from "../../agent/guest-caches.ts";
 import { isPaused, readVmRecord } from "../folders/vm-folder.ts";
 import type { PortMap } from "../hypervisor.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
@@ -46,7 +45,7 @@ export class SleepingSandboxes implements DriverSleep {
   }
 
   async #readActivity(sandboxId: string): Promise<GuestActivity | undefined> {
-    const { running, agents } = this.#vms;
+    const { running, agents, caches } = this.#vms;
     const { pid, own, adopted } = running.get(sandboxId) ?? {};
     const vm = own ?? adopted;
     const connection = await agents.findReady(sandboxId);
@@ -58,7 +57,12 @@ export class SleepingSandboxes implements DriverSleep {
     ]);
     if (cpuMs === undefined || hasConnections === undefined) return undefined;
     const networkBytes = (traffic?.sentBytes ?? 0) + (traffic?.receivedBytes ?? 0);
-    return { unusedMs: connection.unusedMs, hasConnections, networkBytes, cpuMs };
+    return {
+      unusedMs: connection.unusedMs,
+      hasConnections,
+      networkBytes,
+      cpuMs: caches.toOwnCpuMs(vm, cpuMs),
+    };
   }
 
   async begin(sandboxId: string, { signal }: { signal: AbortSignal }): Promise<boolean> {
@@ -178,15 +182,6 @@ export class SleepingSandboxes implements DriverSleep {
       if (this.#sleepers.has(sandboxId)) await this.#listen(sandboxId, sleeper);
       throw error;
     }
-  }
-
-  async dropCaches(sandboxId: string): Promise<boolean> {
-    const { running, agents } = this.#vms;
-    const record = await readVmRecord(running.folder(sandboxId));
-    const connection = await agents.findReady(sandboxId);
-    if (record?.origin.hasBalloon !== true || connection === undefined) return false;
-    await dropGuestCaches(connection);
-    return true;
   }
 
   /** Frees the host ports of a sandbox that no longer sleeps. */

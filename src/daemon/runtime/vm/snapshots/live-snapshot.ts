@@ -13,6 +13,7 @@ import {
   type BackingSnapshot,
 } from "../folders/vm-folder.ts";
 import { syncGuest, syncLegacyGuest } from "../guests/guest-sync.ts";
+import { findKernelNote } from "../guests/kernel-note.ts";
 import { ProgramHold, type HoldPolicy } from "../guests/program-hold.ts";
 import type { SaveHold, SaveTimings, WrittenDisk } from "../hypervisor.ts";
 import type { LiveSandbox } from "../supervision/supervisor.ts";
@@ -33,10 +34,11 @@ export async function snapshotLive(
     sync,
     volumes = [],
     savesVolumes = false,
+    reclaimsCache = false,
     holdPolicy,
   }: { snapshotId: string; dir: string; savesVolumes?: boolean; holdPolicy: HoldPolicy } & Pick<
     SaveOptions,
-    "sync" | "volumes"
+    "sync" | "volumes" | "reclaimsCache"
   >,
 ): Promise<DriverSnapshot> {
   const { record, clock, signal, hypervisor } = live;
@@ -52,6 +54,7 @@ export async function snapshotLive(
       sync,
       volumes,
       hold,
+      reclaimsCache,
       staySuspended: false,
     });
     signal.throwIfAborted();
@@ -104,6 +107,10 @@ interface SaveOptions {
   readonly staySuspended: boolean;
   /** The caller ends it if it resumes a guest that has stayed suspended. */
   readonly hold: ProgramHold;
+  /** The guest is suspended already, and cannot be asked anything. */
+  readonly isSuspended?: boolean;
+  /** Leaves out the cold cache of files. A state that many sandboxes share is faster with it. */
+  readonly reclaimsCache?: boolean;
   /** Begins and ends `hold`, with more steps. */
   readonly saveHold?: SaveHold;
   /** Volumes that get new overlays at the same moment. The caller may seal them. */
@@ -116,11 +123,22 @@ interface SaveOptions {
 export async function saveVm(
   live: LiveSandbox,
   backing: BackingSnapshot,
-  { to, sync, staySuspended, hold, saveHold = hold, beforeSuspend, volumes = [] }: SaveOptions,
+  {
+    to,
+    sync,
+    staySuspended,
+    hold,
+    saveHold = hold,
+    beforeSuspend,
+    volumes = [],
+    isSuspended = false,
+    reclaimsCache = false,
+  }: SaveOptions,
 ): Promise<SaveTimings & { readonly unsynced: string }> {
   const [disks, disk] = [live.hypervisor.layeredDisks, vmDisk(live.vm.dir)];
   // A state with a disk that cannot be opened would be of no use.
   await disks.check(disk);
+  const { sandboxId } = live.record.sandbox;
   let unsynced = "";
   const timings = await live.vm.save({
     to,
@@ -131,7 +149,11 @@ export async function saveVm(
     async beforeSuspend() {
       if (sync) unsynced = await flushGuest(live, backing.versions.agent_version);
       await hold.prepare(backing.versions.agent_version);
+      if (reclaimsCache) await live.caches.reclaimForSave(sandboxId, !staySuspended, live.signal);
+      const agent = isSuspended ? undefined : await live.agents.findReady(sandboxId);
+      const kernelNote = await findKernelNote(live.vm, agent);
       await beforeSuspend?.();
+      return { kernelNote };
     },
     signal: live.signal,
     onStep: live.onStep,

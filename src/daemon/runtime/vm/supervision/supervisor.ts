@@ -26,6 +26,7 @@ import { warnUnlessInitialized, type Initialization } from "../guests/initializa
 import { detachVolumes } from "../guests/volumes.ts";
 import type { OwnVm, Vm, VmDeps, RestoreDeps } from "../hypervisor.ts";
 import { DiskReaders } from "../guests/disk-readers.ts";
+import { CacheWatch } from "./cache-watch.ts";
 import { SandboxExits } from "./exits.ts";
 import { GuestDisks } from "./guest-disks.ts";
 import { MemoryWatch } from "./memory-watch.ts";
@@ -43,6 +44,8 @@ export interface VmDriverDeps {
   readonly queues: WorkQueues;
   readonly readManifest: ReadManifest;
   readonly worker: WorkerRole;
+  /** Guests return their cache of files only when they are told to drop it. */
+  readonly keepsCaches?: boolean | undefined;
 }
 
 /** What distinguishes one of the node's workers, and what it needs of the others. */
@@ -61,6 +64,8 @@ export interface WorkerRole {
 export interface LiveSandbox extends Control, VmDeps {
   /** Connects to the agent, if that is 1.2 or later. */
   readonly connect: () => Promise<AgentConnection>;
+  readonly agents: Pick<AgentConnections, "findReady">;
+  readonly caches: Pick<CacheWatch, "reclaimForSave">;
   readonly random: Random;
   readonly onStep: (step: string) => void;
   /** Call this when the disks have got other files. */
@@ -90,6 +95,7 @@ export class Supervisor {
   readonly exits: SandboxExits;
   readonly clocks: GuestClocks;
   readonly memory: MemoryWatch;
+  readonly caches: CacheWatch;
   readonly disks: GuestDisks;
   readonly readers: DiskReaders;
   /** Folders of work in progress, which `reap` leaves alone. */
@@ -115,6 +121,7 @@ export class Supervisor {
         this.exits.adopt(id, process, vm);
         this.#logRefusals(id, vm);
         this.memory.follow(id);
+        this.caches.schedule();
         this.disks.findSoon();
         vm.onDiskError(() => this.onDiskError(id));
         // This connects to the agent, which reports the command's exit status.
@@ -142,6 +149,7 @@ export class Supervisor {
     });
     const { running, agents, exits } = this;
     this.disks = new GuestDisks({ ...deps, running, agents, exits });
+    this.caches = new CacheWatch({ ...deps, running, agents });
     this.memory = new MemoryWatch({
       ...deps,
       folder: this.running.folder,
@@ -210,6 +218,7 @@ export class Supervisor {
     this.#logRefusals(sandboxId, vm);
     vm.onDiskError(() => this.onDiskError(sandboxId));
     this.memory.follow(sandboxId);
+    this.caches.schedule();
     this.disks.findSoon();
     this.clocks.soon(sandboxId);
     warnUnlessInitialized(sandboxId, vm, confirmed, this.deps);
@@ -218,7 +227,8 @@ export class Supervisor {
   live(control: Control, onStep: LiveSandbox["onStep"] = ignore): LiveSandbox {
     const connect = () => this.connect(control.record.sandbox.sandboxId);
     const noteDiskChange = () => this.noteDiskChange(control.record.sandbox);
-    return { ...this.deps, ...control, connect, onStep, noteDiskChange };
+    const { agents, caches } = this;
+    return { ...this.deps, ...control, agents, caches, connect, onStep, noteDiskChange };
   }
 
   /** A guest without a responding agent has no log that could take the message. */
@@ -277,6 +287,7 @@ export class Supervisor {
 
   async close(reason: Error, keepSandboxes: boolean): Promise<void> {
     this.memory.close();
+    this.caches.close();
     await this.readers.closeAll();
     this.clocks.close();
     await this.agents.closeAll();

@@ -105,7 +105,6 @@ const routeSleep = ({ assignments, workers, listeners }: WorkerPool): DriverSlee
     };
     return new Map((await Promise.all(workers.map(read))).flat());
   },
-  dropCaches: (id) => assignments.use(id, ({ driver }) => driver.sleep.dropCaches(id)),
   begin: routeSleepBegin(assignments),
   adopt: (sandbox) =>
     assignments.use(sandbox.sandboxId, ({ driver }, assignment) => {
@@ -233,6 +232,10 @@ export function createWorkerDriver(
 
     ...routeStarts(pool),
     sleep: routeSleep(pool),
+    caches: {
+      setPressure: (pressure) => pool.setPressure(pressure),
+      drop: (id) => assignments.use(id, ({ driver }) => driver.caches.drop(id)),
+    },
     moves: routeMoves(pool),
     disks: routeDisks(pool),
     layers: routeLayers(pool, disks),

@@ -32,6 +32,7 @@ export interface WorkerSetup {
   readonly templatesDir: string;
   readonly buildsDir?: string;
   readonly poolConcurrency: number;
+  readonly keepsCaches?: boolean | undefined;
 }
 
 /** What each thread has for itself. */
@@ -81,7 +82,7 @@ export class ServedDriver {
   readonly #followers = new Map<number, AbortController>();
 
   constructor(
-    { poolConcurrency, ...dirs }: WorkerSetup,
+    { poolConcurrency, keepsCaches, ...dirs }: WorkerSetup,
     services: Remote<NodeServices>,
     { clock, random, ...io }: WorkerEffects,
     createHypervisor: CreateHypervisor,
@@ -101,7 +102,7 @@ export class ServedDriver {
       prepareScratchDisk: async () => (scratchDisk ??= await events.prepareScratchDisk()),
     };
     const driver = createVmDriver(
-      { ...dirs, clock, random, log, queues, readManifest: io.readManifest, worker },
+      { ...dirs, clock, random, log, queues, readManifest: io.readManifest, worker, keepsCaches },
       createHypervisor({ log, layeredDisks, memoryDigests }),
     );
     driver.watchExits((sandboxId, pid) => events.onExit.notify(sandboxId, pid));

@@ -71,6 +71,7 @@ export class WorkerPool {
   /** By the worker's index. */
   readonly #recoveries: WorkQueue;
   #scratch: Promise<string> | undefined;
+  #pressure = 0;
 
   constructor(deps: WorkerPoolDeps, host: HypervisorHost, count: number, start: StartWorker) {
     const { log, clock, content, locks, queues, sandboxesDir } = deps;
@@ -85,6 +86,7 @@ export class WorkerPool {
       onStart: (worker: VmWorker, remote: Remote<ServedDriver>) => {
         const asleep = [...worker.sandboxes].filter((id) => this.assignments.find(id)?.isAsleep);
         remote.driver.adoptSleepers.notify(asleep);
+        remote.driver.caches.setPressure.notify(this.#pressure);
       },
       onDeath: (worker: VmWorker) => this.#replace(worker),
     };
@@ -116,6 +118,13 @@ export class WorkerPool {
       ({ isStarted, sandboxes }) => isStarted || sandboxes.size > 0,
     );
     return Promise.all(active.map((worker) => worker.use(work)));
+  }
+
+  /** Implements `DriverCaches.setPressure`, also for the threads that start later. */
+  setPressure(pressure: number): void {
+    if (pressure === this.#pressure) return;
+    this.#pressure = pressure;
+    for (const { remote } of this.workers) remote?.driver.caches.setPressure.notify(pressure);
   }
 
   /** Joins the workers' lists, after each folder has got a worker. */

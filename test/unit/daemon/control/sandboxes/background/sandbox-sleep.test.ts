@@ -7,7 +7,6 @@ import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import {
   AppError,
   CLUSTER,
-  LIMITS,
   type DriverSnapshot,
   type RunSandboxRequest,
   type RuntimeDriver,
@@ -23,7 +22,6 @@ const OWN_BYTES = 100 * 1_048_576;
 class SleepingDriver extends FakeDriver {
   readonly connected = new Set<string>();
   readonly adopted: string[] = [];
-  readonly dropped: string[] = [];
 
   override asDriver(): RuntimeDriver {
     const driver = super.asDriver();
@@ -50,7 +48,6 @@ class SleepingDriver extends FakeDriver {
         adopt: async ({ sandboxId }) => void this.adopted.push(sandboxId),
         end: async () => undefined,
         onDemand: () => undefined,
-        dropCaches: async (id) => this.dropped.push(id) > 0,
       },
     };
   }
@@ -249,13 +246,5 @@ describe("a node without memory", () => {
       code: "no_capacity",
     });
     expect(sleeping()).toEqual([]);
-  });
-
-  it("has each idle guest drop its cache once, whether or not it may sleep", async () => {
-    expect(fake.dropped).toEqual([]);
-    fake.freeMemory = LIMITS.sandboxMemoryBytes;
-    await node.sandboxes.refresh();
-    await pass(60);
-    expect(fake.dropped.sort()).toEqual(["idle", "idlest", "plain"]);
   });
 });
