@@ -41,6 +41,7 @@ const parts = {
   records: async () => (await import("./bench/records.mjs")).benchRecords(),
   swarm: async () => (await import("./bench/swarm.mjs")).benchSwarm(),
   "on-demand": async () => (await import("./bench/on-demand.mjs")).benchOnDemand(),
+  "cold-start": async (rounds) => (await import("./bench/cold-start.mjs")).benchColdStart(rounds),
   "chunk-versions": async () => (await import("./bench/on-demand.mjs")).benchChunkVersions(),
   thousand: async () => (await import("./bench/thousand.mjs")).benchThousand(),
   idle: async () => (await import("./bench/idle.mjs")).benchIdle(),
@@ -64,6 +65,7 @@ if (wanted.includes("--help") || wanted.includes("-h")) {
       "throughput=GROUP,... measures some of run, e2b, exec, floor, steady, download, output, pause, private, memory, full-node, dockerd-runs, dockerd-copies\n" +
       "density=GROUP,... measures some of read, pause-read, pause-write, pause-exit, repeat, wakes, idle-node; the word alone leaves out the release and dockerd\n" +
       "network=COUNT measures that many rounds in place of 7\n" +
+      "cold-start=COUNT measures that many rounds in place of 3\n" +
       "image-fleet=COUNT pulls that many images in place of 500",
   );
   process.exit(0);

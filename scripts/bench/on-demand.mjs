@@ -1,7 +1,7 @@
 // Measures disks on demand: what a start fetches, how soon a large image runs against release
 // f9e846cc, how fast cached chunks are read, and the space that versions of an image take.
 import { randomBytes } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
@@ -20,7 +20,7 @@ const LINK_MIB_S = 50;
 const FILLERS = { count: 13, mebibytes: 128 };
 const READS = 7;
 const VERSIONS = { count: 100, mebibytes: 50 };
-const PYTHON = ["python3", "-c", "import json, ssl; print(1)"];
+export const PYTHON = ["python3", "-c", "import json, ssl; print(1)"];
 const FLAGS = ["--sandbox-pool-size", "0"];
 
 const mib = (bytes) => `${(bytes / MEBIBYTE).toFixed(1)} MiB`;
@@ -44,12 +44,12 @@ async function assembleImages(work) {
 }
 
 /** Runs `use` with the nodes `holder` and `empty` of one build. */
-async function withPair(flags, main, use) {
+export async function withPair(getFlags, main, use) {
   const daemons = [];
   try {
     for (const name of ["holder", "empty"]) {
-      const own = ["--node-id", name, "--upload-limit", String(LINK_MIB_S), ...FLAGS, ...flags];
-      daemons.push(await startDaemon(own, undefined, [], main));
+      const own = ["--node-id", name, "--upload-limit", String(LINK_MIB_S), ...FLAGS];
+      daemons.push(await startDaemon([...own, ...(await getFlags())], undefined, [], main));
     }
     const [holder, empty] = daemons;
     const { token } = await holder.call("POST", "/v1/cluster/join-tokens", {});
@@ -80,7 +80,11 @@ async function createTemplate(daemon, image, node, more = {}) {
 }
 
 /** Makes a template whose image only `holder` builds and holds. */
-async function createAtHolder({ holder, empty }, image, more = { on_demand: true, copies: 1 }) {
+export async function createAtHolder(
+  { holder, empty },
+  image,
+  more = { on_demand: true, copies: 1 },
+) {
   await holder.call("POST", "/v1/nodes/empty/drain", {});
   const id = await createTemplate(holder, image, undefined, more);
   await holder.call("POST", "/v1/nodes/empty/drain", { drained: false });
@@ -94,23 +98,29 @@ async function createAtHolder({ holder, empty }, image, more = { on_demand: true
 
 /** The release downloads and boots when a template names the node. */
 function timeRelease(images, { flags, main }) {
-  return withPair(flags, main, async ({ holder, empty }) => {
-    // Waits for the trial guests, and converts the image.
-    await createTemplate(holder, images.tiny, ["empty"]);
-    await createAtHolder({ holder, empty }, images.large, { distribution_scope: ["holder"] });
-    const began = performance.now();
-    const template_id = await createTemplate(holder, images.large, ["empty"]);
-    const sandbox = await empty.call("POST", "/v1/sandboxes", { template_id });
-    await runCommand(empty, sandbox, ...PYTHON);
-    return performance.now() - began;
-  });
+  return withPair(
+    () => flags,
+    main,
+    async ({ holder, empty }) => {
+      // Waits for the trial guests, and converts the image.
+      await createTemplate(holder, images.tiny, ["empty"]);
+      await createAtHolder({ holder, empty }, images.large, { distribution_scope: ["holder"] });
+      const began = performance.now();
+      const template_id = await createTemplate(holder, images.large, ["empty"]);
+      const sandbox = await empty.call("POST", "/v1/sandboxes", { template_id });
+      await runCommand(empty, sandbox, ...PYTHON);
+      return performance.now() - began;
+    },
+  );
 }
 
 /** The size of the cache would be less, because packs deflate metadata. */
-async function readFetchedBytes({ url }) {
+export async function readFetchedBytes({ url }, reason = "") {
   const text = await (await fetch(`${url}/metrics`)).text();
   const samples = text.matchAll(/^templatecenter_chunk_fetched_bytes_total\{.*\} (\S+)$/gm);
-  return [...samples].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+  return [...samples]
+    .filter(([line]) => line.includes(reason))
+    .reduce((sum, [, bytes]) => sum + Number(bytes), 0);
 }
 
 /** Starts a sandbox at the empty node, and runs Python there. */
@@ -123,11 +133,14 @@ async function startPython(empty, template_id) {
   return { sandbox, ms, fetchedBytes: (await readFetchedBytes(empty)) - before };
 }
 
-/** Removes the chunks, but leaves the node its base snapshot. */
-async function emptyCache(empty) {
+/** Removes the chunks and the start lists, but leaves the node its base snapshot. */
+export async function emptyCache(empty) {
   await empty.deleteSandboxes();
   await empty.kill();
   rmSync(join(empty.dataDir, "artifacts/chunks/cache"), { recursive: true, force: true });
+  const images = join(empty.dataDir, "artifacts/chunks/images");
+  for (const name of existsSync(images) ? readdirSync(images) : [])
+    rmSync(join(images, name, "start.json"), { force: true });
   await empty.restart();
   await until("the holder", async () => {
     const { members } = await empty.call("GET", "/v1/cluster");
@@ -150,29 +163,33 @@ async function timeReads(readers) {
 }
 
 function measureOurs(images) {
-  return withPair([], undefined, async (pair) => {
-    const { holder, empty } = pair;
-    // Boots the node's base snapshot, which all images share.
-    const tiny = await createAtHolder(pair, images.tiny);
-    await empty.call("POST", "/v1/sandboxes", { template_id: tiny, node: "empty" });
-    const small = await createAtHolder(pair, images.debian);
-    const { artifact_id } = await holder.call("GET", `/v1/templates/${small}`);
-    const { data_bytes: imageBytes } = await holder.call("GET", `/v1/artifacts/${artifact_id}`);
-    const { fetchedBytes } = await startPython(empty, small);
+  return withPair(
+    () => [],
+    undefined,
+    async (pair) => {
+      const { holder, empty } = pair;
+      // Boots the node's base snapshot, which all images share.
+      const tiny = await createAtHolder(pair, images.tiny);
+      await empty.call("POST", "/v1/sandboxes", { template_id: tiny, node: "empty" });
+      const small = await createAtHolder(pair, images.debian);
+      const { artifact_id } = await holder.call("GET", `/v1/templates/${small}`);
+      const { data_bytes: imageBytes } = await holder.call("GET", `/v1/artifacts/${artifact_id}`);
+      const { fetchedBytes } = await startPython(empty, small);
 
-    const template_id = await createAtHolder(pair, images.large);
-    await emptyCache(empty);
-    const { sandbox, ms } = await startPython(empty, template_id);
-    const held = await holder.call("POST", "/v1/sandboxes", { template_id, node: "holder" });
-    const began = performance.now();
-    await runCommand(holder, held, ...PYTHON);
-    const pythonMs = performance.now() - began;
-    const [cached, atHolder] = await timeReads([
-      [empty, sandbox],
-      [holder, held],
-    ]);
-    return { imageBytes, fetchedBytes, ms, pythonMs, cached, atHolder };
-  });
+      const template_id = await createAtHolder(pair, images.large);
+      await emptyCache(empty);
+      const { sandbox, ms } = await startPython(empty, template_id);
+      const held = await holder.call("POST", "/v1/sandboxes", { template_id, node: "holder" });
+      const began = performance.now();
+      await runCommand(holder, held, ...PYTHON);
+      const pythonMs = performance.now() - began;
+      const [cached, atHolder] = await timeReads([
+        [empty, sandbox],
+        [holder, held],
+      ]);
+      return { imageBytes, fetchedBytes, ms, pythonMs, cached, atHolder };
+    },
+  );
 }
 
 export async function benchOnDemand() {

@@ -82,6 +82,7 @@ export * from "./cluster/voter-changes.ts";
 export * from "./cluster/reach.ts";
 export * from "./cluster/session.ts";
 export * from "./cluster/chunk-demand.ts";
+export * from "./cluster/start-list.ts";
 export * from "./cluster/releases.ts";
 export * from "./cluster/swarm.ts";
 export * from "./guest/driver/capabilities.ts";

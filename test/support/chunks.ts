@@ -13,6 +13,7 @@ export const MIB = 1024 * 1024;
 export interface ChunkNode extends SwarmNode {
   readonly chunks: NodeChunkStore;
   readonly cache: PackCache;
+  readonly images: ChunkImages;
   /** Number of chunks by the reason for which they were fetched. */
   readonly fetched: Record<FetchReason, number>;
   /** Digests that a snapshot or sandbox is based on. */
@@ -61,6 +62,7 @@ export async function openChunkNode(
   return Object.assign(node, {
     chunks,
     cache,
+    images,
     fetched,
     pinned,
     artifacts,

@@ -5,6 +5,7 @@ import { zlibCompressor as compress } from "../../gossip/index.ts";
 import { BucketFiles } from "../control/bucket/bucket-files.ts";
 import { BucketKey } from "../control/bucket/bucket-key.ts";
 import { EncryptedBucket } from "../control/bucket/encrypted-bucket.ts";
+import { createBucketStartLists } from "../control/bucket/start-lists.ts";
 import { createBucketClient } from "./bucket-client.ts";
 import { readBucketKey } from "./bucket-secrets.ts";
 import type { DaemonDeps } from "./deps.ts";
@@ -12,6 +13,7 @@ import type { DaemonDeps } from "./deps.ts";
 export interface OpenedBucket {
   readonly files: BucketFiles;
   readonly bucket: EncryptedBucket;
+  readonly bucketLists: ReturnType<typeof createBucketStartLists>;
   /** Aborts with `close`, which ends all requests. */
   readonly signal: AbortSignal;
   readonly close: () => void;
@@ -41,5 +43,5 @@ export function openBucket(deps: DaemonDeps, opened: (() => Promise<void>)[]): O
   };
   const bucket = new EncryptedBucket({ open, random, log });
   const files = new BucketFiles({ bucket, compress, clock, log, hashChunks: deps.bulk.hashChunks });
-  return { files, bucket, signal, close, log };
+  return { files, bucket, bucketLists: createBucketStartLists(bucket), signal, close, log };
 }

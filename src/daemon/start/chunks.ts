@@ -6,6 +6,7 @@ import {
 } from "../../domain/index.ts";
 import { ChunkImages, PackCache, adoptSingleFiles, type PackStore } from "../../storage/index.ts";
 import { NodeChunkStore, type ChunkStoreDeps } from "../control/chunks/chunk-store.ts";
+import { StartLists, type StartListDeps } from "../control/chunks/start-lists.ts";
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { DiskServer } from "../runtime/nbd/disk-server.ts";
 import { forModule, type DaemonDeps } from "./deps.ts";
@@ -19,6 +20,7 @@ export interface OpenedChunkFiles {
 
 export interface Chunks {
   readonly chunks: NodeChunkStore;
+  readonly startLists: StartLists;
   readonly disks: DiskServer;
   /** Undefined while the node has never used the store. */
   readonly status: () => ChunkStoreStatus | undefined;
@@ -54,7 +56,8 @@ export async function openChunkFiles(
 
 export function createChunks(
   node: DaemonDeps & AllNodeDeps,
-  parts: Omit<ChunkStoreDeps, keyof AllNodeDeps | "onFetched" | "onPrepare">,
+  parts: Omit<ChunkStoreDeps, keyof AllNodeDeps | "onFetched" | "onPrepare"> &
+    Pick<StartListDeps, "swarm" | "bucketLists">,
   opened: (() => Promise<void>)[],
 ): Chunks {
   const deps = forModule(node, "chunks");
@@ -65,11 +68,20 @@ export function createChunks(
     onFetched: (reason, bytes) => metrics.chunks.fetched(reason, bytes),
     onPrepare: () => disks.warm(),
   });
-  const disks = new DiskServer({ source: chunks, version, clock, log, queues });
+  const startLists = new StartLists({ ...deps, ...parts, chunks });
+  const disks = new DiskServer({
+    source: chunks,
+    onStartReads: (reads) => void startLists.record(reads),
+    version,
+    clock,
+    log,
+    queues,
+  });
   disks.start();
   opened.push(async () => {
     await disks.close();
     chunks.close();
+    await startLists.stop();
   });
   metrics.chunks.watch(() => ({
     ...chunks.usage(),
@@ -82,5 +94,5 @@ export function createChunks(
     if (bytes + images === 0) return undefined;
     return { bytes, limit_bytes, images, waiting_guests, ...(problem && { problem }) };
   };
-  return { chunks, disks, status };
+  return { chunks, startLists, disks, status };
 }

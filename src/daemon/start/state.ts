@@ -136,6 +136,7 @@ export interface ClusterState {
   readonly chunks: ChunkStore;
   /** What serves them. Absent on a host without chunk files. */
   readonly chunkServices?: Chunks;
+  readonly startLists?: Chunks["startLists"];
   /** Absent unless one is configured. */
   readonly openedBucket?: OpenedBucket;
   /** Reports whether the bucket works, and has these bytes. */
@@ -438,6 +439,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
         pins,
         space,
         describeDamage,
+        bucketLists: host.bucket?.bucketLists,
       },
       opened,
     );
@@ -477,7 +479,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     getUpperLayers,
     ...provenanceServices,
     chunks: chunkServices?.chunks ?? host.chunks ?? noChunkStore,
-    ...(chunkServices && { chunkServices }),
+    ...(chunkServices && { chunkServices, startLists: chunkServices.startLists }),
     ...(host.bucket && { openedBucket: host.bucket }),
     isInBucket,
     accessTokens,

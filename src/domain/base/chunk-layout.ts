@@ -25,7 +25,7 @@ export const CHUNK_FOLDERS = {
 /** Enough for the reads that several guests have under way. */
 export const MIN_CHUNK_CACHE_BYTES = 16 * 1024 * 1024;
 
-/** A first start's list has at most 64 MiB of chunks. */
+/** A start list has at most 64 MiB of chunks. */
 export const MAX_START_CHUNKS = 1_024;
 
 const HEX = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, "0"));

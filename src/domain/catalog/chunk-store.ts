@@ -4,6 +4,7 @@
  */
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import { AppError } from "../base/errors.ts";
+import type { StartList, StartListKey } from "../cluster/start-list.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { PackTarget, StoredArtifact } from "./artifact-store.ts";
 
@@ -17,8 +18,8 @@ export interface ChunkStoreUsage {
 
 export interface ChunkStore {
   /**
-   * Lets guests of this node use the artifact at once: checks its provenance, fetches its manifest
-   * from a holder, and begins to prefetch the chunks of its first start. Cheap when it is prepared.
+   * Lets guests of this node use the artifact at once: checks its provenance, and fetches its
+   * manifest from a holder. Cheap when it is prepared.
    * It stays prepared across restarts, for as long as a snapshot or sandbox here is based on it.
    * The node does not become a holder.
    * @returns as `path` the place of the artifact's file, whether or not that exists: a driver with
@@ -70,8 +71,14 @@ export interface ChunkSource {
   readAll(digest: string, signal: AbortSignal): AsyncIterable<{ at: number; bytes: Uint8Array }>;
   /** Reports that a new guest has begun to read the artifact. */
   onGuest(digest: string): void;
-  /** Reports the chunks that a new guest has read at its start, in that order. */
-  onStarted(digest: string, indexes: readonly number[]): void;
+}
+
+/** The chunks that a guest has read since its start, in that order. */
+export interface StartReads {
+  readonly digest: string;
+  /** The name of the folder that the driver was given for the guest's sandbox or snapshot. */
+  readonly folder: string;
+  readonly indexes: readonly number[];
 }
 
 /** Adds the chunks of one image to the cache, from this thread or another. */
@@ -113,7 +120,7 @@ export interface PreparedImage {
   readonly manifest: ChunkManifest;
 }
 
-/** What the chunk store keeps about artifacts. A start list has the chunks of the first start. */
+/** What the chunk store keeps about artifacts. */
 export interface ChunkImageStore {
   /** Lists the artifacts that have a manifest or a start list here. */
   list(): Promise<{ digest: string; isPrepared: boolean }[]>;
@@ -121,9 +128,12 @@ export interface ChunkImageStore {
   read(digest: string): Promise<PreparedImage | undefined>;
   /** Resolves when the manifest is durable. */
   write(image: PreparedImage): Promise<void>;
-  readStartList(digest: string): Promise<readonly number[] | undefined>;
-  /** Does nothing if the artifact has a list. */
-  keepStartList(digest: string, indexes: readonly number[]): Promise<void>;
+  /** Undefined when the list is missing or damaged. */
+  readStartList(key: StartListKey): Promise<StartList | undefined>;
+  /** @returns whether the list has changed */
+  updateStartList(key: StartListKey, change: (list?: StartList) => StartList): Promise<boolean>;
+  /** Leaves the start lists. */
+  removeManifest(digest: string): Promise<void>;
   remove(digest: string): Promise<void>;
 }
 
@@ -137,9 +147,5 @@ export interface ChunkFetcher {
   fetch(indexes: readonly number[], options: { isUrgent: boolean }): Promise<number>;
   /** Why the latest attempt has failed. Undefined after a success. */
   problem(): string | undefined;
-  /** Undefined when no reachable holder has the list. */
-  fetchStartList(): Promise<readonly number[] | undefined>;
-  /** Gives the list to the reachable holders. */
-  publishStartList(indexes: readonly number[]): Promise<void>;
   close(): void;
 }

@@ -19,6 +19,7 @@ import type {
   Random,
   RecordKind,
   RecordValues,
+  StartListExchange,
   SwarmView,
   VoterConfig,
 } from "../../domain/index.ts";
@@ -451,6 +452,7 @@ export interface Swarm {
   ): Promise<void>;
   /** Lets the caller fetch single chunks into the chunk cache, until it closes the result. */
   openFetcher(image: PreparedImage): ChunkFetcher;
+  readonly startLists: StartListExchange;
   /**
    * Calls the listener with a digest whose bytes on this disk are damaged, after a peer got a wrong
    * chunk from here.

@@ -29,11 +29,9 @@ import { fetchChunks } from "./arrival.ts";
 import type { DemandHolders, Holder } from "./demand-holders.ts";
 import { BUCKET_SOURCE } from "./holders.ts";
 import { createRequester, type Requester } from "./manifest.ts";
-import { decodeMessage, startListResponseSchema } from "./messages.ts";
 import type { Chunk } from "./reuse.ts";
 
 const REQUEST_TIMEOUT_MS = 20_000;
-const START_LIST_TIMEOUT_MS = 2_000;
 /** Short, because a guest waits. */
 const RETRY = { firstMs: 50, maxMs: 1_000 };
 /** Requests of one call that are sent together: 32 MiB, and within what a holder queues. */
@@ -283,33 +281,6 @@ export class DemandFetcher implements ChunkFetcher {
       })
       .catch(() => undefined)
       .finally(() => (this.#isOpeningSink = false));
-  }
-
-  async fetchStartList(): Promise<readonly number[] | undefined> {
-    const { holders, pools } = this.#deps;
-    const lists = holders.find(this.#image).map(async (holder) => {
-      // The chunks are requested next.
-      pools?.urgent.to(holder.peerId);
-      const { indexes } = await this.#exchangeStartList(holder);
-      if (indexes === undefined) throw new Error("the holder has no list");
-      return indexes;
-    });
-    return Promise.any(lists).catch(() => undefined);
-  }
-
-  async publishStartList(indexes: readonly number[]): Promise<void> {
-    const found = this.#deps.holders.find(this.#image);
-    await Promise.allSettled(found.map((holder) => this.#exchangeStartList(holder, indexes)));
-  }
-
-  async #exchangeStartList(holder: Holder, indexes?: readonly number[]) {
-    const { digest } = this.#image;
-    const response = await this.#requester.request(
-      holder,
-      { v: 1, kind: "start_list", digest, ...(indexes && { indexes: [...indexes] }) },
-      { timeoutMs: START_LIST_TIMEOUT_MS },
-    );
-    return decodeMessage(startListResponseSchema, response).head;
   }
 }
 

@@ -4,10 +4,14 @@
  */
 import assert from "node:assert";
 import { z } from "zod";
-import { AppError, MAX_START_CHUNKS, REQUEST_CHUNKS_MAX } from "../../domain/index.ts";
+import {
+  AppError,
+  MAX_CHUNK_INDEX,
+  REQUEST_CHUNKS_MAX,
+  projectNameSchema,
+  startListSchema,
+} from "../../domain/index.ts";
 
-/** The number of chunks of a 1 TiB artifact. */
-const INDEX_MAX = 2 ** 24;
 const HEAD_BYTES_MAX = 256 * 1024;
 /** Maximum number of indexes in `haves` of one response; the next response has the rest. */
 export const HAVES_MAX = 4_096;
@@ -19,9 +23,8 @@ export const FETCHERS_MAX = 32;
 
 const version = z.literal(1);
 const digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
-const index = z.number().int().nonnegative().max(INDEX_MAX);
+const index = z.number().int().nonnegative().max(MAX_CHUNK_INDEX);
 const cursor = z.number().int().nonnegative();
-const startList = z.array(index).min(1).max(MAX_START_CHUNKS);
 const log = z.string().max(32);
 /** How much the requester knows of the log of chunks that the peer has received since it began. */
 const position = { log: log.optional(), cursor: cursor.optional() };
@@ -54,8 +57,15 @@ export const swarmRequestSchema = z.discriminatedUnion("kind", [
   }),
   /** Reports that this chunk came from the peer and does not match its hash. */
   z.object({ v: version, kind: z.literal("mismatch"), digest, index }),
-  /** Requests the list of the chunks of the artifact's first start, and may offer one. */
-  z.object({ v: version, kind: z.literal("start_list"), digest, indexes: startList.optional() }),
+  /** Requests a start list, and may offer chunks for it. */
+  z.object({
+    v: version,
+    kind: z.literal("start_list"),
+    digest,
+    /** Release 0.4.0 neither sends nor reads this: it has one list for all projects. */
+    project: projectNameSchema.or(z.literal("")).optional(),
+    indexes: startListSchema.optional(),
+  }),
 ]);
 export type SwarmRequest = z.infer<typeof swarmRequestSchema>;
 
@@ -66,7 +76,10 @@ export const manifestResponseSchema = z.object({
   sparse: z.object({ length: cursor.max(MANIFEST_SPAN_BYTES), pages: z.array(index) }).optional(),
 });
 
-export const startListResponseSchema = z.object({ v: version, indexes: startList.optional() });
+export const startListResponseSchema = z.object({
+  v: version,
+  indexes: startListSchema.optional(),
+});
 
 const haves = {
   complete: z.boolean(),

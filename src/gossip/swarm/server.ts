@@ -12,6 +12,7 @@ import {
   findHoles,
   isHole,
   listDataChunks,
+  mergeStartLists,
   type ChunkImageStore,
   viewEncodedManifest,
   type ChunkManifest,
@@ -62,7 +63,7 @@ interface Served {
 
 interface ServerDeps {
   readonly store: SwarmStore;
-  readonly startLists?: Pick<ChunkImageStore, "readStartList" | "keepStartList"> | undefined;
+  readonly startLists?: Pick<ChunkImageStore, "readStartList" | "updateStartList"> | undefined;
   readonly members: Members;
   readonly clock: Clock;
   readonly limiter: Limiter;
@@ -328,15 +329,22 @@ export class SwarmServer {
     );
   }
 
-  /** Keeps the first list that it is offered, for as long as this node holds the artifact. */
+  /** Keeps the chunks that it is offered, for as long as this node holds the artifact. */
   async #startList({
     digest,
+    project,
     indexes: offered,
   }: Extract<SwarmRequest, { kind: "start_list" }>): Promise<Uint8Array> {
     const { startLists } = this.#deps;
     this.#source(digest);
-    if (offered !== undefined) await startLists?.keepStartList(digest, offered);
-    return encodeMessage({ v: 1, indexes: await startLists?.readStartList(digest) });
+    const key = { digest, project: project ?? "" };
+    if (offered !== undefined) {
+      // Release 0.4.0 repeats the list of an image's first start, which must displace no other.
+      await startLists?.updateStartList(key, (list) =>
+        project === undefined ? (list ?? offered) : mergeStartLists(offered, list),
+      );
+    }
+    return encodeMessage({ v: 1, indexes: await startLists?.readStartList(key) });
   }
 
   /** Reads the reported chunk again, and no more than that, whichever node reports it. */

@@ -41,6 +41,7 @@ import { Limiter } from "./limiter.ts";
 import { findManifest } from "./manifest.ts";
 import { encodeMessage } from "./messages.ts";
 import { SwarmServer } from "./server.ts";
+import { createStartListExchange } from "./start-list-exchange.ts";
 import { Tallies } from "./tally.ts";
 import type { SwarmStore } from "./store.ts";
 
@@ -96,6 +97,7 @@ function assertFetchable({ artifact_id: id, digest, ext4_size_bytes }: ArtifactR
 export const createSwarm = (deps: SwarmDeps): RunningSwarm => new NodeSwarm(deps);
 
 class NodeSwarm implements RunningSwarm {
+  readonly startLists: Swarm["startLists"];
   readonly #deps: SwarmDeps;
   readonly #running = new Map<string, Running>();
   readonly #published = new Map<string, number>();
@@ -124,6 +126,7 @@ class NodeSwarm implements RunningSwarm {
     this.#demandPools = deps.dataChannels &&
       this.#pool && { urgent: new ConnectionPool(deps, deps.dataChannels), background: this.#pool };
     this.#demandHolders = new DemandHolders(deps, random);
+    this.startLists = createStartListExchange(deps.transport, this.#demandHolders);
     this.#server = new SwarmServer({
       store,
       startLists: deps.chunks?.images,
@@ -256,8 +259,19 @@ class NodeSwarm implements RunningSwarm {
 
   async fetchManifest(artifact: ArtifactRecord, signal: AbortSignal): Promise<ChunkManifest> {
     assertFetchable(artifact);
+    this.#openDemandChannels(artifact.artifact_id, artifact.digest);
     const holders = new Holders(artifact, this.#deps, this.#rng);
     return findManifest({ ...this.#deps, rng: this.#rng }, holders, artifact, signal);
+  }
+
+  /** A data channel takes several round trips to open, which should precede a guest's reads. */
+  #openDemandChannels(artifactId: string, digest: string): void {
+    const pools = this.#demandPools;
+    if (pools === undefined || this.#deps.store.findDigest(digest) !== undefined) return;
+    for (const { peerId } of this.#demandHolders.find({ artifactId, digest })) {
+      pools.urgent.to(peerId);
+      pools.background.to(peerId);
+    }
   }
 
   offerChunks = (manifest: ChunkManifest): string => this.#server.offer(manifest);
@@ -291,6 +305,7 @@ class NodeSwarm implements RunningSwarm {
     const { chunks, compress } = this.#deps;
     if (chunks === undefined) throw new AppError("internal", "the swarm has no chunk cache");
     const { digest } = image;
+    this.#openDemandChannels(image.artifactId, digest);
     return new DemandFetcher(image, {
       ...this.#deps,
       cache: chunks.cache,

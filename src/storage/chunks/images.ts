@@ -4,34 +4,34 @@
  */
 import { readFile, readdir, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { z } from "zod";
+import { isDeepStrictEqual } from "node:util";
 import {
   CHUNK_FOLDERS,
   KeyedLock,
-  MAX_START_CHUNKS,
   decodeChunkManifest,
   digestToHex,
   imageFolder,
   manifestPath,
   noneIfMissing,
+  startListSchema,
   type ChunkImageStore,
   type PreparedImage,
+  type StartList,
+  type StartListKey,
 } from "../../domain/index.ts";
 import { DIGEST, digestHex } from "../digest.ts";
 import { makeFolders, replaceFile, syncFolder, type ReplaceOptions } from "../durable.ts";
 import { writeManifestFile } from "./manifest-file.ts";
 
 const ARTIFACT_ID = "artifact-id";
-const START_LIST = "start.json";
 const MODE = 0o640;
 
-const startListSchema = z.array(z.int().nonnegative()).max(MAX_START_CHUNKS);
+const startListName = (project: string): string =>
+  project === "" ? "start.json" : `start.${encodeURIComponent(project)}.json`;
 
 export class ChunkImages implements ChunkImageStore {
   readonly #dir: string;
   readonly #lock = new KeyedLock();
-  /** Each guest offers its start list, and only an artifact's first one is kept. */
-  readonly #withStartList = new Set<string>();
 
   constructor(dir: string) {
     this.#dir = dir;
@@ -65,32 +65,37 @@ export class ChunkImages implements ChunkImageStore {
     });
   }
 
-  async readStartList(digest: string): Promise<readonly number[] | undefined> {
+  async readStartList({ digest, project }: StartListKey): Promise<StartList | undefined> {
     try {
-      const text = await readFile(this.#path(digest, START_LIST), "utf8");
+      const text = await readFile(this.#path(digest, startListName(project)), "utf8");
       return startListSchema.parse(JSON.parse(text));
     } catch {
       // The next start records another list.
-      this.#withStartList.delete(digest);
       return undefined;
     }
   }
 
-  keepStartList(digest: string, indexes: readonly number[]): Promise<void> {
-    return this.#lock.run(digest, async () => {
-      if (this.#withStartList.has(digest)) return;
-      if ((await this.readStartList(digest)) === undefined)
-        await this.#replace(this.#path(digest, START_LIST), JSON.stringify(indexes), "none");
-      this.#withStartList.add(digest);
+  updateStartList(key: StartListKey, change: (list?: StartList) => StartList): Promise<boolean> {
+    return this.#lock.run(key.digest, async () => {
+      const before = await this.readStartList(key);
+      const list = change(before);
+      if (isDeepStrictEqual(list, before)) return false;
+      const path = this.#path(key.digest, startListName(key.project));
+      await this.#replace(path, JSON.stringify(list), "none");
+      return true;
     });
   }
 
-  remove(digest: string): Promise<void> {
+  removeManifest = (digest: string): Promise<void> =>
+    this.#remove(digest, manifestPath(this.#dir, digest));
+
+  remove = (digest: string): Promise<void> => this.#remove(digest, imageFolder(this.#dir, digest));
+
+  #remove(digest: string, path: string): Promise<void> {
     return this.#lock.run(digest, async () => {
-      this.#withStartList.delete(digest);
       // First, so that a crash leaves no artifact that counts as prepared without its manifest.
       await rm(this.#path(digest, ARTIFACT_ID), { force: true });
-      await rm(imageFolder(this.#dir, digest), { recursive: true, force: true });
+      await rm(path, { recursive: true, force: true });
     });
   }
 

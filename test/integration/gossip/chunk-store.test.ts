@@ -1,13 +1,5 @@
 /** The chunk store over the swarm, with real files. */
-import {
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  utimesSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test, describe, vi } from "vitest";
@@ -251,33 +243,6 @@ test("a holder is found by the digest when the artifact's own id has none", asyn
   expect((await readAll(node, artifact)).equals(bytes)).toBe(true);
 });
 
-test("the chunks of the first start are prefetched by other nodes, all requests at once", async () => {
-  const artifact = await hold(randomChunks(200), ["a", "b"]);
-  const first = await prepared(artifact);
-  const list = range(0, 40).map((n) => n * 5);
-  first.chunks.onStarted(artifact.digest, list);
-  const kept = join(net.root, "a/artifacts/chunks/images", artifact.digest.slice(7), "start.json");
-  await expect.poll(() => existsSync(kept), POLL).toBe(true);
-  first.chunks.onStarted(artifact.digest, [1]);
-
-  // No response with chunks arrives, so no request can depend on one.
-  let chunks = 0;
-  net.tamper = (_from, _to, response) => {
-    chunks += Math.floor(response.length / CHUNK_SIZE_BYTES);
-    return response.length < CHUNK_SIZE_BYTES ? response : undefined;
-  };
-  await prepared(artifact, "blocked");
-  await expect.poll(() => chunks, POLL).toBeGreaterThanOrEqual(40);
-  await net.nodes.get("blocked")?.kill();
-
-  net.tamper = (_from, _to, response) => response;
-  const second = await prepared(artifact, "second");
-  await expect.poll(() => second.fetched.prefetch, POLL).toBe(40);
-  await second.chunks.supply(artifact.digest, list, { signal });
-  expect(second.fetched.demand).toBe(0);
-  expect(JSON.parse(readFileSync(kept, "utf8"))).toEqual(list);
-});
-
 test("an image in demand is completed in the background, and a whole fetch reuses it", async () => {
   const artifact = await hold(randomChunks(100));
   const node = await prepared(artifact);
@@ -293,7 +258,6 @@ test("an image in demand is completed in the background, and a whole fetch reuse
 test("a manifest stays while something is based on it", async () => {
   const artifact = await hold(randomChunks(1));
   const node = await prepared(artifact);
-  // The prefetch uses the image for a moment.
   const release = () => node.chunks.release(artifact.digest).then(() => node.chunks.usage().images);
   node.pinned.add(artifact.digest);
   expect(await release()).toBe(1);

@@ -19,6 +19,7 @@ import {
   ENTRIES,
   FILES,
   PACKS,
+  STARTS,
   UPLOADS,
   collectionSchema,
   fileIndexSchema,
@@ -92,6 +93,7 @@ export class Collector {
     const entries = await this.#collectEntries(folder, times);
     const files = await this.#collectFiles(times);
     const packs = await this.#collectPacks(times);
+    await this.#collectStartLists(times);
     await bucket.putJson(COLLECTION + folder, { format: 1, age_ms: ageMs, unused: times.next });
     if (entries + files + packs === 0) return;
     log.info("unused objects were removed from the bucket", { entries, files, packs });
@@ -170,6 +172,15 @@ export class Collector {
     await forAll(due, (name) => bucket.remove(name));
     await this.#markIncomplete(known, new Set(packs));
     return due.length;
+  }
+
+  /** A list may be written before its image is uploaded. */
+  async #collectStartLists(times: UnusedTimes): Promise<void> {
+    const { bucket, files } = this.#deps;
+    const due = (await bucket.list(STARTS)).filter(
+      (name) => !files.listing.has(FILES + folderOf(name)) && times.isDue(name, this.#settleMs),
+    );
+    await forAll(due, (name) => bucket.remove(name));
   }
 
   /** Reads only indexes that may have changed: every upload adds a table to the file's folder. */

@@ -1,11 +1,12 @@
 /**
  * The objects of a bucket. All but the first kind are encrypted, and lie in a folder named by the
- * key's id. FILE, SUBJECT and VERSION are keyed hashes.
+ * key's id. FILE, PROJECT, SUBJECT and VERSION are keyed hashes.
  *
  *   key-ids/KEY_ID                   says which key the prefix is used with
  *   packs/FILE/RANDOM                chunks, or a file's table; never changed
  *   files/FILE                       a file's index, written after its packs
  *   files/FILE.damaged               asks holders to upload the file again
+ *   starts/FILE/PROJECT              a project's start list for an image
  *   entries/CLUSTER/SUBJECT.VERSION  says that a cluster uses some files; written after them
  *   uploads/CLUSTER/RANDOM           protects the files of an upload until their entry exists
  *   collection/CLUSTER               says for how long objects have been unused
@@ -17,6 +18,7 @@ export const KEY_IDS = "key-ids/";
 export const PACKS = "packs/";
 export const FILES = "files/";
 export const DAMAGED = ".damaged";
+export const STARTS = "starts/";
 export const ENTRIES = "entries/";
 export const UPLOADS = "uploads/";
 export const COLLECTION = "collection/";
@@ -60,5 +62,5 @@ export const collectionSchema = z.object({
   unused: z.record(z.string(), z.number()),
 });
 
-/** Returns CLUSTER of an entry's name, or FILE of a pack's name. */
+/** Returns CLUSTER of an entry's name, or FILE of the name of a pack or a start list. */
 export const folderOf = (name: string): string => name.split("/")[1] ?? "";

@@ -1,6 +1,6 @@
 /**
- * The chunk store: decides which chunks are fetched when. Those that a guest waits for come first,
- * with those of the artifact's first start; images in demand are completed in the background.
+ * The chunk store: decides which chunks are fetched when. Those that a guest waits for come first.
+ * Start lists, and the rest of images in demand, are fetched in the background.
  */
 import { setMaxListeners } from "node:events";
 import {
@@ -37,8 +37,6 @@ import { OpenImages, type OpenImage } from "./open-images.ts";
 const UNUSED_MS = 60 * 60_000;
 /** The manifest of a deleted image stays this long, because a start may not have its folder yet. */
 const DELETED_MS = 10_000;
-/** The start list is checked against the cache at most this often. */
-const PREFETCH_MS = 60_000;
 /** Work that no guest waits for fails when a step has taken this long. */
 const STALLED_MS = 60_000;
 /** Chunks that background work requests at a time: 4 MiB. */
@@ -68,7 +66,6 @@ export interface ChunkStoreDeps extends NodeDeps<"clock" | "log"> {
 /** What has happened to a prepared artifact since the daemon's start. */
 interface Use {
   usedAt: number;
-  prefetchedAt: number;
   /** Guests, and chunks that guests have waited for, since the last completion. */
   guests: number;
   missedChunks: number;
@@ -119,7 +116,6 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     const load = (signal: AbortSignal) =>
       this.#open.loadInTurn(() => this.#loadImage(digest, signal, artifact), signal);
     await this.#open.use(digest, load, options.signal, async () => this.#touch(digest));
-    this.#prefetch(digest);
     const path = wholeFilePath(this.dir, digest);
     return { artifactId, digest, path, sizeBytes } satisfies StoredArtifact;
   }
@@ -175,11 +171,15 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   }
 
   async #removeUnlessNeeded(digest: string): Promise<void> {
-    const { images, pins } = this.#deps;
+    const { images, pins, store } = this.#deps;
     if (this.#open.isInUse(digest) || pins.whyBytes(digest) !== undefined) return;
     this.#open.close(digest);
     this.#prepared.delete(digest);
-    await this.#lock.run(digest, () => images.remove(digest));
+    // A node that has become a holder keeps the start lists for the other nodes.
+    const isHeld = store.findDigest(digest) !== undefined;
+    await this.#lock.run(digest, () =>
+      isHeld ? images.removeManifest(digest) : images.remove(digest),
+    );
   }
 
   async supply(
@@ -252,46 +252,23 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   onGuest(digest: string): void {
     if (this.#deps.store.findDigest(digest) !== undefined) return;
     this.#touch(digest).guests++;
-    this.#prefetch(digest);
     this.#inBackground(digest, "the demand for an image could not be judged", async (image) =>
       this.#completeIfInDemand(image),
     );
   }
 
-  onStarted(digest: string, indexes: readonly number[]): void {
-    const { images, store, log } = this.#deps;
-    const failure = "a start list could not be kept";
-    if (store.findDigest(digest) !== undefined) {
-      // Other nodes request the list from the holders.
-      return void images.keepStartList(digest, indexes).catch((error: unknown) => {
-        log.debug(failure, { digest, reason: errorText(error) });
-      });
+  /**
+   * Fetches chunks that a guest will probably read, in their order. A guest that is faster requests
+   * its chunk again, and so never waits behind the others.
+   * @throws AppError fetch_failed
+   */
+  async prefetch(digest: string, indexes: readonly number[]): Promise<void> {
+    for (const some of slices(indexes.slice(0, this.#maxPrefetched()), STEP_CHUNKS)) {
+      if (!this.isPrepared(digest)) return;
+      await this.#step(digest, this.#closing.signal, (image) =>
+        this.#fetch(image, some, "prefetch", { isUrgent: false }),
+      );
     }
-    this.#inBackground(digest, failure, async ({ fetcher }) => {
-      if ((await images.readStartList(digest)) !== undefined) return;
-      await images.keepStartList(digest, indexes);
-      await fetcher.publishStartList(indexes);
-    });
-  }
-
-  /** Fetches the chunks of the artifact's first start, all at once. */
-  #prefetch(digest: string): void {
-    const { images, store, clock } = this.#deps;
-    const use = this.#touch(digest);
-    if (clock.monotonic() - use.prefetchedAt < PREFETCH_MS) return;
-    if (store.findDigest(digest) !== undefined) return;
-    use.prefetchedAt = clock.monotonic();
-    this.#inBackground(digest, "the chunks of a start were not prefetched", async (image) => {
-      const known = await images.readStartList(digest);
-      // For holders that have got the artifact after its first start.
-      if (known !== undefined) void image.fetcher.publishStartList(known);
-      const list = known ?? (await image.fetcher.fetchStartList());
-      if (list === undefined) return;
-      await Promise.all([
-        this.#fetch(image, list.slice(0, this.#maxPrefetched()), "prefetch"),
-        images.keepStartList(digest, list),
-      ]);
-    });
   }
 
   /** More would push out of a small cache what guests are about to read. */
@@ -334,8 +311,13 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
     if (chunks > 0) log.info("an image in demand is cached completely", { digest, chunks });
   }
 
-  async #fetch({ fetcher }: OpenImage, indexes: readonly number[], reason: FetchReason) {
-    const chunks = await fetcher.fetch(indexes, { isUrgent: reason !== "background" });
+  async #fetch(
+    { fetcher }: OpenImage,
+    indexes: readonly number[],
+    reason: FetchReason,
+    options = { isUrgent: reason !== "background" },
+  ) {
+    const chunks = await fetcher.fetch(indexes, options);
     if (chunks > 0) this.#deps.onFetched(reason, chunks * CHUNK_SIZE_BYTES);
     return chunks;
   }
@@ -394,7 +376,6 @@ export class NodeChunkStore implements ChunkStore, ChunkSource {
   #touch(digest: string): Use {
     const use = this.#prepared.get(digest) ?? {
       usedAt: 0,
-      prefetchedAt: -Infinity,
       guests: 0,
       missedChunks: 0,
       isCompleting: false,

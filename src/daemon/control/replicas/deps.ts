@@ -30,6 +30,9 @@ export interface ReplicaDeps
   /** Fetches artifacts from other nodes into the store. */
   readonly swarm: Pick<Swarm, "fetch">;
   readonly chunks: Pick<ChunkStore, "prepare" | "isPrepared" | "release">;
+  readonly startLists?: {
+    expectStart(templateId: string, project: string | undefined, dir: string): void;
+  };
   readonly onDemand: Pick<OnDemandIndex, "templates">;
   readonly isHeldElsewhere: (artifact: ArtifactRecord) => boolean;
   readonly sharedBoots: Pick<SharedBoots, "find">;

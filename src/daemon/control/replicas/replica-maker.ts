@@ -245,6 +245,7 @@ export class ReplicaMaker {
       bootReplica(deps, template, { rootfsPath, dir, signal: until });
     // A link to the base snapshot runs nothing of the project.
     const usesBase = driver.capabilities.baseSnapshot && startsFromBase(template);
+    if (!usesBase) this.#deps.startLists?.expectStart(template.template_id, template.project, dir);
     // Other projects may be waiting for the replica of a shared template.
     const isShared = template.shared === true && template.status !== "PENDING";
     return usesBase || isShared || projectSuspensions === undefined

@@ -6,6 +6,7 @@ import type {
   Sighting,
 } from "../../../domain/index.ts";
 import type { ImageSupply } from "../artifacts/image-supply.ts";
+import type { StartLists } from "../chunks/start-lists.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
@@ -28,6 +29,7 @@ export interface SandboxesDeps
   readonly foreignSandboxes?: ForeignSandboxes;
   /** Absent where images are whole files. */
   readonly imageSupply?: Pick<ImageSupply, "ensureIntact">;
+  readonly startLists?: Pick<StartLists, "expectStart" | "prefetch">;
   readonly space: Pick<Space, "reserve">;
   readonly volumes: Pick<
     Volumes,

@@ -20,6 +20,7 @@ import {
   type ChunkSource,
   type Clock,
   type Log,
+  type StartReads,
   withTimeLimit,
 } from "../../../domain/index.ts";
 import { makeFolders } from "../../../storage/durable.ts";
@@ -55,6 +56,7 @@ const STABLE_MS = 250;
 
 export interface DiskServerDeps {
   readonly source: ChunkSource;
+  readonly onStartReads?: (reads: StartReads) => void;
   /** Of the program. A server of another version is replaced. */
   readonly version: string;
   /** The compiled main.ts, for callers that run this file as TypeScript. */
@@ -336,7 +338,7 @@ export class DiskServer {
       case "reading":
         return this.source.onGuest(message.digest);
       case "started":
-        return this.source.onStarted(message.digest, message.indexes);
+        return this.#deps.onStartReads?.(message);
       case "waiting":
         return this.#setWaiting(new Map(message.guests.map(({ pid, digest }) => [pid, digest])));
       case "problem":

@@ -3,22 +3,20 @@
  * round: a confined QEMU can open no Unix socket, and so it has no way to ask for another disk.
  */
 import { connect, type Socket } from "node:net";
-import { findHash } from "../../../formats/packs/compact-manifest.ts";
-import { MAX_START_CHUNKS, digestToHex, listChunks } from "../../../domain/core.ts";
+import { digestToHex, listChunks } from "../../../domain/core.ts";
 import { realClock as clock } from "../../../system/clock.ts";
 import { DISK_SOCKET, type FromServer, type ServedGuest } from "./messages.ts";
 import { NbdSession, createReply, type NbdEvent } from "./protocol.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import type { ReadBuffers } from "./read-buffers.ts";
 import type { ServedImage } from "./served-image.ts";
+import { StartRecorder } from "./start-recorder.ts";
 
 /**
  * Bounds the memory that a VM can make the server use. More than the 16 requests that QEMU sends at
  * once, because the end of a connection is not noticed while it is paused.
  */
 const MAX_OPEN_REPLIES = 20;
-/** The reads of this time from a guest's first one are its start. */
-const START_MS = 30_000;
 
 export interface GuestDiskDeps {
   readonly image: ServedImage;
@@ -32,14 +30,13 @@ export class GuestDisk {
   readonly #ahead: ReadAhead;
   /** The times at which the unanswered reads began. */
   readonly #reads = new Set<{ readonly since: number }>();
-  /** The chunks that the guest has read, until its start is over. */
-  #start: Set<number> | undefined = new Set();
-  #startTimer: { cancel(): void } | undefined;
+  readonly #start: StartRecorder;
 
   constructor(guest: ServedGuest, deps: GuestDiskDeps) {
     this.#guest = guest;
     this.#deps = deps;
     this.#ahead = new ReadAhead(deps.image, deps.buffers);
+    this.#start = new StartRecorder(guest.pid, deps.image, deps.report);
   }
 
   /** The time at which the oldest unanswered read began. */
@@ -80,8 +77,8 @@ export class GuestDisk {
     socket.on("error", () => undefined);
     await new Promise((resolve) => socket.once("close", resolve));
     this.#ahead.stop();
-    this.#endStart();
-    return this.#startTimer !== undefined;
+    this.#start.flush();
+    return this.#start.hasRead;
   }
 
   #close(socket: Socket, problem: string | undefined): void {
@@ -93,7 +90,7 @@ export class GuestDisk {
   async #reply(request: Extract<NbdEvent, { kind: "read" }>, socket: Socket): Promise<void> {
     const { image, buffers } = this.#deps;
     const indexes = listChunks(request.offset, request.length);
-    if (this.#start !== undefined) this.#record(this.#start, indexes);
+    this.#start.onRead(indexes);
     const scratch = buffers.take(indexes.length);
     const ahead = this.#ahead.take(request);
     const read = { since: clock.monotonic() };
@@ -105,26 +102,6 @@ export class GuestDisk {
     buffers.giveBack(scratch);
     ahead.release();
     if (!socket.destroyed) this.#ahead.advance();
-  }
-
-  #record(start: Set<number>, indexes: readonly number[]): void {
-    const { image, report } = this.#deps;
-    if (this.#startTimer === undefined) {
-      this.#startTimer = clock.after(START_MS, () => this.#endStart());
-      report({ kind: "reading", digest: image.digest });
-    }
-    for (const index of indexes) {
-      if (findHash(image.manifest, index) !== undefined) start.add(index);
-      if (start.size === MAX_START_CHUNKS) return this.#endStart();
-    }
-  }
-
-  #endStart(): void {
-    const { image, report } = this.#deps;
-    this.#startTimer?.cancel();
-    const indexes = [...(this.#start ?? [])];
-    this.#start = undefined;
-    if (indexes.length > 0) report({ kind: "started", digest: image.digest, indexes });
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import { createInterface } from "node:readline";
 import type { Duplex } from "node:stream";
+import type { StartReads } from "../../../domain/index.ts";
 
 export const SERVER_FILES = {
   socket: "control.sock",
@@ -51,7 +52,8 @@ export type FromServer =
   | { readonly kind: "unused"; readonly digest: string }
   /** A new guest has made its first read. */
   | { readonly kind: "reading"; readonly digest: string }
-  | { readonly kind: "started"; readonly digest: string; readonly indexes: readonly number[] }
+  /** Sent again when the guest has read further chunks. */
+  | ({ readonly kind: "started" } & StartReads)
   /** All guests that have waited long for a read. Sent when they change. */
   | { readonly kind: "waiting"; readonly guests: readonly ServedGuest[] }
   | { readonly kind: "problem"; readonly pid: number; readonly text: string }

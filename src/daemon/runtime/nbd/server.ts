@@ -34,7 +34,7 @@ const ALONE_MS = 2_000;
 
 interface Attached {
   readonly guest: ServedGuest;
-  /** True until its start is reported. A VM that an earlier server has served is not new. */
+  /** False for a VM that has read on an earlier connection, or from an earlier server. */
   isNew: boolean;
 }
 
@@ -117,14 +117,15 @@ export class NbdServer {
     const { guest } = attached;
     const report = (message: FromServer): void => {
       if (message.kind === "problem" || attached.isNew) this.#report(message);
-      if (message.kind === "started") attached.isNew = false;
     };
     let reported = "";
     // A process that cannot be checked may well be alive.
     for (let failures = 0; await isAlive(guest).catch(() => true);) {
       try {
         const manifest = await this.#loadManifest(guest.digest);
-        failures = (await this.#threads.serve(guest, manifest, report)) ? 1 : failures + 1;
+        const hasRead = await this.#threads.serve(guest, manifest, report);
+        if (hasRead) attached.isNew = false;
+        failures = hasRead ? 1 : failures + 1;
       } catch (error) {
         failures++;
         const text = `the image cannot be served: ${errorText(error)}`;

@@ -2,6 +2,7 @@
 import type { ChunkStore, NodeLoad, RuntimeDriver } from "../../../../domain/index.ts";
 import type { Swarm } from "../../../../gossip/index.ts";
 import { ContentCollector } from "../../content/collector.ts";
+import type { StartLists } from "../../chunks/start-lists.ts";
 import type { NodeDeps } from "../../deps/node-deps.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import type { DiskHolders } from "../../leases/disk-holders.ts";
@@ -43,6 +44,7 @@ export interface MovesDeps
   readonly fetchLoad: (nodeId: string, templateId: string) => Promise<NodeLoad>;
   /** Finds the other node that has a volume. This node takes a lost volume over instead. */
   readonly findVolumeNode: (key: string) => Promise<string | undefined>;
+  readonly startLists?: Pick<StartLists, "prefetch">;
   readonly chunks: Pick<ChunkStore, "prepare">;
   readonly swarm: Pick<Swarm, "fetch">;
   /** Snapshots of sandboxes, which a drained node copies to another node. */

@@ -177,6 +177,7 @@ export class IncomingMove {
       signal: this.#signal,
       onProgress: () => this.#progress++,
     });
+    this.#deps.startLists?.prefetch(originSnapshotId(info), info.project);
   }
 
   /** @throws AppError driver_unavailable, snapshot_incompatible */

@@ -247,6 +247,8 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
     context.durability.of(info)?.assertPossible();
     assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
     return withReservation(admission.reserve(info), async () => {
+      const dir = join(context.dir, sandboxId);
+      context.startLists?.expectStart(input.templateId, info.project, dir);
       const others = registry.listSharing(info);
       const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
       assertNoDurableSharing(info, others);
@@ -261,7 +263,6 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         skipsSync ? { ...effective, disk_sync: false } : effective,
         info,
       );
-      const dir = join(context.dir, sandboxId);
       const wanted = {
         sandboxId,
         snapshot,
