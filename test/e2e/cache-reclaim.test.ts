@@ -46,6 +46,14 @@ it("a busy guest returns a file that it has used once, and keeps a file that it 
   expect(await keeper.readMib("busybox cat /tmp/once")).toBeLessThan(2);
 });
 
+it("a pause keeps a file that was used repeatedly, beside a large cold file", async () => {
+  const guest = await startContainer();
+  await guest.sh(`${fill("/tmp/often", 24)}; busybox cat /tmp/often /tmp/often >/dev/null`);
+  await guest.sh(fill("/tmp/once", 160));
+  expect(await guest.savedMib()).toBeLessThan(24 + 30);
+  expect(await guest.readMib("busybox cat /tmp/often")).toBeLessThan(2);
+});
+
 it("a pause finds free pages in memory that was added above 4 GiB, also after the daemon's restart", async () => {
   const guest = await startContainer("--memory 4096 --shm-size 256m ");
   const sum = "busybox md5sum /dev/shm/kept";

@@ -11,6 +11,7 @@ import { certificates, manifests } from "./images.ts";
 import { frames, rows, wire } from "./members.ts";
 import { folders } from "./folders.ts";
 import { proxy } from "./proxy.ts";
+import { kernel } from "./kernel.ts";
 import { nbd } from "./nbd.ts";
 import { packages } from "./packages.ts";
 import { packets } from "./packets.ts";
@@ -38,6 +39,7 @@ export const TARGETS: Readonly<Record<string, Target>> = {
   rows,
   agent,
   drivers,
+  kernel,
   nbd,
   folders,
   packets,

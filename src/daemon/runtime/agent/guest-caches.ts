@@ -11,7 +11,7 @@ import { readKernelFile, writeKernelFile } from "./kernel-files.ts";
 /** Since Linux 5.19. */
 const RECLAIM = "/sys/fs/cgroup/memory.reclaim";
 /** The agent does nothing else during one write to that file. */
-const STEP_BYTES = 32 * 1_048_576;
+const STEP_BYTES = { least: 2 * 1_048_576, most: 32 * 1_048_576 };
 const DROP_CACHES = "/proc/sys/vm/drop_caches";
 /** The page cache, and the caches of names and inodes. */
 const ALL_CACHES = "3";
@@ -19,14 +19,21 @@ const ALL_CACHES = "3";
 const QUIET = "4";
 const SYNC_MS = 10_000;
 
-/** Undefined if the guest does not respond in time. */
-export async function readGuestCache(
-  connection: AgentConnection,
-): Promise<CacheReading | undefined> {
+/** @returns a function that gives a counter of pages in bytes; undefined without a response */
+async function readCounters(connection: AgentConnection) {
   const text = await readKernelFile(connection, "/proc/vmstat");
   if (text === undefined) return undefined;
-  const bytes = (name: string): number =>
+  return (name: string): number =>
     Number(new RegExp(`^${name} (\\d{1,12})$`, "m").exec(text)?.[1] ?? 0) * PAGE_BYTES;
+}
+
+/** Undefined if the guest does not respond in time. */
+export async function readGuestCache(connection: AgentConnection) {
+  const bytes = await readCounters(connection);
+  return bytes && toReading(bytes);
+}
+
+function toReading(bytes: (name: string) => number): CacheReading {
   const inactiveBytes =
     bytes("nr_inactive_file") - bytes("nr_mapped") - bytes("nr_dirty") - bytes("nr_writeback");
   return {
@@ -36,17 +43,28 @@ export async function readGuestCache(
   };
 }
 
-/** Frees the least recently used pages. @returns the bytes that are left when `mayGoOn` ends this */
+/**
+ * Frees the least recently used pages. Linux frees up to twice the amount that it is asked for, and
+ * would go on with pages in use. So each step asks for half of the rest, and counts the result.
+ * @returns the bytes that are left for a later attempt
+ */
 export async function reclaimGuestCache(
   connection: AgentConnection,
-  bytes: number,
+  wantedBytes: number,
   mayGoOn: () => boolean,
 ): Promise<number> {
-  for (; bytes > 0 && mayGoOn(); bytes -= STEP_BYTES) {
-    if (!(await writeKernelFile(connection, RECLAIM, String(Math.min(bytes, STEP_BYTES)))))
+  let [left, asked, lastFreed] = [wantedBytes, 0, Infinity];
+  while (mayGoOn()) {
+    const bytes = await readCounters(connection);
+    if (bytes === undefined) break;
+    const freed = bytes("pgsteal_file");
+    // The guest may also have deleted files, or used them again.
+    left = Math.min(left - Math.max(asked, freed - lastFreed), toReading(bytes).inactiveBytes);
+    [asked, lastFreed] = [Math.min(Math.floor(left / 2), STEP_BYTES.most), freed];
+    if (asked < STEP_BYTES.least || !(await writeKernelFile(connection, RECLAIM, String(asked))))
       return 0;
   }
-  return Math.max(0, bytes);
+  return left - asked;
 }
 
 /** Frees all pages that are on the disk and not mapped. */

@@ -31,8 +31,8 @@ import type { RunningSandboxes } from "./running.ts";
 const CHECKS_PER_TURN = 100;
 /** Lengthens the period on a large node, so that the checks take about 1 % of a processor. */
 const PERIOD_MS_PER_GUEST = 4;
-/** A save begins no further step of its reclaim after this time. */
-const BEFORE_SAVE_MS = 10_000;
+/** A reclaim begins no further step after this time, whatever its guest reports. */
+const RECLAIM_MS = 10_000;
 
 export interface CacheWatchDeps {
   readonly running: RunningSandboxes;
@@ -104,12 +104,10 @@ export class CacheWatch implements DriverCaches {
     const { clock, keepsCaches = false } = this.#deps;
     const guest = this.#find(sandboxId);
     if (guest === undefined || keepsCaches) return;
-    const until = clock.monotonic() + BEFORE_SAVE_MS;
     const findBytes = () => guest.history.findBytesBeforeSave(clock.monotonic(), runsOn);
-    const mayGoOn = () => !signal.aborted && clock.monotonic() < until;
     await this.#run(guest, async (connection) => {
       if (await this.#read(guest, connection, findBytes() > 0))
-        await this.#reclaim(guest, connection, findBytes(), mayGoOn);
+        await this.#reclaim(guest, connection, findBytes(), () => !signal.aborted);
     });
   }
 
@@ -205,9 +203,12 @@ export class CacheWatch implements DriverCaches {
 
   async #reclaim(guest: Watched, connection: AgentConnection, due: number, mayGoOn: () => boolean) {
     if (due === 0) return;
-    const bytes = due - (await reclaimGuestCache(connection, due, mayGoOn));
+    const { clock, log } = this.#deps;
+    const until = clock.monotonic() + RECLAIM_MS;
+    const isInTime = () => mayGoOn() && clock.monotonic() < until;
+    const bytes = due - (await reclaimGuestCache(connection, due, isInTime));
     guest.history.noteReclaim(bytes);
-    this.#deps.log.debug("a guest was asked for its cold cache", { sandbox_id: guest.id, bytes });
+    log.debug("a guest was asked for its cold cache", { sandbox_id: guest.id, bytes });
   }
 
   /** Runs one piece of work at a time, so that no amount is reclaimed twice. */
