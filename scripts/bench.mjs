@@ -29,6 +29,7 @@ const parts = {
   "disk-sync": async () => (await import("./bench/disk-sync.mjs")).benchDiskSync(),
   "disk-layers": async () => (await import("./bench/disk-layers.mjs")).benchDiskLayers(),
   density: async (groups) => (await import("./bench/density.mjs")).benchDensity(groups),
+  "layer-reads": async () => (await import("./bench/layer-reads.mjs")).benchLayerReads(),
   neighbours: async () => (await import("./bench/neighbours.mjs")).benchNeighbours(),
   guest: async () => (await import("./bench/guest.mjs")).benchGuest(),
   e2b: async () => (await import("./bench/e2b.mjs")).benchE2b(),

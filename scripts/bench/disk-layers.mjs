@@ -221,7 +221,7 @@ async function measureReading(...boxes) {
 }
 
 /** @param firstSave the snapshot that has the disk as it was before these saves */
-async function manySavesRows(daemon, box, { firstSave, unsealedSpeed }) {
+async function manySavesRows(daemon, box, firstSave) {
   const beforeMib = usedMib(daemon);
   await box.shell(write("/source", 50));
   for (let save = 0; save < SAVES; save++) {
@@ -246,14 +246,6 @@ async function manySavesRows(daemon, box, { firstSave, unsealedSpeed }) {
       ratio: (after / speed).toFixed(2),
       target: "at least 0.8",
       met: after >= 0.8 * speed,
-    }),
-    printRow({
-      name: "Reading a sealed layer, which is verified, from the host's cache",
-      ours: `${speed.toFixed(0)} MiB/s`,
-      reference: `${unsealedSpeed.toFixed(0)} MiB/s before its first save`,
-      ratio: (speed / unsealedSpeed).toFixed(2),
-      target: "printed",
-      met: true,
     }),
     atMost(
       `Space after ${SAVES} saves that each rewrite the same 50 MiB`,
@@ -280,13 +272,12 @@ export async function benchDiskLayers() {
     ];
     const baseMib = usedMib(daemon);
     await full.shell(write("/large", WRITTEN_MIB));
-    const [unsealedSpeed] = await measureReading(full);
     const sources = [];
     for (const box of [full, empty]) sources.push((await box.post("snapshots")).snapshot_id);
     return [
       ...(await saveRows(daemon, sources)),
       await forksRow(daemon, full, baseMib),
-      ...(await manySavesRows(daemon, full, { firstSave: sources[0], unsealedSpeed })),
+      ...(await manySavesRows(daemon, full, sources[0])),
       ...(await transferRows(daemon, sources[0])),
     ];
   } finally {

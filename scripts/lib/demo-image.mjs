@@ -19,11 +19,12 @@ export function findBusybox(architecture) {
 
 /**
  * Writes an OCI layout to `dir`, tagged `demo`. `pages` adds shell programs in /cgi-bin, by name.
+ * `files` adds other files, by path.
  * @returns {Promise<{reference: string, layers: number, bytes: number}>}
  */
 export async function assembleDemoImage(
   dir,
-  { text = "hello from a sandbox", pages = {}, architecture = ociArchitecture() } = {},
+  { text = "hello from a sandbox", pages = {}, files = {}, architecture = ociArchitecture() } = {},
 ) {
   mkdirSync(dir, { recursive: true });
   const applets = [
@@ -75,6 +76,7 @@ export async function assembleDemoImage(
           CGI_START + '[ -z "$QUERY_STRING" ] || echo "$QUERY_STRING" > /tmp/note\ncat /tmp/note\n',
           0o755,
         ),
+        ...Object.entries(files).map(([path, content]) => file(path, content)),
         ...Object.entries(pages).map(([name, commands]) =>
           file(`www/cgi-bin/${name}`, `${CGI_START}${commands}\n`, 0o755),
         ),

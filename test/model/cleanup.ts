@@ -106,10 +106,12 @@ export async function readRemains({ daemons, dir, buildBases }: Cluster): Promis
       .filter((entry) => !entry.isDirectory())
       .map(({ parentPath, name }) => {
         const path = join(parentPath, name);
+        // The MACs of a layer are named by its inode, and stay as long as that layer.
+        const isMacs = basename(parentPath) === "layer-macs";
         return {
           name: relative(dataDir, path),
-          isStored: basename(parentPath) === "content",
-          inode: statSync(path, { throwIfNoEntry: false })?.ino,
+          isStored: isMacs || basename(parentPath) === "content",
+          inode: isMacs ? parseInt(name, 10) : statSync(path, { throwIfNoEntry: false })?.ino,
         };
       });
     // Stored content with a lease is judged by the name of that lease.

@@ -21,6 +21,7 @@
  *   shim=FILE      preloads the library of native/host/open-shim
  *   private=FILE   may read, and the shim turns requests to write into requests to read
  *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
+ *   macs=DIR       like read-in, if it exists; the shim finds the MACs of disk layers there
  *   refusals=FD    has refused system calls logged by the spawner, whose socket this is
  */
 #include "launcher.h"
@@ -130,6 +131,9 @@ static void confine(char **options, int count) {
       if (fd < 0) fail(value);
       inherit(fd, PLAN_FD + layer_files++);
       setenv(LAYER_VARIABLE, "1", 1);
+    } else if ((value = value_of(option, "macs"))) {
+      if (!access(value, F_OK)) allow_path(value, READ_FOLDER);
+      setenv(MACS_VARIABLE, value, 1);
     } else if ((value = value_of(option, "scratch"))) {
       if (mkdir(value, 0750) && errno != EEXIST) fail(value);
       allow_path(value, SCRATCH);

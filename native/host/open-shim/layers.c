@@ -4,7 +4,7 @@
  * src/daemon/runtime/disk/layer-file.ts.
  */
 #define _GNU_SOURCE
-#include "layers.h"
+#include "layer-macs.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +15,8 @@
 #undef pread64
 #undef preadv64
 
-enum { CHUNK_BYTES = 65536, HASH_BYTES = 32, FOOTER_BYTES = 32 };
+static const char HASH_OF_ZEROS[] = "\xde\x2f\x25\x60\x64\xa0\xaf\x79\x77\x47\xc2\xb9\x75\x05\xdc\x0b"
+                                    "\x9f\x3d\xf0\xde\x4f\x48\x9e\xac\x73\x1c\x23\xae\x9c\xa9\xcc\x31";
 
 /* Distributions link QEMU with GnuTLS, which uses the processor's SHA instructions. */
 enum { GNUTLS_DIG_SHA256 = 6 };
@@ -48,11 +49,17 @@ static int read_exactly(int fd, char *to, size_t bytes, off_t from) {
   return 1;
 }
 
-static int read_chunk(int fd, off_t index, off_t chunks, char *chunk) {
-  char recorded[HASH_BYTES], found[HASH_BYTES];
-  return index < chunks && read_exactly(fd, chunk, CHUNK_BYTES, index * CHUNK_BYTES) &&
-         read_exactly(fd, recorded, HASH_BYTES, chunks * CHUNK_BYTES + index * HASH_BYTES) &&
-         hash_chunk(chunk, found) && !memcmp(recorded, found, HASH_BYTES);
+static int is_intact(const struct macs *macs, off_t index, const struct chunk *chunk) {
+  char found[HASH_BYTES];
+  if (!memcmp(chunk->hash, HASH_OF_ZEROS, HASH_BYTES))
+    return !chunk->bytes[0] && !memcmp(chunk->bytes, chunk->bytes + 1, CHUNK_BYTES - 1);
+  return matches_mac(macs, index, chunk) ||
+         (hash_chunk(chunk->bytes, found) && !memcmp(chunk->hash, found, HASH_BYTES));
+}
+
+static int read_chunk(int fd, off_t index, off_t chunks, struct chunk *chunk) {
+  return index < chunks && read_exactly(fd, chunk->bytes, CHUNK_BYTES, index * CHUNK_BYTES) &&
+         read_exactly(fd, chunk->hash, HASH_BYTES, chunks * CHUNK_BYTES + index * HASH_BYTES);
 }
 
 /* Never returns less than was asked for, because QEMU would take the rest for zeros. */
@@ -61,23 +68,27 @@ static ssize_t read_layer(int fd, const struct iovec *parts, int count, off_t st
   if (syscall(SYS_fstat, fd, &file)) return -1;
   off_t chunks = (file.st_size - FOOTER_BYTES) / (CHUNK_BYTES + HASH_BYTES);
   /* The parts may be the guest's memory, which gets only what has been verified. */
-  char *chunk = malloc(CHUNK_BYTES);
+  struct chunk *chunk = malloc(sizeof *chunk);
   if (!chunk) return -1;
+  struct macs macs = open_macs(fd, &file);
   off_t at = start, loaded = -1;
-  for (const struct iovec *part = parts; part < parts + count; part++) {
+  int has_failed = 0;
+  for (const struct iovec *part = parts; part < parts + count && !has_failed; part++) {
     for (size_t done = 0, bytes; done < part->iov_len; done += bytes, at += bytes) {
-      if (at / CHUNK_BYTES != loaded && !read_chunk(fd, loaded = at / CHUNK_BYTES, chunks, chunk)) {
-        free(chunk);
-        errno = EIO;
-        return -1;
+      if (at / CHUNK_BYTES != loaded) {
+        loaded = at / CHUNK_BYTES;
+        has_failed = !read_chunk(fd, loaded, chunks, chunk) || !is_intact(&macs, loaded, chunk);
+        if (has_failed) break;
       }
       bytes = CHUNK_BYTES - at % CHUNK_BYTES;
       if (bytes > part->iov_len - done) bytes = part->iov_len - done;
-      memcpy((char *)part->iov_base + done, chunk + at % CHUNK_BYTES, bytes);
+      memcpy((char *)part->iov_base + done, chunk->bytes + at % CHUNK_BYTES, bytes);
     }
   }
+  close_macs(&macs);
   free(chunk);
-  return at - start;
+  if (has_failed) errno = EIO;
+  return has_failed ? -1 : at - start;
 }
 
 static int is_layer(int fd) {

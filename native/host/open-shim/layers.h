@@ -1,3 +1,4 @@
+#pragma once
 #include <fcntl.h>
 
 /*
@@ -6,3 +7,8 @@
  */
 #define LAYER_FLAGS (O_RDONLY | O_APPEND)
 #define LAYER_SUFFIX ".layer"
+
+enum { CHUNK_BYTES = 65536, HASH_BYTES = 32, FOOTER_BYTES = 32 };
+
+/* A chunk, and the hash that its layer records. A MAC covers both. */
+struct chunk { char bytes[CHUNK_BYTES], hash[HASH_BYTES]; };

@@ -10,3 +10,6 @@
 #define DISK_VARIABLE "TEMPLATECENTER_DISK"
 #define DISK_FD (PLAN_FD + 1 + MAX_PACKS)
 #define DISK_ADDRESS "/dev/null/disk"
+
+/* The folder with the MACs of disk layers. */
+#define MACS_VARIABLE "TEMPLATECENTER_LAYER_MACS"

@@ -74,6 +74,7 @@ import { OnDemandIndex } from "../control/artifacts/on-demand-index.ts";
 import { createCoverage } from "../control/replicas/coverage.ts";
 import { WorkQueues } from "../work/work-queues.ts";
 import { volumeFileSystem } from "../images/volume-image.ts";
+import { LayerMacs } from "../runtime/disk/layer-macs.ts";
 import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
 import { NodeLocks } from "../runtime/disk/shared-locks.ts";
 import { createVolumeImages } from "../runtime/disk/volume-images.ts";
@@ -301,7 +302,8 @@ export async function openState(
   const folders = pinnedFolders(realFolders, { dataDir, pins, mounts, catalog });
   const content = await new FileContentStore(dataDir, log).load();
   const locks = new NodeLocks();
-  const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, locks, random });
+  const macs = new LayerMacs(dataDir, { ...bulk, content, clock, random, log });
+  const layeredDisks = new LayeredDisks({ ...bulk, listExtents, content, macs, locks, random });
   const images = createVolumeImages(layeredDisks, volumeFileSystem);
   const getCopyHooks = () => getUpperLayers().durability.volumeHooks;
   const volumes = new Volumes({ folders, images, dirs, clock, log, getCopyHooks });
@@ -325,6 +327,7 @@ export async function openState(
     { ...own, compress: zlibCompressor, dataChannels, getUpperLayers },
     opened,
   );
+  opened.push(await macs.start(state.queues));
   return { ...state, content, locks, layeredDisks, spareSpace, takeReadRefs: readAhead.take };
 }
 

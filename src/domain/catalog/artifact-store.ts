@@ -8,6 +8,8 @@ export interface FileManifest {
   readonly manifest: ChunkManifest;
   /** `sha256:<hex>` of the encoded manifest. */
   readonly digest: string;
+  /** With `macKey`: the AES-128-GMAC of each chunk and its hash, or zeros for a hole. */
+  readonly macs?: Uint8Array | undefined;
 }
 
 /**
@@ -23,6 +25,7 @@ export type ReadManifest = (
     start?: number;
     sizeBytes?: number;
     chunkBytes?: number;
+    macKey?: Uint8Array | undefined;
     extents?: readonly Extent[] | undefined;
     signal?: AbortSignal;
   },

@@ -30,7 +30,14 @@ import { scaled } from "../../support/time-scale.ts";
 const root = fs.mkdtempSync(join(tmpdir(), "tc-confine-"));
 const at = (path: string) => join(root, path);
 const PROBE = at("qemu/bin/probe");
-const SHARED = ["template/memory", "template/disk.qcow2", "template/state", "rootfs", "to-read"];
+const SHARED = [
+  "template/memory",
+  "template/disk.qcow2",
+  "template/state",
+  "rootfs",
+  "to-read",
+  "macs/known",
+];
 const FOREIGN = ["secret", "other/disk.qcow2"];
 const servers = { admin: createServer(), neighbour: createServer(), tcp: createServer() };
 let connections = 0;
@@ -78,6 +85,7 @@ async function launch({ fault = "", program = PROBE } = {}) {
       ],
     },
     rootfs: { path: at("rootfs") },
+    macsDir: at("macs"),
     volumes: [
       { files: [{ path: at("to-read"), kind: "raw" }] },
       { dir: at("volume"), files: [{ path: at("volume/overlays/a"), kind: "overlay" }] },
@@ -316,7 +324,7 @@ describe("with Landlock", () => {
 
   test("it reads neither the daemon's files, nor other sandboxes, nor other processes", async () => {
     const { expectAll } = await launch();
-    await expectAll("EACCES", ...each("read", [...FOREIGN, "."]), "read vm.json");
+    await expectAll("EACCES", ...each("read", [...FOREIGN, ".", "macs"]), "read vm.json");
     await expectAll(
       "EACCES",
       ...["environ", "mem"].map((one) => `read /proc/${bystander.pid}/${one}`),

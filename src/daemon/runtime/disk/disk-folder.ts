@@ -23,6 +23,7 @@ import { syncFolder } from "../../../storage/durable.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import type { DiskFile } from "./file-reader.ts";
 import { layerName, parseLayerName } from "./layer-file.ts";
+import type { ChunkMacs } from "./mac-file.ts";
 import { writeOverlay } from "./qcow2.ts";
 
 export const DISK_INDEX = "index.json";
@@ -46,6 +47,8 @@ export interface DiskEntry extends DiskFile {
    * The `bootMark` of an overlay that may not be flushed. After another boot it may be cut short.
    */
   readonly boot?: string | undefined;
+  /** Those of a layer that was just sealed. The index does not have them. */
+  readonly macs?: ChunkMacs | undefined;
 }
 
 export interface Disk {

@@ -85,9 +85,12 @@ export async function countLayerChunks(file: FileHandle, salt = ""): Promise<num
   return footer.toString("latin1").startsWith(MARK + salt) ? chunks : undefined;
 }
 
+export const readFooter = async (file: FileHandle): Promise<Buffer> =>
+  readAt(file, (await file.stat()).size - FOOTER_BYTES, FOOTER_BYTES);
+
 /** Undefined for a salt that this program cannot have chosen. */
 export async function readSalt(file: FileHandle): Promise<string | undefined> {
-  const footer = await readAt(file, (await file.stat()).size - FOOTER_BYTES, FOOTER_BYTES);
+  const footer = await readFooter(file);
   return /^([0-9a-f]{20,})\0*$/.exec(footer.toString("latin1", MARK.length))?.[1];
 }
 

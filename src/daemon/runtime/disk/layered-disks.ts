@@ -38,12 +38,16 @@ import {
 } from "./disk-folder.ts";
 import { FileReader } from "./file-reader.ts";
 import { DamagedLayer, parseLayerName, readLayerManifest, type DiskIo } from "./layer-file.ts";
+import type { DiskMacs } from "./layer-macs.ts";
+import { MAC_KEY_BYTES } from "./mac-file.ts";
 import { mergeToLayer } from "./merge-files.ts";
 import { sealOverlay } from "./seal-overlay.ts";
 import type { SharedLocks } from "./shared-locks.ts";
 
 /** Layers whose check is remembered. */
 const MAX_CHECKED = 16_384;
+/** Most saves seal only a few clusters, which are not worth a second file. */
+const MIN_BYTES_FOR_MACS = 1_048_576;
 
 /** What disks need of the content store, which may be in another thread. */
 export interface DiskContent extends Pick<
@@ -56,6 +60,8 @@ export interface DiskContent extends Pick<
 
 export interface DiskDeps extends DiskIo {
   readonly content: DiskContent;
+  /** Absent where no guests run. */
+  readonly macs?: DiskMacs | undefined;
   readonly locks: SharedLocks;
   readonly random: Random;
 }
@@ -162,6 +168,12 @@ export class LayeredDisks {
     if (found?.digest !== parseLayerName(name)) throw new DamagedLayer(path);
     if (this.#checked.size >= MAX_CHECKED) this.#checked.clear();
     this.#checked.add(version);
+    this.#requestMacs(file);
+  }
+
+  #requestMacs({ path, name, bytes = 0, macs }: DiskEntry): void {
+    if (bytes >= MIN_BYTES_FOR_MACS)
+      this.deps.macs?.request({ path, digest: parseLayerName(name) }, macs);
   }
 
   /** Changes the disk in one durable step. `change` returns undefined to leave it as it is. */
@@ -207,6 +219,10 @@ export class LayeredDisks {
     const committed = readDisk(location);
     if (disk === undefined) return committed;
     await Promise.all(listLayers(committed).map((layer) => content.add(layer)));
+    for (const layer of disk.files.filter(isLayer)) {
+      const path = join(location.dir, layer.name);
+      if (layer.path !== path) this.#requestMacs({ ...layer, path });
+    }
     content.noteRelease();
     return committed;
   }
@@ -284,10 +300,15 @@ export class LayeredDisks {
     const results = new Map<string, DiskEntry[]>();
     for (const file of closed.filter(isOverlay)) {
       await this.checkFile(file, sizeBytes);
+      const key = this.deps.random.bytes(MAC_KEY_BYTES);
       const layer = await this.deps.locks.run(KEY.seal(file.name), () =>
-        sealOverlay(this.deps, file, sizeBytes, signal),
+        sealOverlay(this.deps, file, sizeBytes, { signal, macKey: key }),
       );
-      results.set(file.name, layer === undefined ? [] : [toLayerEntry(file.path, layer)]);
+      const macs = layer?.macs && { key, macs: layer.macs };
+      results.set(
+        file.name,
+        layer === undefined ? [] : [{ ...toLayerEntry(file.path, layer), macs }],
+      );
     }
     const flat = keepsFlatFiles ? [] : closed.filter(isFlatFile);
     const scratch = `${location.dir}.converted`;

@@ -21,7 +21,7 @@ export function sealOverlay(
   io: DiskIo,
   overlay: DiskFile,
   diskBytes: number,
-  signal?: AbortSignal,
+  { signal, macKey }: { signal?: AbortSignal | undefined; macKey?: Uint8Array } = {},
 ): Promise<FileManifest | undefined> {
   const { path } = overlay;
   return FileReader.withOne(io, overlay, diskBytes, async (reader) => {
@@ -38,14 +38,15 @@ export function sealOverlay(
       const sizeBytes = chunks * CLUSTER;
       if (size < sizeBytes) await file.truncate(sizeBytes);
       const read = sizeBytes <= SMALL_BYTES ? readManifestHere : io.readManifest;
-      const { manifest } = await read(path, { sizeBytes, ...(signal && { signal }) });
-      return await finishLayer(io, file, manifest.hashes, basename(path)).catch(
+      const { manifest, macs } = await read(path, { sizeBytes, macKey, ...(signal && { signal }) });
+      const layer = await finishLayer(io, file, manifest.hashes, basename(path)).catch(
         async (error: unknown) => {
           // The next attempt would take a part of the hashes for data.
           if (size <= sizeBytes) await file.truncate(sizeBytes).catch(() => undefined);
           throw error;
         },
       );
+      return { ...layer, macs };
     } finally {
       await file.close();
     }

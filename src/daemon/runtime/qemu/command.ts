@@ -78,6 +78,8 @@ export interface VmOptions extends VmNetwork {
   /** The files of the memory layer over that file, in the order of the plan in the VM's folder. */
   readonly packs?: readonly string[];
   readonly disk: Drive;
+  /** The folder with the MACs of disk layers. */
+  readonly macsDir?: string | undefined;
   /** What lies below the disk's files. Absent for the disk of a volume. */
   readonly rootfs?: RootfsFile | undefined;
   /** It may get another root file system while it runs. */

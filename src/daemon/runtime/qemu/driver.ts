@@ -79,6 +79,7 @@ function createStarter(
   const { sandboxesDir, templatesDir, buildsDir, nodeNetwork, workers, keepsCaches } = deps;
   const { count, entry = ENTRY } = workers;
   const poolConcurrency = Math.ceil(Math.max(1, usableCores() - 1) / count);
+  const macsDir = deps.layeredDisks.deps.macs?.dir;
   const listeners = new Set<Remote<HostListener>>();
   nodeNetwork?.onChange(() => {
     for (const listener of listeners) listener.onNodeNetwork.notify(nodeNetwork.current());
@@ -90,6 +91,7 @@ function createStarter(
         templatesDir,
         poolConcurrency,
         keepsCaches,
+        macsDir,
         ...(buildsDir && { buildsDir }),
       },
       isolation: host.isolation(),

@@ -154,6 +154,7 @@ async function bootAndReplay(
     program,
     {
       name: "replay",
+      macsDir: layeredDisks.deps.macs?.dir,
       type,
       accelerator: chosen.accelerator,
       machine,

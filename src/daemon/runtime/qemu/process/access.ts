@@ -34,6 +34,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     // By folder and not by file, so that the right to write ends when an overlay is sealed.
     readIn: folders,
     writeIn: folders.map((dir) => join(dir, OVERLAYS)),
+    macsDir: vm.macsDir,
     // Only a restored VM is saved while it runs.
     ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
     ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),

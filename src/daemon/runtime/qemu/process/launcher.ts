@@ -29,6 +29,8 @@ export interface Access {
   readonly privateMemory?: string;
   /** The plan and the packs of the memory layer over that file, which it inherits read-only. */
   readonly layer?: readonly string[];
+  /** The folder with the MACs of disk layers, whose files it may read but not list. */
+  readonly macsDir?: string | undefined;
   /** A folder that is created for it, in which it may create and write regular files. */
   readonly scratch?: string;
   /** At most two Unix sockets, which it inherits as listeners. */
@@ -89,6 +91,7 @@ export async function withConfinement(
     ...option("write-in", ...(access.writeIn ?? [])),
     ...option("private", access.privateMemory),
     ...option("layer", ...(access.layer ?? [])),
+    ...option("macs", access.macsDir),
     ...option("scratch", access.scratch),
     ...option("listen", ...listen),
     ...option("disk", access.disk),

@@ -1,6 +1,7 @@
 /** What the main thread does for one worker: the state that exists once on a node. */
 import type { Log, LogFields } from "../../../../domain/index.ts";
 import type { FileContentStore } from "../../../../storage/index.ts";
+import type { DiskMacs } from "../../disk/layer-macs.ts";
 import type { NodeLocks } from "../../disk/shared-locks.ts";
 import type { DigestCache } from "../../memory/digest-cache.ts";
 import type { WorkQueues } from "../../../work/work-queues.ts";
@@ -27,6 +28,7 @@ export interface ServiceDeps {
   readonly queues: WorkQueues;
   readonly locks: NodeLocks;
   readonly content: FileContentStore;
+  readonly macs?: DiskMacs | undefined;
   readonly digests: DigestCache;
   readonly events: WorkerEvents;
 }
@@ -34,13 +36,14 @@ export interface ServiceDeps {
 export type NodeServices = ReturnType<typeof createNodeServices>;
 
 export const createNodeServices = (
-  { log, locks, content, digests, events, queues }: ServiceDeps,
+  { log, locks, content, macs, digests, events, queues }: ServiceDeps,
   ended: AbortSignal,
 ) => ({
   locks,
   content,
   digests,
   events,
+  requestMacs: (...request: Parameters<DiskMacs["request"]>) => macs?.request(...request),
   reportQueues: queues.followThread(ended),
   log: (level: Exclude<keyof Log, "child">, message: string, fields: LogFields) =>
     log[level](message, fields),

@@ -20,7 +20,12 @@ import type { Hypervisor } from "../hypervisor.ts";
 import { NewFolders } from "./new-folders.ts";
 import type { NodeServices } from "./node-services.ts";
 import { ServedGuest } from "./served-guest.ts";
-import { RemoteContent, RemoteLocks, createRemoteLog } from "./service-clients.ts";
+import {
+  RemoteContent,
+  RemoteLocks,
+  createRemoteLog,
+  createRemoteMacs,
+} from "./service-clients.ts";
 import { StatusReports } from "./status-reports.ts";
 import { WorkQueues } from "../../../work/work-queues.ts";
 
@@ -31,6 +36,7 @@ export interface WorkerSetup {
   readonly sandboxesDir: string;
   readonly templatesDir: string;
   readonly buildsDir?: string;
+  readonly macsDir?: string | undefined;
   readonly poolConcurrency: number;
   readonly keepsCaches?: boolean | undefined;
 }
@@ -82,7 +88,7 @@ export class ServedDriver {
   readonly #followers = new Map<number, AbortController>();
 
   constructor(
-    { poolConcurrency, keepsCaches, ...dirs }: WorkerSetup,
+    { poolConcurrency, keepsCaches, macsDir, ...dirs }: WorkerSetup,
     services: Remote<NodeServices>,
     { clock, random, ...io }: WorkerEffects,
     createHypervisor: CreateHypervisor,
@@ -92,7 +98,8 @@ export class ServedDriver {
     const queues = new WorkQueues({ clock, log });
     const locks = (this.locks = new RemoteLocks(services));
     const content = (this.#content = new RemoteContent(services));
-    const layeredDisks = new LayeredDisks({ ...io, content, locks, random });
+    const macs = macsDir === undefined ? undefined : createRemoteMacs(services, macsDir);
+    const layeredDisks = new LayeredDisks({ ...io, content, macs, locks, random });
     const memoryDigests = new MemoryDigests(io.readManifest, services.digests);
     let scratchDisk: string | undefined;
     const worker = {

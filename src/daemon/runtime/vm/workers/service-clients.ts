@@ -7,6 +7,7 @@ import {
 } from "../../../../domain/index.ts";
 import type { ContentChange } from "../../../../storage/index.ts";
 import type { Remote } from "../../../../system/threads/remote.ts";
+import type { DiskMacs } from "../../disk/layer-macs.ts";
 import type { DiskContent } from "../../disk/layered-disks.ts";
 import { ThreadUsers, type SharedLocks } from "../../disk/shared-locks.ts";
 import type { NodeServices } from "./node-services.ts";
@@ -32,6 +33,11 @@ export function createRemoteLog(services: Services, bindings: LogFields = {}): L
     child: (fields) => createRemoteLog(services, { ...bindings, ...fields }),
   };
 }
+
+export const createRemoteMacs = (services: Services, dir: string): DiskMacs => ({
+  dir,
+  request: (layer, computed) => services.requestMacs.notify(layer, computed),
+});
 
 export class RemoteLocks implements SharedLocks {
   /** For the main thread's questions. */

@@ -81,6 +81,7 @@ export class WorkerPool {
       start,
       locks,
       queues,
+      macs: deps.layeredDisks.deps.macs,
       digests: new DigestCache(clock),
       events: this.#createEvents(),
       onStart: (worker: VmWorker, remote: Remote<ServedDriver>) => {
