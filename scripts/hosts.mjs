@@ -32,6 +32,7 @@ const DRIVER_TESTS = [
     "test/e2e/warm-pool.test.ts",
     "test/e2e/warm-pool-lifecycle.test.ts",
     "test/e2e/memory-return.test.ts",
+    "test/e2e/save-size.test.ts",
   )
   .join(" ");
 
@@ -87,13 +88,18 @@ const CALLS = { demos: 0, tests: "runtime/allowed-calls.test.ts runtime/on-deman
 
 /**
  * These run only when they are named: the demo once, or repeatedly to find rare faults, and the
- * shortest check of QEMU's list of system calls.
+ * shortest checks of QEMU's list of system calls and of the kernel's page descriptors.
  */
 const SHORT = {
   "debian-13-demo": debian("trixie", { tests: "" }),
   "debian-13-demo-10": debian("trixie", { tests: "", demos: 10 }),
   "debian-13-calls": debian("trixie", CALLS),
   "debian-13-backports-calls": debian("trixie", { ...CALLS, qemuFrom: "trixie-backports" }),
+  "debian-13-backports-saves": debian("trixie", {
+    demos: 0,
+    tests: "e2e/save-size",
+    qemuFrom: "trixie-backports",
+  }),
 };
 const KNOWN = { ...HOSTS, ...SHORT };
 

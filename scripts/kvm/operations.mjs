@@ -98,11 +98,22 @@ async function operations() {
   // Pages between used ones are not reported, and their number varies.
   await host.waitFor("half of the freed memory to return", () => ownKib() < used - 15 * 1_024);
   console.log(`kvm: ${used - ownKib()} KiB of 30 MiB have returned`);
-  await end("sb-nap");
   done("free page reporting");
+  // The balloon finds no block of this order, so only the pause can leave these pages out.
+  await shell(`echo 20 >/sys/module/page_reporting/parameters/page_reporting_order
+    busybox yes ${"x".repeat(200)} | busybox head -c 1048576 >/dev/shm/mib
+    cat ${"/dev/shm/mib ".repeat(30)} >/dev/shm/big; rm /dev/shm/big`);
 
   await stopDaemon();
   await startDaemon();
+  await callApi("POST", "/v1/sandboxes/sb-nap/pause");
+  const { disk_host_bytes: savedBytes } = await callApi("GET", "/v1/sandboxes/sb-nap/stats");
+  assert.ok(savedBytes < 20 * 2 ** 20, `the pause takes ${savedBytes} bytes`);
+  await callApi("POST", "/v1/sandboxes/sb-nap/resume", {});
+  assert.match(await shell("busybox head -n 1 /dev/shm/mib"), /^x{200}$/m);
+  await end("sb-nap");
+  done("a pause without free pages, with ptrace_scope 1");
+
   assert.equal(await page(first, "/cgi-bin/note?three"), "three");
   const later = await snapshot("sb-first");
   const copy = await start(later, "sb-copy");

@@ -1,11 +1,15 @@
 /** Real guests return their cold cache of files while their host has ample memory. */
-import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import { operate } from "../support/customers.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
-import { startWebDaemon } from "../support/guest-daemon.ts";
+import { guestDaemon, startWebDaemon } from "../support/guest-daemon.ts";
 import { sharedFolder } from "../support/shared.ts";
 import { scaled } from "../support/time-scale.ts";
+import { writeImageFor } from "../support/two-architectures.ts";
 import { fill, STOP_BALLOON, watchGuest } from "./setup/guest-memory.ts";
 
 let daemon: TestDaemon;
@@ -74,4 +78,27 @@ it("a guest that hides its kernel's files gets no new file, and is saved whole",
     echo 0x1000 1024 >/sys/kernel/vmcoreinfo; ${fill("/tmp/big", 32)}`);
   expect(await guest.savedMib()).toBeGreaterThan(32);
   expect(await guest.sh("ls /sys/fs/cgroup")).toBe("");
+});
+
+it("an arm64 guest's pause leaves out free pages and cold files too", async () => {
+  const env = { TEMPLATECENTER_ARCHITECTURES: "arm64" };
+  const arm = await guestDaemon(
+    ["--p2p-listen", "/ip4/127.0.0.1/tcp/0", "--sandbox-pool-size", "0"],
+    { env },
+  );
+  const dir = await mkdtemp(join(tmpdir(), "tc-arm-image-"));
+  onTestFinished(() => arm.remove().finally(() => rm(dir, { recursive: true })));
+  await arm.start();
+  await operate(
+    arm,
+    `run -d --name arm --cpus 1 --memory 512m ${await writeImageFor(dir, "arm64")}`,
+  );
+  const guest = watchGuest(arm, String((await arm.get("/v1/sandboxes/arm"))["sandbox_id"]));
+  const sum = "busybox md5sum /dev/shm/kept";
+  const kept = await guest.sh(`busybox head -c 2000000 /dev/urandom >/dev/shm/kept; ${sum}`);
+  await guest.sh(
+    `${STOP_BALLOON}; ${fill("/dev/shm/big", 48)}; ${fill("/tmp/big", 48)}; rm /dev/shm/big`,
+  );
+  expect(await guest.savedMib()).toBeLessThan(35);
+  expect(await guest.sh(sum)).toBe(kept);
 });

@@ -23,7 +23,7 @@ export async function packMib(dir: string): Promise<number> {
 export function watchGuest(daemon: TestDaemon, id: string) {
   const dir = join(daemon.dataDir, "sandboxes", id);
   async function sh(script: string): Promise<string> {
-    const done = await daemon.cli(["sandbox", "exec", id, "--", "sh", "-ec", script]);
+    const done = await daemon.cli(["sandbox", "exec", id, "--", "busybox", "sh", "-ec", script]);
     expect(done, done.stderr).toMatchObject({ code: 0 });
     return done.stdout;
   }
