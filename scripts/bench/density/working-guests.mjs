@@ -24,8 +24,7 @@ const MAX_PAUSE_MIB = 50;
 const TEST_RUN = `find /usr/lib/python3.11 /usr/share/perl -type f -exec cat {} + > /dev/null
 python3 -c 'import difflib, doctest, json; assert not any(doctest.testmod(m).failed for m in (difflib, json))'`;
 const REPEAT = { everyS: 20, rounds: 6, minSpeed: 0.9 };
-/** The tolerance is for timers of the guest's kernel, which fall into the period or not. */
-const WAKES = { afterS: 60, forS: 60, tolerance: 1.1 };
+const WAKES = { afterS: 60, forS: 60 };
 
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
 const formatMib = (mib) => `${mib.toFixed(0)} MiB`;
@@ -147,8 +146,8 @@ async function* measureWakes(all) {
   for (const [at, [kind]] of kinds.entries()) {
     const values = counters[at].map((count) => count());
     const name = `An idle guest ${kind}: wakes of its QEMU's threads in ${WAKES.forS} s`;
-    const target = `no more than the release, with a tolerance of ${WAKES.tolerance} times`;
-    yield compare(name, engines, values, String, againstRelease(values, WAKES.tolerance, target));
+    const target = "no more than the release";
+    yield compare(name, engines, values, String, againstRelease(values, 1, target));
   }
 }
 
