@@ -9,7 +9,7 @@ import { listOwnArchitectures } from "../host/architecture.ts";
 import { findInstalledQemu, findOutdatedGuests } from "../runtime/drivers.ts";
 import type { State } from "./state.ts";
 
-interface ProgramCheckDeps extends Pick<State, "config" | "dirs"> {
+interface ProgramCheckDeps extends Pick<State, "config" | "dirs" | "accessTokens"> {
   /** A temporary guest runs no command and ends by itself, and its pause would stall a volume. */
   readonly isTemporary: (sandboxId: string) => boolean;
 }
@@ -21,7 +21,12 @@ const toUnknown = (check: string, error: unknown): Finding => ({
   fix: "install or finish updating QEMU and templatecenter, and run doctor again",
 });
 
-async function checkPrograms({ config, dirs, isTemporary }: ProgramCheckDeps): Promise<Finding[]> {
+async function checkPrograms({
+  config,
+  dirs,
+  accessTokens,
+  isTemporary,
+}: ProgramCheckDeps): Promise<Finding[]> {
   const architectures = listOwnArchitectures(config.architectures, "qemu");
   const results = await Promise.allSettled(architectures.map(findInstalledQemu));
   const installed = results.flatMap((one) => (one.status === "fulfilled" ? one.value : []));
@@ -30,8 +35,13 @@ async function checkPrograms({ config, dirs, isTemporary }: ProgramCheckDeps): P
   );
   // Without its QEMU, a sandbox that is paused on this advice would not resume.
   if (failures.length > 0) return [...versionFindings(installed), ...failures];
+  const isApiOpen = config.api_token_file === "" && !accessTokens.isRequired();
   const guests = await findOutdatedGuests(dirs.sandboxes, installed).then(
-    (all) => outdatedGuestsFinding(all.filter(({ id }) => !isTemporary(id))),
+    (all) =>
+      outdatedGuestsFinding(
+        all.filter(({ id }) => !isTemporary(id)),
+        isApiOpen,
+      ),
     (error: unknown) => toUnknown("programs", error),
   );
   return [...versionFindings(installed), guests];

@@ -20,6 +20,9 @@ export interface OutdatedGuest {
   readonly replaced: readonly string[];
 }
 
+/** Among `replaced` for a QEMU that makes its own sockets, whatever the network rules say. */
+export const EARLIER_CONFINEMENT = "the weaker confinement of 0.4.0 or earlier";
+
 /** A command pauses all its sandboxes before the first resumes, so it names only this many. */
 const MAX_NAMED_GUESTS = 10;
 
@@ -45,7 +48,10 @@ export function versionFindings(installed: readonly InstalledQemu[]): Finding[] 
   ];
 }
 
-export function outdatedGuestsFinding(guests: readonly OutdatedGuest[]): Finding {
+export function outdatedGuestsFinding(
+  guests: readonly OutdatedGuest[],
+  isApiOpen: boolean,
+): Finding {
   const check = "programs";
   if (guests.length === 0)
     return { check, result: "ok", detail: "no sandbox runs a replaced program" };
@@ -58,12 +64,18 @@ export function outdatedGuestsFinding(guests: readonly OutdatedGuest[]): Finding
   const subject =
     guests.length === 1 ? "1 sandbox still runs" : `${guests.length} sandboxes still run`;
   const more = guests.length > MAX_NAMED_GUESTS ? "; doctor then names the next sandboxes" : "";
+  const reachesApi =
+    isApiOpen && guests.some(({ replaced }) => replaced.includes(EARLIER_CONFINEMENT));
+  const danger = reachesApi
+    ? "; a guest that takes over such a QEMU controls the node, because the API needs no token"
+    : "";
+  const meanwhile = reachesApi ? "; until then, set api_token_file or create a token" : "";
   return {
     check,
     result: "warn",
-    detail: `${subject} what an update has replaced: ${programs}`,
+    detail: `${subject} what an update has replaced: ${programs}${danger}`,
     fix:
       `run \`templatecenter pause ${ids}\` and \`templatecenter resume ${ids}\`, which keeps ` +
-      `the memory and ends open connections${more}; see docs/operate/host-updates.md`,
+      `the memory and ends open connections${more}${meanwhile}; see docs/operate/host-updates.md`,
   };
 }

@@ -2,7 +2,11 @@
 import { existsSync } from "node:fs";
 import { readFile, readdir, readlink, realpath } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import type { InstalledQemu, OutdatedGuest } from "../../../../domain/index.ts";
+import {
+  EARLIER_CONFINEMENT,
+  type InstalledQemu,
+  type OutdatedGuest,
+} from "../../../../domain/index.ts";
 import { findProgram } from "../../../host/architecture.ts";
 import { REQUESTS_SOCKET } from "../network/network.ts";
 import { parseProgramFiles, type ProgramFile } from "../process/program-files.ts";
@@ -51,9 +55,7 @@ export async function findOutdatedGuests(
     if (!files.some(({ path, isDeleted }) => path === shim && !isDeleted)) {
       // The QEMU of those releases makes its own sockets, and so has no listener for a filter.
       const isEarlier = !existsSync(join(dir, REQUESTS_SOCKET));
-      replaced.push(
-        isEarlier ? "the weaker confinement of 0.4.0 or earlier" : "QEMU's preloaded library",
-      );
+      replaced.push(isEarlier ? EARLIER_CONFINEMENT : "QEMU's preloaded library");
     }
     if (replaced.length > 0) guests.push({ id: basename(dir), replaced });
   }

@@ -1,0 +1,14 @@
+import { expect, it } from "vitest";
+import { EARLIER_CONFINEMENT, outdatedGuestsFinding } from "../../../../src/domain/index.ts";
+
+it.each([
+  [EARLIER_CONFINEMENT, true, true],
+  [EARLIER_CONFINEMENT, false, false],
+  ["libslirp", true, false],
+])("with %s and an open API (%s), doctor asks for a token: %s", (replaced, isApiOpen, asks) => {
+  const { detail, fix } = outdatedGuestsFinding([{ id: "box", replaced: [replaced] }], isApiOpen);
+  expect([detail.includes("needs no token"), fix?.includes("api_token_file")]).toEqual([
+    asks,
+    asks,
+  ]);
+});
