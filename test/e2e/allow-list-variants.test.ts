@@ -1,5 +1,8 @@
 /** Allow lists with aliases, the proxy, private networks, builds, and changes of the sandbox. */
+import { execa } from "execa";
 import { beforeAll, expect, test } from "vitest";
+import { operate } from "../support/customers.ts";
+import { scaled } from "../support/time-scale.ts";
 import {
   ADD_OTHER_HOST,
   ALLOWED,
@@ -11,7 +14,7 @@ import {
 } from "./setup/allow-list-node.ts";
 
 const MIRROR = "private.mirror.test";
-const { web, daemon, run, sh, queries, listHosts } = await useAllowListNode({}, [
+const { web, daemon, namespace, run, sh, queries, listHosts } = await useAllowListNode({}, [
   "--guest-network-allow",
   `${MIRROR}:80`,
 ]);
@@ -150,4 +153,48 @@ test("a domain that the node allows opens no other site of that private server",
   await run("sandbox network box --open");
   expect(await sh(download(`http://${MIRROR}/`))).toMatch(/^got /);
   expect(await sh(download(`http://${MIRROR}/`, OTHER))).toContain("403");
+});
+
+test("a project's list of domains binds a sandbox, whose own list only narrows it", async () => {
+  await run(`project create acme ${RULES}`);
+  const token = (await operate(daemon, "token create --project acme --role write")).trim();
+  // Tokens count only over TCP, which the daemon has inside its namespace.
+  const request = [
+    "--header",
+    `Authorization: Bearer ${token}`,
+    "--header",
+    "Content-Type: application/json",
+    "--post-data",
+    '{"template_id":"web"}',
+  ];
+  const { stdout } = await execa("ip", [
+    "netns",
+    "exec",
+    namespace,
+    "busybox",
+    "wget",
+    "-Y",
+    "off",
+    "-qO-",
+    ...request,
+    `${daemon.url}/v1/sandboxes`,
+  ]);
+  const { sandbox_id: id } = JSON.parse(stdout) as { sandbox_id: string };
+  await expectRestricted(id);
+  const poll = { timeout: scaled(30_000) };
+  await expect
+    .poll(() => run(`logs ${id}`), poll)
+    .toMatch(/refused DNS for data\.other\.test: .*project/);
+
+  const allow_out = [ALLOWED, OTHER, `*.${OTHER}`, "10.0.2.3"];
+  await daemon.request("PUT", `/v1/sandboxes/${id}/network`, {
+    allow_internet_access: false,
+    allow_out,
+  });
+  expect(await sh(download(URL, "shop.example.test"), id)).toContain("403");
+  await expectRestricted(id);
+
+  await run(`project update acme --no-allow-internet-access --allow-out ${OTHER}`);
+  await expect.poll(() => sh(download(`http://${OTHER}/`), id), poll).toMatch(/^got /);
+  expect(await sh(download(URL), id)).toContain("bad address");
 });

@@ -50,6 +50,7 @@ export async function useAllowListNode(servers: Record<number, Server> = {}, fla
     web,
     plain,
     daemon,
+    namespace,
     queries,
     run,
     sh: (script: string, sandbox = "box") => run(`exec ${sandbox} sh -c`, script),
