@@ -1,6 +1,6 @@
 /** Suspends projects whose sandboxes cannot simply be paused. */
 import { once } from "node:events";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,6 +24,7 @@ import { Customer } from "../support/projects.ts";
 useSmallDiskNode();
 
 const POLL = { timeout: scaled(60_000), interval: 200 };
+const CHANGE_MEMORY = "busybox head -c 45000000 /dev/urandom > /dev/shm/data";
 const readUptimeS = async (id: string) => parseFloat(await succeed(id, "cat /proc/uptime"));
 
 async function expectFrozen(project: string, id: string): Promise<void> {
@@ -65,7 +66,7 @@ it("a full disk freezes the guest, also across a crash, until it can be saved", 
 
 /** Gives the guest more changed memory than the node has space. */
 async function preventSave(id: string): Promise<void> {
-  await succeed(id, "busybox head -c 45000000 /dev/urandom > /dev/shm/data");
+  await succeed(id, CHANGE_MEMORY);
   await disk.fill(11 * MIB);
   onTestFinished(() => disk.free());
 }
@@ -77,6 +78,25 @@ it("a frozen guest continues although its network filter has ended", async () =>
   process.kill(findFilters(join(daemon.dataDir, "sandboxes", id))[0]!, "SIGKILL");
   await operate(daemon, "project resume unfiltered --timeout 2m");
   await fetchSandbox(await get(id), "/health");
+});
+
+it("a frozen guest's mark ends with its process", async () => {
+  const { run } = await customer("marked", 500);
+  const [paused, killed] = [await run(), await run()];
+  const listMarks = async (id: string) =>
+    (await readdir(join(daemon.dataDir, "sandboxes", id))).filter((name) =>
+      name.startsWith("frozen-"),
+    );
+  await succeed(killed, CHANGE_MEMORY);
+  await preventSave(paused);
+  for (const id of [paused, killed]) {
+    await expectFrozen("marked", id);
+    expect(await listMarks(id)).toHaveLength(1);
+  }
+  await operate(daemon, `sandbox pause --no-memory ${paused}`);
+  expect(await listMarks(paused)).toEqual([]);
+  process.kill(Number((await get(killed)).pid), "SIGKILL");
+  await expect.poll(() => listMarks(killed), POLL).toEqual([]);
 });
 
 it("deleting a frozen guest flushes its volume, although another program has its port", async () => {

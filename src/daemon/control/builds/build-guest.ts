@@ -19,6 +19,8 @@ import type { BuildDisks } from "./build-disks.ts";
 import { type BuildSecretDeps, BuildSecrets } from "./build-secrets.ts";
 import type { StepCache, StepResult } from "./step-cache.ts";
 import { findPolicy, restrictGuest, watchPolicy } from "../deps/guest-policy.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
+import { followProject } from "../deps/project-starts.ts";
 
 /** Reserves memory of this node for the guests in which steps run. */
 export interface GuestMemory {
@@ -31,7 +33,7 @@ interface GuestReservation {
   release(): Promise<void>;
 }
 
-export interface GuestDeps extends BuildSecretDeps {
+export interface GuestDeps extends NodeDeps<"clock">, BuildSecretDeps {
   readonly cache: StepCache;
   readonly space: Pick<Space, "reserve">;
   readonly quotas: Pick<Quotas, "within">;
@@ -97,16 +99,16 @@ export class BuildGuest {
     buildDisks.add(id, deps.owner);
     try {
       const policy = findPolicy(deps, deps.owner);
-      await driver.restore(
-        {
-          sandboxId: id,
-          snapshot: from.snapshot,
-          // After a power cut, the step runs again.
-          guest: { ...restrictGuest(deps, guest, deps.owner), skipsDiskSync: true },
-          ...(guest.options && { newOptions: guest.options }),
-          dir,
-        },
-        { signal, onRefusal: deps.say },
+      // After a power cut, the step runs again.
+      const toGuest = () => ({ ...restrictGuest(deps, guest, deps.owner), skipsDiskSync: true });
+      const input = {
+        sandboxId: id,
+        snapshot: from.snapshot,
+        dir,
+        ...(guest.options && { newOptions: guest.options }),
+      };
+      await followProject(deps, { id, owner: deps.owner, signal, toGuest }, (guest, signal) =>
+        driver.restore({ ...input, guest }, { signal, onRefusal: deps.say }),
       );
       reservation.started(async () => (await driver.measure?.(id))?.ownMemoryBytes ?? 0);
       const started = new BuildGuest(deps, id, await driver.guest(id), reservation);

@@ -14,7 +14,6 @@ import {
   toByteString,
   type Archives,
   type BuildStep,
-  type Clock,
   type CopyStep,
   type JobLogLine,
   type ImageConfig,
@@ -31,7 +30,6 @@ import { hasKey, type StepResult } from "./step-cache.ts";
 
 export interface StageDeps extends GuestDeps, StepLog {
   readonly archives: Archives;
-  readonly clock: Pick<Clock, "now" | "sleep">;
   /** Logs a line about a step of this stage, with the fields that clients show as progress. */
   readonly announce: (
     message: string,

@@ -15,7 +15,8 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { SpaceWaits } from "../disk/space-waits.ts";
 import { snapshotBytes, withSpace, type Space } from "../disk/space.ts";
 import type { JobLog } from "../jobs/job-log.ts";
-import { type GuestPolicyDeps, watchPolicy } from "../deps/guest-policy.ts";
+import type { GuestPolicyDeps } from "../deps/guest-policy.ts";
+import { repeatForNewPolicy } from "../deps/project-starts.ts";
 
 export interface BootDeps
   extends GuestPolicyDeps, NodeDeps<"facts" | "isolateGuests" | "readNodeCertificates"> {
@@ -58,22 +59,12 @@ export async function bootReplica(
   at: BootPlace,
 ): Promise<DriverSnapshot> {
   const { template_id, job_id: job = template_id, project } = template;
-  for (;;) {
-    // A booting guest takes no new rules, and may wait long for its probe.
-    const outdated = new AbortController();
-    const unwatch = watchPolicy(deps, { project }, () => outdated.abort());
-    try {
-      return await bootOnce(deps, template, {
-        ...at,
-        signal: AbortSignal.any([at.signal, outdated.signal]),
-      });
-    } catch (error) {
-      if (at.signal.aborted || !outdated.signal.aborted) throw error;
-      deps.jobLog.append(job, "info", "the project's policy has changed: booting again");
-    } finally {
-      unwatch();
-    }
-  }
+  return repeatForNewPolicy(
+    deps,
+    { owner: { project }, signal: at.signal },
+    (signal) => bootOnce(deps, template, { ...at, signal }),
+    () => deps.jobLog.append(job, "info", "the project's policy has changed: booting again"),
+  );
 }
 
 async function bootOnce(

@@ -56,18 +56,27 @@ export async function startBeside(
   }
   if (start.ready === undefined) return leave;
   onStep("waiting until the ready command succeeds");
-  for (const until = clock.monotonic() + READY_MS; ;) {
-    signal.throwIfAborted();
-    let output = "";
-    const stream = await run(start.ready);
-    const note = (bytes: Buffer) => (output = (output + bytes.toString()).slice(-SAID_CHARACTERS));
-    const how = await untilAborted(read(stream, note), signal);
-    if (how === "with code 0") return leave;
-    if (clock.monotonic() + PERIOD_MS > until) {
-      const last = output.trim() === "" ? "" : `: ${output.trim()}`;
-      const what = `the ready command did not succeed within 10 minutes; it ended ${how}${last}`;
-      throw new AppError("guest_probe_failed", `${what}${ended}`);
+  let check: GuestStream | undefined;
+  try {
+    for (const until = clock.monotonic() + READY_MS; ;) {
+      signal.throwIfAborted();
+      let output = "";
+      check = await run(start.ready);
+      const note = (bytes: Buffer) =>
+        (output = (output + bytes.toString()).slice(-SAID_CHARACTERS));
+      const how = await untilAborted(read(check, note), signal);
+      if (how === "with code 0") return leave;
+      if (clock.monotonic() + PERIOD_MS > until) {
+        const last = output.trim() === "" ? "" : `: ${output.trim()}`;
+        const what = `the ready command did not succeed within 10 minutes; it ended ${how}${last}`;
+        throw new AppError("guest_probe_failed", `${what}${ended}`);
+      }
+      await clock.sleep(PERIOD_MS, { signal });
     }
-    await clock.sleep(PERIOD_MS, { signal });
+  } catch (error) {
+    // After an abort, the guest may run on.
+    check?.forget();
+    leave();
+    throw error;
   }
 }

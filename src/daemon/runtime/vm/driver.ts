@@ -88,6 +88,11 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     const note = sandbox.note ?? agents.note(sandbox.sandboxId);
     return note === undefined ? sandbox : { ...sandbox, note };
   };
+  const withStartLock = (
+    id: string,
+    signal: AbortSignal | undefined,
+    start: (signal: AbortSignal) => Promise<DriverSandbox>,
+  ) => vms.startChanges.during(id, () => running.withFolderLock(id, vms.until(signal), start));
 
   const driver: VmDriver = {
     ...createSnapshotStore(vms, starts),
@@ -98,7 +103,9 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     disks: vms.disks,
     layers: createDriverLayers(vms),
 
-    restore: starts.restore,
+    restore: (input, options) =>
+      vms.startChanges.during(input.sandboxId, () => starts.restore(input, options)),
+    changeStart: async (id, change) => vms.startChanges.find(id)?.change(change),
     tryLoad: (snapshot) => tryLoad(vms, snapshot),
     warm: starts.warm,
     prepareBase: starts.prepareBase,
@@ -122,7 +129,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     },
     setFrozen: (id, isFrozen) => setFrozen(vms, id, isFrozen),
     resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun } = {}) =>
-      running.withFolderLock(sandboxId, vms.until(until), async (signal) => {
+      withStartLock(sandboxId, until, async (signal) => {
         const dir = running.folder(sandboxId);
         if (!(await isPaused(dir))) {
           throw new AppError("sandbox_not_found", `sandbox ${sandboxId} is not paused`);
@@ -137,7 +144,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
         );
       }),
     restart: (input, options = {}) =>
-      running.withFolderLock(input.sandboxId, vms.until(options.signal), (signal) =>
+      withStartLock(input.sandboxId, options.signal, (signal) =>
         restartSandbox(vms, starts.bases, input, signal, options),
       ),
     resize: (id, guest) =>
@@ -166,9 +173,14 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
     watchExits(listener) {
       exits.listener = (id, pid) => {
         listener(id, pid);
-        void readVmRecord(running.folder(id)).then(
-          (record) => record && vms.noteDiskChange(record.sandbox),
-        );
+        const dir = running.folder(id);
+        void readVmRecord(dir).then(async (record) => {
+          if (record === undefined) return;
+          vms.noteDiskChange(record.sandbox);
+          // A mark that stays applies to no later process.
+          if (record.process.pid === pid && running.health.isFrozen(id))
+            await running.health.frozenMarks.delete(dir, record.process).catch(() => undefined);
+        });
       };
     },
     exitStatus: (id) => exits.status(id),

@@ -580,6 +580,11 @@ export interface RuntimeDriver {
    */
   limitDisks?(sandboxId: string, limits: SandboxLimits): Promise<void>;
   /**
+   * Changes the `restore`, `restart` or booting `resume` that is under way for the sandbox, if there
+   * is one. A driver whose starts never wait for the guest's programs does not need this.
+   */
+  changeStart?(sandboxId: string, change: StartChange): Promise<void>;
+  /**
    * Gives a running sandbox the processors and memory of `guest`. Memory must not shrink. Only
    * drivers with `resize` have this.
    * @throws AppError sandbox_not_found; sandbox_unavailable; size_unavailable
@@ -748,4 +753,11 @@ export interface DriverVolumes {
    * @throws AppError sandbox_not_found, sandbox_unavailable
    */
   grow(sandboxId: string): Promise<void>;
+}
+
+export interface StartChange {
+  /** The start's guest, with other network rules and rates. */
+  readonly guest?: GuestSpec;
+  /** The start succeeds without its probe and its ready command, unless it boots a kernel. */
+  readonly skipsReadiness?: boolean;
 }

@@ -26,6 +26,7 @@ import {
   type Wanted,
 } from "../../../../domain/index.ts";
 import { toNodeGuest } from "../../deps/node-guest.ts";
+import { followProject } from "../../deps/project-starts.ts";
 import { withSpace } from "../../disk/space.ts";
 import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
 import { assertHostStays } from "../admission/host-stopping.ts";
@@ -52,6 +53,12 @@ const addBootHint =
       meta: { hint, ...error.meta },
     });
   };
+
+/** @throws AppError sandbox_unavailable */
+function planStart(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
+  const [{ id, info: owner }, spec] = [sandbox, sandbox.requireSpec()];
+  return { id, owner, signal, toGuest: () => toNodeGuest(context, spec, owner) };
+}
 
 /**
  * Does nothing for a sandbox that does not sleep.
@@ -112,7 +119,7 @@ export async function resumeSandbox(
   }
   if (sandbox.state.kind !== "paused") throw refuseEvent(sandbox, "resume");
   assertBootConfirmed(info);
-  const guest = toNodeGuest(context, sandbox.requireSpec(), info);
+  const start = planStart(context, sandbox, signal);
   assertCapability(driver, boots ? "restart" : "pause");
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   assertHostStays(context);
@@ -127,14 +134,14 @@ export async function resumeSandbox(
       await setWanted(
         replaceStart(info, { state: "command", cause: "resume", resumes: true, timeout_s }),
       );
-    const found = await driver
-      .resume({ sandboxId, guest, boots }, { signal })
-      .catch(async (error: unknown) => {
-        if (isBooting && mayHaveSucceeded(error)) await sandbox.record(NOTE_UNCONFIRMED);
-        else if (isBooting) await setWanted(info.wanted);
-        if (boots || !driver.capabilities.restart) throw error;
-        return addBootHint(sandboxId)(error);
-      });
+    const found = await followProject(context, start, (guest, signal) =>
+      driver.resume({ sandboxId, guest, boots }, { signal }),
+    ).catch(async (error: unknown) => {
+      if (isBooting && mayHaveSucceeded(error)) await sandbox.record(NOTE_UNCONFIRMED);
+      else if (isBooting) await setWanted(info.wanted);
+      if (boots || !driver.capabilities.restart) throw error;
+      return addBootHint(sandboxId)(error);
+    });
     await sandbox.record({ type: "run", found, timeoutS: timeout_s });
   });
   await tryPendingKills(context, sandbox);
@@ -197,7 +204,7 @@ export async function bootStopped(
   if (info.status !== "STOPPED") throw refuseEvent(sandbox, "start");
   const restart = driver.restart?.bind(driver);
   if (restart === undefined) throw unsupportedError(driver.name, "restart");
-  const guest = toNodeGuest(context, sandbox.requireSpec(), info);
+  const start = planStart(context, sandbox, signal);
   // A lease lets users copy the intact files out of a sandbox whose image is damaged.
   if (lease === undefined) await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   await admission.assertMayRestart(sandbox, isIdle);
@@ -217,10 +224,12 @@ export async function bootStopped(
     await beforeMounting(sandbox.info, context.volumes, announceUse);
     const disk = await space.reserve(START_BYTES, "start");
     return await withReservation(admission.reserve(info), async () => {
-      const awaitTurn = () => context.startSlots.take(info.project, signal);
       const reserve: WithSpace = (bytes, work) => withSpace(space, bytes, work, "start");
-      const options = { signal, awaitTurn, withSpace: reserve };
-      const found = await restart({ sandboxId, guest, volumes, isIdle }, options);
+      const found = await followProject(context, start, (guest, signal) => {
+        const awaitTurn = () => context.startSlots.take(info.project, signal);
+        const options = { signal, awaitTurn, withSpace: reserve };
+        return restart({ sandboxId, guest, volumes, isIdle }, options);
+      });
       return sandbox.record(
         { type: "run", found, timeoutS: timeout_s },
         { type: "update", fields: toBootFields(info, wanted, clock.now()) },

@@ -30,7 +30,7 @@ export function policyFacts(
 }
 
 /** A guest whose driver cannot enforce the policy loses its network instead. */
-async function applyPolicy(context: SandboxContext, sandbox: Sandbox): Promise<void> {
+export async function applyPolicy(context: SandboxContext, sandbox: Sandbox): Promise<void> {
   const { driver } = context;
   const spec = sandbox.requireSpec();
   try {

@@ -12,10 +12,12 @@ import {
   type SavedVolume,
 } from "../../../../domain/index.ts";
 import { toNodeGuest, toRestrictedGuest } from "../../deps/node-guest.ts";
+import { repeatForNewPolicy } from "../../deps/project-starts.ts";
 import { assertOnlyAnonymous, describeSavedVolumes } from "../../volumes/anonymous-disks.ts";
 import type { NodeVolumes } from "../../volumes/volume-service.ts";
 import type { SandboxContext } from "../context.ts";
 import { installGuestTrust } from "./sandbox-network.ts";
+import { applyPolicy } from "./sandbox-policy.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 
 /** Binding that protects a rollback's snapshot until the sandbox runs on it. */
@@ -74,12 +76,22 @@ export function snapshotSandbox(
       `the volumes of sandbox ${sandbox.id} have just changed: try again`,
     );
   const savedVolumes = saved.length === 0 ? undefined : info.volumes?.map(({ name }) => name);
-  if (isDiskOnly) assertCapability(driver, "restart");
-  const boot = isDiskOnly ? toRestrictedGuest(context, spec, info) : undefined;
-  return driver.snapshotSandbox(
-    { ...input, sandboxId: sandbox.id, boot, savedVolumes },
-    { signal, onStep },
-  );
+  const order = { ...input, sandboxId: sandbox.id, savedVolumes };
+  if (!isDiskOnly) return driver.snapshotSandbox(order, { signal, onStep });
+  assertCapability(driver, "restart");
+  // The sandbox runs on, and stays locked, until the boot of its disk's copy is ready.
+  const take = (until: AbortSignal) =>
+    repeatForNewPolicy(
+      context,
+      { owner: info, signal: until },
+      (signal) =>
+        driver.snapshotSandbox(
+          { ...order, boot: toRestrictedGuest(context, spec, info) },
+          { signal, onStep },
+        ),
+      () => applyPolicy(context, sandbox),
+    );
+  return context.projectSuspensions?.whileActive(info, signal, take) ?? take(signal);
 }
 
 /**

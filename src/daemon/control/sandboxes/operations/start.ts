@@ -44,6 +44,7 @@ import {
 } from "../../../../domain/index.ts";
 import { estimateSave, withSpace } from "../../disk/space.ts";
 import { toNodeGuest, toRestrictedGuest } from "../../deps/node-guest.ts";
+import { followProject } from "../../deps/project-starts.ts";
 import { assertOnlyAnonymous } from "../../volumes/anonymous-disks.ts";
 import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
 import { assertHostStays } from "../admission/host-stopping.ts";
@@ -258,15 +259,11 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         input.announceUse,
       );
       const skipsSync = driver.capabilities.diskSync && isTransient(input, volumes.length > 0);
-      const guest = toNodeGuest(
-        context,
-        skipsSync ? { ...effective, disk_sync: false } : effective,
-        info,
-      );
+      const toGuest = () =>
+        toNodeGuest(context, skipsSync ? { ...effective, disk_sync: false } : effective, info);
       const wanted = {
         sandboxId,
         snapshot,
-        guest,
         dir,
         volumes,
         sizing,
@@ -279,13 +276,19 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
       // Volumes need a new process, and so does a boot.
       const isPooled = volumes.length === 0 && from === undefined;
-      let kind: PoolKind | undefined = { snapshot, guest };
+      let kind: PoolKind | undefined;
       const onPoolKind = (found: PoolKind | undefined) => (kind = found);
-      const awaitTurn = () => context.startSlots.take(info.project, signal);
       const reserve: WithSpace | undefined =
         from === "disk" ? (bytes, work) => withSpace(context.space, bytes, work) : undefined;
       const restore = () =>
-        driver.restore(wanted, { signal, onPoolKind, awaitTurn, withSpace: reserve });
+        followProject(context, { id: sandboxId, owner: info, signal, toGuest }, (guest, signal) => {
+          kind = { snapshot, guest };
+          const awaitTurn = () => context.startSlots.take(info.project, signal);
+          return driver.restore(
+            { ...wanted, guest },
+            { signal, onPoolKind, awaitTurn, withSpace: reserve },
+          );
+        });
       const started = await inSpan(context.tracer, "restore", restore);
       const totalMs = clock.monotonic() - began;
       context.onStarted(totalMs);

@@ -2,13 +2,21 @@
  * Tells the next daemon that a sandbox's process is frozen on purpose. The mark is an empty file,
  * which a full disk still takes. Its name has the process, so that it applies to no later process.
  */
-import { rm, writeFile } from "node:fs/promises";
+import { readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ProcessId } from "../../../host/process-id.ts";
 import { exists } from "./sandbox-folders.ts";
 
+const PREFIX = "frozen-";
+
 const toPath = (dir: string, { pid, startTicks }: ProcessId): string =>
-  join(dir, `frozen-${pid}-${startTicks}`);
+  join(dir, `${PREFIX}${pid}-${startTicks}`);
+
+/** For the folder of a sandbox that has no process. */
+export async function removeFrozenMarks(dir: string): Promise<void> {
+  for (const name of await readdir(dir))
+    if (name.startsWith(PREFIX)) await rm(join(dir, name), { force: true });
+}
 
 export class FrozenMarks {
   /** The marks that the disk has refused. */

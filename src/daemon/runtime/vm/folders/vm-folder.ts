@@ -19,6 +19,7 @@ import { bootMark, endProcess, isAlive, type ProcessId } from "../../../host/pro
 import { readRecord, rootfsFrom } from "./data-paths.ts";
 import { storedCpuSchema, storedDrivesSchema } from "./earlier-releases.ts";
 import { DRIVER_FILE, exists, lostRecordError } from "./sandbox-folders.ts";
+import { removeFrozenMarks } from "./frozen-mark.ts";
 import { guestSizeSchema, versionsSchema, flush } from "./snapshot-folders.ts";
 
 export const VM_RECORD = "vm.json";
@@ -179,7 +180,7 @@ export const isPausedDiskOnly = async (vmDir: string): Promise<boolean> =>
 
 /** Removes what only the ended process of a paused sandbox needed. */
 export async function tidyPaused({ logFile }: VmFormat, vmDir: string): Promise<void> {
-  if (!(await hasSavedMemory(vmDir))) return;
+  if (!(await hasSavedMemory(vmDir))) return removeFrozenMarks(vmDir);
   const kept = [PAUSED, VM_RECORD, DRIVER_FILE, SHARED_MEMORY, logFile];
   const spent = (await readdir(vmDir)).filter(
     (name) => !kept.includes(name) && !isCommandLog(name),

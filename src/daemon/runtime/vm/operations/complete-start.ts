@@ -24,6 +24,7 @@ interface Completion
   /** Wraps the mounting of the volumes, which takes long if a volume is filled. */
   readonly whileMounting?: (mounting: Promise<void>) => Promise<void>;
   readonly onMain?: () => void;
+  readonly skipReadiness?: AbortSignal | undefined;
 }
 
 /**
@@ -44,6 +45,7 @@ export async function completeStart(
     onResized,
     whileMounting = (mounting) => mounting,
     onMain,
+    skipReadiness,
   }: Completion,
 ): Promise<Record<string, number>> {
   const { clock, signal, connect } = live;
@@ -81,6 +83,7 @@ export async function completeStart(
         clock,
         signal,
         onMain,
+        skipReadiness,
       }),
     );
     return timings;

@@ -30,6 +30,7 @@ import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopp
 import { readVmRecord, type VmRecord } from "../folders/vm-folder.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
+import type { ChangeableStart } from "../guests/start-changes.ts";
 import { repairVolumes } from "../guests/volumes.ts";
 import type { PreparedVm, WatchBoot } from "../hypervisor.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
@@ -53,6 +54,7 @@ interface Restart extends Omit<Resume, "record"> {
   readonly awaitTurn: AwaitTurn | undefined;
   readonly withSpace: WithSpace | undefined;
   readonly watchDisk: WatchBoot;
+  readonly changes: ChangeableStart | undefined;
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
 }
 
@@ -100,6 +102,7 @@ export async function restartSandbox(
         bootDir,
         signal,
         watchDisk,
+        changes: vms.startChanges.find(sandboxId),
       }),
     );
     const { sandbox } = started;
@@ -144,9 +147,13 @@ async function restartGuest(restart: Restart): Promise<Replacement> {
     // Volumes without `mounts` come after the template's command, as at a start from its snapshot.
     const mountsFirst = awaitsImage === true && hasMounts(volumes);
     const complete = async (...started: Started) => {
+      const [vm, { sandbox }] = started;
+      await restart.changes?.attach(vm, sandbox.ports);
       if (awaitsImage)
         await startOnBase({ ...restart, volumes: mountsFirst ? volumes : [] }, ...started);
       if (volumes.length > 0 && !mountsFirst) await mountAfterCommand(restart, ...started);
+      // The VM's folder is renamed next.
+      await restart.changes?.detach();
     };
     const resumed = await resumeFrom(
       { ...restart, record },
@@ -208,6 +215,7 @@ async function startOnBase(restart: Restart, ...[vm, record, agent]: Started): P
         timer = startTimer();
       },
       onMain,
+      skipReadiness: restart.changes?.skipReadiness,
     });
     // A command that fails at once must leave the sandbox stopped.
     if (!idles(guest) && guest.probe === undefined)
@@ -278,6 +286,7 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
         signal,
         onLog: ignore,
         onStep: ignore,
+        changes: restart.changes,
         watchDisk,
       }),
     );

@@ -116,8 +116,9 @@ export class SandboxStarts {
           signal,
           withSpace: options.withSpace,
         });
+        const guest = this.#vms.startChanges.find(input.sandboxId)?.guest ?? input.guest;
         const sandbox = await this.#restore(
-          { ...input, snapshot, sizing: undefined, newOptions: undefined },
+          { ...input, guest, snapshot, sizing: undefined, newOptions: undefined },
           options,
         );
         await markOwnOrigin(input.dir);
@@ -222,10 +223,13 @@ export class SandboxStarts {
   ) {
     const { sandboxId } = input;
     const { agent } = started;
+    const changes = this.#vms.startChanges.find(sandboxId);
     try {
+      await changes?.attach(live.vm, started.ports);
       return await completeStart(live, {
         ...input,
         ...started,
+        skipReadiness: changes?.skipReadiness,
         onResized: () => this.#vms.memory.follow(sandboxId),
         onMain: () => {
           // A probe may take minutes.

@@ -34,6 +34,7 @@ import { snapshotDisk } from "../folders/vm-folder.ts";
 import { retryBoot, type BootAttempt } from "../guests/boot-retry.ts";
 import { quoteConsole, readConsole } from "../guests/console.ts";
 import { ProgramHold } from "../guests/program-hold.ts";
+import type { ChangeableStart } from "../guests/start-changes.ts";
 import type { BootConfig, BootedVm, PortMap, RestoreDeps, WatchBoot } from "../hypervisor.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import { publishSnapshot } from "../folders/snapshot-record.ts";
@@ -60,6 +61,8 @@ export interface TemplateBoot
   readonly onStep: (step: string) => void;
   /** Absent for a guest that runs no command. */
   readonly watchDisk?: WatchBoot;
+  /** Present for the start of a sandbox. */
+  readonly changes?: ChangeableStart | undefined;
 }
 
 /** Refuses the agents before 1.2, which would never respond to the request to start the command. */
@@ -144,6 +147,7 @@ async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<D
     );
     const saved = boot.clock.monotonic();
     following.stop();
+    await boot.changes?.detach();
     await vm.kill();
     await vm.removeRuntimeFiles();
     // The snapshot is also whole with its zeros, and a sandbox's start should not wait for this.
@@ -243,6 +247,7 @@ function follow(
     const { guest, volumes = [] } = boot;
     // No program of the image has run so far, so the kernel's boot need not be slowed down.
     if (guest.ceilings !== undefined) await vm.limitDisks(guest.ceilings);
+    await boot.changes?.attach(vm, await vm.forwardedPorts(probePorts(guest)));
     if (volumes.length === 0) return startGuest(connection, guest);
     // A later tmpfs would hide the volumes inside it.
     const { tmpfs, ...options } = guest.options ?? {};

@@ -76,6 +76,7 @@ export async function replaceMemory(
         signal,
         onLog: ignore,
         onStep: ignore,
+        changes: vms.startChanges.find(sandboxId),
         watchDisk: vms.disks.watchBoot({ sandboxId }),
       }),
     );

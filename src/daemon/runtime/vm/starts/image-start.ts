@@ -16,6 +16,8 @@ export interface ImageStart {
   readonly signal: AbortSignal;
   /** Called as soon as the connection knows the sandbox's command. */
   readonly onMain?: (() => void) | undefined;
+  /** Ends the waits for the ready command and the probe, as if both had succeeded. */
+  readonly skipReadiness?: AbortSignal | undefined;
 }
 
 const ignore = (): void => undefined;
@@ -26,7 +28,7 @@ const ignore = (): void => undefined;
  * @throws AppError command_not_found, command_not_executable, guest_probe_failed
  */
 export async function startImageCommand(start: ImageStart): Promise<void> {
-  const { connection, isIdle, ports, clock } = start;
+  const { connection, isIdle, ports, clock, skipReadiness } = start;
   const guest = isIdle ? { ...start.guest, command: [], args: [] } : start.guest;
   await startMain(connection, guest, (main) => {
     connection.setMain(main);
@@ -39,9 +41,14 @@ export async function startImageCommand(start: ImageStart): Promise<void> {
       new AppError("guest_probe_failed", "the guest's command ended before it was ready"),
     );
   });
-  const signal = AbortSignal.any([start.signal, ended.signal]);
+  const signal = AbortSignal.any([start.signal, ended.signal, skipReadiness ?? []].flat());
   const deps = { clock, signal, onStep: ignore, onOutput: ignore };
-  const leave = guest.start === undefined ? ignore : await startBeside(connection, guest, deps);
-  await awaitProbe({ ...deps, guest }, { connection, signal }, ports);
+  let leave = ignore;
+  try {
+    if (guest.start !== undefined) leave = await startBeside(connection, guest, deps);
+    await awaitProbe({ ...deps, guest }, { connection, signal }, ports);
+  } catch (error) {
+    if (skipReadiness?.aborted !== true || error !== skipReadiness.reason) throw error;
+  }
   leave();
 }

@@ -23,6 +23,7 @@ import { WorkFolders } from "../folders/work-folders.ts";
 import { AgentConnections } from "../guests/agent-connections.ts";
 import { GuestClocks } from "../guests/guest-clocks.ts";
 import { warnUnlessInitialized, type Initialization } from "../guests/initialization.ts";
+import { StartChanges } from "../guests/start-changes.ts";
 import { detachVolumes } from "../guests/volumes.ts";
 import type { OwnVm, Vm, VmDeps, RestoreDeps } from "../hypervisor.ts";
 import { DiskReaders } from "../guests/disk-readers.ts";
@@ -100,6 +101,7 @@ export class Supervisor {
   readonly readers: DiskReaders;
   /** Folders of work in progress, which `reap` leaves alone. */
   readonly work = new WorkFolders();
+  readonly startChanges = new StartChanges();
   readonly closing = new AbortController();
   /** Called for a sandbox that is being deleted, when its operations have ended. */
   onRemove: (sandboxId: string) => void = ignore;

@@ -258,6 +258,8 @@ export function createWorkerDriver(
     setNetwork: (id, guest) => assignments.use(id, (remote) => remote.setNetwork(id, guest)),
     resize: (id, guest) => assignments.use(id, ({ driver }) => driver.resize(id, guest)),
     limitDisks: (id, limits) => assignments.use(id, ({ driver }) => driver.limitDisks(id, limits)),
+    changeStart: (id, change) =>
+      assignments.use(id, ({ driver }) => driver.changeStart(id, change)),
     bindPorts: (id, ports) => assignments.use(id, ({ driver }) => driver.bindPorts(id, ports)),
     remove: (id, options) =>
       useToRemove(assignments, id, ({ driver }) => driver.remove(id, options)),
