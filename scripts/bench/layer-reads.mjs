@@ -11,30 +11,20 @@ import { median, printRow } from "./table.mjs";
 const READ_MIB = Number(process.env.READ_MIB ?? 256);
 const ROUNDS = 7;
 const TARGET = 0.7;
-const IMAGE_FILE = "/of-image";
-const WRITTEN_FILE = "/written";
-
-const LARGE = { name: "in requests of 1 MiB", options: "bs=1M iflag=direct", mib: READ_MIB };
+const FILES = { overlay: "/of-overlay", layer: "/of-layer", image: "/of-image" };
 const READS = [
-  LARGE,
+  // Each round has a new VM, so this is that VM's first read of the layer.
+  { name: "in requests of 1 MiB", options: "bs=1M iflag=direct", mib: READ_MIB },
   // No chunk of a layer is kept between requests, so their order does not matter.
-  { name: "in requests of 4 KiB", options: "bs=4k count=2048 iflag=direct", mib: 8 },
+  { name: "in requests of 4 KiB", options: "bs=4k count=1024 iflag=direct", mib: 4 },
   { name: "through the guest's cache", options: "bs=1M count=64", mib: 64 },
 ];
 
-async function startWithFile(daemon, template_id) {
+async function startWithFile(daemon, template_id, file) {
   const sandbox = await daemon.call("POST", "/v1/sandboxes", { template_id });
   const shell = (script) => run(daemon, sandbox, "sh", "-ec", script);
-  await shell(
-    `busybox dd if=${IMAGE_FILE} of=${WRITTEN_FILE} bs=1M iflag=direct oflag=direct conv=fsync`,
-  );
-  return {
-    shell,
-    async pauseAndResume() {
-      for (const verb of ["pause", "resume"])
-        await daemon.call("POST", `/v1/sandboxes/${sandbox.sandbox_id}/${verb}`, {});
-    },
-  };
+  await shell(`busybox dd if=${FILES.image} of=${file} bs=1M iflag=direct oflag=direct conv=fsync`);
+  return { shell, path: `/v1/sandboxes/${sandbox.sandbox_id}` };
 }
 
 /** Returns MiB per second, without the time of a command that reads nothing. */
@@ -45,29 +35,38 @@ async function measure({ shell }, file, { options, mib }) {
     return (performance.now() - began) / 1_000;
   };
   await shell("echo 1 > /proc/sys/vm/drop_caches");
-  // A new emulator first has to translate the guest's code.
-  await time("count=4");
   const idle = Math.min(await time("count=0"), await time("count=0"));
   return mib / ((await time("")) - idle);
 }
 
-/** Returns the median of each measurement. They take turns, because a host's speed drifts. */
-async function compare(...measurements) {
-  const speeds = measurements.map(() => []);
-  for (let round = 0; round < ROUNDS; round++)
-    for (const [at, measureOne] of measurements.entries()) speeds[at].push(await measureOne());
-  return speeds.map(median);
+/** One guest reads all files, because guests differ in speed. Returns the speeds for each of READS. */
+async function measureRound(daemon, snapshotId) {
+  const box = await startWithFile(daemon, snapshotId, FILES.overlay);
+  const round = [];
+  for (const read of READS) {
+    // A new emulator first has to translate the guest's code, and to touch its memory.
+    await measure(box, FILES.overlay, read);
+    const speeds = {};
+    for (const [source, file] of Object.entries(FILES))
+      speeds[source] = await measure(box, file, read);
+    round.push(speeds);
+  }
+  await daemon.call("DELETE", box.path);
+  return round;
 }
 
-const speedRow = (name, speed, overlaySpeed, target) =>
-  printRow({
+function speedRow(name, speeds, source, target) {
+  const format = (key) => `${median(speeds.map((one) => one[key])).toFixed(1)} MiB/s`;
+  const ratio = median(speeds.map((one) => one[source] / one.overlay));
+  return printRow({
     name,
-    ours: `${speed.toFixed(1)} MiB/s`,
-    reference: `${overlaySpeed.toFixed(1)} MiB/s from an overlay`,
-    ratio: (speed / overlaySpeed).toFixed(2),
+    ours: format(source),
+    reference: `${format("overlay")} from an overlay`,
+    ratio: ratio.toFixed(2),
     target: target === undefined ? "printed" : `at least ${target}`,
-    met: speed >= (target ?? 0) * overlaySpeed,
+    met: ratio >= (target ?? 0),
   });
+}
 
 /** @param {string} [main] another build */
 export async function benchLayerReads(main = undefined) {
@@ -79,28 +78,20 @@ export async function benchLayerReads(main = undefined) {
     main,
   );
   try {
-    const files = { [IMAGE_FILE.slice(1)]: randomBytes(READ_MIB * 1024 ** 2) };
+    const files = { [FILES.image.slice(1)]: randomBytes(READ_MIB * 1024 ** 2) };
     const { reference } = await assembleDemoImage(work, { files });
     const { template_id } = await makeDemoTemplate(daemon, reference, "4Gi");
-    const unsealed = await startWithFile(daemon, template_id);
-    const sealed = await startWithFile(daemon, template_id);
-    const first = await compare(
-      () => sealed.pauseAndResume().then(() => measure(sealed, WRITTEN_FILE, LARGE)),
-      () => measure(unsealed, WRITTEN_FILE, LARGE),
-    );
-    const rows = [speedRow("The first read of a sealed layer after a resume", ...first, TARGET)];
-    for (const read of READS) {
-      const [layer, overlay, image] = await compare(
-        () => measure(sealed, WRITTEN_FILE, read),
-        () => measure(unsealed, WRITTEN_FILE, read),
-        () => measure(unsealed, IMAGE_FILE, read),
-      );
-      rows.push(
-        speedRow(`Reading a sealed layer ${read.name}`, layer, overlay, TARGET),
-        speedRow(`Reading the image ${read.name}`, image, overlay),
-      );
-    }
-    return rows;
+    const writer = await startWithFile(daemon, template_id, FILES.layer);
+    const { snapshot_id } = await daemon.call("POST", `${writer.path}/snapshots`, {});
+    const rounds = [];
+    while (rounds.length < ROUNDS) rounds.push(await measureRound(daemon, snapshot_id));
+    return READS.flatMap(({ name }, at) => {
+      const speeds = rounds.map((round) => round[at]);
+      return [
+        speedRow(`Reading a sealed layer ${name}`, speeds, "layer", TARGET),
+        speedRow(`Reading the image ${name}`, speeds, "image"),
+      ];
+    });
   } finally {
     await daemon.deleteSandboxes();
     await daemon.stop();

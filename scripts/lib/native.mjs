@@ -59,6 +59,8 @@ function describeBinary(folder, architecture) {
       ...flags,
       ...(isLibrary ? LIBRARY : STATIC_PIE),
       ...(folder === "guest/agent" ? SMALL : []),
+      // The host's memcpy is faster than the instruction that -Os puts in its place.
+      ...(folder === "host/open-shim" ? ["-fno-builtin-memcpy"] : []),
     ],
   };
 }

@@ -7,13 +7,14 @@
 #include "layer-macs.h"
 #include "open-shim.h"
 #include <limits.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { KEY_BYTES = 16, NONCE_BYTES = 12, MAC_BYTES = 16 };
+enum { KEY_BYTES = 16, NONCE_BYTES = 12 };
 struct header { int64_t written_ns; char key[KEY_BYTES], digest[HASH_BYTES]; };
 
 enum { GNUTLS_CIPHER_AES_128_GCM = 10 };
@@ -43,29 +44,36 @@ static int open_mac_file(int layer, const struct stat *file) {
   return syscall(SYS_openat, AT_FDCWD, path, O_RDONLY | O_CLOEXEC, 0);
 }
 
-struct macs open_macs(int layer, const struct stat *file) {
-  struct macs macs = {gnutls_aead_cipher_init ? open_mac_file(layer, file) : -1, layer, written_ns(file), 0};
+void open_macs(struct macs *macs, int layer, const struct stat *file) {
+  *macs = (struct macs){.fd = gnutls_aead_cipher_init ? open_mac_file(layer, file) : -1};
   struct header header;
   void *cipher;
-  if (macs.fd >= 0 && read_whole(macs.fd, &header, sizeof header, 0) && header.written_ns == macs.written_ns &&
+  if (macs->fd >= 0 && read_whole(macs->fd, &header, sizeof header, 0) && header.written_ns == written_ns(file) &&
       !gnutls_aead_cipher_init(&cipher, GNUTLS_CIPHER_AES_128_GCM, &(struct datum){header.key, KEY_BYTES}))
-    macs.cipher = cipher;
-  return macs;
+    macs->cipher = cipher;
 }
 
-int matches_mac(const struct macs *macs, off_t index, const struct chunk *chunk) {
-  char recorded[MAC_BYTES], found[MAC_BYTES];
+void read_mac_batch(struct macs *macs, off_t first_chunk) {
+  if (!macs->cipher) return;
+  /* What cannot be read matches no chunk. */
+  memset(macs->batch, 0, sizeof macs->batch);
+  read_whole(macs->fd, macs->batch, sizeof macs->batch, sizeof(struct header) + first_chunk * MAC_BYTES);
+}
+
+int matches_mac(const struct macs *macs, int place, const struct chunk *chunk) {
+  char found[MAC_BYTES];
   size_t length = MAC_BYTES;
-  struct stat file;
-  /* A writer that knows the key may have changed the layer since this read began. */
-  if (!macs->cipher || syscall(SYS_fstat, macs->layer, &file) || written_ns(&file) != macs->written_ns) return 0;
-  return read_whole(macs->fd, recorded, MAC_BYTES, sizeof(struct header) + index * MAC_BYTES) &&
+  return macs->cipher &&
          !gnutls_aead_cipher_encrypt(macs->cipher, chunk->hash, NONCE_BYTES, chunk, sizeof *chunk, MAC_BYTES,
                                      "", 0, found, &length) &&
-         !memcmp(recorded, found, MAC_BYTES);
+         !memcmp(macs->batch[place], found, MAC_BYTES);
 }
 
-void close_macs(const struct macs *macs) {
-  if (macs->cipher) gnutls_aead_cipher_deinit(macs->cipher);
+int close_macs(struct macs *macs, int layer, const struct stat *file) {
+  struct stat now;
   if (macs->fd >= 0) syscall(SYS_close, macs->fd);
+  if (!macs->cipher) return 1;
+  gnutls_aead_cipher_deinit(macs->cipher);
+  macs->cipher = 0;
+  return !syscall(SYS_fstat, layer, &now) && written_ns(&now) == written_ns(file);
 }

@@ -6,6 +6,7 @@
 #define _GNU_SOURCE
 #include "layer-macs.h"
 #include <errno.h>
+#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -14,6 +15,9 @@
 #include <unistd.h>
 #undef pread64
 #undef preadv64
+
+/* Copies between aligned addresses are faster. */
+enum { CACHE_LINE_BYTES = 64 };
 
 static const char HASH_OF_ZEROS[] = "\xde\x2f\x25\x60\x64\xa0\xaf\x79\x77\x47\xc2\xb9\x75\x05\xdc\x0b"
                                     "\x9f\x3d\xf0\xde\x4f\x48\x9e\xac\x73\x1c\x23\xae\x9c\xa9\xcc\x31";
@@ -49,46 +53,70 @@ static int read_exactly(int fd, char *to, size_t bytes, off_t from) {
   return 1;
 }
 
-static int is_intact(const struct macs *macs, off_t index, const struct chunk *chunk) {
+static int is_intact(const struct macs *macs, int place, const struct chunk *chunk) {
   char found[HASH_BYTES];
   if (!memcmp(chunk->hash, HASH_OF_ZEROS, HASH_BYTES))
     return !chunk->bytes[0] && !memcmp(chunk->bytes, chunk->bytes + 1, CHUNK_BYTES - 1);
-  return matches_mac(macs, index, chunk) ||
+  return matches_mac(macs, place, chunk) ||
          (hash_chunk(chunk->bytes, found) && !memcmp(chunk->hash, found, HASH_BYTES));
 }
 
-static int read_chunk(int fd, off_t index, off_t chunks, struct chunk *chunk) {
-  return index < chunks && read_exactly(fd, chunk->bytes, CHUNK_BYTES, index * CHUNK_BYTES) &&
-         read_exactly(fd, chunk->hash, HASH_BYTES, chunks * CHUNK_BYTES + index * HASH_BYTES);
+struct reader {
+  /* The caller's buffers may be the guest's memory, which gets only what has been verified. */
+  struct chunk chunk;
+  int fd;
+  off_t chunks;
+  char hashes[BATCH_CHUNKS][HASH_BYTES];
+  struct macs macs;
+};
+
+/* `place` is the chunk's place in its batch. The first chunk of a batch must be read first. */
+static int read_chunk(struct reader *reader, off_t index, int place) {
+  off_t left = reader->chunks - index;
+  if (left <= 0) return 0;
+  if (!place) {
+    size_t bytes = (left < BATCH_CHUNKS ? left : BATCH_CHUNKS) * HASH_BYTES;
+    off_t from = reader->chunks * CHUNK_BYTES + index * HASH_BYTES;
+    if (!read_exactly(reader->fd, (char *)reader->hashes, bytes, from)) return 0;
+    read_mac_batch(&reader->macs, index);
+  }
+  memcpy(reader->chunk.hash, reader->hashes[place], HASH_BYTES);
+  return read_exactly(reader->fd, reader->chunk.bytes, CHUNK_BYTES, index * CHUNK_BYTES) &&
+         is_intact(&reader->macs, place, &reader->chunk);
+}
+
+static ssize_t fill_parts(struct reader *reader, const struct iovec *parts, int count, off_t start) {
+  off_t at = start, loaded = -1;
+  for (const struct iovec *part = parts; part < parts + count; part++) {
+    for (size_t done = 0, bytes; done < part->iov_len; done += bytes, at += bytes) {
+      if (at / CHUNK_BYTES != loaded) {
+        loaded = at / CHUNK_BYTES;
+        if (!read_chunk(reader, loaded, (loaded - start / CHUNK_BYTES) % BATCH_CHUNKS)) return -1;
+      }
+      bytes = CHUNK_BYTES - at % CHUNK_BYTES;
+      if (bytes > part->iov_len - done) bytes = part->iov_len - done;
+      memcpy((char *)part->iov_base + done, reader->chunk.bytes + at % CHUNK_BYTES, bytes);
+    }
+  }
+  return at - start;
 }
 
 /* Never returns less than was asked for, because QEMU would take the rest for zeros. */
 static ssize_t read_layer(int fd, const struct iovec *parts, int count, off_t start) {
   struct stat file;
   if (syscall(SYS_fstat, fd, &file)) return -1;
-  off_t chunks = (file.st_size - FOOTER_BYTES) / (CHUNK_BYTES + HASH_BYTES);
-  /* The parts may be the guest's memory, which gets only what has been verified. */
-  struct chunk *chunk = malloc(sizeof *chunk);
-  if (!chunk) return -1;
-  struct macs macs = open_macs(fd, &file);
-  off_t at = start, loaded = -1;
-  int has_failed = 0;
-  for (const struct iovec *part = parts; part < parts + count && !has_failed; part++) {
-    for (size_t done = 0, bytes; done < part->iov_len; done += bytes, at += bytes) {
-      if (at / CHUNK_BYTES != loaded) {
-        loaded = at / CHUNK_BYTES;
-        has_failed = !read_chunk(fd, loaded, chunks, chunk) || !is_intact(&macs, loaded, chunk);
-        if (has_failed) break;
-      }
-      bytes = CHUNK_BYTES - at % CHUNK_BYTES;
-      if (bytes > part->iov_len - done) bytes = part->iov_len - done;
-      memcpy((char *)part->iov_base + done, chunk->bytes + at % CHUNK_BYTES, bytes);
-    }
-  }
-  close_macs(&macs);
-  free(chunk);
-  if (has_failed) errno = EIO;
-  return has_failed ? -1 : at - start;
+  /* Not memalign, whose repeated use fragments the heap of glibc. */
+  char *memory = malloc(sizeof(struct reader) + CACHE_LINE_BYTES);
+  if (!memory) return -1;
+  struct reader *reader = (void *)(memory + -(uintptr_t)memory % CACHE_LINE_BYTES);
+  reader->fd = fd;
+  reader->chunks = (file.st_size - FOOTER_BYTES) / (CHUNK_BYTES + HASH_BYTES);
+  open_macs(&reader->macs, fd, &file);
+  ssize_t done = fill_parts(reader, parts, count, start);
+  if (!close_macs(&reader->macs, fd, &file)) done = fill_parts(reader, parts, count, start);
+  free(memory);
+  if (done < 0) errno = EIO;
+  return done;
 }
 
 static int is_layer(int fd) {

@@ -91,10 +91,12 @@ async function setUp() {
 
 test("a MAC replaces the hash only until somebody writes to the layer", async () => {
   const on = await setUp();
-  await on.save();
+  await on.save(["write -P 65 0 4M"]);
   const [file, { path }] = [await on.awaitMacs(), on.bottom()];
   expect(on.readManifest, "sealing has computed the MACs").not.toHaveBeenCalled();
-  const [stored, at] = [fs.readFileSync(file), fs.readFileSync(path).indexOf(DATA)];
+  // This chunk is in the second batch of the read.
+  const [stored, at] = [fs.readFileSync(file), fs.readFileSync(path).indexOf(DATA) + 35 * CLUSTER];
+  const read = () => on.read([`read -P 66 -s ${35 * CLUSTER} -l 64k 0 4M`]);
   const macAt = HEADER_BYTES + (at / CLUSTER) * 16;
   const computeMac = (chunk: Buffer) => {
     const recorded = hash("sha256", DATA, "buffer");
@@ -108,9 +110,9 @@ test("a MAC replaces the hash only until somebody writes to the layer", async ()
   const other = Buffer.alloc(CLUSTER, 66);
   overwrite(file, macAt, computeMac(other));
   corrupt(path, at, other);
-  expect(on.read(["read -P 66 0 64k"])).toBe("intact");
+  expect(read()).toBe("intact");
   overwrite(path, at, other);
-  expect(on.read(["read -P 66 0 64k"])).toContain(IO_ERROR);
+  expect(read()).toContain(IO_ERROR);
 });
 
 test("one changed bit in data, zeros, a table or a hash gives an error, although the write time stays", async () => {
@@ -179,6 +181,7 @@ test("the results of a trim and of a merge get MACs, which are removed with thei
   const { disks, disk } = on;
   await on.save(["write -P 65 0 4M"]);
   await on.awaitMacs();
+  expect(on.read(["readv -P 65 512 3M 1k"])).toBe("intact");
   await on.save(["write -P 66 2M 2M"]);
   const [layers] = await listTrims(disks, disk, "full");
   expect(await trimLayer(disks, disk, layers!, signal)).toBeDefined();
