@@ -61,7 +61,16 @@ async function setUp() {
   await disks.replace(disk, { sizeBytes: 1_024 * CLUSTER, files: [] });
   const bottom = (location = disk) => listLayers(readDisk(location)).at(-1)!;
   return {
-    ...{ dir, macsDir, disk, disks, withoutMacs, content, readManifest, start, stop, bottom },
+    dir,
+    macsDir,
+    disk,
+    disks,
+    withoutMacs,
+    content,
+    readManifest,
+    start,
+    stop,
+    bottom,
     async save(commands = WRITES, by = disks) {
       await writeToDisk(by, disk, ...commands);
       await by.seal(disk);
