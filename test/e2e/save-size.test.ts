@@ -21,7 +21,9 @@ it("a pause leaves out free pages, also those that an earlier pause has saved", 
   const guest = await start("frees");
   const sum = "busybox md5sum /dev/shm/kept";
   const kept = await guest.sh(`busybox head -c 2000000 /dev/urandom >/dev/shm/kept; ${sum}`);
-  await guest.sh(`${fill("/dev/shm/big", 30)}; rm /dev/shm/big`);
+  // A page of each MiB stays in use, so that no kernel's balloon finds a block to report.
+  await guest.sh(`cd /dev/shm; ${fill("one", 1)}
+    for n in $(busybox seq 30); do busybox cp one part$n; done; busybox truncate -s 1 part*`);
   expect(await guest.savedMib()).toBeLessThan(15);
   await guest.sh(fill("/dev/shm/big", 30));
   expect(await guest.savedMib()).toBeGreaterThan(30);

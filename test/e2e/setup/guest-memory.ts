@@ -9,9 +9,9 @@ export const fill = (path: string, mib: number): string =>
   `busybox yes ${"x".repeat(200)} | busybox head -c 1048576 >/dev/shm/mib
    busybox cat ${"/dev/shm/mib ".repeat(mib)} | busybox dd of=${path} bs=1M iflag=fullblock conv=fsync 2>/dev/null`;
 
-/** No free block is this large. Newer kernels refuse the value, and report after two seconds. */
-export const STOP_BALLOON =
-  "echo 20 >/sys/module/page_reporting/parameters/page_reporting_order || true";
+/** No free block is this large. Newer kernels still report whole blocks of 4 MiB. */
+export const STOP_BALLOON = `order=/sys/module/page_reporting/parameters/page_reporting_order
+  echo 20 >$order || echo 10 >$order`;
 
 export async function packMib(dir: string): Promise<number> {
   const names = (await readdir(dir)).filter((name) => name.includes("memory.pack-"));

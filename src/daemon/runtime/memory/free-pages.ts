@@ -35,7 +35,8 @@ class PageDescriptors {
       type: find("_mapcount"),
       order: find("private"),
       references: find("_refcount"),
-      head: find("compound_head"),
+      // Newer kernels have renamed this field.
+      head: find(kernel.has("OFFSET(page.compound_head)") ? "compound_head" : "compound_info"),
     };
     this.#freeType = Number(BigInt.asIntN(32, kernel.value("NUMBER(PAGE_BUDDY_MAPCOUNT_VALUE)")));
   }

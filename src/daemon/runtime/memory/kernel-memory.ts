@@ -45,6 +45,8 @@ export class KernelMemory {
     this.#tables = this.#findTables();
   }
 
+  has = (name: string): boolean => this.#values.has(name);
+
   /** Returns a value of the note, such as `SIZE(page)`. */
   value(name: string): bigint {
     const text = (name.startsWith("SYMBOL") ? "0x" : "") + (this.#values.get(name) ?? "");
@@ -65,7 +67,7 @@ export class KernelMemory {
   }
 
   #findTables(): PageTables {
-    if (this.#values.has("NUMBER(kimage_voffset)")) {
+    if (this.has("NUMBER(kimage_voffset)")) {
       return {
         root: this.value("SYMBOL(swapper_pg_dir)") - this.value("NUMBER(kimage_voffset)"),
         addressBits: BigInt(64 - this.numberWithin("NUMBER(TCR_EL1_T1SZ)", 12, 25)),
