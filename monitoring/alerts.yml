@@ -113,6 +113,17 @@ groups:
             `templatecenter doctor` on that host says why KVM does not work. Paused sandboxes keep
             their memory, and the node continues by itself.
 
+      - alert: TemplatecenterWaitsForMemory
+        expr: >-
+          templatecenter_sandboxes_waiting_for_memory > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Sandboxes on {{ $labels.instance }} are paused for lack of memory"
+          description: >-
+            They continue when there is room. Move or delete sandboxes, or end the other programs
+            that take the host's memory.
+
       - alert: TemplatecenterDiskFilling
         expr: >-
           templatecenter_storage_mode{mode="warn"} == 1

@@ -98,8 +98,9 @@ async function checkUnprivilegedPod() {
   await inPod("templatecenter", "sandbox", "run", "demo", "--name=hungry", "--shm-size=330m");
   const fill = ["busybox", "dd", "if=/dev/zero", "of=/dev/shm/big", "bs=1M", "count=320"];
   await inPod("templatecenter", "exec", "-d", "hungry", ...fill);
-  await untilStatus("hungry", "PAUSED");
-  assert.match((await getSandbox("hungry")).pause_reason, /memory limit of 480/);
+  const readReason = async () => (await getSandbox("hungry")).pause_reason;
+  assert.match(await waitFor("the pause", readReason), /memory limit of 480/);
+  await inPod("templatecenter", "rm", "-f", "hungry");
   assert.equal((await getSandbox("box")).status, "RUNNING");
   assert.equal(countKills(cgroup), 0);
   await stopPod();

@@ -226,6 +226,7 @@ export * from "./sandbox/pending-kills.ts";
 export * from "./sandbox/released-containers.ts";
 export * from "./sandbox/sandbox.ts";
 export * from "./sandbox/suspended-time.ts";
+export * from "./sandbox/memory-wait.ts";
 export * from "./sandbox/state.ts";
 export * from "./sandbox/start-steps.ts";
 export * from "./sandbox/unconfirmed-boot.ts";

@@ -19,15 +19,16 @@ import {
 
 useLimitedNode();
 
-const fillInBackground = (name: string, mib: number) =>
-  cli(daemon, `exec -d ${name} sh -c`, fill(mib));
-
-it("several guests that grow at once all keep their memory", async () => {
+it("several guests that grow at once all finish", async () => {
   const names = ["first", "second", "third"];
   for (const name of names) await runLarge(name);
-  await Promise.all(names.map((name) => fillInBackground(name, 450)));
-  for (const name of names)
-    expect(await untilStatus(name, "PAUSED")).toHaveProperty("pause_reason");
+  const finish = async (name: string) => {
+    const size = await sh(name, `${fill(250)}; busybox stat -c %s /dev/shm/big`);
+    await cli(daemon, `rm -f ${name}`);
+    return Number(size) / 2 ** 20;
+  };
+  expect(await Promise.all(names.map(finish))).toEqual([250, 250, 250]);
+  await daemon.says("a sandbox that has waited for memory continues");
 });
 
 it("a sandbox that cannot be paused is stopped with its disk, and says why", async () => {

@@ -1,20 +1,24 @@
 /** A guest that would fill the memory limit of the daemon's container is paused, and loses nothing. */
 import { expect, it } from "vitest";
+import { waitFor } from "../support/daemon.ts";
 import { cli } from "../support/web-cluster.ts";
-import { daemon, fill, runLarge, sh, untilStatus, useLimitedNode } from "./setup/limited-node.ts";
+import { daemon, fill, runLarge, sh, useLimitedNode } from "./setup/limited-node.ts";
 
 useLimitedNode();
 
-it("the sandbox that grows is paused with a reason, and finishes after its resume", async () => {
+it("the sandbox that grows is paused with a reason, and finishes by itself", async () => {
   await Promise.all([cli(daemon, "sandbox run web --name quiet"), runLarge("hungry")]);
   const filling = sh("hungry", `${fill(400)}; busybox stat -c %s /dev/shm/big`);
-  await untilStatus("hungry", "PAUSED");
+  const paused = await waitFor("the pause", async () => {
+    const sandbox = await daemon.get("/v1/sandboxes/hungry");
+    return "memory_wait" in sandbox && sandbox;
+  });
   const reason = /node a nearly reached its memory limit of 640.* MiB, and this guest took \d+/;
-  expect(await cli(daemon, "sandbox info hungry")).toMatch(reason);
-  expect((await daemon.cli(["exec", "hungry", "true"])).stderr).toMatch(reason);
+  expect(paused).toMatchObject({ status: "RUNNING", pause_reason: expect.stringMatching(reason) });
+  const late = sh("hungry", "echo waited");
   expect(await sh("quiet", "echo unharmed")).toBe("unharmed\n");
 
-  await cli(daemon, "sandbox resume hungry");
+  expect(await late).toBe("waited\n");
   expect(await filling).toBe(`${400 * 2 ** 20}\n`);
   expect(await daemon.get("/v1/sandboxes/hungry")).not.toHaveProperty("pause_reason");
 });

@@ -38,6 +38,7 @@ import {
   type DriverSandbox,
   type DriverSnapshot,
   type Entry,
+  type MemoryBrake,
   type NodeFact,
   type RecordKind,
   type RuntimeDriver,
@@ -314,6 +315,7 @@ export async function startNode(
     ...more
   }: {
     readonly foreignSandboxes?: ForeignSandboxes;
+    readonly memoryBrake?: MemoryBrake;
     others?: NodeFact[];
     sandboxClock?: typeof realClock;
   } = {},

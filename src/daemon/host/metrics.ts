@@ -7,6 +7,7 @@ import {
   ACCELERATOR_STATES,
   DISK_CONSUMERS,
   SANDBOX_STATUSES,
+  waitsForMemory,
   STORAGE_MODES,
   findAccelerator,
   isActiveJob,
@@ -274,6 +275,12 @@ function watchState(registry: Registry, { catalog, services }: WatchedState) {
   });
   gauge("sandboxes_asleep", "RUNNING sandboxes on this host that sleep", [], (it) =>
     it.set(services.sandboxes.listLocal().filter((one) => one.asleep_since !== undefined).length),
+  );
+  gauge(
+    "sandboxes_waiting_for_memory",
+    "Sleeping sandboxes on this host that were paused for lack of memory",
+    [],
+    (it) => it.set(services.sandboxes.listLocal().filter(waitsForMemory).length),
   );
   gauge("catalog_entries", "Replicated entries in memory", [], (it) =>
     it.set(catalog.health().entries),

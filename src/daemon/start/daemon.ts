@@ -13,7 +13,7 @@ import {
   type Services,
 } from "../../domain/index.ts";
 import { realHistoryFiles } from "../host/effects/history-files.ts";
-import { availableMemory, describeMemoryLimit, usableMemory } from "../host/effects/memory.ts";
+import { describeMemoryLimit, freeMemory, usableMemory } from "../host/effects/memory.ts";
 import { createProcessorMeter } from "../host/effects/processors.ts";
 import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
@@ -123,7 +123,11 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
     memoryBytes: usableMemory(),
     describeMemoryLimit,
     busyCpus: () => loadavg()[0] ?? 0,
-    meters: { files: realHistoryFiles, busyShare: createProcessorMeter(), availableMemory },
+    meters: {
+      files: realHistoryFiles,
+      busyShare: createProcessorMeter(),
+      availableMemory: freeMemory,
+    },
   });
   const services = withRoomForDeletions(core.services, { ...state, diskRpc: core.diskRpc });
   if (membership.file !== undefined) {

@@ -101,6 +101,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
       ];
       // The runs may be waiting for the lock of a sandbox, and the next daemon repeats them.
       opened.push(async () => void stopAll(queues));
+      sandboxes.continueWaiting();
       sandboxes.keepStandby();
     },
   };

@@ -1,5 +1,6 @@
 /** The part of the composition root that runs guests: driver, sandboxes, replicas, references. */
 import { networkInterfaces } from "node:os";
+import { join } from "node:path";
 import {
   AppError,
   type CheckpointFiles,
@@ -194,7 +195,9 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     folders: [sandboxesDir, templatesDir, state.dirs.builds, state.dirs.work],
     mark: VM_MARK,
   };
-  const memoryBrake = made.driver.name === "qemu" ? new ThreadBrake(search, log) : undefined;
+  const shortagePath = join(config.data_dir, "memory-shortage");
+  const memoryBrake =
+    made.driver.name === "qemu" ? new ThreadBrake({ search, shortagePath }, log) : undefined;
   opened.push(async () => memoryBrake?.close());
   const memory = { availableMemory, memoryBrake };
   const own = { foreignSandboxes, proxy, forwarder, nodeIp: ownAddress(), ...memory };

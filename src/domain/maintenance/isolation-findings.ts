@@ -80,6 +80,8 @@ function memoryLimitFinding(limit: NonNullable<HostIsolation["memory_limit"]>): 
   const check = "memory limit";
   const margin = formatBytes(findMemoryMarginBytes(limit.bytes));
   const guard = `with less than ${margin} free, the node pauses the sandbox that grows`;
+  if (limit.is_of_host && !limit.kills_all)
+    return { check, result: "ok", detail: `the host's ${formatBytes(limit.bytes)}; ${guard}` };
   if (limit.is_of_host) {
     return {
       check,

@@ -214,6 +214,14 @@ export const sandboxSchema = z.looseObject({
     .describe("restarts by its policy since its last start on request"),
   restarted_at: z.string().optional().describe("time of the last of these restarts"),
   pause_reason: textSchema.optional().describe("why its node has paused it without a request"),
+  memory_wait: z
+    .object({
+      bytes: z.number().describe("the free memory with which it continues at once"),
+      pauses: z.number().int().describe("pauses for memory in a row"),
+      fills: z.number().int().describe("those of them at which it had most of its node's memory"),
+    })
+    .optional()
+    .describe("it is asleep because its node lacks memory, and continues when there is room"),
   restart_error: textSchema.optional().describe("why its node could not restart or resume it"),
   stop_requested: z.boolean().optional().describe("a stop holds back its restart policy"),
   stop_keeps: z.boolean().optional().describe("its last stop holds back delete_when"),

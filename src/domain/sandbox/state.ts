@@ -12,6 +12,9 @@ import { carryPendingKills } from "./pending-kills.ts";
 import { type PauseMode, type SandboxInfo, endAfter } from "./sandbox.ts";
 import { toWantedAfterExit } from "./wanted-changes.ts";
 
+/** Why a sandbox sleeps although it is not idle. */
+export type MemoryPause = Pick<SandboxInfo, "pause_reason" | "memory_wait">;
+
 /** The states in which a sandbox remains until something happens to it. */
 type SettledState =
   | { readonly kind: "running"; readonly pid?: number }
@@ -22,7 +25,12 @@ type SettledState =
 export type SandboxState =
   | SettledState
   | { readonly kind: "reserved" | "starting" | "arriving" }
-  | { readonly kind: "falling_asleep"; readonly from: SandboxState; readonly since: string }
+  | {
+      readonly kind: "falling_asleep";
+      readonly from: SandboxState;
+      readonly since: string;
+      readonly pause?: MemoryPause;
+    }
   | { readonly kind: "restarting" | "leaving"; readonly from: SandboxState }
   | { readonly kind: "left"; readonly to: string }
   /** Has no `end` if the sandbox has never run on this node. */
@@ -31,7 +39,8 @@ export type SandboxState =
 export type SandboxEvent =
   /** `volumes` are the disks that the guest gets. */
   | { readonly type: "start"; readonly volumes?: SandboxInfo["volumes"] }
-  | { readonly type: "restart" | "fall_asleep" | "sleep" | "leave" }
+  | { readonly type: "restart" | "sleep" | "leave" }
+  | { readonly type: "fall_asleep"; readonly pause?: MemoryPause }
   /** A restart, a move or the save before a sleep has failed. */
   | { readonly type: "cancel" }
   /** The driver has started or found a process. */
@@ -66,9 +75,13 @@ export const SANDBOX_STATES: Readonly<
     meaning: "It has a process.",
     accepts: ["update", "run", "fall_asleep", "pause", "exit", ...ENDINGS],
   },
-  falling_asleep: { meaning: "It is idle, and is being saved.", accepts: ["sleep", "cancel"] },
+  falling_asleep: {
+    meaning: "It is being saved, because it is idle or its node lacks memory.",
+    accepts: ["sleep", "cancel"],
+  },
   asleep: {
-    meaning: "It is saved, its timeout runs, and any use wakes it.",
+    meaning:
+      "It is saved, its timeout runs, and any use wakes it. After a lack of memory, its node wakes it.",
     accepts: ["update", "run", "pause", "exit", ...ENDINGS],
   },
   paused: {
@@ -160,7 +173,9 @@ export function toStoredInfo({ state, info }: SandboxModel): SandboxInfo {
   // A daemon that finds a STARTING row deletes the sandbox.
   if (state.kind === "restarting") return toSandboxModel(info, state.from).info;
   // A daemon that finds saved memory without this field takes the sandbox for paused.
-  return state.kind === "falling_asleep" ? { ...info, asleep_since: state.since } : info;
+  return state.kind === "falling_asleep"
+    ? { ...info, ...state.pause, asleep_since: state.since }
+    : info;
 }
 
 /** The error for an event or a request that the sandbox's state does not allow. */
@@ -213,7 +228,7 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
   const info = withoutFields(
     model.info,
     "note",
-    ...(KEEPS_PAUSE.includes(event.type) ? [] : ["pause_reason" as const]),
+    ...(KEEPS_PAUSE.includes(event.type) ? [] : (["pause_reason", "memory_wait"] as const)),
   );
   const since = new Date(nowMs).toISOString();
   switch (event.type) {
@@ -225,13 +240,19 @@ function applyEvent(model: SandboxModel, event: SandboxEvent, nowMs: number): Sa
     case "restart":
       return toSandboxModel(info, { kind: "restarting", from: state });
     case "fall_asleep":
-      return toSandboxModel(info, { kind: "falling_asleep", from: state, since });
+      return toSandboxModel(info, {
+        kind: "falling_asleep",
+        from: state,
+        since,
+        pause: event.pause,
+      });
     case "sleep": {
       const continued = state.kind === "paused" && {
         shutdown_pause: undefined,
         end_at: findKeptEnd(info, nowMs) ?? endAfter(nowMs, info.timeout_s),
       };
-      return toSandboxModel({ ...info, ...continued }, { kind: "asleep", since });
+      const pause = state.kind === "falling_asleep" && state.pause;
+      return toSandboxModel({ ...info, ...continued, ...pause }, { kind: "asleep", since });
     }
     case "leave":
       return toSandboxModel(info, { kind: "leaving", from: state });

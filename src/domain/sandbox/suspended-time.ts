@@ -6,6 +6,7 @@
 import type { SuspensionState } from "../access/project-suspension.ts";
 import { withoutUndefined } from "../base/fields.ts";
 import { endRun, withoutTimeLimits } from "./lifetime.ts";
+import { waitsForMemory } from "./memory-wait.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 import type { SandboxEvent } from "./state.ts";
 
@@ -74,7 +75,7 @@ export function toSuspensionPause(
       end_at === undefined
         ? undefined
         : Math.ceil(Math.max(MIN_LEFT_MS, Date.parse(end_at) - Date.parse(suspendedAt)) / 1_000),
-    was_asleep: asleep_since === undefined ? undefined : true,
+    was_asleep: asleep_since === undefined || waitsForMemory(info) ? undefined : true,
   });
 }
 

@@ -5,6 +5,7 @@ import {
   findDeadline,
   findDeletionAt,
   nextTimeoutAt,
+  waitsForMemory,
 } from "../../domain/index.ts";
 import type { SandboxFilter, SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { absoluteTime, formatSize, formatDuration, parseTime } from "../frame/format.ts";
@@ -78,6 +79,8 @@ export function sandboxSentence(box: SandboxInfo): string {
   ];
   const end =
     ends.length === 0 ? "It has no timeout" : `It is ${timeoutVerb(box)} ${ends.join(", or ")}`;
+  if (waitsForMemory(box))
+    return `Waits for memory ${where}, and continues when there is room. ${end}.`;
   if (box.asleep_since !== undefined) return `Sleeps ${where}; any use wakes it. ${end}.`;
   return `Runs ${where}. ${end}.`;
 }

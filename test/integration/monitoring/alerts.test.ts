@@ -30,6 +30,7 @@ const FAULTS: readonly (readonly [alert: string, series: Record<string, string>]
   ["CannotWrite", { catalog_degraded: gauge(0, 1), storage_write_failing: gauge(0, 1) }],
   ["CannotWrite", { catalog_degraded: gauge(0), storage_write_failing: gauge(0, 1) }],
   ["WaitsForKvm", { 'accelerator{state="waiting"}': gauge(0, 1) }],
+  ["WaitsForMemory", { sandboxes_waiting_for_memory: gauge(0, 1) }],
   ["DiskFilling", { 'storage_mode{mode="warn"}': gauge(0, 1) }],
   ["DiskFull", { 'storage_mode{mode="reject"}': gauge(0, 1) }],
   ["DiskFull", { 'storage_mode{mode="delete_only"}': gauge(0, 1) }],

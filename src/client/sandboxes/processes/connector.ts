@@ -98,7 +98,7 @@ export class Connector {
     }
   }
 
-  /** Waits for the daemon for a limited time, and for a paused sandbox without a limit. */
+  /** Waits for the daemon for a limited time, and for a resume or for memory without a limit. */
   async reconnect(request: AttachmentRequest): Promise<Connected> {
     const { clock } = this.#deps;
     // An attempt counts for at most a quarter of the limit, so that a suspended machine still retries.
@@ -109,6 +109,10 @@ export class Connector {
         return await this.#open(request);
       } catch (error) {
         this.#signal.throwIfAborted();
+        if (isAppError(error, "no_capacity")) {
+          waitedMs = 0;
+          continue;
+        }
         const isInactive =
           isAppError(error, "wrong_status") || isAppError(error, "sandbox_not_found");
         if (isInactive && (await this.#awaitResume())) waitedMs = 0;

@@ -1,4 +1,5 @@
 /** A guest enforces a command's timeout only while it runs, and its client must not wait for that. */
+import { waitsForMemory } from "../../../domain/core.ts";
 import type { ProcessDeps } from "./connection.ts";
 
 const CHECK_MS = 1_000;
@@ -17,6 +18,6 @@ export async function awaitTimeoutInPause(
     const sandbox = await client
       .call("GET /v1/sandboxes/{id}", { params: { id }, signal })
       .catch(() => undefined);
-    if (sandbox?.status === "PAUSED") return;
+    if (sandbox?.status === "PAUSED" || waitsForMemory(sandbox ?? {})) return;
   }
 }

@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import {
   AppError,
   endText,
+  waitsForMemory,
   formatLimits,
   restartText,
   toVolumeFields,
@@ -369,11 +370,17 @@ const sandboxText = (one: SandboxInfo): string =>
     ...Object.entries(one.timings).map(([step, ms]) => [step, Math.round(ms * 10) / 10] as const),
   ]);
 
-const sandboxNote = ({ note, end, asleep_since, stale_copy_of }: SandboxInfo): string | undefined =>
+const sandboxNote = ({
+  note,
+  end,
+  asleep_since,
+  pause_reason,
+  stale_copy_of,
+}: SandboxInfo): string | undefined =>
   note ??
   (stale_copy_of && `stale copy of ${stale_copy_of}: inspect it, then delete it`) ??
   (end && endText(end)) ??
-  (asleep_since === undefined ? undefined : "asleep");
+  (waitsForMemory({ asleep_since, pause_reason }) ? "waits for memory" : asleep_since && "asleep");
 
 /** The table has columns of names and notes only when a sandbox has one. */
 function sandboxTable(items: readonly SandboxInfo[]): string {

@@ -160,6 +160,7 @@ export class MountRelay {
     let hasResponded = false;
     if (this.#isClosed) channel.close();
     this.#channel = channel;
+    if (isAppError(this.#lastError, "no_capacity")) this.#lastError = undefined;
     for (const request of this.#requests.values()) void channel.send(request);
     for await (const response of channel.messages) {
       if (response.length < HEAD.responseBytes || response.length > MAX_RESPONSE_BYTES) break;
@@ -197,16 +198,29 @@ export class MountRelay {
       // After a suspension, the guest with the disk may have to wait for memory.
       else if (
         this.#deps.isSuspended?.() === true ||
-        isAppError(this.#lastError, "project_suspended")
+        isAppError(this.#lastError, "project_suspended") ||
+        isAppError(this.#lastError, "no_capacity")
       )
         this.#silentMs = 0;
       this.#silentMs += KEEP_ALIVE.ms;
+      if (this.#silentMs === MAX_SILENCE_MS / 2) this.#probe();
       if (this.#silentMs === MAX_SILENCE_MS)
         this.#deps.onFailure(this.#lastError ?? "the guest with its disk does not respond");
       if (this.#silentMs >= MAX_SILENCE_MS) return this.#failRequests();
       this.link.send(toErrorResponse(KEEP_ALIVE.id));
       this.#watch();
     });
+  }
+
+  /** A guest that waits for memory keeps its channels, so only a new channel learns of that wait. */
+  #probe(): void {
+    if (this.#channel === undefined) return;
+    this.#deps.connect().then(
+      (channel) => channel.close(),
+      (error: unknown) => {
+        if (isAppError(error, "no_capacity")) this.#silentMs = 0;
+      },
+    );
   }
 
   #failRequests(): void {

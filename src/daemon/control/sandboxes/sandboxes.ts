@@ -32,6 +32,7 @@ import { SandboxHandOver } from "./hand-over.ts";
 import { pauseForShutdown } from "./operations/host-shutdown.ts";
 import { killProcess, watchPendingKills } from "./operations/kill-process.ts";
 import { MemoryGuard } from "./background/memory-guard.ts";
+import { MemoryWaits } from "./background/memory-waits.ts";
 import { noteExit, recoverSandboxes, refreshSandboxes } from "./background/monitor.ts";
 import { pauseSandbox } from "./operations/pause.ts";
 import { stopSandbox, type StopOrder } from "./operations/stop.ts";
@@ -80,6 +81,8 @@ type Work<R, T> = (
  */
 const SANDBOXES_PER_ROUND = 50;
 const MAX_ROUNDS_PER_REFRESH = 4;
+/** The node's own uses of a guest that waits for memory are repeated, and some of them hold locks. */
+const OWN_USE_WAIT_MS = 30_000;
 
 export class Sandboxes {
   /** The methods of `SandboxService` that change one sandbox. The service offers all of them. */
@@ -128,6 +131,7 @@ export class Sandboxes {
   readonly #context: SandboxContext;
   readonly #registry: SandboxRegistry;
   readonly #sleep: SandboxSleep;
+  readonly #memoryWaits: MemoryWaits;
   readonly #copiesWithOffset = new WeakMap<SandboxInfo, SandboxInfo>();
   readonly #diskSizes = new ChangeMirror<number>();
   readonly #endListeners: ((sandboxId: string) => Promise<void>)[] = [];
@@ -136,7 +140,7 @@ export class Sandboxes {
   #policies: WorkQueue | undefined;
   #kills: WorkQueue | undefined;
   #standby: WorkQueue | undefined;
-  #memoryGuard: WorkQueue | undefined;
+  #memoryGuard: MemoryGuard | undefined;
   #roundsSinceRefresh = 0;
 
   constructor(deps: SandboxesDeps) {
@@ -155,6 +159,7 @@ export class Sandboxes {
       },
     };
     this.#sleep = new SandboxSleep(this.#context);
+    this.#memoryWaits = new MemoryWaits(this.#context);
     this.handOver = new SandboxHandOver(this.#context);
     this.suspension = new SandboxSuspension(this.#context);
     this.gate = new RequestGate(deps.clock);
@@ -179,13 +184,20 @@ export class Sandboxes {
     this.#filters = watchFilters(this.#context);
     this.#policies = watchPolicies(this.#context);
     this.#kills = watchPendingKills(this.#context);
+    this.#memoryWaits.follow();
     const { memoryBrake: brake } = this.#context;
-    this.#memoryGuard = brake && new MemoryGuard(this.#context, brake, this.#sleep).queue;
+    this.#memoryGuard =
+      brake && new MemoryGuard(this.#context, brake, this.#sleep, this.#memoryWaits);
   }
 
   /** Call this when the node can start sandboxes. */
   keepStandby(): void {
     this.#standby = keepStandby(this.#context);
+  }
+
+  /** Like `keepStandby`, for the sandboxes that wait for memory. */
+  continueWaiting(): void {
+    this.#memoryWaits.queue.start();
   }
 
   /** Calls the listener for each sandbox now, and after each of its changes. */
@@ -212,7 +224,8 @@ export class Sandboxes {
       this.#policies,
       this.#kills,
       this.#standby,
-      this.#memoryGuard,
+      this.#memoryGuard?.queue,
+      this.#memoryWaits.queue,
     ];
     for (const queue of queues) void queue?.stop();
     return this.#registry.close();
@@ -222,11 +235,10 @@ export class Sandboxes {
    * A node with many sandboxes refreshes less often, which is safe because drivers report exits at
    * once.
    */
-  round(): Promise<void> {
+  async round(): Promise<void> {
+    this.#memoryGuard?.refresh();
     const needed = this.#registry.all().length / SANDBOXES_PER_ROUND;
-    if (++this.#roundsSinceRefresh < Math.min(needed, MAX_ROUNDS_PER_REFRESH)) {
-      return this.#sleep.checkMemory();
-    }
+    if (++this.#roundsSinceRefresh < Math.min(needed, MAX_ROUNDS_PER_REFRESH)) return;
     this.#roundsSinceRefresh = 0;
     return this.refresh();
   }
@@ -236,7 +248,6 @@ export class Sandboxes {
       await refreshSandboxes(this.#context);
     } finally {
       this.#filters?.addAll();
-      await this.#sleep.checkMemory();
     }
   }
 
@@ -309,13 +320,14 @@ export class Sandboxes {
 
   /**
    * Prepares a use of what runs in a sandbox: wakes a sleeping sandbox, and resumes a paused
-   * sandbox with `auto_resume`, or after its host's shutdown. Waits for a resume that is under way.
+   * sandbox with `auto_resume`, or after its host's shutdown. Waits for a resume that is under way,
+   * and for the end of a pause for memory.
    * @throws AppError sandbox_not_found, and as `resume`
    */
   async wake(idOrName: string, { resumes = true } = {}): Promise<void> {
     const sandbox = this.#registry.require(idOrName);
     this.#context.projectSuspensions?.assertActive(sandbox.info);
-    await this.#endSleep(sandbox);
+    await this.#endSleep(sandbox, resumes ? undefined : OWN_USE_WAIT_MS);
     if (!resumes) return;
     if (sandbox.operation === "resume") await sandbox.untilOperationEnds();
     const { status, auto_resume, pause_mode, auto_resume_timeout_s, shutdown_pause } = sandbox.info;
@@ -553,6 +565,7 @@ export class Sandboxes {
       void sandbox.interrupt("use");
       const endUse = sandbox.idleTimer.beginUse();
       try {
+        while (this.#memoryWaits.holds(sandbox)) await this.#memoryWaits.untilOver(sandbox);
         return await sandbox.run(operation, (signal) =>
           work(this.#context, sandbox, request, signal),
         );
@@ -563,7 +576,8 @@ export class Sandboxes {
   }
 
   /** A sandbox that is awake is used without its lock. */
-  async #endSleep(sandbox: Sandbox): Promise<void> {
+  async #endSleep(sandbox: Sandbox, waitMs?: number): Promise<void> {
+    while (this.#memoryWaits.holds(sandbox)) await this.#memoryWaits.untilOver(sandbox, waitMs);
     sandbox.readings.idle?.idleness.noteUse(this.#context.clock.monotonic());
     if (sandbox.operation !== "sleep" && !isAsleep(sandbox.info)) return;
     void sandbox.interrupt("use");

@@ -1,6 +1,8 @@
 /** The limits at which the kernel kills this process or its children for lack of memory. */
+import { existsSync } from "node:fs";
 import { totalmem } from "node:os";
 import { join } from "node:path";
+import { findMemoryMarginBytes } from "../../../domain/index.ts";
 import { listGroupFolders, readProcFile } from "./own-limits.ts";
 
 export interface MemoryLimit {
@@ -42,12 +44,32 @@ function toLegacyLimit(folder: string): MemoryLimit {
   };
 }
 
-export const hostMemory = (): MemoryLimit => ({
-  bytes: totalmem(),
-  statPath: "/proc/meminfo",
-  toFreeBytes: (stat) =>
-    stat.includes("MemAvailable") ? sumFields(stat, "MemAvailable") * 1_024 : Infinity,
-});
+/** ZFS shrinks its cache down to `c_min` on demand, but `MemAvailable` counts that cache as used. */
+function readZfsCacheBytes(path: string): number {
+  const stat = readProcFile(path);
+  // Each line has a name, the number of a type, and a value.
+  return Math.max(0, sumFields(stat, "size +4") - sumFields(stat, "c_min +4"));
+}
+
+export function hostMemory(zfsPath = "/proc/spl/kstat/zfs/arcstats"): MemoryLimit {
+  const [bytes, hasZfs] = [totalmem(), existsSync(zfsPath)];
+  return {
+    bytes,
+    statPath: "/proc/meminfo",
+    toFreeBytes: (stat) =>
+      stat.includes("MemAvailable")
+        ? sumFields(stat, "MemAvailable") * 1_024 + (hasZfs ? readZfsCacheBytes(zfsPath) : 0)
+        : Infinity,
+  };
+}
+
+/**
+ * Like `toFreeBytes`, with the host's free swap for up to half of the margin. Swap keeps the kernel
+ * from killing, but is no room for guests: a VM in its own cgroup is never swapped.
+ */
+export const toFreeBytesWithSwap = (limit: MemoryLimit, stat: string): number =>
+  limit.toFreeBytes(stat) +
+  Math.min(sumFields(stat, "SwapFree") * 1_024, findMemoryMarginBytes(limit.bytes) / 2);
 
 /** Lists the limits of these cgroups that are below the host's memory. */
 export const listGroupLimits = (
@@ -62,8 +84,5 @@ export const listGroupLimits = (
 export const killsAllProcesses = (folders = listGroupFolders()): boolean =>
   folders.some((folder) => readNumber(join(folder, "memory.oom.group")) === 1);
 
-/** The limits that the daemon keeps its guests from. The host's counts if a kill there ends all. */
-export const listGuardedLimits = (): MemoryLimit[] => [
-  ...listGroupLimits(),
-  ...(killsAllProcesses() ? [hostMemory()] : []),
-];
+/** The limits that the daemon keeps its guests from. */
+export const listGuardedLimits = (): MemoryLimit[] => [...listGroupLimits(), hostMemory()];

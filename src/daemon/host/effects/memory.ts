@@ -4,10 +4,10 @@ import { totalmem } from "node:os";
 import { findMemoryMarginBytes, type HostIsolation } from "../../../domain/index.ts";
 import { realClock } from "../../../system/clock.ts";
 import {
-  hostMemory,
   killsAllProcesses,
   listGroupLimits,
   listGuardedLimits,
+  toFreeBytesWithSwap,
   type MemoryLimit,
 } from "./memory-limits.ts";
 import { readProcFile } from "./own-limits.ts";
@@ -16,9 +16,7 @@ import { readProcFile } from "./own-limits.ts";
 export const usableMemory = (): number =>
   Math.min(totalmem(), ...listGroupLimits().map(({ bytes }) => bytes));
 
-/** Undefined where the daemon leaves a lack of memory to the kernel. */
 export function describeMemoryLimit(): HostIsolation["memory_limit"] {
-  if (listGuardedLimits().length === 0) return undefined;
   const bytes = usableMemory();
   return { bytes, is_of_host: bytes === totalmem(), kills_all: killsAllProcesses() };
 }
@@ -27,19 +25,25 @@ export function describeMemoryLimit(): HostIsolation["memory_limit"] {
 const LIMITS_KEPT_MS = 2_000;
 let known: { readonly limits: readonly MemoryLimit[]; readonly at: number } | undefined;
 
-/**
- * Bytes that new processes can use without swapping, and without the margin of a container's or a
- * service's limit. Infinity when the system does not report it.
- */
-export async function availableMemory(): Promise<number> {
+async function readLeast(toBytes: (limit: MemoryLimit, stat: string) => number): Promise<number> {
   const at = realClock.monotonic();
   if (known === undefined || at - known.at > LIMITS_KEPT_MS)
     known = { limits: listGuardedLimits(), at };
-  const host = hostMemory();
-  let left = host.toFreeBytes(readProcFile(host.statPath));
+  let least = Infinity;
   for (const limit of known.limits) {
-    const stat = await readFile(limit.statPath, "utf8").catch(() => "");
-    left = Math.min(left, limit.toFreeBytes(stat) - findMemoryMarginBytes(limit.bytes));
+    // Only a cgroup's file takes long to read.
+    const stat = limit.statPath.startsWith("/proc/")
+      ? readProcFile(limit.statPath)
+      : await readFile(limit.statPath, "utf8").catch(() => "");
+    least = Math.min(least, toBytes(limit, stat));
   }
-  return Math.max(0, left);
+  return Math.max(0, least);
 }
+
+/** Bytes that no process uses. Infinity when the system does not report it. */
+export const freeMemory = (): Promise<number> =>
+  readLeast((limit, stat) => limit.toFreeBytes(stat));
+
+/** Like `freeMemory`, for the bytes that guests can use before they reach the margin. */
+export const availableMemory = (): Promise<number> =>
+  readLeast((limit, stat) => toFreeBytesWithSwap(limit, stat) - findMemoryMarginBytes(limit.bytes));

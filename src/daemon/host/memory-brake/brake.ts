@@ -4,6 +4,7 @@
  */
 import {
   findMemoryMarginBytes,
+  findMemoryPressure,
   type GrowingVm,
   type MemoryShortage,
 } from "../../../domain/index.ts";
@@ -12,18 +13,23 @@ import type { VmProcesses } from "./vm-processes.ts";
 const MIB = 1_048_576;
 /** More than a core can write to new pages. */
 const BYTES_PER_CORE_MS = 2 * MIB;
-const PERIOD_MS = { least: 5, withoutVms: 100, most: 1_000 } as const;
+const PERIOD_MS = { least: 5, mostInShortage: 100, most: 5_000 } as const;
 /** Near the margin, VMs are measured when the free memory has changed by this much. */
 const CHANGE_BYTES = 4 * MIB;
 /** A VM that has grown by less does not count as growing. */
 const MIN_GROWTH_BYTES = MIB;
 /** A released VM may use the margin until this part of it is left. */
 const LAST_SHARE = 1 / 4;
+/** With less of the margin left, a frozen VM runs again only for its pause. */
+const THAW_SHARE = 1 / 2;
+/** Growing VMs leave more of the margin, also those of a second daemon on the host. */
+const CRITICAL_SHARE = 1 / 3;
 
 export interface BrakeDeps {
   readonly readLimits: () => readonly { readonly bytes: number; readonly freeBytes: number }[];
   readonly processes: Pick<VmProcesses, "list" | "signal">;
   readonly cores: number;
+  readonly measureDaemon: () => number;
 }
 
 interface Followed {
@@ -41,13 +47,20 @@ export class Brake {
   readonly #deps: BrakeDeps;
   #vms = new Map<number, Followed>();
   #measuredAtBytes = Infinity;
-  #shortage: Omit<MemoryShortage, "vms"> | undefined;
+  #shortage: Omit<MemoryShortage, "vms" | "capacityBytes"> | undefined;
+  #pressure = 0;
 
   constructor(deps: BrakeDeps) {
     this.#deps = deps;
-    // The previous daemon may have died during a shortage.
-    for (const { pid, isStopped } of deps.processes.list())
-      if (isStopped) deps.processes.signal(pid, "SIGCONT");
+  }
+
+  get pressure(): number {
+    return this.#pressure;
+  }
+
+  /** A shortage that other programs cause may last for days, and need no action. */
+  get isUrgent(): boolean {
+    return [...this.#vms.values()].some(({ isFrozen }) => isFrozen || this.#shortage?.isCritical);
   }
 
   get isShort(): boolean {
@@ -56,8 +69,12 @@ export class Brake {
 
   /** @returns the milliseconds until the next check */
   check(): number {
-    const [tightest] = this.#deps
-      .readLimits()
+    const limits = this.#deps.readLimits();
+    this.#pressure = Math.max(
+      0,
+      ...limits.map((one) => findMemoryPressure(one.bytes, one.freeBytes)),
+    );
+    const [tightest] = limits
       .map(({ bytes, freeBytes }) => ({
         limitBytes: bytes,
         freeBytes,
@@ -66,33 +83,51 @@ export class Brake {
       .sort((a, b) => a.freeBytes - a.marginBytes - (b.freeBytes - b.marginBytes));
     const { freeBytes = Infinity, marginBytes = 0 } = tightest ?? {};
     const wasShort = this.isShort;
-    this.#shortage = freeBytes < marginBytes ? tightest : undefined;
+    const isCritical = freeBytes < marginBytes * CRITICAL_SHARE;
+    this.#shortage = tightest && freeBytes < marginBytes ? { ...tightest, isCritical } : undefined;
+    const hasChanged = Math.abs(freeBytes - this.#measuredAtBytes) >= CHANGE_BYTES;
+    const bytesPerMs = BYTES_PER_CORE_MS * this.#deps.cores;
     if (this.isShort) {
+      // While the kernel swaps, VMs grow without a change of the free memory.
       this.#measure(freeBytes);
       this.#freezeGrowing(freeBytes, marginBytes);
-      return this.#vms.size === 0 ? PERIOD_MS.withoutVms : PERIOD_MS.least;
+      if (this.#vms.size === 0) return PERIOD_MS.mostInShortage;
+      const calmMs = hasChanged || this.isUrgent ? 0 : freeBytes / 4 / bytesPerMs;
+      return Math.min(PERIOD_MS.mostInShortage, Math.max(PERIOD_MS.least, calmMs));
     }
     if (wasShort) this.thawAll();
     if (freeBytes >= 2 * marginBytes) {
       this.#vms.clear();
       this.#measuredAtBytes = Infinity;
-    } else if (wasShort || Math.abs(freeBytes - this.#measuredAtBytes) >= CHANGE_BYTES) {
+    } else if (wasShort || hasChanged) {
       this.#measure(freeBytes);
       for (const vm of this.#vms.values()) vm.markBytes = vm.bytes;
     }
-    const safeMs = (freeBytes - marginBytes / 2) / (BYTES_PER_CORE_MS * this.#deps.cores);
+    const safeMs = (freeBytes - marginBytes / 2) / bytesPerMs;
     return Math.min(PERIOD_MS.most, Math.max(PERIOD_MS.least, safeMs));
   }
 
   /** Undefined while there is enough memory. */
   read(): MemoryShortage | undefined {
     this.check();
+    if (this.#shortage === undefined) return undefined;
     const vms = [...this.#vms].map(
       ([pid, { dir, bytes, firstBytes, isFrozen, isReleased }]): GrowingVm => {
         return { pid, dir, bytes, grownBytes: bytes - firstBytes, isFrozen, isReleased };
       },
     );
-    return this.#shortage && { ...this.#shortage, vms };
+    const { limitBytes, marginBytes } = this.#shortage;
+    const capacityBytes = limitBytes - marginBytes - this.#deps.measureDaemon();
+    return { ...this.#shortage, capacityBytes, vms };
+  }
+
+  thaw(pid: number): boolean {
+    const vm = this.#vms.get(pid);
+    if (this.#shortage === undefined || vm?.isFrozen !== true) return true;
+    if (this.#shortage.freeBytes < this.#shortage.marginBytes * THAW_SHARE) return false;
+    this.#deps.processes.signal(pid, "SIGCONT");
+    Object.assign(vm, { markBytes: vm.bytes, isFrozen: false });
+    return true;
   }
 
   release(pid: number): void {

@@ -271,8 +271,8 @@ export class AgentConnection implements Sender {
    * @param onUse called with each use until `release` or `resume`
    * @returns false, and holds nothing, when the guest is in use or its agent does not respond
    */
-  async holdForSleep(onUse: () => void): Promise<boolean> {
-    if (!this.#isReady || this.#isInUse() || this.#isFull) return false;
+  async holdForSleep(onUse: () => void, { evenInUse = false } = {}): Promise<boolean> {
+    if (!this.#isReady || (this.#isInUse() && !evenInUse) || this.#isFull) return false;
     const { started } = this.open(REQUEST.clock);
     this.#held = [];
     this.#onUse = onUse;

@@ -10,6 +10,7 @@ import {
   surveyDriver,
   type DriverMoves,
   type DriverSandbox,
+  type DriverSleep,
   type RuntimeDriver,
   type Sighting,
 } from "../../../domain/index.ts";
@@ -54,6 +55,7 @@ export interface VmDriver extends Required<
   Omit<RuntimeDriver, OfNode | "guest" | "moves" | "listUnfiltered">
 > {
   readonly moves: Required<DriverMoves>;
+  readonly sleep: Required<DriverSleep>;
   guest(sandboxId: string): Promise<AgentClient>;
   /** Finds the entry that `list` would have for the sandbox. */
   findRunning(sandboxId: string): Promise<DriverSandbox | undefined>;

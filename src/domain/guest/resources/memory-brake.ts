@@ -1,4 +1,5 @@
-/** The port that keeps VMs from reaching the memory limit of the daemon's container or service. */
+/** The port that keeps VMs from filling the memory of their host, container or service. */
+import { findMemoryMarginBytes } from "../../base/host-limits.ts";
 
 export interface GrowingVm {
   readonly pid: number;
@@ -18,17 +19,38 @@ export interface MemoryShortage {
   readonly limitBytes: number;
   readonly freeBytes: number;
   readonly marginBytes: number;
+  /** What guests could have if only the daemon ran beside them. */
+  readonly capacityBytes: number;
+  /** So little is free that guests must give up their memory even if none of them grows. */
+  readonly isCritical: boolean;
   readonly vms: readonly GrowingVm[];
 }
 
 export interface MemoryBrake {
-  /** Calls the listener several times a second during a shortage, until the result is called. */
+  /** Call this every few seconds, and for a first guest. Without guests the brake reads less often. */
+  watch(hasGuests: boolean): void;
+  /** Calls the listener repeatedly during a shortage, until the result is called. */
   onShortage(listener: () => void): () => void;
+  /** Calls the listener with each new result of `findMemoryPressure`, until the result is called. */
+  onPressure(listener: (pressure: number) => void): () => void;
   /** Undefined while there is enough memory. */
   read(): Promise<MemoryShortage | undefined>;
+  /** Lets a frozen VM grow a little more. @returns false if too little of the margin is left */
+  thaw(pid: number): Promise<boolean>;
   /** Lets a VM run into the margin. It is frozen again when little of that is left. */
   release(pid: number): Promise<void>;
   kill(pid: number): Promise<void>;
+}
+
+/**
+ * Returns how urgently guests are to return their file caches, in tenths from 0 to 1. The pressure
+ * is full before the margin is reached, because freed pages take seconds to arrive at the host.
+ */
+export function findMemoryPressure(limitBytes: number, freeBytes: number): number {
+  const marginBytes = findMemoryMarginBytes(limitBytes);
+  const [ampleBytes, fullBytes] = [Math.min(6 * marginBytes, 0.6 * limitBytes), 2 * marginBytes];
+  const share = (ampleBytes - freeBytes) / (ampleBytes - fullBytes);
+  return Math.ceil(10 * Math.min(1, Math.max(0, share))) / 10;
 }
 
 /** Less growth is no reason to prefer a VM to a larger one. */

@@ -24,10 +24,16 @@ export interface DriverSleep {
   /**
    * Pauses a sandbox so that its users do not notice: its processes keep their handles, and its
    * host ports stay open.
+   * @param options.thaw as for `pause`. The sandbox then sleeps also while it is in use.
    * @returns false when the sandbox is in use, and runs on
    * @throws AppError as `pause`
    */
-  begin(sandboxId: string, options: { signal: AbortSignal }): Promise<boolean>;
+  begin(
+    sandboxId: string,
+    options: { signal: AbortSignal; thaw?: () => Promise<void> },
+  ): Promise<boolean>;
+  /** Tells the driver that the node has frozen the guest, whose silence so far is then no fault. */
+  excuseSilence?(sandboxId: string): Promise<void>;
   /** Opens the host ports of a sandbox that an earlier daemon has put to sleep. */
   adopt(sandbox: { sandboxId: string; ports: SleepingPorts }): Promise<void>;
   /** Turns a sleeping sandbox into a paused sandbox. */

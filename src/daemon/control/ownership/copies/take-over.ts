@@ -10,6 +10,7 @@ import {
   timestampNow,
   unsupportedError,
   hasProcess,
+  waitsForMemory,
   originSnapshotId,
   toSandboxModel,
   transition,
@@ -102,9 +103,11 @@ function toSubject(
     checkpoint_at: taken_at,
     may_lack_work: record.saved?.is_current !== true,
   };
-  const resting = hasProcess(info)
-    ? transition(toSandboxModel(info), { type: "pause" }, clock.now()).info
-    : info;
+  // Only its user may decide that a sandbox repeats work.
+  const resting =
+    hasProcess(info) || (waitsForMemory(info) && recovered.may_lack_work)
+      ? transition(toSandboxModel(info), { type: "pause" }, clock.now()).info
+      : info;
   // A sandbox that has run since its checkpoint may have got a later deadline.
   const kept = recovered.may_lack_work ? withoutFields(resting, "shutdown_pause") : resting;
   return { ...moved, sandbox: { ...moved.sandbox, info: { ...kept, recovered } } };

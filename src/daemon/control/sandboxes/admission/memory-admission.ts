@@ -5,6 +5,7 @@
 import {
   AppError,
   formatBytes,
+  isAppError,
   LIMITS,
   type Clock,
   type DriverUse,
@@ -43,7 +44,7 @@ export interface MemoryReservation {
 
 /** Starts sandboxes once they are admitted, and frees their reservation if that fails. */
 export async function withReservation<T>(
-  admitted: Promise<MemoryReservation>,
+  admitted: MemoryReservation | Promise<MemoryReservation>,
   start: () => Promise<T>,
 ): Promise<T> {
   const reservation = await admitted;
@@ -99,13 +100,12 @@ class RunningBuild {
 /** Time after its start until a sandbox has touched the memory that it needs to run. */
 const SETTLING_MS = 3_000;
 const MEBIBYTE = 1_048_576;
-/** Memory is low when fewer sandboxes than this could start. */
-const LOW_SANDBOXES = 8;
 
 export class MemoryAdmission {
   readonly #deps: MemoryDeps;
   /** The sum of all reservations for sandboxes. */
   #heldBytes = 0;
+  #awaitedBytes = 0;
   /** Reservations of sandboxes that have started, oldest first, with their monotonic ends. */
   readonly #settling = new Map<() => void, number>();
   readonly #builds = new Set<RunningBuild>();
@@ -119,11 +119,17 @@ export class MemoryAdmission {
 
   /** Bytes that sandboxes can still get. */
   async free(): Promise<number> {
-    return this.#freeBytes(await this.#available());
+    return Math.max(0, this.#balance(await this.#available()) - this.#keptFromStarts());
   }
 
-  isLow = async (): Promise<boolean> =>
-    (await this.free()) < LOW_SANDBOXES * LIMITS.sandboxMemoryBytes;
+  get hasBuilds(): boolean {
+    return this.#builds.size > 0;
+  }
+
+  /** Keeps new guests from the memory for which paused sandboxes wait. */
+  setAwaitedBytes(bytes: number): void {
+    this.#awaitedBytes = bytes;
+  }
 
   /** Bytes that sandboxes can get in addition to `free`, because others would sleep for them. */
   reclaimable = (): number => this.#deps.getReclaimer?.().reclaimableBytes() ?? 0;
@@ -133,9 +139,9 @@ export class MemoryAdmission {
     return this.#deps.available();
   }
 
-  #freeBytes = (available: number): number => Math.max(0, this.#balance(available));
+  #keptFromStarts = (): number => this.#deps.reserveBytes + this.#awaitedBytes;
 
-  /** Negative when the reserve is in use. */
+  /** Negative when more is reserved than available. */
   #balance(available: number): number {
     const now = this.#deps.clock.monotonic();
     for (const [release, endsAt] of this.#settling) {
@@ -144,7 +150,7 @@ export class MemoryAdmission {
     }
     let held = this.#heldBytes;
     for (const { bytes } of this.#builds) held += bytes;
-    return available - this.#deps.reserveBytes - held;
+    return available - held;
   }
 
   /**
@@ -187,10 +193,27 @@ export class MemoryAdmission {
    * @param origin the template or snapshot that the sandboxes run on
    * @throws AppError no_capacity
    */
-  async reserve(origin: string, count = 1): Promise<MemoryReservation> {
+  reserve(origin: string, count = 1): Promise<MemoryReservation> {
     const need = this.expectedBytes(origin) * count;
     const what = count === 1 ? "another sandbox" : `${count} more sandboxes`;
-    await this.#admit(need, what, () => (this.#heldBytes += need));
+    return this.#reserve(need, what, this.#keptFromStarts());
+  }
+
+  /** A sleeping sandbox was admitted earlier, so it does not yield to the sandboxes that wait. */
+  reserveWake(origin: string): Promise<MemoryReservation> {
+    return this.#reserve(this.expectedBytes(origin), "another sandbox", this.#deps.reserveBytes);
+  }
+
+  /** For a sandbox that was paused for memory. It may use the reserve, as it did while it ran. */
+  tryReserveAwaited(bytes: number): Promise<MemoryReservation | undefined> {
+    return this.#reserve(bytes, "a paused sandbox", 0).catch((error: unknown) => {
+      if (isAppError(error, "no_capacity")) return undefined;
+      throw error;
+    });
+  }
+
+  async #reserve(need: number, what: string, keptBytes: number): Promise<MemoryReservation> {
+    await this.#admit(need, what, keptBytes, () => (this.#heldBytes += need));
     let isHeld = true;
     const release = (): void => {
       if (isHeld) this.#heldBytes -= need;
@@ -210,7 +233,9 @@ export class MemoryAdmission {
   async reserveBuild(origin: string, sizeBytes: number): Promise<BuildReservation> {
     const need = Math.min(sizeBytes, this.#learned.get(origin) ?? LIMITS.buildMemoryBytes);
     const build = new RunningBuild(need);
-    await this.#admit(need, "the guest of a build", () => this.#builds.add(build));
+    await this.#admit(need, "the guest of a build", this.#keptFromStarts(), () =>
+      this.#builds.add(build),
+    );
     return {
       started: (measure) => build.started(measure),
       release: async () => {
@@ -222,13 +247,12 @@ export class MemoryAdmission {
   }
 
   /** @param hold called in the turn of the check, so that simultaneous starts see each other */
-  async #admit(need: number, what: string, hold: () => void): Promise<void> {
+  async #admit(need: number, what: string, keptBytes: number, hold: () => void): Promise<void> {
     for (;;) {
-      const available = await this.#available();
-      if (need <= this.#freeBytes(available)) return hold();
-      if ((await this.#deps.getReclaimer?.().reclaim(need - this.#balance(available))) === true)
-        continue;
-      throw this.#noCapacity(need, this.#freeBytes(available), what);
+      const balance = this.#balance(await this.#available()) - keptBytes;
+      if (need <= Math.max(0, balance)) return hold();
+      if ((await this.#deps.getReclaimer?.().reclaim(need - balance)) !== true)
+        throw this.#noCapacity(need, Math.max(0, balance), what);
     }
   }
 
@@ -237,7 +261,8 @@ export class MemoryAdmission {
     return new AppError(
       "no_capacity",
       `node ${this.#deps.nodeId} has no memory for ${what}: about ${text(need)} are needed, ` +
-        `and ${text(free)} are free`,
+        `and ${text(free)} are free` +
+        (this.#awaitedBytes > 0 ? ", while paused sandboxes wait for memory" : ""),
       { meta: { needed: need, available: free } },
     );
   }

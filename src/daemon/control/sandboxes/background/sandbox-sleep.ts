@@ -30,11 +30,6 @@ export class SandboxSleep implements Reclaimer {
     this.#idle = new IdleWatch(context, (id) => this.#due.add(id));
   }
 
-  async checkMemory(): Promise<void> {
-    const { driver, memory } = this.#context;
-    driver.caches?.setPressure((await memory.isLow()) ? 0.9 : 0);
-  }
-
   reclaimableBytes(): number {
     return this.#listIdle().reduce((sum, { bytes }) => sum + bytes, 0);
   }

@@ -3,6 +3,8 @@ import {
   assertCapability,
   refuseEvent,
   toGuestSpec,
+  unsupportedError,
+  type MemoryPause,
   type PauseMode,
   type PauseSandboxRequest,
   type SandboxInfo,
@@ -52,7 +54,7 @@ export async function suspendGuest(
 
 /**
  * After a failure the sandbox keeps running.
- * @param urgent for a pause that the node needs, of a guest that must not run again
+ * @param urgent for a pause that the node needs
  */
 export async function pauseLocally(
   context: SandboxContext,
@@ -61,7 +63,6 @@ export async function pauseLocally(
   signal: AbortSignal,
   urgent?: {
     readonly reason: string;
-    readonly thaw?: () => Promise<void>;
     readonly beforeSave?: () => Promise<unknown>;
   },
 ): Promise<void> {
@@ -86,10 +87,9 @@ export async function pauseLocally(
       await driver.sleep?.end(sandbox.id);
     } else {
       const input = { sandboxId: sandbox.id, isDiskOnly, ...syncField(context) };
-      const options = { signal, ...(urgent && { thaw: urgent.thaw }) };
       const save = async () => {
         if (urgent?.beforeSave) await urgent.beforeSave();
-        return driver.pause(input, options);
+        return driver.pause(input, { signal });
       };
       await withSaveSpace(context, sandbox, save, newBytes);
       await sandbox.record({ type: "pause", mode, ...(urgent && { reason: urgent.reason }) });
@@ -97,6 +97,35 @@ export async function pauseLocally(
     await sandbox.measureDisk();
   } finally {
     claim.done();
+  }
+}
+
+/**
+ * Puts a guest to sleep that must not run on, because its node lacks memory.
+ * @param options.thaw lets the process of the frozen VM continue
+ */
+export async function pauseForMemory(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  pause: MemoryPause,
+  options: { readonly signal: AbortSignal; readonly thaw: () => Promise<void> },
+): Promise<void> {
+  const { sleep, name } = context.driver;
+  if (sleep === undefined) throw unsupportedError(name, "sleep");
+  const { bytes, newBytes } = await measureSave(context, sandbox);
+  const claim = await context.admission.claimPause(sandbox, bytes);
+  const save = async () => {
+    // A row that cannot be written is no reason to stop the guest.
+    await sandbox.record({ type: "fall_asleep", pause });
+    await sleep.begin(sandbox.id, options);
+    await sandbox.record({ type: "sleep" });
+  };
+  try {
+    await withSaveSpace(context, sandbox, save, newBytes);
+    await sandbox.measureDisk();
+  } finally {
+    claim.done();
+    if (sandbox.state.kind === "falling_asleep") await sandbox.record({ type: "cancel" });
   }
 }
 

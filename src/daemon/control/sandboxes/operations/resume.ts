@@ -31,7 +31,7 @@ import { withSpace } from "../../disk/space.ts";
 import { beforeMounting, type AnnounceUse } from "../../volumes/volume-use.ts";
 import { assertHostStays } from "../admission/host-stopping.ts";
 import type { SandboxContext } from "../context.ts";
-import { withReservation } from "../admission/memory-admission.ts";
+import { withReservation, type MemoryReservation } from "../admission/memory-admission.ts";
 import { tryPendingKills } from "./kill-process.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 import { assignDisks } from "../../volumes/assign-disks.ts";
@@ -62,12 +62,14 @@ function planStart(context: SandboxContext, sandbox: Sandbox, signal: AbortSigna
 
 /**
  * Does nothing for a sandbox that does not sleep.
+ * @param reserved its memory, if the caller has reserved that
  * @throws AppError no_capacity, restore_failed; the sandbox then stays asleep
  */
 export async function wakeSandbox(
   context: SandboxContext,
   sandbox: Sandbox,
   signal: AbortSignal,
+  reserved?: MemoryReservation,
 ): Promise<void> {
   const { driver, memory, clock, durability } = context;
   const { id: sandboxId, info, state } = sandbox;
@@ -79,7 +81,8 @@ export async function wakeSandbox(
   const guest = toNodeGuest(context, sandbox.requireSpec(), info);
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   // A sleeping sandbox has kept its share of its project's quota.
-  await withReservation(memory.reserve(originSnapshotId(info)), async () => {
+  const admitted = reserved ?? memory.reserveWake(originSnapshotId(info));
+  await withReservation(admitted, async () => {
     await durability.of(info)?.beforeRun(info);
     const found = await driver
       .resume({ sandboxId, guest }, { signal })

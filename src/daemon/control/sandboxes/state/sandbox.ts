@@ -69,6 +69,7 @@ export interface SandboxParent {
 const INTERRUPTED_BY = {
   start: ["deletion", "shutdown"],
   pause: ["deletion", "shutdown"],
+  memory_pause: ["deletion", "shutdown"],
   resume: ["deletion", "shutdown"],
   sleep: ["deletion", "shutdown", "use"],
   fork: ["shutdown"],

@@ -78,6 +78,8 @@ export class AgentConnections {
   /** Why the sandbox's guest cannot be used. Undefined while it responds. */
   note = (sandboxId: string): string | undefined => this.#watchdog.note(sandboxId);
 
+  excuseSilence = (sandboxId: string): void => this.#watchdog.excuse(sandboxId);
+
   /** Returns the connection if its agent has responded. Waits for none that is being opened. */
   async findReady(sandboxId: string): Promise<AgentConnection | undefined> {
     const { connection } = (await this.#find(sandboxId)) ?? {};

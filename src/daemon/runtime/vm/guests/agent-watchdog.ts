@@ -81,6 +81,12 @@ export class AgentWatchdog {
     });
   }
 
+  /** Counts the guest's silence anew. */
+  excuse(sandboxId: string): void {
+    const watched = this.#watched.get(sandboxId);
+    if (watched !== undefined) watched.silentPeriods = 0;
+  }
+
   /** For a sandbox whose VM ends or is replaced. */
   forget(sandboxId: string): void {
     this.#watched.delete(sandboxId);

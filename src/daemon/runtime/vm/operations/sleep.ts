@@ -19,6 +19,9 @@ interface Sleeper {
   readonly used: AbortController;
 }
 
+/** After a forced sleep the node wakes the guest by itself, and open streams wait without a limit. */
+const ignoreUse = (): void => undefined;
+
 export class SleepingSandboxes implements DriverSleep {
   readonly #vms: Supervisor;
   readonly #sleepers = new Map<string, Sleeper>();
@@ -65,24 +68,33 @@ export class SleepingSandboxes implements DriverSleep {
     };
   }
 
-  async begin(sandboxId: string, { signal }: { signal: AbortSignal }): Promise<boolean> {
+  async excuseSilence(sandboxId: string): Promise<void> {
+    this.#vms.agents.excuseSilence(sandboxId);
+  }
+
+  async begin(
+    sandboxId: string,
+    { signal, thaw }: Parameters<DriverSleep["begin"]>[1],
+  ): Promise<boolean> {
+    const isForced = thaw !== undefined;
     // On an overloaded host a busy guest gets as little processor time as an idle one.
-    if (await isRunnable(this.#vms.running.get(sandboxId)?.pid)) return false;
+    if (!isForced && (await isRunnable(this.#vms.running.get(sandboxId)?.pid))) return false;
     const used = new AbortController();
     try {
-      const either = AbortSignal.any([signal, used.signal]);
-      await pauseSandbox(this.#vms, sandboxId, { signal: either }, (live) =>
-        this.#save(live, used),
+      const either = isForced ? signal : AbortSignal.any([signal, used.signal]);
+      await pauseSandbox(this.#vms, sandboxId, { signal: either, thaw }, (live) =>
+        this.#save(live, used, isForced),
       );
       return true;
     } catch (error) {
       this.forget(sandboxId);
-      if (used.signal.aborted) return false;
+      if (!isForced && used.signal.aborted) return false;
       throw error;
     }
   }
 
-  #save(live: LiveSandbox, used: AbortController): Promise<void> {
+  /** @param isForced the guest is suspended already, and is saved even if it is in use */
+  #save(live: LiveSandbox, used: AbortController, isForced: boolean): Promise<void> {
     const { vm, record, log } = live;
     const { agents } = this.#vms;
     const { sandboxId, ports } = record.sandbox;
@@ -93,7 +105,9 @@ export class SleepingSandboxes implements DriverSleep {
     };
     const hold = async () => {
       const connection = await agents.findReady(sandboxId);
-      if (connection === undefined || !(await this.#hold(sandboxId, connection, used))) refuse();
+      if (isForced) await connection?.holdForSleep(ignoreUse, { evenInUse: true });
+      else if (connection === undefined || !(await this.#hold(sandboxId, connection, used)))
+        refuse();
       return async () => {
         connection?.release();
         listeners.close();
@@ -110,9 +124,9 @@ export class SleepingSandboxes implements DriverSleep {
         await listeners.open({ [guestPort]: address });
       }
       // The VM has accepted connections until now, and they would end with it.
-      if (await vm.hasConnections()) refuse();
+      if (!isForced && (await vm.hasConnections())) refuse();
     };
-    return pauseGuest(live, hold, { beforeCommit: takePorts });
+    return pauseGuest(live, hold, { beforeCommit: takePorts, isSuspended: isForced });
   }
 
   /**

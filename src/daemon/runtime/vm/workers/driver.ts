@@ -116,6 +116,7 @@ const routeSleep = ({ assignments, workers, listeners }: WorkerPool): DriverSlee
       assignment.isAsleep = false;
       return driver.sleep.end(id);
     }),
+  excuseSilence: (id) => assignments.use(id, ({ driver }) => driver.sleep.excuseSilence(id)),
   onDemand: (wake) => void Object.assign(listeners, { wake }),
 });
 

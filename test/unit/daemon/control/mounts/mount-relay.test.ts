@@ -5,7 +5,7 @@ import {
   MountRelay,
 } from "../../../../../src/daemon/control/mounts/mount-relay.ts";
 import { VolumeChannel } from "../../../../../src/daemon/control/mounts/volume-channel.ts";
-import { FUSE_SESSION } from "../../../../../src/domain/index.ts";
+import { AppError, FUSE_SESSION } from "../../../../../src/domain/index.ts";
 import { waitFor } from "../../../../support/daemon.ts";
 import { steppedClock } from "../../../../support/stepped-clock.ts";
 
@@ -18,7 +18,7 @@ function toMessage(bytes: number, code: number, id: number): Buffer {
   return message;
 }
 
-function startRelay() {
+function startRelay(beforeConnect = (): void => undefined) {
   const clock = steppedClock();
   const servers: VolumeChannel[] = [];
   /** Ids with their errors. The id of a keep-alive is -1. */
@@ -39,6 +39,7 @@ function startRelay() {
       return { send, close, closed, backlog: () => 0, drained: async () => undefined };
     },
     async connect() {
+      beforeConnect();
       const [own, other] = duplexPair();
       servers.push(new VolumeChannel(other));
       return new VolumeChannel(own);
@@ -70,6 +71,24 @@ it("connects only for a request that needs a response", () => {
   expect(servers).toHaveLength(0);
   request(2);
   expect(servers).toHaveLength(1);
+});
+
+it("keeps a request for as long as the guest with the disk waits for memory", async () => {
+  const beforeConnect = vi.fn<() => void>();
+  const { request, awaitServer, clock, responses, onFailure } = startRelay(beforeConnect);
+  request(1);
+  const server = await awaitServer(0);
+  expect(await readId(server)).toBe(1);
+  beforeConnect.mockImplementation(() => {
+    throw new AppError("no_capacity", "it waits for memory");
+  });
+  for (let ms = 0; ms < 5 * MAX_SILENCE_MS; ms += 10_000) {
+    clock.advance(10_000);
+    await new Promise(setImmediate);
+  }
+  await server.send(toMessage(16, 0, 1));
+  await expect.poll(() => responses.filter(([id]) => id !== -1)).toEqual([[1, 0]]);
+  expect(onFailure).not.toHaveBeenCalled();
 });
 
 it("gives the next server only the requests without a response", async () => {

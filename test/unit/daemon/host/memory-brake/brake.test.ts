@@ -3,8 +3,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import {
+  hostMemory,
   killsAllProcesses,
   listGroupLimits,
+  toFreeBytesWithSwap,
 } from "../../../../../src/daemon/host/effects/memory-limits.ts";
 import { Brake } from "../../../../../src/daemon/host/memory-brake/brake.ts";
 import { findMemoryMarginBytes, rankVms } from "../../../../../src/domain/index.ts";
@@ -19,6 +21,7 @@ function simulate(limitMib: number, cores: number, given: { mib: number; rate: n
   const freeBytes = () => limitMib * MIB - vms.reduce((sum, { bytes }) => sum + bytes, 0);
   const brake = new Brake({
     cores,
+    measureDaemon: () => 0,
     readLimits: () => [{ bytes: limitMib * MIB, freeBytes: freeBytes() }],
     processes: {
       list: () => vms,
@@ -63,6 +66,44 @@ test("a released VM is frozen again before the limit, and all continue when ther
   vms[0]!.bytes = 0;
   expect(brake.read()).toBeUndefined();
   expect(vms[1]!.isStopped).toBe(false);
+});
+
+test("a frozen VM may run for its cache only while half of the margin is left", () => {
+  const { brake, run, freeBytes } = simulate(2_048, 2, [{ mib: 1_500, rate: 1 }]);
+  let thaws = 0;
+  for (run(1_000); brake.thaw(0); run(1_000)) thaws++;
+  expect(thaws).toBeGreaterThan(2);
+  expect(freeBytes()).toBeLessThan(128 * MIB);
+  expect(brake.read()).toMatchObject({ isCritical: false, vms: [{ isFrozen: true }] });
+});
+
+test.each([
+  [2_000, 0, false],
+  [1_400, 0.5, false],
+  [768, 1, false],
+  [200, 1, false],
+  [100, 1, true],
+])("with %i of 3,072 MiB free, the pressure is %d; urgent: %s", (free, pressure, isUrgent) => {
+  const { brake, run } = simulate(3_072, 2, [{ mib: 3_072 - free, rate: 0 }]);
+  run(100);
+  expect([brake.pressure, brake.isUrgent]).toEqual([pressure, isUrgent]);
+});
+
+test("a host with ample memory is read every five seconds", () => {
+  expect(simulate(65_536, 4, [{ mib: 100, rate: 0 }]).brake.check()).toBe(5_000);
+});
+
+test("ZFS's cache above its minimum counts as free, and swap for half of the margin", () => {
+  const dir = mkdtempSync(join(tmpdir(), "tc-zfs-"));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const path = join(dir, "arcstats");
+  const toStat = (swapKib: number) => `MemAvailable:   1 kB\nSwapFree:   ${swapKib} kB\n`;
+  const plain = hostMemory(path);
+  expect(toFreeBytesWithSwap(plain, toStat(2))).toBe(3_072);
+  const halfMargin = findMemoryMarginBytes(plain.bytes) / 2;
+  expect(toFreeBytesWithSwap(plain, toStat(2 ** 40))).toBe(1_024 + halfMargin);
+  writeFileSync(path, "name  type data\nc_min   4    1000\nhdr_size   4    7\nsize   4    5000\n");
+  expect(hostMemory(path).toFreeBytes(toStat(2))).toBe(5_024);
 });
 
 test("if no VM has grown, the largest comes first", () => {

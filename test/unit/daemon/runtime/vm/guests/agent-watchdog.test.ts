@@ -114,6 +114,17 @@ test("an agent is not suspected while nobody waits for it, or during an operatio
   expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
 });
 
+test("an agent is not suspected while its node keeps it frozen", async () => {
+  const { agents, connection, advance, freeze } = await connect();
+  freeze(true);
+  connection.open(REQUEST.clock);
+  for (let round = 0; round < 10; round++) {
+    await advance(10_000);
+    agents.excuseSilence("one");
+  }
+  expect([agents.note("one"), connection.isOpen]).toEqual([undefined, true]);
+});
+
 test("requests to an agent that waits for its image fail with that reason", async () => {
   const { agents, advance, state, freeze, programs, openSilentStream } = await connect();
   const reading = (await openSilentStream()).collect();
