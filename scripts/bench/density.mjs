@@ -1,9 +1,11 @@
 // Measures what decides how many sandboxes a host runs.
+import { benchFullNode } from "./density/full-node.mjs";
 import { benchIdleNode } from "./density/idle-node.mjs";
 import { WORKING_GROUPS, benchWorkingGuests } from "./density/working-guests.mjs";
 
 /** Each of these starts its own daemons, and returns its rows. */
 const OTHER_GROUPS = {
+  "full-node": benchFullNode,
   "idle-node": benchIdleNode,
 };
 const GROUPS = [...WORKING_GROUPS, ...Object.keys(OTHER_GROUPS)];
