@@ -3,12 +3,14 @@
  * cgroup, at whose limit the real kernel kills.
  */
 import { spawn, type ChildProcess } from "node:child_process";
+import { createHash, randomBytes } from "node:crypto";
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from "vitest";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
+import { BOX, DockerUser } from "../support/docker.ts";
 import { startMember, startWebDaemon } from "../support/guest-daemon.ts";
 import { createMemoryCgroup } from "../support/memory-cgroup.ts";
 import { cli } from "../support/web-cluster.ts";
@@ -111,6 +113,40 @@ it("only the guest that grows is paused, and its clients wait until there is roo
   await makeRoom();
   expect(await clients).toEqual(["before\nafter\n", "new\n", 200, 200]);
   expect(await get("quiet")).toMatchObject({ pid });
+});
+
+it("an upload, docker's clients and the user of a shared volume last through the pause", async () => {
+  const user = new DockerUser();
+  onTestFinished(() => user.close());
+  await user.open(daemon);
+  const main = "echo ready; read line </dev/shm/go; busybox md5sum </dev/shm/big; cat /v/note";
+  const script = `busybox mkfifo /dev/shm/go; ${main}`;
+  const output = user.docker(`run --name box -m 160m -v data:/v ${BOX} sh -c`, script);
+  await waitFor("its start", async () => (await user.attempt("logs box")).stdout === "ready");
+  await user.docker(`run -d --name served -v data:/v ${BOX}`);
+  await user.docker("exec served sh -c", "echo early >/v/note");
+  const makeRoom = await fillHost(FREE_MIB.short);
+  const body = randomBytes(48 * 2 ** 20);
+  const url = `${daemon.url}/v1/sandboxes/box/files?path=/dev/shm/big`;
+  const upload = fetch(url, {
+    method: "PUT",
+    body,
+    headers: { authorization: `Bearer ${user.token}` },
+  });
+  await waitFor(
+    "the pause",
+    async () => "memory_wait" in (await user.call("GET", "/sandboxes/box")),
+  );
+  const clients = Promise.all([output, user.docker("logs -f box"), user.docker("wait box")]);
+  const written = user.docker("exec served sh -c", "echo shared >/v/note");
+  expect(await user.docker("inspect -f {{.State.Status}} box")).toBe("running");
+  await makeRoom();
+  expect((await upload).ok).toBe(true);
+  await written;
+  await user.docker("exec -d box sh -c", "echo >/dev/shm/go");
+  const text = `ready\n${createHash("md5").update(body).digest("hex")}  -\nshared`;
+  expect(await clients).toEqual([text, text, "0"]);
+  await cli(daemon, "token reset");
 });
 
 it("the sandbox and its client also continue under the next daemon", async () => {

@@ -3481,6 +3481,15 @@ export type ChangedEgress = {
   restarted_at?: string;
   /** why its node has paused it without a request */
   pause_reason?: string;
+  /** it is asleep because its node lacks memory, and continues when there is room */
+  memory_wait?: {
+    /** the free memory with which it continues at once */
+    bytes: number;
+    /** pauses for memory in a row */
+    pauses: number;
+    /** those of them at which it had most of its node's memory */
+    fills: number;
+  };
   /** why its node could not restart or resume it */
   restart_error?: string;
   /** a stop holds back its restart policy */
@@ -7859,6 +7868,15 @@ export type Sandbox = {
   restarted_at?: string;
   /** why its node has paused it without a request */
   pause_reason?: string;
+  /** it is asleep because its node lacks memory, and continues when there is room */
+  memory_wait?: {
+    /** the free memory with which it continues at once */
+    bytes: number;
+    /** pauses for memory in a row */
+    pauses: number;
+    /** those of them at which it had most of its node's memory */
+    fills: number;
+  };
   /** why its node could not restart or resume it */
   restart_error?: string;
   /** a stop holds back its restart policy */

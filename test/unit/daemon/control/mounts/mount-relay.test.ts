@@ -113,7 +113,8 @@ it("keeps the guest waiting, then fails its request, and never sends that reques
   expect(onFailure).toHaveBeenCalledOnce();
   await new Promise(setImmediate);
   request(2);
-  expect(await readId(await awaitServer(1))).toBe(2);
+  // The second connection has only asked for the cause of the silence.
+  expect(await readId(await awaitServer(2))).toBe(2);
 });
 
 it("passes on no message that the guest has not requested", async () => {

@@ -9,7 +9,9 @@ import {
   CLUSTER,
   planMemoryWait,
   toSuspensionPause,
+  untilAborted,
   waitsForMemory,
+  type Clock,
   type DriverSnapshot,
   type GrowingVm,
   type MemoryBrake,
@@ -120,8 +122,11 @@ beforeEach(async () => {
   restart = async () => {
     host.die();
     host.before = host.after = () => Promise.resolve();
-    clock = steppedClock();
-    node = await startNode(catalog, host, dir, { sandboxClock: clock, memoryBrake: host.brake });
+    const own = (clock = steppedClock());
+    const sleep: Clock["sleep"] = (ms, { signal } = {}) =>
+      untilAborted(new Promise<void>((resolve) => own.after(ms, resolve)), signal);
+    const sandboxClock = { ...clock, sleep };
+    node = await startNode(catalog, host, dir, { sandboxClock, memoryBrake: host.brake });
     node.sandboxes.continueWaiting();
   };
   await restart();
@@ -176,6 +181,7 @@ it.each([
   ["its timeout", () => pass(600)],
 ])("a waiting sandbox that %s pauses stays paused", async (_cause, pause) => {
   await fillHost();
+  expect(isWaiting()).toBe(true);
   await pause();
   host.freeMemory = 2_000 * MIB;
   await pass(10);
