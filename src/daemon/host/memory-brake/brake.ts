@@ -41,6 +41,8 @@ interface Followed {
   markBytes: number;
   isFrozen: boolean;
   isReleased: boolean;
+  /** The part of the margin at which it is frozen after a thaw or a release, if it grows at all. */
+  leastShare: number;
 }
 
 export class Brake {
@@ -126,7 +128,7 @@ export class Brake {
     if (this.#shortage === undefined || vm?.isFrozen !== true) return true;
     if (this.#shortage.freeBytes < this.#shortage.marginBytes * THAW_SHARE) return false;
     this.#deps.processes.signal(pid, "SIGCONT");
-    Object.assign(vm, { markBytes: vm.bytes, isFrozen: false });
+    Object.assign(vm, { markBytes: vm.bytes, isFrozen: false, leastShare: THAW_SHARE });
     return true;
   }
 
@@ -134,7 +136,8 @@ export class Brake {
     const vm = this.#vms.get(pid);
     if (vm === undefined || !this.isShort) return;
     if (vm.isFrozen) this.#deps.processes.signal(pid, "SIGCONT");
-    Object.assign(vm, { markBytes: vm.bytes, isFrozen: false, isReleased: true });
+    const leastShare = vm.isReleased && vm.isFrozen ? LAST_SHARE / 2 : LAST_SHARE;
+    Object.assign(vm, { markBytes: vm.bytes, isFrozen: false, isReleased: true, leastShare });
   }
 
   kill(pid: number): void {
@@ -146,6 +149,7 @@ export class Brake {
     for (const [pid, vm] of this.#vms) {
       if (vm.isFrozen) this.#deps.processes.signal(pid, "SIGCONT");
       vm.isFrozen = vm.isReleased = false;
+      vm.leastShare = 0;
     }
   }
 
@@ -161,6 +165,7 @@ export class Brake {
         markBytes: bytes,
         isFrozen: false,
         isReleased: false,
+        leastShare: 0,
       };
       vm.bytes = bytes;
       this.#vms.set(pid, vm);
@@ -172,9 +177,9 @@ export class Brake {
     const growing = [...this.#vms].filter(([, vm]) => vm.bytes - vm.markBytes >= MIN_GROWTH_BYTES);
     const allowedBytes = freeBytes / (7 + growing.length);
     for (const [pid, vm] of growing) {
-      const isOver = vm.isReleased
-        ? freeBytes < marginBytes * LAST_SHARE
-        : vm.bytes - vm.markBytes > allowedBytes;
+      const isOver =
+        freeBytes < marginBytes * vm.leastShare ||
+        (!vm.isReleased && vm.bytes - vm.markBytes > allowedBytes);
       if (!isOver || vm.isFrozen) continue;
       this.#deps.processes.signal(pid, "SIGSTOP");
       vm.isFrozen = true;

@@ -37,7 +37,10 @@ export interface MemoryBrake {
   read(): Promise<MemoryShortage | undefined>;
   /** Lets a frozen VM grow a little more. @returns false if too little of the margin is left */
   thaw(pid: number): Promise<boolean>;
-  /** Lets a VM run into the margin. It is frozen again when little of that is left. */
+  /**
+   * Lets a VM run into the margin. It is frozen again when little of that is left, and
+   * after a second call when half as much is left.
+   */
   release(pid: number): Promise<void>;
   kill(pid: number): Promise<void>;
 }

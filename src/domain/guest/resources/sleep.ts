@@ -25,12 +25,13 @@ export interface DriverSleep {
    * Pauses a sandbox so that its users do not notice: its processes keep their handles, and its
    * host ports stay open.
    * @param options.thaw as for `pause`. The sandbox then sleeps also while it is in use.
+   * @param options.hurry suspends the guest even if its agent is not ready, which may end its streams
    * @returns false when the sandbox is in use, and runs on
    * @throws AppError as `pause`
    */
   begin(
     sandboxId: string,
-    options: { signal: AbortSignal; thaw?: () => Promise<void> },
+    options: { signal: AbortSignal; thaw?: () => Promise<void>; hurry?: AbortSignal },
   ): Promise<boolean>;
   /** Tells the driver that the node has frozen the guest, whose silence so far is then no fault. */
   excuseSilence?(sandboxId: string): Promise<void>;

@@ -34,6 +34,8 @@ import type { MemoryWaits } from "./memory-waits.ts";
 const EXCUSE_MS = 5_000;
 /** Lets the brake see which VMs grow, and the kernel count what an ended VM has freed. */
 const SETTLE_MS = 100;
+/** Time for an order to pass a busy worker and reach a VM's control channel. */
+const ORDER_MS = 500;
 /** Time for a sandbox's operation to end, before another sandbox is chosen. */
 const BUSY_MS = 10_000;
 /** Time in which a guest that is stopped may flush its disks. */
@@ -56,7 +58,9 @@ interface WatchedVm {
   readonly vm: GrowingVm;
   /** Lets it run until `end`, or until `overrun`. */
   readonly release: () => Promise<void>;
-  /** Aborts when it has used up what its release allows. */
+  /** Aborts when it has used up what its release allows. It is then released once more. */
+  readonly hurry: AbortSignal;
+  /** Aborts when it has used up that release too. */
   readonly overrun: AbortSignal;
   readonly end: () => void;
 }
@@ -193,11 +197,18 @@ export class MemoryGuard {
 
   #watch(vm: GrowingVm): WatchedVm {
     const [overrun, done] = [new AbortController(), new AbortController()];
+    const hurry = new AbortController();
     let isReleased = false;
     const watch = async (): Promise<void> => {
       for (;;) {
         const now = (await this.#read(vm.pid))?.vms.find(({ pid }) => pid === vm.pid);
-        if (now?.isReleased === true && now.isFrozen) return overrun.abort();
+        if (now?.isReleased === true && now.isFrozen) {
+          if (hurry.signal.aborted) return overrun.abort();
+          hurry.abort();
+          // The driver's order to suspend the guest must be the first thing that the process does.
+          await this.#context.clock.sleep(ORDER_MS, { signal: done.signal });
+          await this.#brake.release(vm.pid);
+        }
         // A release ends with the shortage, and the next one may begin a moment later.
         if (isReleased && now?.isReleased === false) await this.#brake.release(vm.pid);
         await this.#context.clock.sleep(SETTLE_MS, { signal: done.signal });
@@ -208,11 +219,16 @@ export class MemoryGuard {
       isReleased = true;
       return this.#brake.release(vm.pid);
     };
-    return { vm, release, overrun: overrun.signal, end: () => done.abort() };
+    return { vm, release, hurry: hurry.signal, overrun: overrun.signal, end: () => done.abort() };
   }
 
   /** @returns undefined after a success, and otherwise the end of the reason for a stop */
-  #pause(sandbox: Sandbox, { vm, release, overrun }: WatchedVm, reason: string, wait: MemoryWait) {
+  #pause(
+    sandbox: Sandbox,
+    { vm, release, hurry, overrun }: WatchedVm,
+    reason: string,
+    wait: MemoryWait,
+  ) {
     const { log, registry } = this.#context;
     const fields = { sandbox_id: sandbox.id, reason };
     return new Promise<string | undefined>((resolve) => {
@@ -220,7 +236,7 @@ export class MemoryGuard {
       const pause = async (signal: AbortSignal): Promise<void> => {
         if (sandbox.info.pid !== vm.pid) return resolve(undefined);
         const cause = { pause_reason: reason, memory_wait: wait };
-        await pauseForMemory(this.#context, sandbox, cause, { signal, thaw: release });
+        await pauseForMemory(this.#context, sandbox, cause, { signal, thaw: release, hurry });
         log.warn("a sandbox was paused for lack of memory", fields);
         resolve(undefined);
       };
@@ -232,13 +248,13 @@ export class MemoryGuard {
     });
   }
 
-  async #stop({ vm, release, overrun }: WatchedVm, reason: string, sandboxId?: string) {
+  async #stop({ vm, release, hurry }: WatchedVm, reason: string, sandboxId?: string) {
     const { driver, log, clock } = this.#context;
     log.warn("a guest is stopped for lack of memory", { sandbox_id: sandboxId, reason });
     const late = new AbortController();
-    const signal = AbortSignal.any([overrun, late.signal]);
+    const signal = AbortSignal.any([hurry, late.signal]);
     const stop = async () => {
-      if (!overrun.aborted) await release();
+      if (!hurry.aborted) await release();
       await driver.disks?.stopProcess(vm, new AppError("no_capacity", reason), { signal });
     };
     try {

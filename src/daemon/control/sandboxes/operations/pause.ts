@@ -4,6 +4,7 @@ import {
   refuseEvent,
   toGuestSpec,
   unsupportedError,
+  type DriverSleep,
   type MemoryPause,
   type PauseMode,
   type PauseSandboxRequest,
@@ -100,15 +101,12 @@ export async function pauseLocally(
   }
 }
 
-/**
- * Puts a guest to sleep that must not run on, because its node lacks memory.
- * @param options.thaw lets the process of the frozen VM continue
- */
+/** Puts a guest to sleep that must not run on, because its node lacks memory. */
 export async function pauseForMemory(
   context: SandboxContext,
   sandbox: Sandbox,
   pause: MemoryPause,
-  options: { readonly signal: AbortSignal; readonly thaw: () => Promise<void> },
+  options: Required<Parameters<DriverSleep["begin"]>[1]>,
 ): Promise<void> {
   const { sleep, name } = context.driver;
   if (sleep === undefined) throw unsupportedError(name, "sleep");

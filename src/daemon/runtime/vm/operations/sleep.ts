@@ -74,7 +74,7 @@ export class SleepingSandboxes implements DriverSleep {
 
   async begin(
     sandboxId: string,
-    { signal, thaw }: Parameters<DriverSleep["begin"]>[1],
+    { signal, thaw, hurry }: Parameters<DriverSleep["begin"]>[1],
   ): Promise<boolean> {
     const isForced = thaw !== undefined;
     // On an overloaded host a busy guest gets as little processor time as an idle one.
@@ -82,9 +82,13 @@ export class SleepingSandboxes implements DriverSleep {
     const used = new AbortController();
     try {
       const either = isForced ? signal : AbortSignal.any([signal, used.signal]);
-      await pauseSandbox(this.#vms, sandboxId, { signal: either, thaw }, (live) =>
-        this.#save(live, used, isForced),
-      );
+      await pauseSandbox(this.#vms, sandboxId, { signal: either, thaw }, (live) => {
+        const suspend = () => void live.vm.suspend().catch(() => undefined);
+        hurry?.addEventListener("abort", suspend);
+        return this.#save(live, used, isForced).finally(() =>
+          hurry?.removeEventListener("abort", suspend),
+        );
+      });
       return true;
     } catch (error) {
       this.forget(sandboxId);

@@ -63,6 +63,9 @@ test("a released VM is frozen again before the limit, and all continue when ther
   run(2_000);
   expect(brake.read()!.vms[1]).toMatchObject({ isFrozen: true, isReleased: true });
   expect(freeBytes()).toBeGreaterThan(32 * MIB);
+  brake.release(1);
+  run(2_000);
+  expect(freeBytes() / MIB).toSatisfy((mib: number) => mib > 16 && mib < 32);
   vms[0]!.bytes = 0;
   expect(brake.read()).toBeUndefined();
   expect(vms[1]!.isStopped).toBe(false);
