@@ -77,8 +77,9 @@ export class ServedMounts {
       retry: RETRY.bulk,
       list: () => deps.sandboxes.list().map(({ sandbox_id }) => sandbox_id),
       watch: () => [
-        deps.hub.subscribe(({ type, subject, node_id }) => {
+        deps.hub.subscribe(({ type, subject, node_id, data }) => {
           if (type !== "sandbox" || node_id !== undefined) return;
+          if (data["moved_to"] !== undefined) return this.#leaveSessions(subject);
           this.#settleSessions(subject);
           if (this.#findServed(subject)) this.#queue.hurry(subject);
         }),
@@ -233,6 +234,14 @@ export class ServedMounts {
       // A channel may keep a temporary guest.
       for (const relay of relays) if (!relay.holdsLocks) relay.disconnect();
     }
+  }
+
+  /** The sandbox's next node continues the sessions, with their locks and mappings. */
+  #leaveSessions(id: string): void {
+    const relays = this.#relays.get(id) ?? [];
+    this.#relays.delete(id);
+    for (const relay of relays) relay.disconnect();
+    this.#disconnect(id);
   }
 
   #disconnect(id: string): void {
