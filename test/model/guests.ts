@@ -1,6 +1,7 @@
 /** Commands in guests: the files whose checksums the model knows, and a load during operations. */
 import { createHash } from "node:crypto";
 import { createInterface } from "node:readline";
+import { CHECK_HOLDER, HOLDER_SOCKET } from "../support/memory-holder.ts";
 import { RequestError, type Api } from "./client.ts";
 import { Finding } from "./finding.ts";
 import { reachesVolume, type Model, type Sandbox } from "./model.ts";
@@ -109,18 +110,25 @@ export async function startLoad(api: Api, { id, key }: Sandbox): Promise<() => P
 /** Without the cache, the files on the disk and the volume come from the host. */
 const toReadScript = (
   files: readonly string[],
-) => `: > ${LOAD_FLAG}; echo 1 > /proc/sys/vm/drop_caches
+) => `: > ${LOAD_FLAG}; [ ! -e ${HOLDER_SOCKET} ] || ${CHECK_HOLDER} || exit
+echo 1 > /proc/sys/vm/drop_caches
 [ ! -e ${LOAD_ERROR} ] || { echo "the load has failed:"; busybox cat ${LOAD_ERROR}; exit 1; }
 for file in ${files.join(" ")}; do
   [ -e $file ] || file=/dev/null; files="$files $file"
 done
 exec busybox md5sum $files`;
 
+/** For the summary: calls of `useMemory`, checks of held pages, and checks after a reclaim. */
+export const HOLDER_COUNTS = { uses: 0, checks: 0, reclaims: 0 };
+
 /** Compares a running sandbox's files with the model, which then knows their exact checksums. */
 export async function checkContents(api: Api, sandbox: Sandbox, model: Model): Promise<void> {
   const volume = reachesVolume(model, sandbox) ? model.volumes[sandbox.volume ?? ""] : undefined;
   const script = toReadScript([FILES.memory, FILES.disk, ...(volume ? [FILES.volume] : [])]);
-  const [memory, disk, content] = (await runScript(api, sandbox.id, script)).match(/^\w+/gm) ?? [];
+  const output = await runScript(api, sandbox.id, script);
+  if (output.includes("intact")) HOLDER_COUNTS.checks++;
+  if (output.includes("reclaimed")) HOLDER_COUNTS.reclaims++;
+  const [memory, disk, content] = output.match(/^\w{32}/gm) ?? [];
   const confirm = (place: Place, allowed: readonly string[], found = "no checksum") => {
     if (allowed.includes(found)) return [found];
     const detail = `${sandbox.key} (${sandbox.id}) has ${found}, expected ${allowed.join(" or ")}`;

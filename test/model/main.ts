@@ -10,6 +10,7 @@ import { hideExtraCertificates } from "../support/npm.ts";
 import { Cluster } from "./cluster.ts";
 import type { Finding } from "./finding.ts";
 import { StepGenerator } from "./generator.ts";
+import { HOLDER_COUNTS } from "./guests.ts";
 import { createCounts, EFFECTS, type Counts } from "./limits.ts";
 import { GROUPS, MODELLED_ROUTES } from "./operations/all.ts";
 import { runSequence, type RecordedStep } from "./sequence.ts";
@@ -127,6 +128,8 @@ function printCounts(): void {
     const counts = EFFECTS.map((effect) => `${total[limit][effect]} ${effect}`);
     console.log(`${limit}: ${counts.join(", ")}`);
   }
+  const { uses, checks, reclaims } = HOLDER_COUNTS;
+  console.log(`held memory: ${uses} uses, ${checks} checks, ${reclaims} of them after a reclaim`);
 }
 let passed = 0;
 const continues = () => (options.sequences === undefined ? hasTime() : passed < options.sequences);

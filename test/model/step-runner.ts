@@ -6,6 +6,7 @@ import type { Cluster } from "./cluster.ts";
 import { checkContainer } from "./containers.ts";
 import { awaitAgreement, Finding } from "./finding.ts";
 import { checkContents, startLoad } from "./guests.ts";
+import { useMemory } from "./held-memory.ts";
 import { checkLargeFiles, listPlaces } from "./large-files.ts";
 import { compareLists, readLists } from "./lists.ts";
 import {
@@ -64,6 +65,7 @@ export class StepRunner implements Runner {
   async run(calls: readonly Planned[], step: Omit<Step, "calls">): Promise<Outcome[]> {
     const { limits } = this.cluster;
     limits.beginStep();
+    await this.#prepareSaves(calls, step.hasLoad);
     for (const { plan, node } of calls) {
       if (!("run" in plan)) continue;
       // A procedure may wait for sandboxes to fall asleep, which a load would prevent.
@@ -214,6 +216,15 @@ export class StepRunner implements Runner {
     await checkNetworks(this.cluster.api(NODES[0]), this.model);
     await checkSecrets(this.cluster, this.model);
     this.#checkLogs();
+  }
+
+  /** An operation that needs space for a running sandbox saves its guest. */
+  async #prepareSaves(calls: readonly Planned[], wakes: boolean): Promise<void> {
+    const keys = calls.map(({ plan }) => plan.need && plan.subject);
+    const saved = Object.values(this.model.sandboxes).filter(
+      (one) => keys.includes(one.key) && isRunning(one) && (wakes || !fallsAsleep(one)),
+    );
+    await Promise.all(saved.map((one) => useMemory(this.#anyApi(one.project), one)));
   }
 
   #anyApi(caller: string) {
