@@ -64,7 +64,7 @@ if (wanted.includes("--help") || wanted.includes("-h")) {
     `npm run bench -- [part...]: the figures of docs/reference/figures.md; all parts, or some of\n  ${names}\n` +
       "image-family=GROUP,... measures some of pulls, equal-files, builds, stages, large-builds, children, booted, sequential, runs, python\n" +
       "throughput=GROUP,... measures some of run, e2b, exec, floor, steady, download, output, pause, private, memory, full-node, dockerd-runs, dockerd-copies\n" +
-      "density=GROUP,... measures some of read, pause-read, pause-write, pause-exit, repeat, wakes, full-node, idle-node; the word alone leaves out the release and dockerd\n" +
+      "density=GROUP,... measures some of read, pause-read, pause-write, pause-exit, repeat, wakes, layer-reads, full-node, cold-start, idle-node; the word alone leaves out the release and dockerd\n" +
       "network=COUNT measures that many rounds in place of 7\n" +
       "cold-start=COUNT measures that many rounds in place of 3\n" +
       "image-fleet=COUNT pulls that many images in place of 500",

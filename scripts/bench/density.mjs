@@ -1,11 +1,15 @@
 // Measures what decides how many sandboxes a host runs.
+import { benchColdStart } from "./cold-start.mjs";
 import { benchFullNode } from "./density/full-node.mjs";
 import { benchIdleNode } from "./density/idle-node.mjs";
 import { WORKING_GROUPS, benchWorkingGuests } from "./density/working-guests.mjs";
+import { benchLayerReads } from "./layer-reads.mjs";
 
 /** Each of these starts its own daemons, and returns its rows. */
 const OTHER_GROUPS = {
+  "layer-reads": benchLayerReads,
   "full-node": benchFullNode,
+  "cold-start": benchColdStart,
   "idle-node": benchIdleNode,
 };
 const GROUPS = [...WORKING_GROUPS, ...Object.keys(OTHER_GROUPS)];
