@@ -46,7 +46,9 @@ const check = (name: string) => runShell(a, name, CHECK_HOLDER);
 async function start(name: string, options: string): Promise<void> {
   await cli(`run -d --name ${name} ${options} web sleep 3600`);
   // This also ends the process that serves a host folder.
-  onTestFinished(async () => void (await a.cli(["rm", "-f", name])));
+  onTestFinished(async () => {
+    await a.cli(["rm", "-f", name]);
+  });
   await cli(`cp ${dir}/program ${name}:${HOLDER_PATH}`);
 }
 
