@@ -16,7 +16,7 @@ test("a resumed guest has a layer's MACs, and gets an error for damage after its
   const shell = (script: string) => cli(daemon, "sandbox exec box -- sh -c", script);
   const read = () => shell("dd if=/marked of=/dev/null bs=1M iflag=direct 2>&1; true");
   await cli(daemon, "sandbox run web --id box");
-  await shell("echo MARKER | dd of=/marked bs=2M conv=sync,fsync");
+  await shell("echo MARKER | dd of=/marked bs=8M conv=sync,fsync");
   await cli(daemon, "sandbox pause box");
   await cli(daemon, "sandbox resume box");
   const layer = listDiskFiles(join(daemon.dataDir, "sandboxes/box"))[1]!;
@@ -28,7 +28,13 @@ test("a resumed guest has a layer's MACs, and gets an error for damage after its
     all.filter(({ dir }) => dir.endsWith("/box")),
   );
   expect(readFileSync(`/proc/${vm!.id.pid}/environ`, "utf8")).toContain(`_MACS=${dirname(macs)}\0`);
-  expect(await read()).toContain("2+0 records out");
+  const readFromDisk = () =>
+    Number(/^read_bytes: (\d+)/m.exec(readFileSync(`/proc/${vm!.id.pid}/io`, "utf8"))?.[1]);
+  const before = readFromDisk();
+  expect(await read()).toContain("8+0 records out");
+  expect(readFromDisk() - before, "the resume has kept the host's cache").toBeLessThan(
+    2 * 1024 ** 2,
+  );
 
   // A failing disk changes no write time.
   const time = execFileSync("stat", ["-c", "%y", layer.path], { encoding: "utf8" });

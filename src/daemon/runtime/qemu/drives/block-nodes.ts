@@ -37,7 +37,8 @@ export function toReadOnlyNode(
 ): object | string | null {
   if (top === undefined) return bottom;
   // Nobody writes to it. With locks, one QEMU could keep all others from opening it.
-  const file = { driver: "file", filename: top.path, locking: "off" };
+  // By default, each restore would remove the file from the host's cache, for all of its guests.
+  const file = { driver: "file", filename: top.path, locking: "off", "drop-cache": false };
   if (top.kind === "raw") return { driver: "raw", "read-only": true, file };
   return { driver: "qcow2", "read-only": true, file, backing: toReadOnlyNode(below, bottom) };
 }
