@@ -67,7 +67,7 @@ async function load(channel) {
  * @param rootfs the template's root filesystem as a file, in place of the disk server
  */
 export function bareQemu(pid, work, rootfs) {
-  const file = { driver: "file", filename: rootfs, locking: "off" };
+  const file = { driver: "file", filename: rootfs, locking: "off", "drop-cache": false };
   const rootfsNode = { driver: "raw", "node-name": "rootfs", "read-only": true, file };
   const [program, ...args] = readFileSync(`/proc/${pid}/cmdline`, "utf8")
     .replace(/\{"driver":"nbd"[^\0]*/, () => JSON.stringify(rootfsNode))
