@@ -39,7 +39,7 @@ async function measure(daemon, cgroup, image) {
   // A pause ends the VM's process.
   const paused = sandboxes.filter(({ pid }) => !items.some((one) => one.pid === pid)).length;
   return printRow({
-    name: `${READERS} containers that each read ${READ_MIB} MiB at once, on a node with ${NODE_MIB} MiB`,
+    name: `${READERS} containers of ${sandboxes[0].memory_mib} MiB that each read ${READ_MIB} MiB at once, on a node with ${NODE_MIB} MiB`,
     ours: `${finished} finish in ${seconds.toFixed(0)} s, and ${paused} are paused`,
     ratio: `at most ${peakMib.toFixed(0)} MiB used`,
     target: "all finish, and none is paused",

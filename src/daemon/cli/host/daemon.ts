@@ -110,9 +110,12 @@ To uninstall, with every sandbox and template of this node:
 function readFlags(daemon: Command): DaemonFlags {
   const values = daemon.optsWithGlobals<Record<string, unknown>>();
   const names = ["dataDir", ...daemon.options.map((option) => option.attributeName())];
+  const booleans = daemon.options
+    .filter(({ flags }) => flags.endsWith("[boolean]"))
+    .map((option) => option.attributeName());
   const entries = names.flatMap((name) => {
     const value = values[name];
-    if (value === true && name === "acceptSandboxLoss") return [[name, "true"] as const];
+    if (value === true && booleans.includes(name)) return [[name, "true"] as const];
     if (typeof value !== "string") return [];
     const isPath = value !== "" && /^config$|(Dir|File)$/.test(name);
     return [[name, isPath ? resolve(value) : value] as const];
