@@ -27,7 +27,7 @@ async function startContainer(flags = "") {
 }
 
 it("a busy guest returns a file that it has used once, and keeps a file that it uses again", async () => {
-  const { daemon: keeping } = await startWebDaemon(["--keep-guest-caches", "true"]);
+  const { daemon: keeping } = await startWebDaemon(["--keep-guest-caches"]);
   onTestFinished(() => keeping.remove());
   await keeping.request("POST", "/v1/sandboxes", { template_id: "web", sandbox_id: "keeps" });
   const keeper = watchGuest(keeping, "keeps");

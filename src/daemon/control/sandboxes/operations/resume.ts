@@ -125,6 +125,7 @@ export async function resumeSandbox(
   const start = planStart(context, sandbox, signal);
   assertCapability(driver, boots ? "restart" : "pause");
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
+  context.startLists?.prefetch(originSnapshotId(info), info.project);
   assertHostStays(context);
   context.projectSuspensions?.assertActive(info);
   await withReservation(admission.reserve(info), async () => {
@@ -210,6 +211,7 @@ export async function bootStopped(
   const start = planStart(context, sandbox, signal);
   // A lease lets users copy the intact files out of a sandbox whose image is damaged.
   if (lease === undefined) await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
+  context.startLists?.prefetch(originSnapshotId(info), info.project);
   await admission.assertMayRestart(sandbox, isIdle);
   const others = registry.listSharing(info);
   const { assigned, disks: volumes } = assignDisks(info, context.volumes, others);
