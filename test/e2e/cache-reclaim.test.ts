@@ -18,10 +18,9 @@ beforeAll(async () => void ({ daemon } = await startWebDaemon()));
 afterAll(() => daemon.remove());
 
 async function startContainer(flags = "") {
-  const image = await sharedFolder(
-    "demo-image",
-    async (dir) => void (await assembleDemoImage(dir)),
-  );
+  const image = await sharedFolder("demo-image", async (dir) => {
+    await assembleDemoImage(dir);
+  });
   const output = await operate(daemon, `run -d ${flags}oci:${image}:demo`);
   return watchGuest(daemon, /sb-\w+/.exec(output)![0]);
 }
