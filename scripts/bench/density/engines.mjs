@@ -10,18 +10,6 @@ const sumPrivateMib = (pids) => sum(pids.map((pid) => readPrivateMib({ pid })));
 const readStatus = (dir, field) =>
   Number(new RegExp(`^${field}:\\s+(\\d+)`, "m").exec(readFileSync(`${dir}/status`, "utf8"))[1]);
 
-/** Returns how often each of the process's threads has slept so far. */
-function readSleeps(pid) {
-  return readdirSync(`/proc/${pid}/task`).flatMap((thread) => {
-    try {
-      return [[thread, readStatus(`/proc/${pid}/task/${thread}`, "voluntary_ctxt_switches")]];
-    } catch {
-      // QEMU ends its threads for disk requests when they are idle.
-      return [];
-    }
-  });
-}
-
 /** Returns the MiB of the files that the pause creates. The disk's overlay is only renamed. */
 async function measurePause(daemon, sandbox) {
   const list = (dir) => readdirSync(dir).map((name) => statSync(join(dir, name)));
@@ -46,11 +34,6 @@ export async function startOurEngine(image, { name, main, flags = [] }) {
         shell: (script) => run(daemon, sandbox, "sh", "-ec", script),
         readMib: () => sumPrivateMib(listVmProcesses(sandbox)),
         pause: () => measurePause(daemon, sandbox),
-        /** @returns a function that gives the wakes of QEMU's threads since this call */
-        countWakes() {
-          const before = new Map(readSleeps(sandbox.pid));
-          return () => sum(readSleeps(sandbox.pid).map(([id, now]) => now - (before.get(id) ?? 0)));
-        },
       };
     },
     clear: daemon.deleteSandboxes,

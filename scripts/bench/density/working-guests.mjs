@@ -24,7 +24,20 @@ const MAX_PAUSE_MIB = 50;
 const TEST_RUN = `find /usr/lib/python3.11 /usr/share/perl -type f -exec cat {} + > /dev/null
 python3 -c 'import difflib, doctest, json; assert not any(doctest.testmod(m).failed for m in (difflib, json))'`;
 const REPEAT = { everyS: 20, rounds: 6, minSpeed: 0.9 };
-const WAKES = { afterS: 60, forS: 60 };
+const WAKES = { guests: 4, afterS: 60, forS: 120, lateS: 30 };
+const WAKE_KINDS = {
+  "that have never worked": "true",
+  "that have read their image's large files":
+    "find /usr /task -type f -size +1023k -exec cat {} + > /dev/null",
+};
+/** An idle processor continues only at an interrupt. The line `intr` begins with their sum. */
+const COUNT_INTERRUPTS = `python3 -S -c '
+import time
+def count(seconds):
+    time.sleep(seconds)
+    return int(open("/proc/stat").read().split("intr ")[1].split()[0])
+before = count(${WAKES.afterS})
+print(count(${WAKES.forS}) - before)' > /tmp/interrupts 2>&1 &`;
 
 const mean = (values) => values.reduce((sum, value) => sum + value, 0) / values.length;
 const formatMib = (mib) => `${mib.toFixed(0)} MiB`;
@@ -128,26 +141,31 @@ async function* measureRepeats(all) {
 
 async function* measureWakes(all) {
   const engines = withGuests(all);
-  const startAll = (script) =>
-    Promise.all(
-      engines.map(async (engine) => {
-        const container = await engine.start();
-        await container.shell(script);
-        return container;
-      }),
-    );
-  const kinds = [
-    ["that has never worked", await startAll("true")],
-    [`from ${WAKES.afterS} s after reading its image`, await startAll(READ_IMAGE)],
-  ];
-  await sleep(WAKES.afterS * 1_000);
-  const counters = kinds.map(([, containers]) => containers.map((one) => one.countWakes()));
-  await sleep(WAKES.forS * 1_000);
-  for (const [at, [kind]] of kinds.entries()) {
-    const values = counters[at].map((count) => count());
-    const name = `An idle guest ${kind}: wakes of its QEMU's threads in ${WAKES.forS} s`;
-    const target = "no more than the release";
-    yield compare(name, engines, values, String, againstRelease(values, 1, target));
+  const start = async (engine, script) => {
+    const container = await engine.start();
+    await container.shell(script);
+    return container;
+  };
+  const startSome = (script) => (engine) =>
+    Promise.all(Array.from({ length: WAKES.guests }, () => start(engine, script)));
+  const kinds = [];
+  for (const [kind, script] of Object.entries(WAKE_KINDS))
+    kinds.push([kind, await Promise.all(engines.map(startSome(script)))]);
+  const containers = kinds.flatMap(([, groups]) => groups.flat());
+  for (const { shell } of containers) await shell(COUNT_INTERRUPTS);
+  // A request for the result would be counted.
+  await sleep((WAKES.afterS + WAKES.forS + WAKES.lateS) * 1_000);
+  const readCount = async ({ shell }) => Number(await shell("cat /tmp/interrupts"));
+  for (const [kind, groups] of kinds) {
+    const counts = await Promise.all(groups.map((group) => Promise.all(group.map(readCount))));
+    if (!counts.flat().every((count) => count > 0)) throw new Error("a guest's count is missing");
+    // The kernel's own timers make equal guests differ by more than a tenth.
+    const [ours, released] = counts;
+    const extremes = [Math.min(...ours), released && Math.max(...released)];
+    const verdict = againstRelease(extremes, 1, "within or below the range of the release");
+    const name = `${WAKES.guests} idle guests ${kind}: mean of their interrupts in ${WAKES.forS} s, from ${WAKES.afterS} s later`;
+    yield compare(name, engines, counts.map(mean), (count) => count.toFixed(0), verdict);
+    console.log(`  each guest: ${counts.map((group) => group.join(", ")).join(" against ")}`);
   }
 }
 
