@@ -18,6 +18,8 @@ const FLAGS = ["--log-level", "error", "--sandbox-pool-size", "0"];
 const ROUND_S = "0.8";
 /** For QEMU to translate the guest's code. */
 const WARM_UP_S = "0.3";
+/** Equal guests differ in speed by up to a tenth, so new guests take over after these rounds. */
+const ROUNDS_PER_GUEST = 4;
 const MIN_SPEED = 0.9;
 const MAX_GROWTH_MIB = 1;
 const GUEST_PORT = 9000;
@@ -111,21 +113,32 @@ function compareAfterTraffic(label, guests) {
   return row;
 }
 
-async function compareSpeed(kind, label, guests, rounds) {
-  const [name, unit] = KINDS[kind];
-  const rates = [[], []];
+/** Returns the rates of both guests in each round. */
+async function measureRounds(kind, guests, count) {
   for (const guest of guests) await guest.measure(kind, WARM_UP_S);
-  for (let round = 0; round < rounds; round++)
-    for (const at of round % 2 === 0 ? [0, 1] : [1, 0])
-      rates[at].push(await guests[at].measure(kind, ROUND_S));
+  const rounds = [];
+  while (rounds.length < count) {
+    const rates = [];
+    for (const at of rounds.length % 2 === 0 ? [0, 1] : [1, 0])
+      rates[at] = await guests[at].measure(kind, ROUND_S);
+    rounds.push(rates);
+  }
+  return rounds;
+}
+
+function compareSpeed(kind, label, rounds) {
+  const [name, unit] = KINDS[kind];
+  const rates = [0, 1].map((at) => rounds.map((round) => round[at]));
   const [ours, theirs] = rates.map(median);
+  // A shared host's speed drifts by a fifth within a minute, but little within one round.
+  const ratio = median(rounds.map(([one, other]) => one / other));
   const row = printRow({
-    name: `${name} ${label}, median of ${rounds}`,
+    name: `${name} ${label}, median of ${rounds.length} rounds`,
     ours: `${ours.toFixed(0)} ${unit}`,
     reference: `${theirs.toFixed(0)} ${unit} of release ${RELEASE}`,
-    ratio: (ours / theirs).toFixed(2),
+    ratio: ratio.toFixed(2),
     target: `at least ${MIN_SPEED}`,
-    met: ours / theirs >= MIN_SPEED,
+    met: ratio >= MIN_SPEED,
   });
   console.log(
     `  each run: ${rates.map((all) => all.map(Math.round).join(", ")).join(" against ")}`,
@@ -133,7 +146,21 @@ async function compareSpeed(kind, label, guests, rounds) {
   return row;
 }
 
-export async function benchNetwork(rounds = "7") {
+async function compareUnderRules(label, startGuests, count) {
+  const rounds = Object.fromEntries(Object.keys(KINDS).map((kind) => [kind, []]));
+  const rows = [];
+  for (let done = 0; done < count; done += ROUNDS_PER_GUEST) {
+    const guests = await startGuests();
+    const memory = `Private memory of QEMU + filter ${label}, after one request`;
+    if (done === 0) rows.push(compareMemory(memory, guests));
+    for (const [kind, all] of Object.entries(rounds))
+      all.push(...(await measureRounds(kind, guests, Math.min(ROUNDS_PER_GUEST, count - done))));
+    if (done === 0) rows.push(compareAfterTraffic(label, guests));
+  }
+  return [...rows, ...Object.entries(rounds).map(([kind, all]) => compareSpeed(kind, label, all))];
+}
+
+export async function benchNetwork(rounds = "12") {
   if (!/^[1-9]\d*$/.test(rounds)) throw new Error(`network=${rounds}: give a number of rounds`);
   const release = await prepareRelease(RELEASE);
   const { openSmallInternet } = await importTypeScript("test/support/small-internet.ts");
@@ -154,14 +181,15 @@ export async function benchNetwork(rounds = "7") {
       sides.push({ daemon: await startDaemon([...FLAGS, ...flags], namespace, [], main) });
     for (const side of sides) side.templateId = await createTemplate(side.daemon, reference);
     for (const [label, rules] of Object.entries(RULES)) {
-      const guests = [];
-      for (const side of sides) guests.push(await startGuest(side, rules, { client, namespace }));
-      const memory = `Private memory of QEMU + filter ${label}, after one request`;
-      rows.push(compareMemory(memory, guests));
-      for (const kind of Object.keys(KINDS))
-        rows.push(await compareSpeed(kind, label, guests, Number(rounds)));
-      rows.push(compareAfterTraffic(label, guests));
-      for (const { daemon } of sides) await daemon.deleteSandboxes();
+      const startGuests = async () => {
+        const guests = [];
+        for (const side of sides) {
+          await side.daemon.deleteSandboxes();
+          guests.push(await startGuest(side, rules, { client, namespace }));
+        }
+        return guests;
+      };
+      rows.push(...(await compareUnderRules(label, startGuests, Number(rounds))));
     }
     return rows;
   } finally {
