@@ -20,9 +20,9 @@ export interface Routes {
         label?: string | undefined;
         /** part of the id, name or image */
         text?: string | undefined;
-        /** only those that this project owns */
+        /** only the objects that this project owns */
         project?: string | undefined;
-        /** without it, both are listed */
+        /** default: both kinds */
         kind?: "template" | "snapshot" | undefined;
       };
     };
@@ -52,7 +52,7 @@ export interface Routes {
     };
     response: Job;
   };
-  /** Make replicas again. Existing ones stay in service until the new ones are ready */
+  /** Make a template's replicas again. The old replicas stay in service until the new ones are ready */
   "POST /v1/templates/{id}/redo": {
     request: {
       params: {
@@ -90,7 +90,7 @@ export interface Routes {
       template_id: string;
     };
   };
-  /** The stored create request, with a fresh request id */
+  /** The template's stored create request, with a fresh request id */
   "GET /v1/templates/{id}/request": {
     request: {
       params: {
@@ -164,7 +164,7 @@ export interface Routes {
         sha256: string;
       };
       query?: {
-        /** the project that has uploaded it; default: that of the token */
+        /** the project that owns the upload; default: the token's project */
         project?: string | undefined;
       };
     };
@@ -186,16 +186,16 @@ export interface Routes {
     response: {
       /** largest first */
       items: Array<{
-        /** the name under which it was uploaded */
+        /** the hash under which the archive was uploaded */
         sha256: string;
-        /** the project in whose disk quota it counts */
+        /** the project whose disk quota the upload counts towards */
         project?: string;
         size_bytes: number;
-        /** the nodes that have it */
+        /** the nodes that have the upload */
         nodes: Array<string>;
-        /** when it is deleted, unless it is used before */
+        /** when the upload is deleted, unless it is used before then */
         expires_at: string;
-        /** active jobs that build with it */
+        /** active jobs that need the upload */
         used_by: Array<string>;
       }>;
       unanswered: Array<{
@@ -216,7 +216,7 @@ export interface Routes {
   "POST /v1/images/inspect": {
     request: {
       query?: {
-        /** as for FROM: a local image or template of that name comes first */
+        /** resolves the name as a Dockerfile's FROM does: the cluster's own image or template comes before a registry */
         as_parent?: boolean | undefined;
       };
       body: InspectImageRequest;
@@ -230,7 +230,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Find the template in which commands of an image run, or create it with the role write. It expires when unused */
+  /** Find the template that runs an image's commands. With the role `write`, a missing template is created; it expires when unused */
   "POST /v1/images/template": {
     request: {
       body: ImageTemplateRequest;
@@ -249,22 +249,22 @@ export interface Routes {
       items: Array<Image>;
     };
   };
-  /** Give an image a further name, which another image may have had */
+  /** Give an image a further name, taking the name from any image that has it */
   "PUT /v1/images": {
     request: {
       body: NameImageRequest;
     };
     response: Image;
   };
-  /** Remove a name of an image, and with the last name its template */
+  /** Remove a name of an image. Removing the last name deletes the image's template */
   "DELETE /v1/images": {
     request: {
       query: {
         /** a reference such as debian:13, or a template's id */
         name: string;
-        /** also all names of an id, and the names of an image that has sandboxes */
+        /** for an id, removes all its names; also removes the names of an image that has sandboxes */
         force?: boolean | undefined;
-        /** also all names of an id, unless it has sandboxes */
+        /** for an id, removes all its names, unless the image has sandboxes */
         all_names?: boolean | undefined;
       };
     };
@@ -283,7 +283,7 @@ export interface Routes {
       next_token?: string;
     };
   };
-  /** A tag's template, and its previous ones */
+  /** One tag, with its current and previous templates */
   "GET /v1/tags/{name}": {
     request: {
       params: {
@@ -292,7 +292,7 @@ export interface Routes {
     };
     response: Tag;
   };
-  /** Create a tag, or move it to another template, optionally only if it points to a given one */
+  /** Create a tag or move it to another template, optionally only if it points to an expected template */
   "PUT /v1/tags/{name}": {
     request: {
       params: {
@@ -343,7 +343,7 @@ export interface Routes {
     };
     response: Template;
   };
-  /** Protect a template from deletion, even a forced one, or end the protection */
+  /** Protect a template from deletion, even from a forced deletion, or end the protection */
   "PUT /v1/templates/{id}/protection": {
     request: {
       params: {
@@ -355,7 +355,7 @@ export interface Routes {
     };
     response: Template;
   };
-  /** Let all projects run a template, or take that back */
+  /** Let all projects run a template, or end the sharing */
   "PUT /v1/templates/{id}/sharing": {
     request: {
       params: {
@@ -433,7 +433,7 @@ export interface Routes {
     };
     response: Job;
   };
-  /** Stream of the job's events: snapshot, then job, progress and log, and finally end */
+  /** Stream a job's events: first `snapshot`, then `job`, `progress` and `log`, and finally `end` */
   "GET /v1/jobs/{id}/events": {
     request: {
       params: {
@@ -451,7 +451,7 @@ export interface Routes {
         /** the `read_to` of the previous page, or a line's sequence */
         after?: string | undefined;
         limit?: number | string | undefined;
-        /** only the lines that this node keeps, by its id or address */
+        /** only the lines that one node keeps; the value is that node's id or address */
         node?: string | undefined;
       };
     };
@@ -466,7 +466,7 @@ export interface Routes {
       }>;
     };
   };
-  /** Cancel the job. It ends FAILED */
+  /** Cancel a job, which then ends as FAILED */
   "POST /v1/jobs/{id}/cancel": {
     request: {
       params: {
@@ -475,7 +475,7 @@ export interface Routes {
     };
     response: Job;
   };
-  /** Root filesystem artifacts by id: all of them, or one page */
+  /** Root filesystem artifacts, ordered by id: all of them, or one page */
   "GET /v1/artifacts": {
     request: {
       query?: {
@@ -539,20 +539,20 @@ export interface Routes {
       };
     };
   };
-  /** Import a bundle. Nothing of it is visible until all of it has been verified */
+  /** Import a bundle. Nothing is visible until the whole bundle has been verified */
   "POST /v1/import": {
     request: {
       query?: {
-        /** import under this id instead of its own */
+        /** import under this id instead of the id in the bundle */
         template_id?: string | undefined;
         /** import under a new id */
         new_id?: boolean | undefined;
         display_name?: string | undefined;
-        /** nodes that may have it, separated by commas */
+        /** nodes that may store the import, separated by commas */
         distribution_scope?: string | undefined;
-        /** only some nodes hold the template's image whole */
+        /** only some nodes store the template's whole image */
         on_demand?: boolean | undefined;
-        /** with on_demand: nodes that hold the image whole */
+        /** with on_demand: number of nodes that store the whole image */
         copies?: number | string | undefined;
         /** peer ids of additional trusted keys, besides the members' */
         trust?: string | undefined;
@@ -566,18 +566,18 @@ export interface Routes {
   "POST /v1/backup": {
     request: {
       query?: {
-        /** files to include; irreplaceable: those that no registry's image can rebuild */
+        /** which files to include; irreplaceable: the files that cannot be rebuilt from a registry's image */
         files?: "none" | "irreplaceable" | "all" | undefined;
         /** include the volumes of all nodes, with their snapshots */
         volumes?: boolean | undefined;
       };
     };
   };
-  /** Restore a backup. Nothing changes until all of it has been verified */
+  /** Restore a backup. Nothing changes until the whole backup has been verified */
   "POST /v1/restore": {
     request: {
       query?: {
-        /** add what is missing, although there are templates already */
+        /** adds what is missing to a cluster that already has templates */
         merge?: boolean | undefined;
       };
       /** content-type: application/x-tar */
@@ -595,25 +595,25 @@ export interface Routes {
     request: unknown;
     response: Bucket;
   };
-  /** Let the data be collected that only another cluster, such as a lost one, has used */
+  /** Release the bucket's data that only another cluster, such as a lost cluster, has used, so that it is deleted */
   "DELETE /v1/bucket/clusters/{id}": {
     request: {
       params: {
         id: string;
       };
       query?: {
-        /** also while this cluster has pending uploads */
+        /** releases the data even while this cluster has pending uploads */
         accept_data_loss?: boolean | undefined;
       };
     };
     response: Bucket;
   };
-  /** Remove unreferenced artifacts whose grace period is over, now */
+  /** Remove the unreferenced artifacts whose grace period is over, without waiting for the next collection */
   "POST /v1/gc": {
     request: {
       query?: {
         dry_run?: boolean | undefined;
-        /** remove only this entry of a dry run, permanently and despite any reason to keep it */
+        /** an entry from a dry run. Only that entry is removed, permanently and despite any reason to keep it */
         remove?: string | undefined;
       };
     };
@@ -640,7 +640,7 @@ export interface Routes {
     };
     response: ArtifactWhy;
   };
-  /** The users of a template or snapshot, and the reasons why it is not ready on a node */
+  /** What uses a template or snapshot, and why it is not ready on a node */
   "GET /v1/templates/{id}/why": {
     request: {
       params: {
@@ -649,7 +649,7 @@ export interface Routes {
     };
     response: TemplateWhy;
   };
-  /** Keep an artifact that is about to be removed. Possible until its copies are gone */
+  /** Keep an artifact that is about to be removed. This works until its last copy is gone */
   "POST /v1/artifacts/{id}/undelete": {
     request: {
       params: {
@@ -663,15 +663,15 @@ export interface Routes {
     request: {
       query?: {
         dry_run?: boolean | undefined;
-        /** replaces the configured value */
+        /** overrides the setting retention_keep_last */
         keep_last?: number | string | undefined;
-        /** replaces the configured value, for example 720h */
+        /** overrides the setting retention_unused_ttl, for example 720h */
         unused_ttl?: string | undefined;
       };
     };
     response: RetentionReport;
   };
-  /** Templates by nodes: whether each replica matches the versions on its node */
+  /** For each template and node, whether the replica matches the node's versions */
   "GET /v1/compat": {
     request: {
       query?: {
@@ -719,7 +719,7 @@ export interface Routes {
     request: unknown;
     response: Resnapshot;
   };
-  /** Continue after a failure. Does nothing if it has not stopped */
+  /** Continue the replacement of stale replicas after a failure. Does nothing unless the replacement has stopped */
   "POST /v1/compat/resnapshot/resume": {
     request: unknown;
     response: Resnapshot;
@@ -731,7 +731,7 @@ export interface Routes {
     };
     response: ResolveResult;
   };
-  /** Start a sandbox from a template's snapshot: on this node if it can, unless `node` says otherwise */
+  /** Start a sandbox from a template or snapshot. By default it starts on this node if possible */
   "POST /v1/sandboxes": {
     request: {
       body: RunSandboxRequest;
@@ -742,25 +742,25 @@ export interface Routes {
   "GET /v1/sandboxes": {
     request: {
       query?: {
-        /** includes those that were deleted within the last day, with the reason of their end */
+        /** includes the sandboxes that were deleted within the last day, with the reason of their end */
         all?: boolean | undefined;
-        /** those of all nodes; those of the nodes in `unanswered` are `unreachable` */
+        /** lists the sandboxes of all nodes; those of a node in `unanswered` have `unreachable` */
         cluster?: boolean | undefined;
-        /** those of this member, whichever node is asked */
+        /** only the sandboxes of this member, whichever node gets the request */
         node?: string | undefined;
         /** one or more, separated by commas */
         status?: string | undefined;
         /** KEY or KEY=VALUE; repeat it for more */
         label?: string | ReadonlyArray<string> | undefined;
-        /** only those whose `owner` is this CLIENT or CLIENT:ID */
+        /** only the objects whose `owner` is this CLIENT or CLIENT:ID */
         owner?: string | undefined;
-        /** id of the template or snapshot that they run on */
+        /** only the sandboxes that run on the template or snapshot with this id */
         template?: string | undefined;
         name?: string | undefined;
-        /** only those that this project owns */
+        /** only the objects that this project owns */
         project?: string | undefined;
         started_after?: string | undefined;
-        /** which come first; newest by default */
+        /** which sandboxes come first; default: the newest */
         order?: "newest" | "oldest" | undefined;
         limit?: number | string | undefined;
         next_token?: string | undefined;
@@ -782,20 +782,20 @@ export interface Routes {
         id: string;
       };
       query?: {
-        /** includes those that were deleted within the last day, with the reason of their end */
+        /** includes the sandboxes that were deleted within the last day, with the reason of their end */
         all?: boolean | undefined;
       };
     };
     response: Sandbox;
   };
-  /** End a sandbox */
+  /** Delete a sandbox */
   "DELETE /v1/sandboxes/{id}": {
     request: {
       params: {
         id: string;
       };
       query?: {
-        /** also deletes its anonymous volumes, unless another sandbox needs them */
+        /** also deletes the sandbox's anonymous volumes, unless another sandbox needs them */
         volumes?: boolean | undefined;
       };
     };
@@ -830,7 +830,7 @@ export interface Routes {
     };
     response: Sandbox;
   };
-  /** Let a paused sandbox continue, or give a running one more time */
+  /** Resume a paused sandbox, or extend the timeout of a running sandbox */
   "POST /v1/sandboxes/{id}/resume": {
     request: {
       params: {
@@ -872,7 +872,7 @@ export interface Routes {
       items: Array<ForkedSandbox>;
     };
   };
-  /** Replace the rules for what a running sandbox may reach */
+  /** Replace a running sandbox's network rules */
   "PUT /v1/sandboxes/{id}/network": {
     request: {
       params: {
@@ -968,16 +968,16 @@ export interface Routes {
         sandbox_id: string;
         /** false if the process has no input, or its input was ended */
         stdin?: boolean;
-        /** of the next byte of output; absent if the guest cannot continue an attachment */
+        /** position of the next byte of output; absent if the guest cannot continue after a lost connection */
         position?: number;
       };
       stdout?: string;
       stderr?: string;
       exited?: {
         code: number;
-        /** 0 if it exited normally */
+        /** 0 if the process exited normally */
         signal: number;
-        /** present if `timeout_s` has ended it */
+        /** present if `timeout_s` ended the process */
         timed_out?: boolean;
       };
       error?: {
@@ -985,7 +985,7 @@ export interface Routes {
         detail: string;
         reason?: string;
       };
-      /** bytes of input that the process has got */
+      /** bytes of input that the process has received */
       input_taken?: number;
       config?: SandboxConfig;
     };
@@ -1021,7 +1021,7 @@ export interface Routes {
     };
     line: ProcessEvent;
   };
-  /** Send the body to a process as input, while it arrives */
+  /** Stream the request's body to a process as its input */
   "POST /v1/sandboxes/{id}/processes/{pid}/input": {
     request: {
       params: {
@@ -1084,9 +1084,9 @@ export interface Routes {
       stderr?: string;
       exited?: {
         code: number;
-        /** 0 if it exited normally */
+        /** 0 if the process exited normally */
         signal: number;
-        /** present if `timeout_s` has ended it */
+        /** present if `timeout_s` ended the process */
         timed_out?: boolean;
       };
       error?: {
@@ -1097,7 +1097,7 @@ export interface Routes {
       config?: (SandboxConfig) & (unknown);
     };
   };
-  /** Give a stopped sandbox a guest without its command, until the request's body ends */
+  /** Boot a stopped sandbox without its command, and keep it running until the request's body ends */
   "POST /v1/sandboxes/{id}/lease": {
     request: {
       params: {
@@ -1115,9 +1115,9 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
         path: string;
-        /** gives a tar archive, whose names begin with the path's last part */
+        /** returns a tar archive, whose names begin with the path's last part */
         archive?: boolean | undefined;
       };
     };
@@ -1129,17 +1129,17 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
         path: string;
         /** the body is a tar archive, plain or gzipped, and the path a folder */
         archive?: boolean | undefined;
         /** creates the folder for the archive */
         create?: boolean | undefined;
-        /** keeps the owners of the archive, whatever `user` says */
+        /** keeps the owners that the archive has, whatever `user` says */
         owners?: boolean | undefined;
         /** owner of new files and folders; root by default */
         user?: string | undefined;
-        /** octal mode of a single file; by default a new file gets 644, and others keep theirs */
+        /** octal mode of a single file; by default a new file gets 644, and an existing file keeps its mode */
         mode?: string | undefined;
       };
       /** content-type: application/octet-stream */
@@ -1154,7 +1154,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
         path: string;
       };
     };
@@ -1167,7 +1167,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
         path: string;
       };
     };
@@ -1180,7 +1180,7 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
         path: string;
       };
     };
@@ -1215,9 +1215,9 @@ export interface Routes {
         id: string;
       };
       query: {
-        /** absolute, or from the working folder of commands; ~ is the home of their user */
+        /** absolute, or relative to the working folder of commands; ~ is the home of their user */
         path: string;
-        /** also watches the folders below it */
+        /** also watches all subfolders */
         recursive?: boolean | undefined;
       };
     };
@@ -1242,11 +1242,11 @@ export interface Routes {
       query?: {
         /** default: 30 */
         timeout_s?: number | string | undefined;
-        /** waits for its deletion */
+        /** waits for the sandbox's deletion */
         deleted?: boolean | undefined;
-        /** waits until its main command has another end than the one of this time, or any for `none`; `now` stands for its last end */
+        /** waits for a new end of the main command instead. The value is the time of the last end that the caller knows, `none` if the command has never ended, or `now` for its latest end */
         after?: string | undefined;
-        /** gives two lines: the sandbox at once, and again when the wait is over */
+        /** returns two lines: the sandbox at once, and again when the wait is over */
         follow?: boolean | undefined;
       };
     };
@@ -1280,7 +1280,7 @@ export interface Routes {
       }>;
     };
   };
-  /** Connect to a port of a sandbox: both bodies stream at the same time */
+  /** Connect to a port of a sandbox. The request's and the response's body stream at the same time */
   "POST /v1/sandboxes/{id}/ports/{port}": {
     request: {
       params: {
@@ -1288,9 +1288,9 @@ export interface Routes {
         port: number;
       };
       query?: {
-        /** where the server sees its client; default: loopback */
+        /** where the client appears to come from, for the server in the sandbox; default: loopback */
         from?: "loopback" | "outside" | undefined;
-        /** udp: each datagram follows its length plus 8 and a client's number, as uint32le */
+        /** udp: each datagram is preceded by two uint32le values: its length plus 8, and a number that identifies the client */
         protocol?: "tcp" | "udp" | undefined;
       };
       /** content-type: application/octet-stream */
@@ -1304,7 +1304,7 @@ export interface Routes {
         id: string;
       };
       query?: {
-        /** streams what comes later, too */
+        /** also streams later output */
         follow?: boolean | undefined;
         /** begins with this many last lines */
         tail?: number | string | undefined;
@@ -1314,7 +1314,7 @@ export interface Routes {
         since_ms?: number | string | undefined;
         /** false leaves out the kernel's messages */
         kernel?: boolean | undefined;
-        /** gives one event a line, with the source and time of the bytes */
+        /** returns one event per line, with the source and time of the bytes */
         events?: boolean | undefined;
       };
     };
@@ -1326,17 +1326,17 @@ export interface Routes {
     };
     response: Volume;
   };
-  /** The volumes of all nodes, by name; those of nodes in `unanswered` are `unreachable` */
+  /** The volumes of all nodes, by name. Volumes of a node in `unanswered` have `unreachable` */
   "GET /v1/volumes": {
     request: {
       query?: {
-        /** only those whose `owner` is this CLIENT or CLIENT:ID */
+        /** only the objects whose `owner` is this CLIENT or CLIENT:ID */
         owner?: string | undefined;
       };
     };
     response: VolumeList;
   };
-  /** One volume of any node, and the sandboxes that have it */
+  /** One volume of any node, and the sandboxes that use it */
   "GET /v1/volumes/{name}": {
     request: {
       params: {
@@ -1352,13 +1352,13 @@ export interface Routes {
         name: string;
       };
       query?: {
-        /** also refuse for a stopped sandbox with `volumes` */
+        /** also refuses if a stopped sandbox names the volume in `volumes` */
         if_unused?: boolean | undefined;
       };
     };
     response: undefined;
   };
-  /** Grow a volume, also while sandboxes have it */
+  /** Enlarge a volume, even while sandboxes use it */
   "POST /v1/volumes/{name}/resize": {
     request: {
       params: {
@@ -1368,7 +1368,7 @@ export interface Routes {
     };
     response: Volume;
   };
-  /** Keep a volume on a number of nodes. Responds when another one has its present state */
+  /** Keep a volume on a number of nodes. Responds when another node has a current copy */
   "PUT /v1/volumes/{name}/copies": {
     request: {
       params: {
@@ -1378,14 +1378,14 @@ export interface Routes {
     };
     response: Volume;
   };
-  /** Give a volume of a lost node to another node, as of its last copy */
+  /** Continue a lost node's volume on another node, from its last copy */
   "POST /v1/volumes/{name}/recover": {
     request: {
       params: {
         name: string;
       };
       body?: {
-        /** also from a checkpoint after which it has run on; make sure that its old node is off */
+        /** also recovers from an outdated checkpoint, which loses all later changes; make sure that the old node is off */
         accept_data_loss?: boolean | undefined;
       };
     };
@@ -1420,7 +1420,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Return a volume that no sandbox has to a snapshot; its size and snapshots stay */
+  /** Roll an unused volume back to a snapshot. Its size and its snapshots do not change */
   "POST /v1/volumes/{name}/rollback": {
     request: {
       params: {
@@ -1441,7 +1441,7 @@ export interface Routes {
   "GET /v1/networks": {
     request: {
       query?: {
-        /** only those whose `owner` is this CLIENT or CLIENT:ID */
+        /** only the objects whose `owner` is this CLIENT or CLIENT:ID */
         owner?: string | undefined;
       };
     };
@@ -1458,22 +1458,22 @@ export interface Routes {
     };
     response: Network;
   };
-  /** Delete a network that has no sandboxes, or with its sandboxes */
+  /** Delete a network. It must be empty, unless its sandboxes are deleted or disconnected too */
   "DELETE /v1/networks/{name}": {
     request: {
       params: {
         name: string;
       };
       query?: {
-        /** CLIENT or CLIENT:ID: sandboxes of this `owner` whose main command does not run lose the network */
+        /** CLIENT or CLIENT:ID: first disconnects the sandboxes of this `owner` whose main command does not run */
         disconnect?: string | undefined;
-        /** first delete its sandboxes, with their disks */
+        /** first deletes the network's sandboxes, with their disks */
         with_sandboxes?: boolean | undefined;
       };
     };
     response: undefined;
   };
-  /** Pause the sandboxes of a network, and of the networks that they connect it to */
+  /** Pause the sandboxes of a network, and of the networks that shared members connect to it */
   "POST /v1/networks/{name}/pause": {
     request: {
       params: {
@@ -1482,7 +1482,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Resume the sandboxes of a network, and of the networks that they connect it to */
+  /** Resume the sandboxes of a network, and of the networks that shared members connect to it */
   "POST /v1/networks/{name}/resume": {
     request: {
       params: {
@@ -1491,7 +1491,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Copy a network and those connected to it, with their running sandboxes and open connections */
+  /** Copy a network and the networks that shared members connect to it, with their running sandboxes and open connections */
   "POST /v1/networks/{name}/fork": {
     request: {
       params: {
@@ -1588,7 +1588,7 @@ export interface Routes {
       stream: Uint8Array | AsyncIterable<Uint8Array>;
     };
   };
-  /** Let a sandbox respond to FUSE requests from one of its volumes, for the `folder` of another */
+  /** Serve one of a sandbox's volumes by FUSE, so that another sandbox can mount the volume through its `folder` route */
   "POST /v1/sandboxes/{id}/volume-server": {
     request: {
       params: {
@@ -1612,20 +1612,20 @@ export interface Routes {
     };
     response: MovedSandbox;
   };
-  /** Give a durable sandbox of a lost node to another node, as of its last checkpoint */
+  /** Continue a lost node's durable sandbox on another node, from its last checkpoint */
   "POST /v1/sandboxes/{id}/recover": {
     request: {
       params: {
         id: string;
       };
       body?: {
-        /** also from a checkpoint after which it has run on; make sure that its old node is off */
+        /** also recovers from an outdated checkpoint, which loses all later changes; make sure that the old node is off */
         accept_data_loss?: boolean | undefined;
       };
     };
     response: RecoveredSandbox;
   };
-  /** Move a volume that no sandbox has to another node */
+  /** Move a volume to another node. No sandbox may have it attached */
   "POST /v1/volumes/{name}/move": {
     request: {
       params: {
@@ -1635,7 +1635,7 @@ export interface Routes {
     };
     response: MovedVolume;
   };
-  /** Sandboxes that use a snapshot or template now, from all nodes: all, or one page */
+  /** The refs of the sandboxes that use a snapshot or template, from all nodes. A ref prevents its deletion */
   "GET /v1/snapshots/{id}/runtime-refs": {
     request: {
       params: {
@@ -1658,7 +1658,7 @@ export interface Routes {
       }>;
     };
   };
-  /** The newest active ref of a sandbox, from any node */
+  /** A sandbox's newest active ref to its template or snapshot, from any node */
   "GET /v1/runtime-refs": {
     request: {
       query: {
@@ -1686,7 +1686,7 @@ export interface Routes {
       released: number;
     };
   };
-  /** Report the sandboxes that another runtime has on this node, or why it can't list them */
+  /** Report the sandboxes that another runtime has on this node, or the error that prevents listing them */
   "PUT /v1/nodes/self/runtime-refs": {
     request: {
       body: ObservedRuntimeRefs;
@@ -1723,7 +1723,7 @@ export interface Routes {
         sandbox_id?: string | undefined;
         /** only snapshots with this display name */
         name?: string | undefined;
-        /** only those that this project owns */
+        /** only the objects that this project owns */
         project?: string | undefined;
         /** one of PENDING, CREATING, READY, PARTIALLY_READY, FAILED, DELETING; DELETING snapshots are hidden by default */
         status?: string | undefined;
@@ -1772,7 +1772,7 @@ export interface Routes {
       items: Array<string>;
     };
   };
-  /** Deliver a snapshot to other nodes. Responds when they can start a sandbox from it */
+  /** Deliver a snapshot to other nodes. Responds when they can start a sandbox from the snapshot */
   "POST /v1/snapshots/{id}/nodes": {
     request: {
       params: {
@@ -1782,7 +1782,7 @@ export interface Routes {
     };
     response: SnapshotOperation;
   };
-  /** Keep a snapshot on a number of nodes. Responds when they have it, or as many as can */
+  /** Keep a snapshot on a number of nodes. Responds when that many nodes have it, or as many as possible */
   "PUT /v1/snapshots/{id}/copies": {
     request: {
       params: {
@@ -1792,7 +1792,7 @@ export interface Routes {
     };
     response: SnapshotCopies;
   };
-  /** Restart the time after which an unused snapshot expires */
+  /** Restart the countdown to an unused snapshot's expiry */
   "POST /v1/snapshots/{id}/renew": {
     request: {
       params: {
@@ -1856,17 +1856,17 @@ export interface Routes {
         id: string;
       };
       query?: {
-        /** continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a template that no image can make again */
+        /** continues even if the node has sandboxes, volumes, the only copy of a snapshot, or a template that cannot be rebuilt from an image */
         accept_data_loss?: boolean | undefined;
       };
     };
     response: undefined;
   };
-  /** What the cluster, a node or a project has used lately. A project's token gets only its own */
+  /** Recent resource use of the cluster, a node or a project. A project's token gets only that project's use */
   "GET /v1/history": {
     request: {
       query?: {
-        /** hour (default), with a point every 30 s, or day, with one every 10 min */
+        /** hour (default), with a point every 30 s, or day, with a point every 10 min */
         range?: "hour" | "day" | undefined;
         /** only this node; default: the sum of all nodes */
         node?: string | undefined;
@@ -1876,19 +1876,19 @@ export interface Routes {
     };
     response: History;
   };
-  /** What each node uses now */
+  /** The current resource use of each node */
   "GET /v1/history/latest": {
     request: unknown;
     response: NodeUseList;
   };
-  /** What a sandbox has used of its hosts lately */
+  /** A sandbox's recent resource use on its hosts */
   "GET /v1/sandboxes/{id}/history": {
     request: {
       params: {
         id: string;
       };
       query?: {
-        /** hour (default), with a point every 30 s, or day, with one every 10 min */
+        /** hour (default), with a point every 30 s, or day, with a point every 10 min */
         range?: "hour" | "day" | undefined;
       };
     };
@@ -1916,7 +1916,7 @@ export interface Routes {
       items: Array<RefusedMessage>;
     };
   };
-  /** Acknowledge the reports of what was lost with members, which ends them on all nodes */
+  /** Acknowledge the reports of data that was lost with members, which removes the reports on all nodes */
   "DELETE /v1/cluster/losses": {
     request: unknown;
     response: {
@@ -1953,14 +1953,14 @@ export interface Routes {
     };
     response: Connected;
   };
-  /** Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only its snapshots of sandboxes. With `force` it leaves even without a quorum, and keeps everything. With `move` it first gives all its data to other nodes */
+  /** Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only its snapshots of sandboxes. With `force`, it leaves even without a quorum, and keeps everything. With `move`, it first moves all its data to other nodes */
   "POST /v1/cluster/leave": {
     request: {
       query?: {
         force?: boolean | undefined;
-        /** continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a template that no image can make again */
+        /** continues even if the node has sandboxes, volumes, the only copy of a snapshot, or a template that cannot be rebuilt from an image */
         accept_data_loss?: boolean | undefined;
-        /** first drain the node, and move away all that only it has; the response comes at the end, and the node's contents have the progress. Safe to repeat */
+        /** first drains the node, and moves away all data that no other node has. The response comes at the end; GET /v1/nodes/{id}/contents shows the progress. Safe to repeat */
         move?: boolean | ReadonlyArray<boolean> | undefined;
         /** with move: fail after this time; default: 3600 */
         timeout_s?: number | string | undefined;
@@ -1968,7 +1968,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Drain a node: it leads no jobs and gets no new templates, sandboxes or volumes. Or end the draining */
+  /** Drain a node, so that it leads no jobs and gets no new templates, sandboxes or volumes, or end the drain */
   "POST /v1/nodes/{id}/drain": {
     request: {
       params: {
@@ -1977,13 +1977,13 @@ export interface Routes {
       body: {
         /** true by default */
         drained?: boolean | undefined;
-        /** the node moves its sandboxes and volumes away; its contents have the progress */
+        /** also moves the node's sandboxes and volumes away; GET /v1/nodes/{id}/contents shows the progress */
         move?: boolean | undefined;
       };
     };
     response: undefined;
   };
-  /** The sandboxes and volumes of a node, also of one that is down */
+  /** The sandboxes and volumes of a node, even if the node is down */
   "GET /v1/nodes/{id}/contents": {
     request: {
       params: {
@@ -1992,7 +1992,7 @@ export interface Routes {
     };
     response: NodeContents;
   };
-  /** Artifacts that are being distributed, and the share that each node has */
+  /** Artifacts that are being distributed, and how much of each the nodes have */
   "GET /v1/swarms": {
     request: unknown;
     response: {
@@ -2015,14 +2015,14 @@ export interface Routes {
     request: unknown;
     response: AccessTokenList;
   };
-  /** Create an access token. From the first one on, requests over TCP need a token at every node */
+  /** Create an access token. Once the first token exists, requests over TCP need a token at every node */
   "POST /v1/tokens": {
     request: {
       body: CreateAccessTokenRequest;
     };
     response: CreatedAccessToken;
   };
-  /** Delete all access tokens, so that everything is as before the first one */
+  /** Delete all access tokens, so that access works as it did before the first token */
   "DELETE /v1/tokens": {
     request: unknown;
     response: undefined;
@@ -2041,7 +2041,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Projects by name. A project's token gets only its own */
+  /** Projects by name. A project's token gets only its own project */
   "GET /v1/projects": {
     request: unknown;
     response: ProjectList;
@@ -2062,7 +2062,7 @@ export interface Routes {
     };
     response: Project;
   };
-  /** Change the settings of a project. Those that the request lacks stay */
+  /** Change the settings of a project. Settings that the request leaves out keep their values */
   "PUT /v1/projects/{name}": {
     request: {
       params: {
@@ -2091,7 +2091,7 @@ export interface Routes {
     };
     response: SuspensionReport;
   };
-  /** End a project's suspension, and continue the sandboxes that it has paused */
+  /** End a project's suspension, and resume the sandboxes that the suspension paused */
   "POST /v1/projects/{name}/resume": {
     request: {
       params: {
@@ -2101,7 +2101,7 @@ export interface Routes {
     };
     response: SuspensionReport;
   };
-  /** How far each node is with a project's last suspension or resume */
+  /** Each node's progress with a project's last suspension or resume */
   "GET /v1/projects/{name}/suspension": {
     request: {
       params: {
@@ -2119,17 +2119,17 @@ export interface Routes {
     };
     response: ProjectQuota;
   };
-  /** What projects have consumed on all nodes. A project's token gets only its own */
+  /** What projects have consumed on all nodes. A project's token gets only its own project's usage */
   "GET /v1/usage": {
     request: {
       query?: {
-        /** only this project, which may be deleted */
+        /** only this project; it may be a deleted project */
         project?: string | undefined;
         /** an age such as 2h or 7d, or a date; default: the start of the month */
         since?: string | undefined;
         /** an age or a date; default: now */
         until?: string | undefined;
-        /** one row for each of these, in UTC; default: total */
+        /** the period that each row covers, in UTC; default: total */
         period?: "total" | "month" | "day" | "hour" | undefined;
         format?: "json" | "csv" | undefined;
       };
@@ -2142,7 +2142,7 @@ export interface Routes {
       query?: {
         /** an age such as 2h or 7d, or a date */
         since?: string | undefined;
-        /** the same */
+        /** an age such as 2h or 7d, or a date */
         until?: string | undefined;
         /** part of the caller's name */
         actor?: string | undefined;
@@ -2172,13 +2172,13 @@ export interface Routes {
     };
     response: AuditReport;
   };
-  /** Stream of changes. Begins with hello or resync, then sends one event per change */
+  /** Stream changes. The first event is `hello` or `resync`, and then each change has one event */
   "GET /v1/events": {
     request: {
       query?: {
         /** event types, separated by commas */
         types?: string | undefined;
-        /** as Last-Event-ID */
+        /** same as the header Last-Event-ID */
         since?: string | undefined;
       };
     };
@@ -2283,7 +2283,7 @@ export interface Routes {
   "GET /v1/doctor": {
     request: {
       query?: {
-        /** also sends this server a HEAD request, through the node's proxy; needs admin */
+        /** also sends a HEAD request to this server, through the node's proxy; needs the role `admin` */
         url?: string | undefined;
       };
     };
@@ -2492,7 +2492,7 @@ export type AccessTokenList = {
     state: "active" | "expired" | "revoked";
     [field: string]: unknown;
   }>;
-  /** requests over TCP need a token, also for reading; true since the first token */
+  /** requests over TCP need a token, also for reading; true once the first token has been created */
   required: boolean;
 };
 
@@ -2507,7 +2507,7 @@ export type AcquireRuntimeRefRequest = {
 
 export type AdoptedCompat = {
   template_id: string;
-  /** replicas that took over the versions of their node */
+  /** replicas that now have the versions of their node */
   updated: number;
   /** nodes of these replicas */
   nodes: Array<string>;
@@ -2523,7 +2523,7 @@ export type Artifact = {
   ext4_size_bytes: number;
   data_bytes: number;
   entries: number;
-  /** what an image that is stored in chunks consists of, from its base up; images that have a part with the same key share its bytes */
+  /** the parts of an image that is stored in chunks, beginning with its base; parts with the same key are stored once for all images */
   parts?: Array<{
     key: string;
     bytes: number;
@@ -2541,22 +2541,22 @@ export type Artifact = {
     labels: Record<string, string>;
     start?: {
       command?: string;
-      /** repeated until it exits with 0 */
+      /** command that is repeated until it exits with 0 */
       ready?: string;
       [field: string]: unknown;
     };
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: Array<string>;
       /** default: 30 s */
       interval_ms?: number;
       /** default: 30 s */
       timeout_ms?: number;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number;
     };
     stop_signal?: string;
@@ -2580,14 +2580,14 @@ export type Artifact = {
     epoch: number;
   };
   built_on?: string;
-  /** a file of this template's booted guest, kept until its other nodes have fetched it */
+  /** present if the artifact is a file of this template's saved guest; it is kept until the template's other nodes have fetched it */
   base_of?: {
     template_id: string;
     generation: number;
   };
-  /** absent if its builder did not sign it */
+  /** absent if the node that built the artifact did not sign it */
   provenance?: {
-    /** the image as it was named; of a committed sandbox: its template's */
+    /** the image's reference as it was given; for a committed sandbox, that of the sandbox's template */
     image_ref: string;
     /** blank for a committed sandbox */
     image_digest: string;
@@ -2596,11 +2596,11 @@ export type Artifact = {
     builder: string;
     node_id: string;
     built_at: string;
-    /** what else determined the bytes */
+    /** further settings that affected the artifact's content */
     options: Record<string, string>;
     /** SHA-256 of the list of packages */
     packages_digest?: string;
-    /** peer id of the node's key; it contains the public key */
+    /** peer id of the signing node, which contains its public key */
     key: string;
     /** Ed25519, in base64 */
     signature: string;
@@ -2609,7 +2609,7 @@ export type Artifact = {
   created_at: string;
   updated_at: string;
   holders: Array<string>;
-  /** what it takes on the responding node if it is there, with its shared chunks */
+  /** disk space on the responding node, including shared chunks; absent if that node lacks the artifact */
   disk_bytes?: number;
   /** who signed the provenance; only when a single artifact is requested */
   provenance_status?: "unknown" | "member" | "foreign" | "invalid";
@@ -2648,7 +2648,7 @@ export type AuditPage = {
     node_id: string;
     sequence: number;
     at: string;
-    /** socket, token:NAME, page:SESSION, anonymous */
+    /** the caller: socket, token:NAME, page:SESSION or anonymous */
     actor: string;
     /** method and route, such as DELETE /v1/templates/{id} */
     action: string;
@@ -2660,9 +2660,9 @@ export type AuditPage = {
     details?: Record<string, unknown>;
     [field: string]: unknown;
   }>;
-  /** there may be older rows, even if items is short */
+  /** present if there may be older rows, even if this page is not full */
   next_token?: string;
-  /** pass it as `after` for what comes later */
+  /** pass this value as `after` to get the rows that are written later */
   read_to: string;
   /** nodes whose rows are missing here */
   unanswered: Array<{
@@ -2675,16 +2675,16 @@ export type AuditReport = {
   intact: boolean;
   nodes: Array<{
     intact: boolean;
-    /** sequence of the last row */
+    /** sequence number of the last row */
     rows?: number;
-    /** rows from before the chain, which proves nothing of them */
+    /** number of old rows without a hash, which cannot be verified */
     unchained?: number;
     head?: string;
     /** first row that is wrong or missing */
     sequence?: number;
     reason?: string;
     node_id: string;
-    /** earlier states of its trail that other nodes had recorded */
+    /** number of earlier ends of the node's trail that other nodes had recorded */
     witnessed: number;
     [field: string]: unknown;
   }>;
@@ -2700,9 +2700,9 @@ export type BatchEvent = {
     code: string;
     detail: string;
   };
-  /** of the sandbox or error, from 1; results come as they happen */
+  /** number of the sandbox in the batch, from 1; results arrive in the order in which the starts end */
   index?: number;
-  /** the last line */
+  /** present in the last line */
   done?: {
     started: number;
     failed: number;
@@ -2710,23 +2710,23 @@ export type BatchEvent = {
 };
 
 export type Bucket = {
-  /** with the prefix; blank if the responding node has no bucket */
+  /** the bucket's URL with the prefix; blank if the responding node has no bucket */
   url: string;
   /** identifies the key without revealing it; blank if it is unknown */
   key_id: string;
-  /** why the bucket cannot be used; the rest is then empty */
+  /** why the bucket cannot be used; the other fields are then empty */
   problem?: string;
-  /** images, snapshots and checkpoints in use that the bucket has */
+  /** number of images, snapshots and checkpoints that are in use and stored in the bucket */
   stored_count: number;
   pending_count: number;
   /** what is not in the bucket yet; at most 1000 */
   pending: Array<{
     kind: "image" | "snapshot" | "checkpoint";
-    /** for an image, a template or snapshot that uses it */
+    /** for an image: the id of a template or snapshot that uses the image */
     id: string;
     reason: string;
   }>;
-  /** clusters with the same key, such as a lost one, whose data stays until released */
+  /** other clusters that have used the bucket with the same key, such as a lost cluster; their data stays until it is released */
   other_clusters: Array<{
     id: string;
     entry_count: number;
@@ -2737,7 +2737,7 @@ export type BuildCache = {
   items: Array<{
     id: string;
     node_id: string;
-    /** a file that several steps share counts for the earliest of them */
+    /** disk space of the step; a file that several steps share counts for the earliest step */
     bytes: number;
     /** a running build needs the step */
     in_use: boolean;
@@ -2753,7 +2753,7 @@ export type BuildCache = {
 export type BuildTemplateRequest = {
   request_id?: string | undefined;
   display_name?: string | undefined;
-  /** promoted to the template when it is READY */
+  /** tags that move to the template when it is READY */
   tags?: ReadonlyArray<string> | undefined;
   labels?: Record<string, string> | undefined;
   stages: ReadonlyArray<{
@@ -2768,16 +2768,16 @@ export type BuildTemplateRequest = {
       force?: boolean | undefined;
       partial?: boolean | undefined;
       type: "run";
-      /** program and arguments, not expanded */
+      /** program and arguments, without expansion of variables */
       words: ReadonlyArray<string>;
-      /** instead of the stage's user */
+      /** runs the program as this user instead of the stage's user */
       user?: string | undefined;
       /** standard input of the program */
       input?: string | undefined;
-      /** the program gets their placeholders */
+      /** secrets whose placeholders the program gets */
       secrets?: ReadonlyArray<{
         name: string;
-        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
         variable?: string | undefined;
       }> | undefined;
     } | {
@@ -2804,7 +2804,7 @@ export type BuildTemplateRequest = {
       partial?: boolean | undefined;
       type: "user";
       name: string;
-      /** creates the user, with a home and all rights of sudo, if there is none */
+      /** creates the user if missing, with a home folder and full sudo rights */
       create?: boolean | undefined;
     } | {
       at?: string | undefined;
@@ -2814,41 +2814,41 @@ export type BuildTemplateRequest = {
       upload?: string | undefined;
       /** name or number of an earlier stage */
       stage?: string | undefined;
-      /** paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names */
+      /** paths in the archive or stage; a folder stands for its content. `*`, `?` and `[…]` are wildcards */
       sources: ReadonlyArray<string>;
-      /** a folder if it ends in a slash, is one, or there are several sources */
+      /** the destination. It is treated as a folder if it ends with a slash, if it is an existing folder, or if there are several sources */
       to: string;
       /** user or user:group; the stage's user by default */
       owner?: string | undefined;
-      /** without `owner`: entries keep theirs from the archive or stage */
+      /** without `owner`: files keep the owners that they have in the archive or stage */
       keep_owner?: boolean | undefined;
       /** paths to leave out, relative to each source, as in .dockerignore */
       exclude?: ReadonlyArray<string> | undefined;
       mode?: string | undefined;
       /** instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX` */
       chmod?: string | undefined;
-      /** with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders */
+      /** with `stage`: also copies each source's parent folders, beginning after `/./` if the path has that; `**` matches any folders */
       parents?: boolean | undefined;
-      /** with `upload`: another upload with the modification time of each entry, in seconds, as a big-endian float of 8 bytes. It is no part of the build cache's key */
+      /** with `upload`: a second upload that has each entry's modification time in seconds, as an 8-byte big-endian float. The times do not affect the build cache */
       times?: string | undefined;
     }>;
   }>;
-  /** by the `image` of a stage: the digest to pull from its registry, whatever its tag is */
+  /** maps a stage's `image` to the digest that is pulled for it, wherever its tag points */
   image_digests?: Record<string, string> | undefined;
   image_changes?: {
-    /** null removes that of the parent */
+    /** null removes the parent image's health check */
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: ReadonlyArray<string>;
       /** default: 30 s */
       interval_ms?: number | undefined;
       /** default: 30 s */
       timeout_ms?: number | undefined;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number | undefined;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number | undefined;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number | undefined;
     } | null | undefined;
     stop_signal?: string | undefined;
@@ -2861,7 +2861,7 @@ export type BuildTemplateRequest = {
     labels?: Record<string, string> | undefined;
     exposed_udp_ports?: ReadonlyArray<number> | undefined;
   } | undefined;
-  /** only this architecture and those of variants; default: those of the nodes */
+  /** builds only this architecture and those in `variants`; default: the architectures of the nodes */
   platform?: string | undefined;
   /** with platform: the steps for other architectures */
   variants?: {
@@ -2878,16 +2878,16 @@ export type BuildTemplateRequest = {
           force?: boolean | undefined;
           partial?: boolean | undefined;
           type: "run";
-          /** program and arguments, not expanded */
+          /** program and arguments, without expansion of variables */
           words: ReadonlyArray<string>;
-          /** instead of the stage's user */
+          /** runs the program as this user instead of the stage's user */
           user?: string | undefined;
           /** standard input of the program */
           input?: string | undefined;
-          /** the program gets their placeholders */
+          /** secrets whose placeholders the program gets */
           secrets?: ReadonlyArray<{
             name: string;
-            /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+            /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
             variable?: string | undefined;
           }> | undefined;
         } | {
@@ -2914,7 +2914,7 @@ export type BuildTemplateRequest = {
           partial?: boolean | undefined;
           type: "user";
           name: string;
-          /** creates the user, with a home and all rights of sudo, if there is none */
+          /** creates the user if missing, with a home folder and full sudo rights */
           create?: boolean | undefined;
         } | {
           at?: string | undefined;
@@ -2924,39 +2924,39 @@ export type BuildTemplateRequest = {
           upload?: string | undefined;
           /** name or number of an earlier stage */
           stage?: string | undefined;
-          /** paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names */
+          /** paths in the archive or stage; a folder stands for its content. `*`, `?` and `[…]` are wildcards */
           sources: ReadonlyArray<string>;
-          /** a folder if it ends in a slash, is one, or there are several sources */
+          /** the destination. It is treated as a folder if it ends with a slash, if it is an existing folder, or if there are several sources */
           to: string;
           /** user or user:group; the stage's user by default */
           owner?: string | undefined;
-          /** without `owner`: entries keep theirs from the archive or stage */
+          /** without `owner`: files keep the owners that they have in the archive or stage */
           keep_owner?: boolean | undefined;
           /** paths to leave out, relative to each source, as in .dockerignore */
           exclude?: ReadonlyArray<string> | undefined;
           mode?: string | undefined;
           /** instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX` */
           chmod?: string | undefined;
-          /** with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders */
+          /** with `stage`: also copies each source's parent folders, beginning after `/./` if the path has that; `**` matches any folders */
           parents?: boolean | undefined;
-          /** with `upload`: another upload with the modification time of each entry, in seconds, as a big-endian float of 8 bytes. It is no part of the build cache's key */
+          /** with `upload`: a second upload that has each entry's modification time in seconds, as an 8-byte big-endian float. The times do not affect the build cache */
           times?: string | undefined;
         }>;
       }>;
       image_changes?: {
-        /** null removes that of the parent */
+        /** null removes the parent image's health check */
         health_check?: {
-          /** exits with 0 if all is well */
+          /** exit code 0 means healthy */
           command: ReadonlyArray<string>;
           /** default: 30 s */
           interval_ms?: number | undefined;
           /** default: 30 s */
           timeout_ms?: number | undefined;
-          /** failures do not count for this long */
+          /** time after the start in which failed checks do not count */
           start_period_ms?: number | undefined;
-          /** within the start period; default: 5 s */
+          /** interval during the start period; default: 5 s */
           start_interval_ms?: number | undefined;
-          /** failures in a row that make it unhealthy; default: 3 */
+          /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
           retries?: number | undefined;
         } | null | undefined;
         stop_signal?: string | undefined;
@@ -2982,16 +2982,16 @@ export type BuildTemplateRequest = {
           force?: boolean | undefined;
           partial?: boolean | undefined;
           type: "run";
-          /** program and arguments, not expanded */
+          /** program and arguments, without expansion of variables */
           words: ReadonlyArray<string>;
-          /** instead of the stage's user */
+          /** runs the program as this user instead of the stage's user */
           user?: string | undefined;
           /** standard input of the program */
           input?: string | undefined;
-          /** the program gets their placeholders */
+          /** secrets whose placeholders the program gets */
           secrets?: ReadonlyArray<{
             name: string;
-            /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+            /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
             variable?: string | undefined;
           }> | undefined;
         } | {
@@ -3018,7 +3018,7 @@ export type BuildTemplateRequest = {
           partial?: boolean | undefined;
           type: "user";
           name: string;
-          /** creates the user, with a home and all rights of sudo, if there is none */
+          /** creates the user if missing, with a home folder and full sudo rights */
           create?: boolean | undefined;
         } | {
           at?: string | undefined;
@@ -3028,39 +3028,39 @@ export type BuildTemplateRequest = {
           upload?: string | undefined;
           /** name or number of an earlier stage */
           stage?: string | undefined;
-          /** paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names */
+          /** paths in the archive or stage; a folder stands for its content. `*`, `?` and `[…]` are wildcards */
           sources: ReadonlyArray<string>;
-          /** a folder if it ends in a slash, is one, or there are several sources */
+          /** the destination. It is treated as a folder if it ends with a slash, if it is an existing folder, or if there are several sources */
           to: string;
           /** user or user:group; the stage's user by default */
           owner?: string | undefined;
-          /** without `owner`: entries keep theirs from the archive or stage */
+          /** without `owner`: files keep the owners that they have in the archive or stage */
           keep_owner?: boolean | undefined;
           /** paths to leave out, relative to each source, as in .dockerignore */
           exclude?: ReadonlyArray<string> | undefined;
           mode?: string | undefined;
           /** instead of `mode`: a change in chmod's symbolic notation, such as `u=rwX,go=rX` */
           chmod?: string | undefined;
-          /** with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders */
+          /** with `stage`: also copies each source's parent folders, beginning after `/./` if the path has that; `**` matches any folders */
           parents?: boolean | undefined;
-          /** with `upload`: another upload with the modification time of each entry, in seconds, as a big-endian float of 8 bytes. It is no part of the build cache's key */
+          /** with `upload`: a second upload that has each entry's modification time in seconds, as an 8-byte big-endian float. The times do not affect the build cache */
           times?: string | undefined;
         }>;
       }>;
       image_changes?: {
-        /** null removes that of the parent */
+        /** null removes the parent image's health check */
         health_check?: {
-          /** exits with 0 if all is well */
+          /** exit code 0 means healthy */
           command: ReadonlyArray<string>;
           /** default: 30 s */
           interval_ms?: number | undefined;
           /** default: 30 s */
           timeout_ms?: number | undefined;
-          /** failures do not count for this long */
+          /** time after the start in which failed checks do not count */
           start_period_ms?: number | undefined;
-          /** within the start period; default: 5 s */
+          /** interval during the start period; default: 5 s */
           start_interval_ms?: number | undefined;
-          /** failures in a row that make it unhealthy; default: 3 */
+          /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
           retries?: number | undefined;
         } | null | undefined;
         stop_signal?: string | undefined;
@@ -3076,41 +3076,41 @@ export type BuildTemplateRequest = {
   } | undefined;
   start?: {
     command?: string | undefined;
-    /** run every 2 seconds until it exits with 0; then the snapshot is taken */
+    /** command that runs every 2 seconds until it exits with 0; then the guest is saved */
     ready?: string | undefined;
   } | undefined;
-  /** must respond over HTTP before the snapshot; any response without `path` */
+  /** HTTP check that must succeed before the guest is saved; without `path`, any response is enough */
   probe?: {
     port: number;
     path?: string | undefined;
     timeout_ms?: number | undefined;
     failure_threshold?: number | undefined;
   } | undefined;
-  /** runs every step again */
+  /** runs every step again, without the cache */
   force?: boolean | undefined;
-  /** makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name. An unchanged build on templates gets an ended job with the same template */
+  /** makes an image that /v1/images lists. Its sandboxes start without a command, it is stored on demand, and it expires if it has no name. Repeating an unchanged build that is based on templates returns a finished job with the same template */
   as_image?: boolean | undefined;
-  /** for images from the first image's registry */
+  /** login for the registry of the first image; other registries do not get it */
   registry_username?: string | undefined;
   registry_password?: string | undefined;
   /** 10Gi by default */
   writable_layer_size?: string | undefined;
-  /** of the build and of sandboxes; 2000m by default */
+  /** processors of the build and of the template's sandboxes; default: 2000m */
   cpu?: string | undefined;
-  /** of the build and of sandboxes; 2000Mi by default */
+  /** memory of the build and of the template's sandboxes; default: 2000Mi */
   memory?: string | undefined;
   exposed_ports?: ReadonlyArray<number> | undefined;
   cube_network_config?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
-  /** what the steps may reach */
+  /** network rules of the steps */
   step_network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
@@ -3119,7 +3119,7 @@ export type BuildTemplateRequest = {
   } | undefined;
   /** HTTP rules of the steps */
   step_rules?: ReadonlyArray<{
-    /** for the request log; default: its position */
+    /** name in the request log; default: the rule's position */
     name?: string | undefined;
     action: "allow" | "deny";
     /** default: all hosts */
@@ -3129,9 +3129,9 @@ export type BuildTemplateRequest = {
     methods?: ReadonlyArray<string> | undefined;
     /** * stands for any characters, also for /; default: all paths */
     path?: string | undefined;
-    /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+    /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
     headers?: Record<string, string> | undefined;
-    /** removed from responses, as secrets are */
+    /** values that are masked in responses, as secrets are */
     hidden_values?: ReadonlyArray<string> | undefined;
   }> | undefined;
   /** added to /etc/hosts while the steps run */
@@ -3139,16 +3139,16 @@ export type BuildTemplateRequest = {
     name: string;
     address: string;
   }> | undefined;
-  /** of the steps' commands; -1: no limit */
+  /** resource limits of the steps' commands; -1: no limit */
   step_ulimits?: ReadonlyArray<{
     name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
     soft: number;
     hard: number;
   }> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
-  /** only some nodes hold the image, and store only what the steps have changed; default: on_demand_builds of the node that gets the request */
+  /** only some nodes store the image, and they add only the chunks that the steps have changed; default: the setting on_demand_builds of the node that gets the request */
   on_demand?: boolean | undefined;
-  /** with on_demand: nodes that hold the image whole; default 2 */
+  /** with on_demand: number of nodes that store the whole image; default: 2 */
   copies?: number | undefined;
   /** delete the template after it has had no sandbox on any node for this many seconds */
   expire_after_s?: number | undefined;
@@ -3158,7 +3158,7 @@ export type Caller = {
   actor: string;
   role: string;
   project?: string;
-  /** with the role use: patterns of the templates that it may run */
+  /** with the role `use`: patterns of the templates that the token may run */
   templates?: Array<string>;
 };
 
@@ -3175,34 +3175,34 @@ export type ChangeProcessRequest = {
 export type ChangeProjectRequest = {
   /** sandboxes that run at once in the cluster; null: no limit */
   max_sandboxes?: number | null | undefined;
-  /** sum of the memory sizes of its running sandboxes; null: no limit */
+  /** sum of the memory sizes of the project's running sandboxes; null: no limit */
   max_memory_mib?: number | null | undefined;
-  /** sum of the processors of its running sandboxes; null: no limit */
+  /** sum of the processors of the project's running sandboxes; null: no limit */
   max_cpus?: number | null | undefined;
-  /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+  /** size of the project's sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
   max_disk_bytes?: number | null | undefined;
   /** time that one sandbox may run, over all its resumes; null: no limit */
   max_lifetime_s?: number | null | undefined;
   /** time after which a paused sandbox is deleted; null: no limit */
   max_paused_s?: number | null | undefined;
-  /** private networks; null: no limit */
+  /** number of private networks; null: no limit */
   max_networks?: number | null | undefined;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null | undefined;
-  /** rules that must allow a destination besides each guest's own; null: no rules */
+  /** rules that a destination must pass besides each guest's own rules; null: no rules */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | null | undefined;
-  /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+  /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
   max_disk_bytes_per_s?: number | null | undefined;
-  /** highest disk_iops of each of its guests; null: no ceiling */
+  /** highest disk_iops of each of the project's guests; null: no ceiling */
   max_disk_iops?: number | null | undefined;
-  /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+  /** highest network_bytes_per_s of each of the project's guests; null: no ceiling */
   max_network_bytes_per_s?: number | null | undefined;
   /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
   sleep_after_s?: number | null | undefined;
@@ -3210,61 +3210,61 @@ export type ChangeProjectRequest = {
   durable?: boolean | null | undefined;
   /** default of checkpoint_every_s for new durable sandboxes; null: no default */
   checkpoint_every_s?: number | null | undefined;
-  /** folders of the hosts below which its tokens may name images; default: none */
+  /** folders on the hosts in which the project's tokens may name local images; default: none */
   image_paths?: ReadonlyArray<string> | undefined;
-  /** loopback and private addresses that its registries and webhooks may have: HOST, HOST:PORT or CIDR; default: none */
+  /** loopback and private addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
   private_addresses?: ReadonlyArray<string> | undefined;
-  /** registries for which its pulls use the nodes' saved logins; default: none */
+  /** registries for which the project's pulls use the nodes' saved logins; default: none */
   registry_logins?: ReadonlyArray<string> | undefined;
 };
 
 export type ChangeWebhookRequest = {
-  /** receives the events; only its origin is shown again, as the rest may be secret */
+  /** URL that receives the events; responses show only its origin, because the rest may be secret */
   url?: string | undefined;
   /** types of events, or groups such as sandbox.*; default: all */
   events?: ReadonlyArray<string> | undefined;
-  /** signs the events; default: a new one */
+  /** secret that signs the events; default: a generated secret */
   secret?: string | undefined;
-  /** attempts until an event is dropped; default: 36, a day */
+  /** attempts until an event is dropped; default: 36, which take about a day */
   attempts?: number | undefined;
 };
 
 export type ChangedEgress = {
   sandbox_id: string;
   name?: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   template_id: string;
   generation?: number;
   snapshot_id?: string;
-  /** the sandbox that it is a copy of */
+  /** present for a fork: the original sandbox */
   forked_from?: string;
   node_id: string;
-  /** the node that had it before its last move */
+  /** the sandbox's node before its last move */
   moved_from?: string;
-  /** how often it has moved; absent if never */
+  /** number of moves between nodes; absent if there were none */
   move_count?: number;
-  /** labels that its start has asked of its node; they also limit its moves */
+  /** node labels that the start request demanded; they also limit the sandbox's moves */
   node_labels?: Record<string, string>;
   status: "STARTING" | "RUNNING" | "PAUSED" | "STOPPED" | "DELETED";
   /** the problem, if the sandbox exists but cannot be used */
   note?: string;
-  /** in lists: its node does not respond, and the status is the last known one */
+  /** only in lists: the sandbox's node does not respond, so `status` is the last known status */
   unreachable?: boolean;
-  /** what it may reach; absent without rules */
+  /** the sandbox's network rules; absent if it has none */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   };
-  /** its secrets, HTTP rules and upstream proxy, without values */
+  /** the sandbox's secrets, HTTP rules and upstream proxy, without secret values */
   egress?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: Array<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -3274,12 +3274,12 @@ export type ChangedEgress = {
       methods?: Array<string>;
       /** * stands for any characters, also for /; default: all paths */
       path?: string;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string>;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: Array<string>;
     }>;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -3290,63 +3290,63 @@ export type ChangedEgress = {
     };
     secrets?: Array<{
       name: string;
-      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
       variable?: string;
     }>;
   };
-  /** present while its networks give it no way out: the rules that apply once they do */
+  /** the sandbox's own network rules, while its private networks cut it off from the outside. They apply again when it joins a network that is not internal */
   suspended_network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   };
-  /** rules of its template that hold as well, because the role use cannot lift them */
+  /** network rules from the sandbox's template that a token with the role `use` could not replace. A destination must pass every set, and `network` too */
   inherited_network?: Array<{
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   }>;
-  /** the disks of its last start */
+  /** the volumes that were attached as disks at the sandbox's last start */
   volumes?: Array<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
-    /** many sandboxes can read a volume at once, if none has it to write */
+    /** many sandboxes can read a volume at once, as long as no sandbox writes to it */
     read_only?: boolean;
   }>;
-  /** volumes that it may share with others */
+  /** volumes that other sandboxes may use at the same time */
   mounts?: Array<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
     read_only?: boolean;
-    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    /** a folder or file in the volume, which is mounted instead of the whole volume; it must exist at the start */
     subpath?: string;
-    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    /** an empty volume gets the files, owner and mode that the image has at the path; applies only until the main command first starts */
     fill?: boolean;
-    /** the volume is deleted with the sandbox, by delete_when or on request */
+    /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
-  /** volumes whose files are still on the disk of a container of 0.3.0 */
+  /** volumes whose files are still on the sandbox's own disk, where release 0.3.0 put them */
   deferred_mounts?: Array<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
     read_only?: boolean;
-    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    /** a folder or file in the volume, which is mounted instead of the whole volume; it must exist at the start */
     subpath?: string;
-    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    /** an empty volume gets the files, owner and mode that the image has at the path; applies only until the main command first starts */
     fill?: boolean;
-    /** the volume is deleted with the sandbox, by delete_when or on request */
+    /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
   /** the client program that manages the object; this grants no access */
@@ -3356,71 +3356,71 @@ export type ChangedEgress = {
     /** tells instances of that client apart */
     id?: string;
   };
-  /** present for a temporary guest of the daemon: volume or image */
+  /** present for a temporary guest that gives access to files: volume or image */
   purpose?: string;
-  /** its guest runs only for a lease, and stops with the last lease */
+  /** present while a stopped sandbox is booted without its command, as by POST /v1/sandboxes/{id}/lease; the guest stops when the last lease ends */
   lease?: {
-    /** its restart policy applies again afterwards */
+    /** the sandbox's restart policy applies again when the last lease ends */
     restarts: boolean;
   };
-  /** a problem of a sandbox that can be used */
+  /** a problem that does not keep the sandbox from being used */
   warning?: string;
-  /** why it ended */
+  /** why the sandbox ended */
   end?: {
     reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
     exit_code?: number;
-    /** the signal that killed its command */
+    /** the signal that killed the sandbox's command */
     signal?: number;
     detail?: string;
-    /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+    /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
     exceeded?: string;
     at: string;
     [field: string]: unknown;
   };
-  /** present if a client has given it a main command */
+  /** state of the main command; present if a client has set one */
   main?: {
-    /** it has not been started since the sandbox's last boot */
+    /** the main command has not been started since the sandbox's last boot */
     pending?: boolean;
-    /** its last start */
+    /** when the main command was last started */
     started_at?: string;
-    /** how it ended before the sandbox's last boot */
+    /** how the main command ended before the sandbox's last boot */
     earlier_end?: {
       reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
       exit_code?: number;
-      /** the signal that killed its command */
+      /** the signal that killed the sandbox's command */
       signal?: number;
       detail?: string;
-      /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+      /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
       exceeded?: string;
       at: string;
       [field: string]: unknown;
     };
-    /** why it could not be started */
+    /** why the main command could not be started */
     error?: {
       code: string;
       detail: string;
     };
-    /** present if it has a health check */
+    /** present if the main command has a health check */
     health?: "starting" | "healthy" | "unhealthy";
     [field: string]: unknown;
   };
-  /** present while a start is unfinished: its goal */
+  /** the goal of an unfinished start; absent once the start has ended */
   wanted?: {
-    /** a guest with its command, only a guest, or after a stop no guest */
+    /** command: a guest that runs the command; idle: a guest without the command; stopped: no guest, because a stop has cancelled the start */
     state: "command" | "idle" | "stopped";
     cause: "creation" | "request" | "policy" | "resume" | "rollback" | "lease";
-    /** a boot leaves out the template's own command */
+    /** the guest boots without the template's own command */
     boots_idle?: boolean;
-    /** the timeout from the boot on */
+    /** the sandbox's timeout, counted from the boot */
     timeout_s?: number;
-    /** what a shutdown has left of a stop's grace period */
+    /** rest of the grace period of a stop that the host's shutdown interrupted */
     grace_s?: number;
     /** the paused sandbox has yet to boot from its disk */
     resumes?: boolean;
-    /** the networks that the sandbox has yet to join, and the role of its creator */
+    /** the networks that the sandbox has yet to join, and the role of the caller that created the sandbox */
     joins?: {
       networks: Array<{
-        /** besides the sandbox's name and host name */
+        /** further names, besides the sandbox's name and host name */
         aliases?: Array<string>;
         /** default: the first free address */
         address?: string;
@@ -3429,7 +3429,7 @@ export type ChangedEgress = {
           name: string;
           alias: string;
         }>;
-        /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+        /** the guest resolves members' names at 127.0.0.11, and eth0 gets this network's address; default: true with `guest.container` */
         name_server?: boolean;
         name: string;
       }>;
@@ -3441,9 +3441,9 @@ export type ChangedEgress = {
   };
   /** absent: amd64 */
   architecture?: string;
-  /** the template of which template_id is a variant */
+  /** present if template_id is a variant for another architecture: the id of the main template */
   variant_of?: string;
-  /** it was started with main, guest or client_data */
+  /** the sandbox was started with `main`, `guest` or `client_data` */
   has_config?: boolean;
   pid?: number;
   ports: Record<string, {
@@ -3453,181 +3453,181 @@ export type ChangedEgress = {
   labels: Record<string, string>;
   timings: Record<string, number>;
   created_at: string;
-  /** caller that started it, as in the audit trail */
+  /** the caller that started the sandbox, named as in the audit trail */
   started_by?: string;
-  /** access token that started it */
+  /** id of the access token that started the sandbox */
   token_id?: string;
-  /** its OpenTelemetry trace, if it has one */
+  /** id of the OpenTelemetry trace, if there is one */
   trace_id?: string;
   timeout_s?: number;
-  /** when its timeout expires; absent while it is paused */
+  /** when the timeout expires; absent while the sandbox is paused */
   end_at?: string;
   idle_timeout_s?: number;
-  /** when its idle timeout expires unless it is used; present while it is RUNNING */
+  /** when the idle timeout expires unless the sandbox is used; present while the sandbox is RUNNING */
   idle_end_at?: string;
-  /** absent or stop: it is deleted */
+  /** pause: the sandbox is paused at its timeout; stop, or absent: the sandbox is deleted */
   on_timeout?: "stop" | "pause";
   auto_resume?: boolean;
   auto_resume_timeout_s?: number;
   delete_after_s?: number;
   delete_when?: "stopped" | "detached";
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   timeout_pause_mode?: "full" | "filesystem";
-  /** its restart policy */
+  /** the restart policy */
   restart?: string;
-  /** restarts by its policy since its last start on request */
+  /** restarts by the restart policy since the last requested start */
   restart_count?: number;
-  /** time of the last of these restarts */
+  /** when the restart policy last restarted the sandbox */
   restarted_at?: string;
-  /** why its node has paused it without a request */
+  /** why the node paused the sandbox without a request */
   pause_reason?: string;
-  /** it is asleep because its node lacks memory, and continues when there is room */
+  /** present while the sandbox sleeps because its node lacks memory; it continues when there is room */
   memory_wait?: {
-    /** the free memory with which it continues at once */
+    /** free memory at which the sandbox continues at once */
     bytes: number;
-    /** pauses for memory in a row */
+    /** number of consecutive pauses for lack of memory */
     pauses: number;
-    /** those of them at which it had most of its node's memory */
+    /** number of those pauses in which the sandbox used most of its node's memory */
     fills: number;
   };
-  /** why its node could not restart or resume it */
+  /** why the node could not restart or resume the sandbox */
   restart_error?: string;
-  /** a stop holds back its restart policy */
+  /** the sandbox was stopped on purpose, so its restart policy does not start it again */
   stop_requested?: boolean;
-  /** its last stop holds back delete_when */
+  /** delete_when does not delete the stopped sandbox, because the stop had `keep` or was part of a rollback */
   stop_keeps?: boolean;
-  /** it was paused for its host's shutdown, a move or its project's suspension, and resumes by itself */
+  /** present if the sandbox was paused for its host's shutdown, a move or its project's suspension; it then resumes by itself */
   shutdown_pause?: {
-    /** when its timeout expires after the resume */
+    /** when the timeout expires after the resume */
     end_at?: string;
-    /** failed attempts to resume it */
+    /** number of failed attempts to resume the sandbox */
     failures?: number;
-    /** a move has paused it, so its restart policy does not boot it */
+    /** a move paused the sandbox, so its restart policy does not boot it */
     for_move?: boolean;
-    /** it continues when its project is resumed */
+    /** the sandbox continues when its project's suspension ends */
     for_suspension?: boolean;
-    /** replaces end_at: seconds from the resume */
+    /** instead of end_at: seconds of the timeout that are left after the resume */
     left_s?: number;
-    /** it continues asleep */
+    /** the sandbox was asleep, and sleeps again afterwards */
     was_asleep?: boolean;
   };
-  /** the part of its project's past_suspensions that its deadlines take into account */
+  /** suspended time of the project (see its past_suspensions) by which the sandbox's deadlines have already been extended */
   project_suspended_ms?: number;
-  /** the end of its last suspension, from which its time paused or stopped counts anew */
+  /** when the project's last suspension ended; limits on the time paused or stopped count from then on */
   project_resumed_at?: string;
-  /** processes that are killed as soon as it runs again */
+  /** processes that are killed as soon as the sandbox runs again */
   pending_kills?: {
     pids: Array<number>;
-    /** identifies the guest that has them */
+    /** identifies the guest in which these processes run */
     guest: string;
   };
   paused_at?: string;
-  /** idle seconds after which it sleeps */
+  /** idle seconds after which the sandbox sleeps */
   sleep_after_s?: number;
-  /** present while it sleeps: it is RUNNING without a process, and any use wakes it */
+  /** present while the sandbox sleeps: its status is RUNNING, it has no process, and any use wakes it */
   asleep_since?: string;
-  /** it outlives its node */
+  /** the sandbox has a copy outside its node, so it survives the loss of that node */
   durable?: boolean;
   checkpoint_every_s?: number;
   /** the latest copy of a durable sandbox outside its node */
   checkpoint?: {
     taken_at: string;
-    /** it has not run since, so no work would be lost */
+    /** the sandbox has not run since the checkpoint, so no work would be lost */
     is_current: boolean;
     holders: Array<string>;
-    /** what it counts in a quota */
+    /** size that counts towards the disk quota */
     size_bytes?: number;
   };
-  /** its node was lost, and it continues from a checkpoint; until its next pause */
+  /** present if the sandbox's node was lost and the sandbox continues from a checkpoint; removed at its next pause */
   recovered?: {
     at: string;
     /** when the checkpoint was taken */
     checkpoint_at: string;
-    /** it may have run on after the checkpoint */
+    /** the sandbox may have kept running after the checkpoint; that work is lost */
     may_lack_work: boolean;
   };
-  /** it is what a returned node had of that sandbox, which another node has taken over */
+  /** present for an outdated copy of the sandbox with this id. Another node took that sandbox over while this node was away, and this node kept its own version so that you can rescue files */
   stale_copy_of?: string;
-  /** present if its project's max_lifetime_s has set end_at: the end by its timeout, or null */
+  /** present if the project's max_lifetime_s has set end_at: when the sandbox's own timeout would expire, or null if it has none */
   requested_end_at?: string | null;
-  /** when its project's max_paused_s deletes it */
+  /** when the project's max_paused_s deletes the paused sandbox */
   paused_until?: string;
-  /** in a project: its last start or resume */
+  /** for a project's sandbox: time of its last start or resume */
   running_since?: string;
-  /** in a project: how long it has run before that */
+  /** for a project's sandbox: seconds that it ran before running_since */
   ran_s?: number;
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   pause_mode?: "full" | "filesystem";
-  /** time of its last rollback */
+  /** time of the sandbox's last rollback */
   rolled_back_at?: string;
-  /** everybody who reaches a node may use its ports, without a token */
+  /** everybody who reaches a node may use the sandbox's ports, without a token */
   public_ports?: boolean;
-  /** Host header of requests to its ports; ${PORT} stands for the port */
+  /** Host header of requests to the sandbox's ports; ${PORT} stands for the port */
   request_host?: string;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: Array<number>;
-  /** opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it */
+  /** token for the sandbox's ports, to send in E2B-Traffic-Access-Token; shown only to callers who may work in the sandbox */
   traffic_token?: string;
-  /** X-Access-Token of envd's protocol at port 49983; for callers who may work in it */
+  /** token for envd's protocol at port 49983, to send in X-Access-Token; shown only to callers who may work in the sandbox */
   envd_token?: string;
   cpu_count?: number;
-  /** its hard limits, lowered to its project's ceilings */
+  /** the hard limits in effect, after the project's ceilings have been applied */
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number;
     [field: string]: unknown;
   };
-  /** present while a ceiling lowers `limits`: the limits that it has asked for */
+  /** the limits that the sandbox asked for; present while a ceiling of its project lowers `limits` */
   requested_limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number;
     [field: string]: unknown;
   };
-  /** network rules and ceilings of its project, as its node has applied them */
+  /** the project's network rules and ceilings, as the sandbox's node has applied them */
   project_policy?: {
-    /** rules that must allow a destination besides each guest's own; null: no rules */
+    /** rules that a destination must pass besides each guest's own rules; null: no rules */
     network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     } | null;
-    /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+    /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
     max_disk_bytes_per_s?: number | null;
-    /** highest disk_iops of each of its guests; null: no ceiling */
+    /** highest disk_iops of each of the project's guests; null: no ceiling */
     max_disk_iops?: number | null;
-    /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+    /** highest network_bytes_per_s of each of the project's guests; null: no ceiling */
     max_network_bytes_per_s?: number | null;
     [field: string]: unknown;
   };
   memory_mib?: number;
-  /** most processors that a resize can give it */
+  /** largest number of processors that a resize can reach */
   max_cpu_count?: number;
-  /** most memory that a resize can give it */
+  /** largest memory size that a resize can reach */
   max_memory_mib?: number;
-  /** the range between its guest and the host, unless that is 10.0.2.0/24 */
+  /** address range of the network between the guest and its host; absent for 10.0.2.0/24 */
   guest_subnet?: string;
-  /** by how much its clock was ahead of its host's before the last correction */
+  /** how far the guest's clock was ahead of the host's clock before the last correction */
   clock_offset_ms?: number;
   /** the rules and the proxy that were removed; absent if the node cannot tell */
   removed?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: Array<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -3637,12 +3637,12 @@ export type ChangedEgress = {
       methods?: Array<string>;
       /** * stands for any characters, also for /; default: all paths */
       path?: string;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string>;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: Array<string>;
     }>;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -3657,7 +3657,7 @@ export type ChangedEgress = {
 
 export type Cluster = {
   clustered: boolean;
-  /** what a node with a cluster secret waits for, until it is in a cluster */
+  /** for a node with a cluster secret that is in no cluster yet: what it waits for */
   waiting_for?: string;
   cluster_id: string;
   node_id: string;
@@ -3678,9 +3678,9 @@ export type Cluster = {
     addresses: Array<string>;
     joined_at: string;
     drained: boolean;
-    /** set after it has been down for a while */
+    /** set once the member has been down for a while */
     down_since?: string;
-    /** it has been down for a day, and takes part again only with an emptied catalog */
+    /** set once the member has been down for a day; when it returns, it empties its catalog and joins again */
     suspended_at?: string;
     self: boolean;
     voter: boolean;
@@ -3700,15 +3700,15 @@ export type Cluster = {
   }>;
   guests?: {
     groups: Array<{
-      /** nodes that can take each other's new guests */
+      /** nodes that can run each other's newly booted guests */
       nodes: Array<string>;
-      /** nodes that cannot take those guests; all others can */
+      /** nodes that cannot run this group's guests; all other nodes can */
       refused_by: Array<{
         nodes: Array<string>;
         reason: string;
       }>;
     }>;
-    /** the model with the most features that all have */
+    /** the best value of guest_cpu that all nodes support */
     best_guest_cpu?: string;
   };
   leaders: Array<{
@@ -3745,7 +3745,7 @@ export type Cluster = {
     advice: string;
     since: string;
   }>;
-  /** what was lost with members, for a week or until it is acknowledged; oldest first */
+  /** reports of the data that was lost with members, oldest first; each is kept for a week, or until it is acknowledged */
   losses?: Array<LossReport>;
   tokens: Array<{
     token_id: string;
@@ -3761,26 +3761,26 @@ export type Cluster = {
 export type CommitTemplateRequest = {
   request_id?: string | undefined;
   sandbox_id: string;
-  /** name that can be used instead of the id; it belongs to the newest successful build */
+  /** name that can be used instead of the id; a name points to its newest successful build */
   display_name?: string | undefined;
   labels?: Record<string, string> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
-  /** filesystem takes only the root disk, without memory, so the sandbox may have volumes */
+  /** filesystem saves only the root disk, without memory, and so also works for a sandbox with volumes */
   mode?: "full" | "filesystem" | undefined;
-  /** needs the mode filesystem; default: as the sandbox's template in that mode */
+  /** needs the mode filesystem; in that mode, the default is the setting of the sandbox's template */
   on_demand?: boolean | undefined;
-  /** with on_demand: nodes that hold the image whole; default 2 */
+  /** with on_demand: number of nodes that store the whole image; default: 2 */
   copies?: number | undefined;
   /** delete the template after it has had no sandbox on any node for this many seconds */
   expire_after_s?: number | undefined;
-  /** create request of the template's sandboxes; overrides this sandbox's request */
+  /** create request for the new template's sandboxes; overrides the request of the committed sandbox */
   create_request?: {
     request_id?: string | undefined;
     template_id?: string | undefined;
     preferred_node_id?: string | undefined;
     instance_type?: string | undefined;
     network_type?: string | undefined;
-    /** of the guest; absent in a template: amd64 */
+    /** architecture of the guest; a template without this field is amd64 */
     architecture?: string | undefined;
     runtime_handler?: string | undefined;
     namespace?: string | undefined;
@@ -3790,11 +3790,11 @@ export type CommitTemplateRequest = {
     limits?: {
       /** processor time; 1000 is one processor. Needs cgroups on the node */
       cpu_millis?: number | undefined;
-      /** bytes read and written in a second, on its disk and its volumes together */
+      /** bytes read and written per second, on the sandbox's disk and volumes together */
       disk_bytes_per_s?: number | undefined;
-      /** read and write requests in a second, on its disk and its volumes together */
+      /** read and write requests per second, on the sandbox's disk and volumes together */
       disk_iops?: number | undefined;
-      /** bytes in a second through its network card, in each direction */
+      /** bytes per second through the sandbox's network card, in each direction */
       network_bytes_per_s?: number | undefined;
       [field: string]: unknown;
     } | undefined;
@@ -3823,7 +3823,7 @@ export type CommitTemplateRequest = {
       } | undefined;
       probe?: {
         port: number;
-        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        /** path that must respond with a status from 200 to 399; without a path, any response is enough */
         path?: string | undefined;
         /** 30000 by default */
         timeout_ms?: number | undefined;
@@ -3836,7 +3836,7 @@ export type CommitTemplateRequest = {
       } | undefined;
       start?: {
         command?: string | undefined;
-        /** repeated until it exits with 0 */
+        /** command that is repeated until it exits with 0 */
         ready?: string | undefined;
         [field: string]: unknown;
       } | undefined;
@@ -3847,14 +3847,14 @@ export type CommitTemplateRequest = {
       } | undefined;
       [field: string]: unknown;
     } | null> | undefined;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     disk_sync?: boolean | undefined;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     guest?: {
       /** default: the sandbox's id */
       hostname?: string | undefined;
       domain_name?: string | undefined;
-      /** of eth0 */
+      /** MAC address of eth0 */
       mac_address?: string | undefined;
       /** added to /etc/hosts */
       hosts?: ReadonlyArray<{
@@ -3868,56 +3868,56 @@ export type CommitTemplateRequest = {
       /** folders in the guest's memory */
       tmpfs?: ReadonlyArray<{
         path: string;
-        /** as for mount; default: noexec,nosuid,nodev */
+        /** options as for mount(8); default: noexec,nosuid,nodev */
         options?: string | undefined;
       }> | undefined;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number | undefined;
       /** size of the log; default: 2 MiB */
       log_bytes?: number | undefined;
-      /** while the daemon is down, output waits and is not dropped */
+      /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean | undefined;
       /** mounts the root file system read-only */
       read_only?: boolean | undefined;
       /** created if missing, and writable in spite of read_only */
       writable_folders?: ReadonlyArray<string> | undefined;
-      /** served by a client through `folder`; the main command waits for them */
+      /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
       folders?: ReadonlyArray<{
         path: string;
         is_file?: boolean | undefined;
         read_only?: boolean | undefined;
       }> | undefined;
-      /** an empty volume gets the files and owner of its folder in the image */
+      /** an empty volume gets the files and the owner that the image has at the mount's path */
       fill_volumes?: boolean | undefined;
-      /** of commands; -1: no limit */
+      /** resource limits of commands; -1: no limit */
       ulimits?: ReadonlyArray<{
         name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
         soft: number;
         hard: number;
       }> | undefined;
-      /** processes and threads of all commands */
+      /** maximum number of processes and threads of all commands together */
       pids_limit?: number | undefined;
-      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
       container?: {
-        /** memory.max */
+        /** memory.max of the container's cgroup */
         memory_bytes?: number | undefined;
-        /** cpu.max; 1000 is one processor */
+        /** cpu.max of the container's cgroup; 1000 is one processor */
         cpu_millis?: number | undefined;
         /** process 1 is an init that runs the command */
         init?: boolean | undefined;
       } | undefined;
-      /** further groups of commands, by name or number */
+      /** supplementary groups of commands, by name or number */
       groups?: ReadonlyArray<string> | undefined;
       sysctls?: Record<string, string> | undefined;
       [field: string]: unknown;
     } | undefined;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     client_data?: string | undefined;
-    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
     egress?: {
       /** the first rule that matches decides; a request without a match is allowed */
       rules?: ReadonlyArray<{
-        /** for the request log; default: its position */
+        /** name in the request log; default: the rule's position */
         name?: string | undefined;
         action: "allow" | "deny";
         /** default: all hosts */
@@ -3927,12 +3927,12 @@ export type CommitTemplateRequest = {
         methods?: ReadonlyArray<string> | undefined;
         /** * stands for any characters, also for /; default: all paths */
         path?: string | undefined;
-        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string> | undefined;
-        /** removed from responses, as secrets are */
+        /** values that are masked in responses, as secrets are */
         hidden_values?: ReadonlyArray<string> | undefined;
       }> | undefined;
-      /** takes all TCP connections that the network rules allow */
+      /** upstream proxy for all TCP connections that the network rules allow */
       proxy?: {
         url: string;
         /** connects to the proxy by TLS, as https:// does */
@@ -3941,11 +3941,11 @@ export type CommitTemplateRequest = {
           server_name?: string | undefined;
         } | undefined;
       } | undefined;
-      /** the project that owns it */
+      /** the project that owns this object */
       project?: string | undefined;
       secrets: ReadonlyArray<{
         name: string;
-        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
         variable?: string | undefined;
         placeholder: string;
       }>;
@@ -3958,49 +3958,49 @@ export type CommitTemplateRequest = {
       is_changeable?: boolean | undefined;
       [field: string]: unknown;
     } | undefined;
-    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    /** in a snapshot: the anonymous volumes that were saved with the sandbox */
     saved_volumes?: ReadonlyArray<{
       size_bytes: number;
       mounts: ReadonlyArray<{
-        /** folder in which the sandbox sees it; created if necessary */
+        /** folder in which the sandbox sees the volume; created if necessary */
         path: string;
         read_only?: boolean | undefined;
       }>;
     }> | undefined;
-    /** in snapshots: the main command that was started in their sandbox */
+    /** in a snapshot: the main command that was started in the saved sandbox */
     main_command?: {
       /** the program and its arguments */
       command: ReadonlyArray<string>;
-      /** name or number, optionally with :group; the template's by default */
+      /** name or number, optionally with :group; default: the template's user */
       user?: string | undefined;
-      /** the template's by default */
+      /** default: the template's working directory */
       working_dir?: string | undefined;
-      /** whether input follows; without it there is none */
+      /** keeps the command's standard input open; otherwise the command gets no input */
       stdin?: boolean | undefined;
-      /** runs it in a terminal of this size */
+      /** runs the command in a terminal of this size */
       terminal?: {
         columns: number;
         rows: number;
       } | undefined;
-      /** begins a stop; default: SIGTERM */
+      /** signal that a stop sends first; default: SIGTERM */
       stop_signal?: number | undefined;
       /** default of grace_s in a stop */
       stop_grace_s?: number | undefined;
       health_check?: {
-        /** exits with 0 if all is well */
+        /** exit code 0 means healthy */
         command: ReadonlyArray<string>;
         /** default: 30 s */
         interval_ms?: number | undefined;
         /** default: 30 s */
         timeout_ms?: number | undefined;
-        /** failures do not count for this long */
+        /** time after the start in which failed checks do not count */
         start_period_ms?: number | undefined;
-        /** within the start period; default: 5 s */
+        /** interval during the start period; default: 5 s */
         start_interval_ms?: number | undefined;
-        /** failures in a row that make it unhealthy; default: 3 */
+        /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
         retries?: number | undefined;
       } | undefined;
-      /** replaces `command` if that is too long for its field */
+      /** holds the whole command if it is too long for the field `command` */
       long?: {
         command: ReadonlyArray<string>;
         [field: string]: unknown;
@@ -4008,34 +4008,34 @@ export type CommitTemplateRequest = {
       [field: string]: unknown;
     } | undefined;
     cube_network_config?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean | undefined;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: ReadonlyArray<string> | undefined;
       /** addresses and networks that can't be reached */
       deny_out?: ReadonlyArray<string> | undefined;
     } | undefined;
-    /** rules of earlier templates, each set of which must allow a destination as well */
+    /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
     inherited_network?: ReadonlyArray<{
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean | undefined;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: ReadonlyArray<string> | undefined;
       /** addresses and networks that can't be reached */
       deny_out?: ReadonlyArray<string> | undefined;
     }> | undefined;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean | undefined;
-    /** in snapshots: the own rules of a sandbox that had no way out */
+    /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
     suspended_network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean | undefined;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: ReadonlyArray<string> | undefined;
       /** addresses and networks that can't be reached */
       deny_out?: ReadonlyArray<string> | undefined;
     } | undefined;
-    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
     network_narrowed?: boolean | undefined;
     [field: string]: unknown;
   } | undefined;
@@ -4059,7 +4059,7 @@ export type CompatMatrix = {
     instance_type: string;
     kind: "template" | "snapshot";
     display_name: string;
-    /** sandbox that the snapshot was taken of; a rebuild would lose its memory */
+    /** for a snapshot: the sandbox that was saved; a rebuild would lose that sandbox's memory */
     origin_sandbox_id: string;
     overall: "OK" | "STALE" | "UNKNOWN" | "MISSING";
     nodes: Array<{
@@ -4110,7 +4110,7 @@ export type CompatPreview = {
   templates: Array<{
     template_id: string;
     display_name: string;
-    /** nodes on which it would become stale */
+    /** nodes on which the template's replica would become stale */
     nodes: Array<string>;
     is_unusable: boolean;
   }>;
@@ -4124,7 +4124,7 @@ export type CompatPreview = {
 export type CompatScan = {
   nodes: Array<{
     node_id: string;
-    /** false: the node is down, so nothing could be written there */
+    /** false: the node is down, so the scan could not update its replicas */
     healthy: boolean;
     /** READY replicas that were checked */
     scanned: number;
@@ -4147,13 +4147,13 @@ export type Connected = {
 export type CreateAccessTokenRequest = {
   /** name in lists and in the audit trail */
   name?: string | undefined;
-  /** read < use < write < admin */
+  /** each role includes the roles before it: read, use, write, admin */
   role: "read" | "use" | "write" | "admin";
   /** limits the token to what this project owns */
   project?: string | undefined;
-  /** for the role use: templates that it may run, by id, name or tag; default: all */
+  /** for the role `use`: templates that the token may run, by id, name or tag; default: all */
   templates?: ReadonlyArray<string> | undefined;
-  /** seconds until it expires; default: never */
+  /** seconds until the token expires; default: never */
   ttl_seconds?: number | undefined;
   /** makes a token in the form that E2B's SDKs accept */
   e2b?: boolean | undefined;
@@ -4166,12 +4166,12 @@ export type CreateFromImageRequest = {
   registry_password?: string | undefined;
   /** accepted and ignored: the template always gets a new id */
   template_id?: string | undefined;
-  /** name that can be used instead of the id; it belongs to the newest successful build */
+  /** name that can be used instead of the id; a name points to its newest successful build */
   display_name?: string | undefined;
   instance_type?: string | undefined;
   network_type?: string | undefined;
   cube_network_config?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
@@ -4181,11 +4181,11 @@ export type CreateFromImageRequest = {
   writable_layer_size: string;
   exposed_ports?: ReadonlyArray<number> | undefined;
   distribution_scope?: ReadonlyArray<string> | undefined;
-  /** only this architecture, such as linux/arm64; default: those of the nodes */
+  /** converts only this architecture, such as linux/arm64; default: the architectures of the nodes */
   platform?: string | undefined;
-  /** only some nodes hold the image whole; the others fetch what their sandboxes read */
+  /** only some nodes store the whole image; other nodes fetch the chunks that their sandboxes read */
   on_demand?: boolean | undefined;
-  /** with on_demand: nodes that hold the image whole; default 2 */
+  /** with on_demand: number of nodes that store the whole image; default: 2 */
   copies?: number | undefined;
   /** delete the template after it has had no sandbox on any node for this many seconds */
   expire_after_s?: number | undefined;
@@ -4210,7 +4210,7 @@ export type CreateFromImageRequest = {
     security_context?: Record<string, unknown> | undefined;
     probe?: {
       port: number;
-      /** must respond with a status from 200 to 399; if absent, any response is enough */
+      /** path that must respond with a status from 200 to 399; without a path, any response is enough */
       path?: string | undefined;
       /** 30000 by default */
       timeout_ms?: number | undefined;
@@ -4251,14 +4251,14 @@ export type CreateNetworkRequest = {
   subnet?: string | undefined;
   /** the part of `subnet` for members that choose no address */
   ip_range?: string | undefined;
-  /** clients of published ports have it; default: the first address */
+  /** the address from which clients of published ports appear to come; default: the subnet's first address */
   gateway?: string | undefined;
-  /** addresses that no member gets, by any name */
+  /** addresses that no member gets; the keys are names of your choice */
   reserved?: Record<string, string> | undefined;
   /** default: 65000 */
   mtu?: number | undefined;
   client_data?: string | undefined;
-  /** a sandbox that starts only in such networks has no way out */
+  /** a sandbox that starts only in internal networks reaches nothing outside them */
   internal?: boolean | undefined;
   /** the client program that manages the object; this grants no access */
   owner?: {
@@ -4273,34 +4273,34 @@ export type CreateNetworkRequest = {
 export type CreateProjectRequest = {
   /** sandboxes that run at once in the cluster; null: no limit */
   max_sandboxes?: number | null | undefined;
-  /** sum of the memory sizes of its running sandboxes; null: no limit */
+  /** sum of the memory sizes of the project's running sandboxes; null: no limit */
   max_memory_mib?: number | null | undefined;
-  /** sum of the processors of its running sandboxes; null: no limit */
+  /** sum of the processors of the project's running sandboxes; null: no limit */
   max_cpus?: number | null | undefined;
-  /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+  /** size of the project's sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
   max_disk_bytes?: number | null | undefined;
   /** time that one sandbox may run, over all its resumes; null: no limit */
   max_lifetime_s?: number | null | undefined;
   /** time after which a paused sandbox is deleted; null: no limit */
   max_paused_s?: number | null | undefined;
-  /** private networks; null: no limit */
+  /** number of private networks; null: no limit */
   max_networks?: number | null | undefined;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null | undefined;
-  /** rules that must allow a destination besides each guest's own; null: no rules */
+  /** rules that a destination must pass besides each guest's own rules; null: no rules */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | null | undefined;
-  /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+  /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
   max_disk_bytes_per_s?: number | null | undefined;
-  /** highest disk_iops of each of its guests; null: no ceiling */
+  /** highest disk_iops of each of the project's guests; null: no ceiling */
   max_disk_iops?: number | null | undefined;
-  /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+  /** highest network_bytes_per_s of each of the project's guests; null: no ceiling */
   max_network_bytes_per_s?: number | null | undefined;
   /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
   sleep_after_s?: number | null | undefined;
@@ -4308,11 +4308,11 @@ export type CreateProjectRequest = {
   durable?: boolean | null | undefined;
   /** default of checkpoint_every_s for new durable sandboxes; null: no default */
   checkpoint_every_s?: number | null | undefined;
-  /** folders of the hosts below which its tokens may name images; default: none */
+  /** folders on the hosts in which the project's tokens may name local images; default: none */
   image_paths?: ReadonlyArray<string> | undefined;
-  /** loopback and private addresses that its registries and webhooks may have: HOST, HOST:PORT or CIDR; default: none */
+  /** loopback and private addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
   private_addresses?: ReadonlyArray<string> | undefined;
-  /** registries for which its pulls use the nodes' saved logins; default: none */
+  /** registries for which the project's pulls use the nodes' saved logins; default: none */
   registry_logins?: ReadonlyArray<string> | undefined;
   name: string;
 };
@@ -4320,9 +4320,9 @@ export type CreateProjectRequest = {
 export type CreateSecretRequest = {
   name: string;
   value: string;
-  /** the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret */
+  /** the only hosts that get the value. If the list is empty, the value goes only to the hosts of HTTP rules in which a caller with the role `write` names the secret */
   hosts: ReadonlyArray<string>;
-  /** decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed */
+  /** rules for each request that would get the secret's value, whatever the sandbox's own rules allow. The first match decides, and a request without a match is allowed */
   rules?: ReadonlyArray<{
     action: "allow" | "deny";
     /** default: all hosts */
@@ -4339,11 +4339,11 @@ export type CreateSecretRequest = {
 export type CreateSnapshotRequest = {
   request_id?: string | undefined;
   display_name?: string | undefined;
-  /** filesystem leaves out the memory, so its sandboxes have none of the processes */
+  /** filesystem leaves out the memory, so sandboxes from the snapshot have none of the original's processes */
   mode?: "full" | "filesystem" | undefined;
-  /** nodes that hold it, with the sandbox's own; a copy that is lost is replaced */
+  /** number of nodes that store the snapshot, including the sandbox's node; a lost copy is replaced */
   copies?: number | undefined;
-  /** it is deleted after it has had no sandbox on any node for this many seconds */
+  /** the snapshot is deleted after no sandbox on any node has used it for this many seconds */
   expire_after_s?: number | undefined;
 };
 
@@ -4353,7 +4353,7 @@ export type CreateTemplateRequest = {
   preferred_node_id?: string | undefined;
   instance_type?: string | undefined;
   network_type?: string | undefined;
-  /** of the guest; absent in a template: amd64 */
+  /** architecture of the guest; a template without this field is amd64 */
   architecture?: string | undefined;
   runtime_handler?: string | undefined;
   namespace?: string | undefined;
@@ -4363,11 +4363,11 @@ export type CreateTemplateRequest = {
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number | undefined;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number | undefined;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number | undefined;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number | undefined;
     [field: string]: unknown;
   } | undefined;
@@ -4396,7 +4396,7 @@ export type CreateTemplateRequest = {
     } | undefined;
     probe?: {
       port: number;
-      /** must respond with a status from 200 to 399; if absent, any response is enough */
+      /** path that must respond with a status from 200 to 399; without a path, any response is enough */
       path?: string | undefined;
       /** 30000 by default */
       timeout_ms?: number | undefined;
@@ -4409,7 +4409,7 @@ export type CreateTemplateRequest = {
     } | undefined;
     start?: {
       command?: string | undefined;
-      /** repeated until it exits with 0 */
+      /** command that is repeated until it exits with 0 */
       ready?: string | undefined;
       [field: string]: unknown;
     } | undefined;
@@ -4420,14 +4420,14 @@ export type CreateTemplateRequest = {
     } | undefined;
     [field: string]: unknown;
   } | null> | undefined;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   disk_sync?: boolean | undefined;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   guest?: {
     /** default: the sandbox's id */
     hostname?: string | undefined;
     domain_name?: string | undefined;
-    /** of eth0 */
+    /** MAC address of eth0 */
     mac_address?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
@@ -4441,56 +4441,56 @@ export type CreateTemplateRequest = {
     /** folders in the guest's memory */
     tmpfs?: ReadonlyArray<{
       path: string;
-      /** as for mount; default: noexec,nosuid,nodev */
+      /** options as for mount(8); default: noexec,nosuid,nodev */
       options?: string | undefined;
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
     /** size of the log; default: 2 MiB */
     log_bytes?: number | undefined;
-    /** while the daemon is down, output waits and is not dropped */
+    /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean | undefined;
     /** mounts the root file system read-only */
     read_only?: boolean | undefined;
     /** created if missing, and writable in spite of read_only */
     writable_folders?: ReadonlyArray<string> | undefined;
-    /** served by a client through `folder`; the main command waits for them */
+    /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
     folders?: ReadonlyArray<{
       path: string;
       is_file?: boolean | undefined;
       read_only?: boolean | undefined;
     }> | undefined;
-    /** an empty volume gets the files and owner of its folder in the image */
+    /** an empty volume gets the files and the owner that the image has at the mount's path */
     fill_volumes?: boolean | undefined;
-    /** of commands; -1: no limit */
+    /** resource limits of commands; -1: no limit */
     ulimits?: ReadonlyArray<{
       name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
       soft: number;
       hard: number;
     }> | undefined;
-    /** processes and threads of all commands */
+    /** maximum number of processes and threads of all commands together */
     pids_limit?: number | undefined;
-    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
     container?: {
-      /** memory.max */
+      /** memory.max of the container's cgroup */
       memory_bytes?: number | undefined;
-      /** cpu.max; 1000 is one processor */
+      /** cpu.max of the container's cgroup; 1000 is one processor */
       cpu_millis?: number | undefined;
       /** process 1 is an init that runs the command */
       init?: boolean | undefined;
     } | undefined;
-    /** further groups of commands, by name or number */
+    /** supplementary groups of commands, by name or number */
     groups?: ReadonlyArray<string> | undefined;
     sysctls?: Record<string, string> | undefined;
     [field: string]: unknown;
   } | undefined;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   client_data?: string | undefined;
-  /** in snapshots: the secrets and HTTP rules of their sandbox */
+  /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
   egress?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: ReadonlyArray<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string | undefined;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -4500,12 +4500,12 @@ export type CreateTemplateRequest = {
       methods?: ReadonlyArray<string> | undefined;
       /** * stands for any characters, also for /; default: all paths */
       path?: string | undefined;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string> | undefined;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: ReadonlyArray<string> | undefined;
     }> | undefined;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -4514,11 +4514,11 @@ export type CreateTemplateRequest = {
         server_name?: string | undefined;
       } | undefined;
     } | undefined;
-    /** the project that owns it */
+    /** the project that owns this object */
     project?: string | undefined;
     secrets: ReadonlyArray<{
       name: string;
-      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
       variable?: string | undefined;
       placeholder: string;
     }>;
@@ -4531,49 +4531,49 @@ export type CreateTemplateRequest = {
     is_changeable?: boolean | undefined;
     [field: string]: unknown;
   } | undefined;
-  /** in snapshots: the anonymous volumes that were saved with their sandbox */
+  /** in a snapshot: the anonymous volumes that were saved with the sandbox */
   saved_volumes?: ReadonlyArray<{
     size_bytes: number;
     mounts: ReadonlyArray<{
-      /** folder in which the sandbox sees it; created if necessary */
+      /** folder in which the sandbox sees the volume; created if necessary */
       path: string;
       read_only?: boolean | undefined;
     }>;
   }> | undefined;
-  /** in snapshots: the main command that was started in their sandbox */
+  /** in a snapshot: the main command that was started in the saved sandbox */
   main_command?: {
     /** the program and its arguments */
     command: ReadonlyArray<string>;
-    /** name or number, optionally with :group; the template's by default */
+    /** name or number, optionally with :group; default: the template's user */
     user?: string | undefined;
-    /** the template's by default */
+    /** default: the template's working directory */
     working_dir?: string | undefined;
-    /** whether input follows; without it there is none */
+    /** keeps the command's standard input open; otherwise the command gets no input */
     stdin?: boolean | undefined;
-    /** runs it in a terminal of this size */
+    /** runs the command in a terminal of this size */
     terminal?: {
       columns: number;
       rows: number;
     } | undefined;
-    /** begins a stop; default: SIGTERM */
+    /** signal that a stop sends first; default: SIGTERM */
     stop_signal?: number | undefined;
     /** default of grace_s in a stop */
     stop_grace_s?: number | undefined;
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: ReadonlyArray<string>;
       /** default: 30 s */
       interval_ms?: number | undefined;
       /** default: 30 s */
       timeout_ms?: number | undefined;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number | undefined;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number | undefined;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number | undefined;
     } | undefined;
-    /** replaces `command` if that is too long for its field */
+    /** holds the whole command if it is too long for the field `command` */
     long?: {
       command: ReadonlyArray<string>;
       [field: string]: unknown;
@@ -4581,34 +4581,34 @@ export type CreateTemplateRequest = {
     [field: string]: unknown;
   } | undefined;
   cube_network_config?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
-  /** rules of earlier templates, each set of which must allow a destination as well */
+  /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
   inherited_network?: ReadonlyArray<{
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   }> | undefined;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   default_network?: boolean | undefined;
-  /** in snapshots: the own rules of a sandbox that had no way out */
+  /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
   suspended_network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
-  /** the role use has chosen cube_network_config, and may change it in this sandbox */
+  /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
   network_narrowed?: boolean | undefined;
   /** name that can be used instead of the id */
   display_name?: string | undefined;
@@ -4617,9 +4617,9 @@ export type CreateTemplateRequest = {
 
 export type CreateVolumeRequest = {
   name: string;
-  /** maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
+  /** maximum size; the volume takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
   size_bytes?: number | undefined;
-  /** nodes that hold it, with its own; with more than 1 it outlives its node */
+  /** number of nodes that store the volume, including its own node; with more than 1, the volume survives the loss of its node */
   copies?: number | undefined;
   labels?: Record<string, string> | undefined;
   /** the client program that manages the object; this grants no access */
@@ -4629,11 +4629,11 @@ export type CreateVolumeRequest = {
     /** tells instances of that client apart */
     id?: string | undefined;
   } | undefined;
-  /** kept for the client; not for secrets */
+  /** the client's own data; not for secrets */
   client_data?: string | undefined;
-  /** VOLUME:SNAPSHOT whose files it begins with, on that volume's node; the snapshot's size is then the default and the minimum */
+  /** VOLUME:SNAPSHOT to copy. The new volume is created on that volume's node, and the snapshot's size is its default and minimum size */
   from?: string | undefined;
-  /** id of its node, or self; any: the node with the most free disk space. Default: the node that gets the request, or another one if that node takes no volumes */
+  /** id of the volume's node, or self; any: the node with the most free disk space. Default: the node that gets the request, or another node if that node takes no volumes */
   node?: string | undefined;
 };
 
@@ -4643,13 +4643,13 @@ export type CreateVolumeSnapshotRequest = {
 };
 
 export type CreateWebhookRequest = {
-  /** receives the events; only its origin is shown again, as the rest may be secret */
+  /** URL that receives the events; responses show only its origin, because the rest may be secret */
   url: string;
   /** types of events, or groups such as sandbox.*; default: all */
   events?: ReadonlyArray<string> | undefined;
-  /** signs the events; default: a new one */
+  /** secret that signs the events; default: a generated secret */
   secret?: string | undefined;
-  /** attempts until an event is dropped; default: 36, a day */
+  /** attempts until an event is dropped; default: 36, which take about a day */
   attempts?: number | undefined;
   name: string;
 };
@@ -4683,17 +4683,17 @@ export type CreatedJoinToken = {
 };
 
 export type CreatedWebhook = {
-  /** operators see that of a project as PROJECT/NAME */
+  /** operators see a project's webhook as PROJECT/NAME */
   name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   events: Array<string>;
   attempts: number;
   created_at: string;
   created_by: string;
-  /** protocol, host and port of its address */
+  /** protocol, host and port of the webhook's URL */
   origin: string;
-  /** shown only here, and only if the request had none */
+  /** shown only here, and only if the request named no secret */
   secret?: string;
 };
 
@@ -4701,14 +4701,14 @@ export type DeliverSnapshotRequest = {
   request_id?: string | undefined;
   /** ids or addresses of nodes, or ALL: every node that can run the snapshot */
   nodes: "ALL" | ReadonlyArray<string>;
-  /** also to nodes that can only boot it from its disk */
+  /** also delivers to nodes that cannot run the saved memory, and can only boot the snapshot's disk */
   boot?: boolean | undefined;
 };
 
 export type EgressChange = {
-  /** a denial comes first; an allowance comes before the first rule that covers it, or else last */
+  /** a deny rule is put first; an allow rule is put before the first rule that covers its requests, or else last */
   add_rules?: ReadonlyArray<{
-    /** for the request log; default: its position */
+    /** name in the request log; default: the rule's position */
     name?: string | undefined;
     action: "allow" | "deny";
     /** default: all hosts */
@@ -4718,12 +4718,12 @@ export type EgressChange = {
     methods?: ReadonlyArray<string> | undefined;
     /** * stands for any characters, also for /; default: all paths */
     path?: string | undefined;
-    /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+    /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
     headers?: Record<string, string> | undefined;
-    /** removed from responses, as secrets are */
+    /** values that are masked in responses, as secrets are */
     hidden_values?: ReadonlyArray<string> | undefined;
   }> | undefined;
-  /** each by its name, or by its text such as `deny POST api.example.com/v1/*` */
+  /** rules to remove, each by its name or by its text, such as `deny POST api.example.com/v1/*` */
   remove_rules?: ReadonlyArray<string> | undefined;
   /** null removes the proxy */
   proxy?: {
@@ -4739,7 +4739,7 @@ export type EgressChange = {
 export type EgressRules = {
   /** the first rule that matches decides; a request without a match is allowed */
   rules?: ReadonlyArray<{
-    /** for the request log; default: its position */
+    /** name in the request log; default: the rule's position */
     name?: string | undefined;
     action: "allow" | "deny";
     /** default: all hosts */
@@ -4749,12 +4749,12 @@ export type EgressRules = {
     methods?: ReadonlyArray<string> | undefined;
     /** * stands for any characters, also for /; default: all paths */
     path?: string | undefined;
-    /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+    /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
     headers?: Record<string, string> | undefined;
-    /** removed from responses, as secrets are */
+    /** values that are masked in responses, as secrets are */
     hidden_values?: ReadonlyArray<string> | undefined;
   }> | undefined;
-  /** takes all TCP connections that the network rules allow */
+  /** upstream proxy for all TCP connections that the network rules allow */
   proxy?: {
     url: string;
     /** connects to the proxy by TLS, as https:// does */
@@ -4766,7 +4766,7 @@ export type EgressRules = {
 };
 
 export type FileChange = {
-  /** a rename is moved_away and created; changed is about the mode, owner or times */
+  /** a rename is reported as moved_away and created; changed means a new mode, owner or time */
   type: "created" | "written" | "removed" | "moved_away" | "changed";
   /** relative to the watched folder */
   path: string;
@@ -4785,7 +4785,7 @@ export type Finding = {
   check: string;
   result: "ok" | "warn" | "fail";
   detail: string;
-  /** how to fix it */
+  /** how to fix the problem */
   fix?: string;
 };
 
@@ -4797,9 +4797,9 @@ export type ForkNetworkRequest = {
 export type ForkSandboxRequest = {
   /** number of copies; default 1 */
   count?: number | undefined;
-  /** of each copy; that of the sandbox by default */
+  /** timeout of each copy; default: the original's timeout */
   timeout_s?: number | undefined;
-  /** added to those of the sandbox */
+  /** added to the original's labels */
   labels?: Record<string, string> | undefined;
 };
 
@@ -4869,11 +4869,11 @@ export type GcReport = {
 export type History = {
   /** start of the range, in seconds since the epoch */
   since: number;
-  /** start of the current point */
+  /** end of the range, which is the start of the current point */
   until: number;
   /** time that each point covers */
   step_s: number;
-  /** oldest first; times without a reading have none */
+  /** oldest first; an interval without a measurement has no point */
   points: Array<{
     /** running sandboxes */
     sandboxes: number | null;
@@ -4885,11 +4885,11 @@ export type History = {
     memory_used_bytes: number | null;
     /** memory of the hosts, or sizes of the sandboxes */
     memory_total_bytes: number | null;
-    /** of the hosts' data disks, or by the running sandboxes' own files */
+    /** space used on the hosts' data disks, or by the running sandboxes' own files */
     disk_used_bytes: number | null;
     /** size of the hosts' data disks; null for projects and sandboxes */
     disk_total_bytes: number | null;
-    /** start of the point's time, in seconds since the epoch */
+    /** start of the point's interval, in seconds since the epoch */
     at: number;
   }>;
   /** nodes that are left out, because they did not respond */
@@ -4901,32 +4901,32 @@ export type History = {
 
 export type Image = {
   template_id: string;
-  /** normalised references that mean it */
+  /** the image's names, as normalised references */
   names: Array<string>;
-  /** REPOSITORY@DIGEST, if it has come from a registry */
+  /** REPOSITORY@DIGEST, if the image came from a registry */
   source?: string;
-  /** what docker's clients know a loaded image by */
+  /** the id and the layers that docker's clients see for a loaded image */
   identity?: {
     id: string;
     layers: Array<string>;
-    /** the id is not the digest of its configuration */
+    /** the id comes from a saved archive, and is not the digest of the image's configuration */
     unverified?: boolean;
   };
   /** after `docker commit`: the id of the container's image */
   parent?: string;
-  /** its command already runs: POST /v1/images/template gives a template for containers */
+  /** the template was saved with its command running. For containers, get a template from POST /v1/images/template */
   is_booted?: boolean;
-  /** of its file system */
+  /** digest of the image's root filesystem */
   rootfs_digest?: string;
   created_at: string;
-  /** of its files */
+  /** size of the image's files */
   size_bytes: number;
-  /** what an image that is stored in chunks consists of, from its base up; images that have a part with the same key share its bytes */
+  /** the parts of an image that is stored in chunks, beginning with its base; parts with the same key are stored once for all images */
   parts?: Array<{
     key: string;
     bytes: number;
   }>;
-  /** without variables if the caller may not run it */
+  /** the image's configuration; without environment variables if the caller may not run the image */
   config: {
     architecture: string;
     os: string;
@@ -4939,22 +4939,22 @@ export type Image = {
     labels: Record<string, string>;
     start?: {
       command?: string;
-      /** repeated until it exits with 0 */
+      /** command that is repeated until it exits with 0 */
       ready?: string;
       [field: string]: unknown;
     };
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: Array<string>;
       /** default: 30 s */
       interval_ms?: number;
       /** default: 30 s */
       timeout_ms?: number;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number;
     };
     stop_signal?: string;
@@ -4966,11 +4966,11 @@ export type Image = {
 };
 
 export type ImageInspection = {
-  /** normalised */
+  /** the image's reference, normalised */
   reference: string;
-  /** of what the reference names; for `image_digests` of a build */
+  /** digest of the manifest or index that the reference names; pass it in `image_digests` of a build */
   digest: string;
-  /** with as_parent: the local image or template */
+  /** with as_parent: the id of the cluster's own image or template that has the name */
   template_id?: string;
   architecture?: string;
   env: Array<string>;
@@ -4980,9 +4980,9 @@ export type ImageInspection = {
   cmd: Array<string>;
   /** as in the image: `80/tcp` */
   exposed_ports?: Array<string>;
-  /** of `SHELL`; empty if the image has none */
+  /** value of the image's `SHELL`; empty if the image has none */
   shell: Array<string>;
-  /** instructions of `ONBUILD` */
+  /** the image's `ONBUILD` instructions */
   on_build: Array<string>;
 };
 
@@ -4990,45 +4990,45 @@ export type ImageTemplate = {
   template_id: string;
   /** the job to wait for; absent if the template is ready */
   job_id?: string;
-  /** the job brings back an image that was dropped or is damaged */
+  /** the job pulls an image again that was dropped to free space, or is damaged */
   is_pulled_again?: boolean;
-  /** no node can choose a size at the start, so the template has cpus and memory */
+  /** the template was made with the requested cpus and memory, because no node can change the size at a start. Leave both out of the start request */
   has_size?: boolean;
-  /** the project's default, if the template has another */
+  /** the project's default size, to pass in the start request; present if the template's size differs */
   cpus?: string;
-  /** the project's default, if the template has another */
+  /** the project's default size, to pass in the start request; present if the template's size differs */
   memory?: string;
-  /** of the image */
+  /** from the image's configuration */
   entrypoint: Array<string>;
-  /** of the image */
+  /** from the image's configuration */
   cmd: Array<string>;
   /** TCP ports that the image declares */
   exposed_ports: Array<number>;
 };
 
 export type ImageTemplateRequest = {
-  /** a reference; docker-archive:@SHA256 is an upload */
+  /** an image reference; docker-archive:@SHA256 names an upload */
   image: string;
-  /** such as linux/arm64; default: the first of the nodes that the image has */
+  /** such as linux/arm64; default: the first of the nodes' architectures that the image has */
   platform?: string | undefined;
   registry_username?: string | undefined;
   registry_password?: string | undefined;
-  /** when to look the image up at its source. Default: missing for images of a registry, always for local ones, except with the role use. An unchanged image keeps its template */
+  /** when to check the image at its source. Default: missing for a registry's image; always for a local image, except with the role `use`. An unchanged image keeps its template */
   pull?: "missing" | "always" | "never" | undefined;
-  /** what docker's clients know a loaded image by */
+  /** the id and the layers that docker's clients see for a loaded image */
   identity?: {
     id: string;
     layers: ReadonlyArray<string>;
-    /** the id is not the digest of its configuration */
+    /** the id comes from a saved archive, and is not the digest of the image's configuration */
     unverified?: boolean | undefined;
   } | undefined;
-  /** an image of the project that is the result, if it can still be started */
+  /** template id of one of the project's images; that image is returned without a conversion if it can still be started */
   same_as?: string | undefined;
   /** default: 10Gi */
   writable_layer_size?: string | undefined;
-  /** of the sandbox that is to start, such as 2 */
+  /** processors of the sandbox that will be started, such as 2 */
   cpus?: string | undefined;
-  /** of the sandbox that is to start, such as 512Mi */
+  /** memory of the sandbox that will be started, such as 512Mi */
   memory?: string | undefined;
 };
 
@@ -5046,9 +5046,9 @@ export type Imported = {
 };
 
 export type InspectImageRequest = {
-  /** a reference; docker-archive:@SHA256 is an upload */
+  /** an image reference; docker-archive:@SHA256 names an upload */
   image: string;
-  /** such as linux/arm64; default: the first of the nodes that the image has */
+  /** such as linux/arm64; default: the first of the nodes' architectures that the image has */
   platform?: string | undefined;
   registry_username?: string | undefined;
   registry_password?: string | undefined;
@@ -5058,7 +5058,7 @@ export type Job = {
   job_id: string;
   template_id: string;
   request_id: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   resource_type: "template" | "snapshot";
   resource_id: string;
@@ -5080,26 +5080,26 @@ export type Job = {
   artifact_bytes?: number;
   platform?: string;
   architecture?: string;
-  /** it makes a variant of this template */
+  /** present if the job makes a variant: the template to which the variant belongs */
   variant_of?: string;
-  /** image: an image of /v1/images; empty: the root of the daemon's temporary guests */
+  /** image: the template is listed by /v1/images; empty: the template is the root filesystem of the daemon's temporary guests */
   purpose?: string;
-  /** with the purpose image: what it was made from */
+  /** the image's origin; present if `purpose` is image */
   image?: {
-    /** hash of its reference and settings, while it has the name of its source */
+    /** hash of the image's reference and settings; present while the image has its source's name */
     key?: string;
-    /** of the image that was converted */
+    /** digest of the image that was converted */
     digest?: string;
-    /** the conversion itself has recorded the digest */
+    /** `digest` was recorded by the conversion, and so matches the converted files */
     verified?: boolean;
-    /** what docker's clients know a loaded image by */
+    /** the id and the layers that docker's clients see for a loaded image */
     identity?: {
       id: string;
       layers: Array<string>;
-      /** the id is not the digest of its configuration */
+      /** the id comes from a saved archive, and is not the digest of the image's configuration */
       unverified?: boolean;
     };
-    /** hash of the build that has made it */
+    /** hash of the build that made the image */
     build_key?: string;
     [field: string]: unknown;
   };
@@ -5133,9 +5133,9 @@ export type Job = {
   }>;
   snapshot_mode?: string;
   commit_storage?: {
-    /** only some nodes hold the image whole; the others fetch what their sandboxes read */
+    /** only some nodes store the whole image; other nodes fetch the chunks that their sandboxes read */
     on_demand?: boolean;
-    /** with on_demand: nodes that hold the image whole; default 2 */
+    /** with on_demand: number of nodes that store the whole image; default: 2 */
     copies?: number;
     /** delete the template after it has had no sandbox on any node for this many seconds */
     expire_after_s?: number;
@@ -5155,7 +5155,7 @@ export type Job = {
   workers?: Array<string>;
   no_room_on?: Array<string>;
   suspended_runs?: number;
-  /** its OpenTelemetry trace, if it has one */
+  /** id of the OpenTelemetry trace, if there is one */
   trace_id?: string;
   runs: number;
   phases: Array<{
@@ -5164,7 +5164,7 @@ export type Job = {
     ended_at?: string;
   }>;
   worked_ms?: number;
-  /** later by the time that it waits */
+  /** when an unfinished job fails; time that the job spends waiting postpones the failure */
   deadline_at: string;
   created_at: string;
   updated_at: string;
@@ -5178,9 +5178,9 @@ export type Job = {
   entries: number;
   phase_ratio: number;
   note: string;
-  /** while the job waits: slot, conversion, disk_space, registry; `note` has the details */
+  /** what the job waits for: slot, conversion, disk_space, registry; `note` has the details */
   waiting_for?: string;
-  /** while the job waits for a registry that limits requests */
+  /** present while the job waits for a registry that limits requests */
   registry_wait?: {
     registry: string;
     retry_at: string;
@@ -5206,7 +5206,7 @@ export type JobLogLine = {
 };
 
 export type JoinNetworkRequest = {
-  /** besides the sandbox's name and host name */
+  /** further names, besides the sandbox's name and host name */
   aliases?: ReadonlyArray<string> | undefined;
   /** default: the first free address */
   address?: string | undefined;
@@ -5215,7 +5215,7 @@ export type JoinNetworkRequest = {
     name: string;
     alias: string;
   }> | undefined;
-  /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+  /** the guest resolves members' names at 127.0.0.11, and eth0 gets this network's address; default: true with `guest.container` */
   name_server?: boolean | undefined;
 };
 
@@ -5258,7 +5258,7 @@ export type LoggedRequest = {
   received_bytes: number;
   /** the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret */
   rule?: string;
-  /** what that rule said at the time */
+  /** the text of that rule when it decided */
   rule_text?: string;
   /** names of the secrets that were added */
   secrets: Array<string>;
@@ -5271,19 +5271,19 @@ export type LoggedRequest = {
 export type LossReport = {
   node_id: string;
   at: string;
-  /** replaced: a new member took the name; removed: by an operator; absent: by accept_sandbox_loss */
+  /** replaced: a new member took the node's name; removed: an operator removed the node; absent: the node was removed for its absence, with accept_sandbox_loss */
   cause: string;
-  /** by kind; `outdated` counts the objects of which an older copy is left */
+  /** number of lost objects by kind; `outdated` counts the objects of which an older copy is left */
   counts: Record<string, number>;
   /** all reports together name at most 500 objects */
   items: Array<{
     /** sandbox, volume, snapshot or template */
     kind: string;
-    /** of a volume: its name */
+    /** the object's id; for a volume, its name */
     id: string;
     name?: string;
     project?: string;
-    /** a copy of this time is left, so only later changes are lost */
+    /** time of the copy that is left; only later changes are lost */
     copied_at?: string;
     [field: string]: unknown;
   }>;
@@ -5291,7 +5291,7 @@ export type LossReport = {
 };
 
 export type MakeFolderRequest = {
-  /** absolute, or from the working folder of commands; ~ is the home of their user */
+  /** absolute, or relative to the working folder of commands; ~ is the home of their user */
   path: string;
   /** owner of new files and folders; root by default */
   user?: string | undefined;
@@ -5304,11 +5304,11 @@ export type Move = {
 
 export type MovedSandbox = {
   from_node_id: string;
-  /** of its own files on the wire, without the image */
+  /** bytes transferred for the moved object's own files, without the image */
   sent_bytes: number;
-  /** the part of sent_bytes that went while it could not be used */
+  /** the part of sent_bytes that was transferred while the object could not be used */
   final_bytes: number;
-  /** how long its guest did not run; 0 if it was not running */
+  /** how long the guest was stopped for the move; 0 if it was not running */
   stopped_ms: number;
   total_ms: number;
   sandbox: Sandbox;
@@ -5316,11 +5316,11 @@ export type MovedSandbox = {
 
 export type MovedVolume = {
   from_node_id: string;
-  /** of its own files on the wire, without the image */
+  /** bytes transferred for the moved object's own files, without the image */
   sent_bytes: number;
-  /** the part of sent_bytes that went while it could not be used */
+  /** the part of sent_bytes that was transferred while the object could not be used */
   final_bytes: number;
-  /** how long its guest did not run; 0 if it was not running */
+  /** how long the guest was stopped for the move; 0 if it was not running */
   stopped_ms: number;
   total_ms: number;
   volume: Volume;
@@ -5340,9 +5340,9 @@ export type Network = {
   subnet: string;
   /** the part of `subnet` for members that choose no address */
   ip_range?: string;
-  /** clients of published ports have it; default: the first address */
+  /** the address from which clients of published ports appear to come; default: the subnet's first address */
   gateway?: string;
-  /** addresses that no member gets, by any name */
+  /** addresses that no member gets; the keys are names of your choice */
   reserved?: Record<string, string>;
   /** default: 65000 */
   mtu?: number;
@@ -5359,7 +5359,7 @@ export type Network = {
   /** newest first */
   members: Array<{
     sandbox_id: string;
-    /** of the sandbox, whose id a later sandbox may get */
+    /** when the sandbox was created, which tells it from a later sandbox with the same id */
     created_at: string;
     node_id: string;
     move_count?: number;
@@ -5372,16 +5372,16 @@ export type Network = {
       alias: string;
       [field: string]: unknown;
     }>;
-    /** with `name_server`: 0 for eth0 */
+    /** with `name_server`: number of the guest's interface, such as 0 for eth0 */
     interface?: number;
-    /** kept while a member has `name_server` */
+    /** the member's main command does not run; maintained only while some member has `name_server` */
     stopped?: boolean;
     [field: string]: unknown;
   }>;
   forked_from?: string;
-  /** of a fork: the original's members that were paused or stopped */
+  /** for a fork: the original's members that were left out because they were paused or stopped */
   not_copied?: Array<string>;
-  /** of a fork: NETWORK in the names NAME.NETWORK */
+  /** for a fork: the NETWORK part of its members' DNS names, NAME.NETWORK */
   domain?: string;
   created_at: string;
   created_by: string;
@@ -5390,7 +5390,7 @@ export type Network = {
 };
 
 export type NetworkConfig = {
-  /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+  /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
   allow_internet_access?: boolean | undefined;
   /** addresses, networks and domains that may be reached, whatever deny_out says */
   allow_out?: ReadonlyArray<string> | undefined;
@@ -5400,7 +5400,7 @@ export type NetworkConfig = {
 
 export type Node = {
   node_id: string;
-  /** changes when its data folder is replaced */
+  /** changes when the node's data folder is replaced */
   data_id?: string;
   node_ip: string;
   address: string;
@@ -5410,42 +5410,42 @@ export type Node = {
   healthy: boolean;
   drained: boolean;
   warm?: boolean;
-  /** its setting node_labels, by which requests choose nodes */
+  /** the node's setting node_labels, by which requests choose nodes */
   labels?: Record<string, string>;
-  /** of its guests, the preferred one first; absent: amd64 */
+  /** architectures of the guests that the node runs, the preferred one first; absent: amd64 */
   architectures?: Array<string>;
   /** qemu, rootfs or exec */
   driver: string;
   /** what the driver can do, such as pause or build_steps; absent if not reported */
   driver_capabilities?: Array<string>;
   driver_detail: string;
-  /** why the driver does not respond; absent while it does */
+  /** why the driver does not respond; absent while the driver works */
   driver_error?: string;
-  /** why its guests do not run with KVM, and what to do; absent while they do */
+  /** why the node's guests do not run with KVM, and what to do; absent while KVM works */
   kvm_diagnosis?: {
     cause: string;
     remedy: string;
   };
-  /** what it enforces on its VMs */
+  /** the restrictions that the node enforces on its VMs */
   isolation?: {
     /** version of Landlock, which limits a VM's files; 0: none */
     landlock: number;
     /** whether a VM's sockets, signals and system calls are limited */
     seccomp: boolean;
-    /** those that apply to each VM: cpu, io, memory, pids */
+    /** the controllers that apply to each VM: cpu, io, memory, pids */
     cgroup_controllers: Array<string>;
-    /** its VMs may connect to its API, which needs no token */
+    /** the node's VMs can connect to its API, and that API needs no token */
     reaches_open_api?: boolean;
-    /** the host does not let its guests ping */
+    /** the host does not allow guests to ping */
     lacks_ping?: boolean;
-    /** what the host has in the range of its guests */
+    /** says which address or route of the host overlaps guest_subnet */
     subnet_conflict?: string;
     /** why VMs get no cgroups */
     cgroup_problem?: string;
     /** near this limit the node pauses the sandboxes that grow */
     memory_limit?: {
       bytes: number;
-      /** the daemon's cgroup has no limit below the host's memory */
+      /** the limit is the host's memory, because the daemon's cgroup has no lower limit */
       is_of_host: boolean;
       /** the kernel would kill the daemon and all VMs together */
       kills_all: boolean;
@@ -5462,39 +5462,39 @@ export type Node = {
   };
   kernel_version: string;
   versions_extra: Record<string, string>;
-  /** what it can give to saved guests */
+  /** the node's abilities that decide which saved guests it can run */
   guest_support?: {
-    /** the processor features that it can give, encoded; absent during its trial boot */
+    /** the processor features that the node can give to guests, encoded; absent during the node's trial boot */
     cpu_features?: string;
-    /** the same for arm64 guests with KVM */
+    /** the processor features that the node can give to arm64 guests with KVM */
     arm_features?: string;
-    /** the widest physical addresses that it can give to amd64 guests */
+    /** the widest physical addresses that the node can give to amd64 guests */
     cpu_address_bits?: number;
-    /** the least memory in which its guest kernel boots; absent for 128 */
+    /** the least memory in which the node's guest kernel boots; absent for 128 */
     min_memory_mib?: number;
-    /** it starts and resumes no guest until KVM works; its versions are those with KVM */
+    /** the node starts and resumes no guest until KVM works; it reports the versions that it has with KVM */
     waits_for_kvm?: boolean;
-    /** the values of guest_cpu that it can run, beginning with the most features */
+    /** the values of guest_cpu that the node can run, beginning with the model that has the most features */
     cpu_models: Array<string>;
-    /** releases of QEMU, such as 7.2, whose saved guests have failed its trial loads */
+    /** releases of QEMU, such as 7.2, whose saved guests the node has tried and failed to load */
     unloadable_qemu: Array<string>;
-    /** for each of its architectures after the first */
+    /** the corresponding values for each of the node's architectures after the first */
     other_machines?: Array<{
       versions_extra: Record<string, string>;
       guest_support: {
-        /** the processor features that it can give, encoded; absent during its trial boot */
+        /** the processor features that the node can give to guests, encoded; absent during the node's trial boot */
         cpu_features?: string;
-        /** the same for arm64 guests with KVM */
+        /** the processor features that the node can give to arm64 guests with KVM */
         arm_features?: string;
-        /** the widest physical addresses that it can give to amd64 guests */
+        /** the widest physical addresses that the node can give to amd64 guests */
         cpu_address_bits?: number;
-        /** the least memory in which its guest kernel boots; absent for 128 */
+        /** the least memory in which the node's guest kernel boots; absent for 128 */
         min_memory_mib?: number;
-        /** it starts and resumes no guest until KVM works; its versions are those with KVM */
+        /** the node starts and resumes no guest until KVM works; it reports the versions that it has with KVM */
         waits_for_kvm?: boolean;
-        /** the values of guest_cpu that it can run, beginning with the most features */
+        /** the values of guest_cpu that the node can run, beginning with the model that has the most features */
         cpu_models: Array<string>;
-        /** releases of QEMU, such as 7.2, whose saved guests have failed its trial loads */
+        /** releases of QEMU, such as 7.2, whose saved guests the node has tried and failed to load */
         unloadable_qemu: Array<string>;
         [field: string]: unknown;
       };
@@ -5507,9 +5507,9 @@ export type Node = {
     min: number;
     max: number;
   };
-  /** what its release can do beyond 0.2.0, such as idle_timeouts */
+  /** features of the node's release that 0.2.0 lacked, such as idle_timeouts */
   features?: Array<string>;
-  /** level of the records it reads; absent: 1 */
+  /** newest format level of records that the node can read; absent: 1 */
   record_level?: number;
   /** when the certificate for HTTPS expires */
   certificate_ends_at?: string;
@@ -5527,43 +5527,43 @@ export type Node = {
     volume_count?: number;
     snapshot_count?: number;
     build_cache_bytes?: number;
-    /** absent while it is empty */
+    /** absent while the chunk store is empty */
     chunk_store?: {
       /** space that the cached chunks take */
       bytes: number;
       limit_bytes: number;
       /** images that the node can start on demand */
       images: number;
-      /** guests whose chunks do not arrive */
+      /** number of guests that wait for chunks which do not arrive */
       waiting_guests: number;
       /** why guests wait, if that is known */
       problem?: string;
     };
-    /** the images that it holds in packs, as of the last collection; absent without any */
+    /** the images that the node stores in packs of chunks, as of the last garbage collection; absent if there are none */
     image_packs?: {
-      /** space that the packs take */
+      /** disk space of the packs, the files that hold the images' chunks */
       bytes: number;
       /** the part of bytes that no image needs */
       unused_bytes: number;
       /** what the images would take as whole files */
       unshared_bytes: number;
       images: number;
-      /** pulled images that were dropped for space, and that the node does not hold */
+      /** pulled images that were removed to free disk space, and that this node does not store now */
       dropped_images?: number;
       largest: Array<{
         artifact_id: string;
         template_id?: string;
         project?: string;
         image: string;
-        /** of its files */
+        /** size of the image's files */
         bytes: number;
-        /** what its removal would free */
+        /** space that removing the image would free */
         own_bytes: number;
       }>;
       /** why unused chunks cannot be removed */
       problem?: string;
     };
-    /** space that only users can free; absent if the node does not report it */
+    /** disk space that is freed only when users delete these objects; absent if the node does not report it */
     held_by?: {
       paused_sandboxes: {
         count: number;
@@ -5578,7 +5578,7 @@ export type Node = {
         bytes: number;
       };
     };
-    /** what takes the most space besides templates; absent if the node does not report it */
+    /** the objects that take the most space, besides templates; absent if the node does not report them */
     largest?: {
       objects: Array<{
         /** sandbox, snapshot, volume, checkpoint, build, build_cache or uploads */
@@ -5602,7 +5602,7 @@ export type Node = {
     pending_count: number;
     /** why the node cannot use the bucket */
     problem?: string;
-    /** why an upload or the collection fails */
+    /** why an upload, or the removal of unused data, fails */
     error?: string;
     [field: string]: unknown;
   };
@@ -5616,29 +5616,29 @@ export type Node = {
     grace_ms: number;
     [field: string]: unknown;
   };
-  /** end of its audit trail some time ago, for other nodes to record */
+  /** a recent end of the node's audit trail; other nodes record it to detect removed rows */
   audit_head?: {
     sequence: number;
     hash: string;
     at: string;
   };
-  /** addresses for other members, until the cluster's record has them */
+  /** the addresses at which other members reach the node, until the cluster's record has them */
   p2p_addresses?: Array<string>;
   [field: string]: unknown;
 };
 
 export type NodeContents = {
   node_id: string;
-  /** the node itself knows that it is drained, if it responds */
+  /** the node is drained; if the node responds, it has learned of the drain itself */
   drained: boolean;
-  /** if not, the lists are what the cluster last heard */
+  /** false: the lists show what the cluster last heard from the node */
   responds: boolean;
-  /** starts, other creations, and handovers of on-demand images under way */
+  /** number of operations in progress: starts, other creations, and handovers of on-demand images */
   pending: number;
-  /** progress of a drain with move; absent without one, and after a restart of the node */
+  /** progress of a drain with `move`; absent without such a drain, and after a restart of the node */
   evacuation?: {
     is_active: boolean;
-    /** sandboxes and free volumes that have left, and snapshots that were copied */
+    /** sandboxes and unused volumes that have moved away, and snapshots that were copied */
     moved: number;
     sent_bytes: number;
     moving: Array<{
@@ -5657,7 +5657,7 @@ export type NodeContents = {
   };
   /** present while the node moves everything away in order to leave */
   leaving?: {
-    /** why it could not leave so far */
+    /** why the node has not been able to leave yet */
     obstacles: Array<string>;
   };
   sandboxes: Array<{
@@ -5669,7 +5669,7 @@ export type NodeContents = {
     created_at: string;
     started_by?: string;
     end_at?: string;
-    /** another holder has its present state */
+    /** a current copy exists outside this node */
     is_copied?: boolean;
   }>;
   volumes: Array<{
@@ -5677,7 +5677,7 @@ export type NodeContents = {
     project?: string;
     size_bytes: number;
     created_at: string;
-    /** another holder has its present state */
+    /** a current copy exists outside this node */
     is_copied?: boolean;
   }>;
 };
@@ -5694,7 +5694,7 @@ export type NodeUseList = {
     memory_used_bytes: number | null;
     /** memory of the hosts, or sizes of the sandboxes */
     memory_total_bytes: number | null;
-    /** of the hosts' data disks, or by the running sandboxes' own files */
+    /** space used on the hosts' data disks, or by the running sandboxes' own files */
     disk_used_bytes: number | null;
     /** size of the hosts' data disks; null for projects and sandboxes */
     disk_total_bytes: number | null;
@@ -5724,7 +5724,7 @@ export type Packages = {
   SPDXID: string;
   name: string;
   documentNamespace: string;
-  /** what could not be listed */
+  /** says which packages could not be listed */
   comment?: string;
   creationInfo: {
     created: string;
@@ -5752,7 +5752,7 @@ export type Packages = {
 };
 
 export type PauseSandboxRequest = {
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   mode?: "full" | "filesystem" | undefined;
 };
 
@@ -5776,7 +5776,7 @@ export type Problem = {
 export type Process = {
   pid: number;
   command: Array<string>;
-  /** present for the main command: whether it reads input, and has a terminal */
+  /** present for the main command: whether it reads input, and whether it has a terminal */
   main?: {
     stdin: boolean;
     terminal: boolean;
@@ -5791,9 +5791,9 @@ export type ProcessEvent = {
   stderr?: string;
   exited?: {
     code: number;
-    /** 0 if it exited normally */
+    /** 0 if the process exited normally */
     signal: number;
-    /** present if `timeout_s` has ended it */
+    /** present if `timeout_s` ended the process */
     timed_out?: boolean;
   };
   error?: {
@@ -5810,13 +5810,13 @@ export type ProcessRow = {
   command: string;
   /** absent if the process has just ended */
   use?: {
-    /** of its program */
+    /** name of the process's program */
     name: string;
     /** the kernel's letter, such as R or S */
     state: string;
     terminal?: string;
     cpu_ms: number;
-    /** since its start */
+    /** time since the process started */
     elapsed_ms: number;
     virtual_bytes: number;
     resident_bytes: number;
@@ -5827,34 +5827,34 @@ export type Project = {
   name: string;
   /** sandboxes that run at once in the cluster; null: no limit */
   max_sandboxes?: number | null;
-  /** sum of the memory sizes of its running sandboxes; null: no limit */
+  /** sum of the memory sizes of the project's running sandboxes; null: no limit */
   max_memory_mib?: number | null;
-  /** sum of the processors of its running sandboxes; null: no limit */
+  /** sum of the processors of the project's running sandboxes; null: no limit */
   max_cpus?: number | null;
-  /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+  /** size of the project's sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
   max_disk_bytes?: number | null;
   /** time that one sandbox may run, over all its resumes; null: no limit */
   max_lifetime_s?: number | null;
   /** time after which a paused sandbox is deleted; null: no limit */
   max_paused_s?: number | null;
-  /** private networks; null: no limit */
+  /** number of private networks; null: no limit */
   max_networks?: number | null;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null;
-  /** rules that must allow a destination besides each guest's own; null: no rules */
+  /** rules that a destination must pass besides each guest's own rules; null: no rules */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   } | null;
-  /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+  /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
   max_disk_bytes_per_s?: number | null;
-  /** highest disk_iops of each of its guests; null: no ceiling */
+  /** highest disk_iops of each of the project's guests; null: no ceiling */
   max_disk_iops?: number | null;
-  /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+  /** highest network_bytes_per_s of each of the project's guests; null: no ceiling */
   max_network_bytes_per_s?: number | null;
   /** default of sleep_after_s for new sandboxes; 0: they never sleep; null: no default */
   sleep_after_s?: number | null;
@@ -5862,11 +5862,11 @@ export type Project = {
   durable?: boolean | null;
   /** default of checkpoint_every_s for new durable sandboxes; null: no default */
   checkpoint_every_s?: number | null;
-  /** folders of the hosts below which its tokens may name images; default: none */
+  /** folders on the hosts in which the project's tokens may name local images; default: none */
   image_paths?: Array<string>;
-  /** loopback and private addresses that its registries and webhooks may have: HOST, HOST:PORT or CIDR; default: none */
+  /** loopback and private addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
   private_addresses?: Array<string>;
-  /** registries for which its pulls use the nodes' saved logins; default: none */
+  /** registries for which the project's pulls use the nodes' saved logins; default: none */
   registry_logins?: Array<string>;
   /** present while the project is suspended */
   suspended?: {
@@ -5875,7 +5875,7 @@ export type Project = {
     reason?: string;
     [field: string]: unknown;
   };
-  /** the length of all its suspensions that have ended, and the end of the last */
+  /** total length of the project's past suspensions, and when the last one ended */
   past_suspensions?: {
     total_ms: number;
     ended_at: string;
@@ -5894,17 +5894,17 @@ export type ProjectQuota = {
   limits: {
     /** sandboxes that run at once in the cluster; null: no limit */
     max_sandboxes?: number | null;
-    /** sum of the memory sizes of its running sandboxes; null: no limit */
+    /** sum of the memory sizes of the project's running sandboxes; null: no limit */
     max_memory_mib?: number | null;
-    /** sum of the processors of its running sandboxes; null: no limit */
+    /** sum of the processors of the project's running sandboxes; null: no limit */
     max_cpus?: number | null;
-    /** size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
+    /** size of the project's sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds; null: no limit */
     max_disk_bytes?: number | null;
     /** time that one sandbox may run, over all its resumes; null: no limit */
     max_lifetime_s?: number | null;
     /** time after which a paused sandbox is deleted; null: no limit */
     max_paused_s?: number | null;
-    /** private networks; null: no limit */
+    /** number of private networks; null: no limit */
     max_networks?: number | null;
     /** starts, copies and resumes within any 60 seconds; null: no limit */
     max_starts_per_minute?: number | null;
@@ -5916,7 +5916,7 @@ export type ProjectQuota = {
     disk_bytes: number;
     starts_per_minute: number;
   };
-  /** bytes of disk_bytes by kind; the rest is reserved for operations in progress */
+  /** disk_bytes divided by kind; any remainder is reserved for operations in progress */
   disk: {
     sandboxes: number;
     snapshots: number;
@@ -5941,13 +5941,13 @@ export type PromoteTagRequest = {
 export type PruneReport = {
   images: Array<{
     untagged: Array<string>;
-    /** the template; absent if it has other names, or sandboxes */
+    /** id of the deleted template; absent if the image still has other names or sandboxes */
     deleted?: string;
   }>;
   build_cache: Array<{
     id: string;
     node_id: string;
-    /** a file that several steps share counts for the earliest of them */
+    /** disk space of the step; a file that several steps share counts for the earliest step */
     bytes: number;
     /** a running build needs the step */
     in_use: boolean;
@@ -5969,9 +5969,9 @@ export type PruneRequest = {
   build_cache?: {
     /** only these steps */
     ids?: ReadonlyArray<string> | undefined;
-    /** only steps that were unused this long */
+    /** only steps that have been unused for this many seconds */
     unused_s?: number | undefined;
-    /** each node keeps this much of its latest steps */
+    /** each node keeps its most recent steps up to this size */
     keep_bytes?: number | undefined;
     /** also the steps of projects; a project's token reaches only its own steps */
     all_projects?: boolean | undefined;
@@ -5980,7 +5980,7 @@ export type PruneRequest = {
 
 export type RecoveredSandbox = {
   sandbox_id: string;
-  /** its new node */
+  /** the sandbox's new node */
   node_id: string;
   /** when the checkpoint was taken */
   checkpoint_at: string;
@@ -6023,14 +6023,14 @@ export type RegistryLogin = {
 
 export type RemovedImage = {
   untagged: Array<string>;
-  /** the template; absent if it has other names, or sandboxes */
+  /** id of the deleted template; absent if the image still has other names or sandboxes */
   deleted?: string;
 };
 
 export type RenameFileRequest = {
-  /** absolute, or from the working folder of commands; ~ is the home of their user */
+  /** absolute, or relative to the working folder of commands; ~ is the home of their user */
   from: string;
-  /** absolute, or from the working folder of commands; ~ is the home of their user */
+  /** absolute, or relative to the working folder of commands; ~ is the home of their user */
   to: string;
   /** owner of new files and folders; root by default */
   user?: string | undefined;
@@ -6045,7 +6045,7 @@ export type RenderedRequest = {
     preferred_node_id?: string;
     instance_type?: string;
     network_type?: string;
-    /** of the guest; absent in a template: amd64 */
+    /** architecture of the guest; a template without this field is amd64 */
     architecture?: string;
     runtime_handler?: string;
     namespace?: string;
@@ -6055,11 +6055,11 @@ export type RenderedRequest = {
     limits?: {
       /** processor time; 1000 is one processor. Needs cgroups on the node */
       cpu_millis?: number;
-      /** bytes read and written in a second, on its disk and its volumes together */
+      /** bytes read and written per second, on the sandbox's disk and volumes together */
       disk_bytes_per_s?: number;
-      /** read and write requests in a second, on its disk and its volumes together */
+      /** read and write requests per second, on the sandbox's disk and volumes together */
       disk_iops?: number;
-      /** bytes in a second through its network card, in each direction */
+      /** bytes per second through the sandbox's network card, in each direction */
       network_bytes_per_s?: number;
       [field: string]: unknown;
     };
@@ -6088,7 +6088,7 @@ export type RenderedRequest = {
       };
       probe?: {
         port: number;
-        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        /** path that must respond with a status from 200 to 399; without a path, any response is enough */
         path?: string;
         timeout_ms: number;
         period_ms: number;
@@ -6097,7 +6097,7 @@ export type RenderedRequest = {
       };
       start?: {
         command?: string;
-        /** repeated until it exits with 0 */
+        /** command that is repeated until it exits with 0 */
         ready?: string;
         [field: string]: unknown;
       };
@@ -6108,14 +6108,14 @@ export type RenderedRequest = {
       };
       [field: string]: unknown;
     } | null>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     disk_sync?: boolean;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
-      /** of eth0 */
+      /** MAC address of eth0 */
       mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
@@ -6129,56 +6129,56 @@ export type RenderedRequest = {
       /** folders in the guest's memory */
       tmpfs?: Array<{
         path: string;
-        /** as for mount; default: noexec,nosuid,nodev */
+        /** options as for mount(8); default: noexec,nosuid,nodev */
         options?: string;
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
       /** size of the log; default: 2 MiB */
       log_bytes?: number;
-      /** while the daemon is down, output waits and is not dropped */
+      /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
       writable_folders?: Array<string>;
-      /** served by a client through `folder`; the main command waits for them */
+      /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
       folders?: Array<{
         path: string;
         is_file?: boolean;
         read_only?: boolean;
       }>;
-      /** an empty volume gets the files and owner of its folder in the image */
+      /** an empty volume gets the files and the owner that the image has at the mount's path */
       fill_volumes?: boolean;
-      /** of commands; -1: no limit */
+      /** resource limits of commands; -1: no limit */
       ulimits?: Array<{
         name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
         soft: number;
         hard: number;
       }>;
-      /** processes and threads of all commands */
+      /** maximum number of processes and threads of all commands together */
       pids_limit?: number;
-      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
       container?: {
-        /** memory.max */
+        /** memory.max of the container's cgroup */
         memory_bytes?: number;
-        /** cpu.max; 1000 is one processor */
+        /** cpu.max of the container's cgroup; 1000 is one processor */
         cpu_millis?: number;
         /** process 1 is an init that runs the command */
         init?: boolean;
       };
-      /** further groups of commands, by name or number */
+      /** supplementary groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
       [field: string]: unknown;
     };
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     client_data?: string;
-    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
     egress?: {
       /** the first rule that matches decides; a request without a match is allowed */
       rules?: Array<{
-        /** for the request log; default: its position */
+        /** name in the request log; default: the rule's position */
         name?: string;
         action: "allow" | "deny";
         /** default: all hosts */
@@ -6188,12 +6188,12 @@ export type RenderedRequest = {
         methods?: Array<string>;
         /** * stands for any characters, also for /; default: all paths */
         path?: string;
-        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
-        /** removed from responses, as secrets are */
+        /** values that are masked in responses, as secrets are */
         hidden_values?: Array<string>;
       }>;
-      /** takes all TCP connections that the network rules allow */
+      /** upstream proxy for all TCP connections that the network rules allow */
       proxy?: {
         url: string;
         /** connects to the proxy by TLS, as https:// does */
@@ -6202,11 +6202,11 @@ export type RenderedRequest = {
           server_name?: string;
         };
       };
-      /** the project that owns it */
+      /** the project that owns this object */
       project?: string;
       secrets: Array<{
         name: string;
-        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
         variable?: string;
         placeholder: string;
       }>;
@@ -6219,49 +6219,49 @@ export type RenderedRequest = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
-    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    /** in a snapshot: the anonymous volumes that were saved with the sandbox */
     saved_volumes?: Array<{
       size_bytes: number;
       mounts: Array<{
-        /** folder in which the sandbox sees it; created if necessary */
+        /** folder in which the sandbox sees the volume; created if necessary */
         path: string;
         read_only?: boolean;
       }>;
     }>;
-    /** in snapshots: the main command that was started in their sandbox */
+    /** in a snapshot: the main command that was started in the saved sandbox */
     main_command?: {
       /** the program and its arguments */
       command: Array<string>;
-      /** name or number, optionally with :group; the template's by default */
+      /** name or number, optionally with :group; default: the template's user */
       user?: string;
-      /** the template's by default */
+      /** default: the template's working directory */
       working_dir?: string;
-      /** whether input follows; without it there is none */
+      /** keeps the command's standard input open; otherwise the command gets no input */
       stdin?: boolean;
-      /** runs it in a terminal of this size */
+      /** runs the command in a terminal of this size */
       terminal?: {
         columns: number;
         rows: number;
       };
-      /** begins a stop; default: SIGTERM */
+      /** signal that a stop sends first; default: SIGTERM */
       stop_signal?: number;
       /** default of grace_s in a stop */
       stop_grace_s?: number;
       health_check?: {
-        /** exits with 0 if all is well */
+        /** exit code 0 means healthy */
         command: Array<string>;
         /** default: 30 s */
         interval_ms?: number;
         /** default: 30 s */
         timeout_ms?: number;
-        /** failures do not count for this long */
+        /** time after the start in which failed checks do not count */
         start_period_ms?: number;
-        /** within the start period; default: 5 s */
+        /** interval during the start period; default: 5 s */
         start_interval_ms?: number;
-        /** failures in a row that make it unhealthy; default: 3 */
+        /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
         retries?: number;
       };
-      /** replaces `command` if that is too long for its field */
+      /** holds the whole command if it is too long for the field `command` */
       long?: {
         command: Array<string>;
         [field: string]: unknown;
@@ -6269,34 +6269,34 @@ export type RenderedRequest = {
       [field: string]: unknown;
     };
     cube_network_config?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** rules of earlier templates, each set of which must allow a destination as well */
+    /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
     inherited_network?: Array<{
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
-    /** in snapshots: the own rules of a sandbox that had no way out */
+    /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
     suspended_network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
   };
@@ -6306,7 +6306,7 @@ export type RenderedRequest = {
     preferred_node_id?: string;
     instance_type?: string;
     network_type?: string;
-    /** of the guest; absent in a template: amd64 */
+    /** architecture of the guest; a template without this field is amd64 */
     architecture?: string;
     runtime_handler?: string;
     namespace?: string;
@@ -6316,11 +6316,11 @@ export type RenderedRequest = {
     limits?: {
       /** processor time; 1000 is one processor. Needs cgroups on the node */
       cpu_millis?: number;
-      /** bytes read and written in a second, on its disk and its volumes together */
+      /** bytes read and written per second, on the sandbox's disk and volumes together */
       disk_bytes_per_s?: number;
-      /** read and write requests in a second, on its disk and its volumes together */
+      /** read and write requests per second, on the sandbox's disk and volumes together */
       disk_iops?: number;
-      /** bytes in a second through its network card, in each direction */
+      /** bytes per second through the sandbox's network card, in each direction */
       network_bytes_per_s?: number;
       [field: string]: unknown;
     };
@@ -6349,7 +6349,7 @@ export type RenderedRequest = {
       };
       probe?: {
         port: number;
-        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        /** path that must respond with a status from 200 to 399; without a path, any response is enough */
         path?: string;
         timeout_ms: number;
         period_ms: number;
@@ -6358,7 +6358,7 @@ export type RenderedRequest = {
       };
       start?: {
         command?: string;
-        /** repeated until it exits with 0 */
+        /** command that is repeated until it exits with 0 */
         ready?: string;
         [field: string]: unknown;
       };
@@ -6369,14 +6369,14 @@ export type RenderedRequest = {
       };
       [field: string]: unknown;
     } | null>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     disk_sync?: boolean;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
-      /** of eth0 */
+      /** MAC address of eth0 */
       mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
@@ -6390,56 +6390,56 @@ export type RenderedRequest = {
       /** folders in the guest's memory */
       tmpfs?: Array<{
         path: string;
-        /** as for mount; default: noexec,nosuid,nodev */
+        /** options as for mount(8); default: noexec,nosuid,nodev */
         options?: string;
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
       /** size of the log; default: 2 MiB */
       log_bytes?: number;
-      /** while the daemon is down, output waits and is not dropped */
+      /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
       writable_folders?: Array<string>;
-      /** served by a client through `folder`; the main command waits for them */
+      /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
       folders?: Array<{
         path: string;
         is_file?: boolean;
         read_only?: boolean;
       }>;
-      /** an empty volume gets the files and owner of its folder in the image */
+      /** an empty volume gets the files and the owner that the image has at the mount's path */
       fill_volumes?: boolean;
-      /** of commands; -1: no limit */
+      /** resource limits of commands; -1: no limit */
       ulimits?: Array<{
         name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
         soft: number;
         hard: number;
       }>;
-      /** processes and threads of all commands */
+      /** maximum number of processes and threads of all commands together */
       pids_limit?: number;
-      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
       container?: {
-        /** memory.max */
+        /** memory.max of the container's cgroup */
         memory_bytes?: number;
-        /** cpu.max; 1000 is one processor */
+        /** cpu.max of the container's cgroup; 1000 is one processor */
         cpu_millis?: number;
         /** process 1 is an init that runs the command */
         init?: boolean;
       };
-      /** further groups of commands, by name or number */
+      /** supplementary groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
       [field: string]: unknown;
     };
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     client_data?: string;
-    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
     egress?: {
       /** the first rule that matches decides; a request without a match is allowed */
       rules?: Array<{
-        /** for the request log; default: its position */
+        /** name in the request log; default: the rule's position */
         name?: string;
         action: "allow" | "deny";
         /** default: all hosts */
@@ -6449,12 +6449,12 @@ export type RenderedRequest = {
         methods?: Array<string>;
         /** * stands for any characters, also for /; default: all paths */
         path?: string;
-        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
-        /** removed from responses, as secrets are */
+        /** values that are masked in responses, as secrets are */
         hidden_values?: Array<string>;
       }>;
-      /** takes all TCP connections that the network rules allow */
+      /** upstream proxy for all TCP connections that the network rules allow */
       proxy?: {
         url: string;
         /** connects to the proxy by TLS, as https:// does */
@@ -6463,11 +6463,11 @@ export type RenderedRequest = {
           server_name?: string;
         };
       };
-      /** the project that owns it */
+      /** the project that owns this object */
       project?: string;
       secrets: Array<{
         name: string;
-        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
         variable?: string;
         placeholder: string;
       }>;
@@ -6480,49 +6480,49 @@ export type RenderedRequest = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
-    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    /** in a snapshot: the anonymous volumes that were saved with the sandbox */
     saved_volumes?: Array<{
       size_bytes: number;
       mounts: Array<{
-        /** folder in which the sandbox sees it; created if necessary */
+        /** folder in which the sandbox sees the volume; created if necessary */
         path: string;
         read_only?: boolean;
       }>;
     }>;
-    /** in snapshots: the main command that was started in their sandbox */
+    /** in a snapshot: the main command that was started in the saved sandbox */
     main_command?: {
       /** the program and its arguments */
       command: Array<string>;
-      /** name or number, optionally with :group; the template's by default */
+      /** name or number, optionally with :group; default: the template's user */
       user?: string;
-      /** the template's by default */
+      /** default: the template's working directory */
       working_dir?: string;
-      /** whether input follows; without it there is none */
+      /** keeps the command's standard input open; otherwise the command gets no input */
       stdin?: boolean;
-      /** runs it in a terminal of this size */
+      /** runs the command in a terminal of this size */
       terminal?: {
         columns: number;
         rows: number;
       };
-      /** begins a stop; default: SIGTERM */
+      /** signal that a stop sends first; default: SIGTERM */
       stop_signal?: number;
       /** default of grace_s in a stop */
       stop_grace_s?: number;
       health_check?: {
-        /** exits with 0 if all is well */
+        /** exit code 0 means healthy */
         command: Array<string>;
         /** default: 30 s */
         interval_ms?: number;
         /** default: 30 s */
         timeout_ms?: number;
-        /** failures do not count for this long */
+        /** time after the start in which failed checks do not count */
         start_period_ms?: number;
-        /** within the start period; default: 5 s */
+        /** interval during the start period; default: 5 s */
         start_interval_ms?: number;
-        /** failures in a row that make it unhealthy; default: 3 */
+        /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
         retries?: number;
       };
-      /** replaces `command` if that is too long for its field */
+      /** holds the whole command if it is too long for the field `command` */
       long?: {
         command: Array<string>;
         [field: string]: unknown;
@@ -6530,34 +6530,34 @@ export type RenderedRequest = {
       [field: string]: unknown;
     };
     cube_network_config?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** rules of earlier templates, each set of which must allow a destination as well */
+    /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
     inherited_network?: Array<{
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
-    /** in snapshots: the own rules of a sandbox that had no way out */
+    /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
     suspended_network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
   };
@@ -6570,11 +6570,11 @@ export type RenderedRequest = {
     cpu_millis: number;
     memory_mib: number;
     exposed_ports: Array<number>;
-    /** it reaches nothing outside itself */
+    /** the guest reaches nothing outside itself */
     isolated: boolean;
-    /** the node's mode, which the rules only narrow */
+    /** the node's setting guest_network; rules can only restrict it further */
     guest_network?: string;
-    /** rules that are enforced; these win */
+    /** enforced exceptions, which take precedence over deny_out */
     allow_out?: Array<string>;
     /** 0.0.0.0/0 names all destinations */
     deny_out?: Array<string>;
@@ -6590,7 +6590,7 @@ export type Replica = {
   node_ip: string;
   instance_type?: string;
   spec?: string;
-  /** PENDING: it is being fetched or booted */
+  /** PENDING: the replica is being fetched or booted */
   status: "READY" | "PENDING" | "FAILED";
   phase: "PENDING" | "DISTRIBUTING" | "DISTRIBUTED" | "SNAPSHOTTING" | "READY" | "FAILED" | "CLEANING";
   artifact_id?: string;
@@ -6602,7 +6602,7 @@ export type Replica = {
   error_message?: string;
   /** the replica's files exist but cannot be used now */
   kept?: boolean;
-  /** made without the whole image on its node, which fetches what sandboxes read */
+  /** made without the whole image; the node fetches the chunks that sandboxes read */
   on_demand?: boolean;
   guest_image_version?: string;
   agent_version?: string;
@@ -6627,16 +6627,16 @@ export type Replica = {
 export type RequestCheck = {
   /** the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret */
   rule?: string;
-  /** what that rule said at the time */
+  /** the text of that rule when it decided */
   rule_text?: string;
   allowed: boolean;
   /** why the request would fail */
   reason?: string;
-  /** the decision for the request with each secret that it can get. If all are denied, so is the request */
+  /** for each secret that the request can get, the decision about the request with that secret. If every decision is a denial, the request is denied */
   secrets: Array<{
     /** the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret */
     rule?: string;
-    /** what that rule said at the time */
+    /** the text of that rule when it decided */
     rule_text?: string;
     allowed: boolean;
     /** why the request would fail */
@@ -6653,15 +6653,15 @@ export type RescanCompatRequest = {
 };
 
 export type ResizeSandboxRequest = {
-  /** processors, such as 2 or "1500m"; more or fewer */
+  /** processors, such as 2 or "1500m"; the number can rise or fall */
   cpus?: number | string | undefined;
-  /** such as 512Mi or 2g; not less than it has */
+  /** such as 512Mi or 2g; memory cannot shrink */
   memory?: string | undefined;
   /** new limits of guest.container */
   container?: {
-    /** memory.max */
+    /** memory.max of the container's cgroup */
     memory_bytes?: number | undefined;
-    /** cpu.max; 1000 is one processor */
+    /** cpu.max of the container's cgroup; 1000 is one processor */
     cpu_millis?: number | undefined;
   } | undefined;
 };
@@ -6712,7 +6712,7 @@ export type ResolveResult = {
     preferred_node_id?: string;
     instance_type?: string;
     network_type?: string;
-    /** of the guest; absent in a template: amd64 */
+    /** architecture of the guest; a template without this field is amd64 */
     architecture?: string;
     runtime_handler?: string;
     namespace?: string;
@@ -6722,11 +6722,11 @@ export type ResolveResult = {
     limits?: {
       /** processor time; 1000 is one processor. Needs cgroups on the node */
       cpu_millis?: number;
-      /** bytes read and written in a second, on its disk and its volumes together */
+      /** bytes read and written per second, on the sandbox's disk and volumes together */
       disk_bytes_per_s?: number;
-      /** read and write requests in a second, on its disk and its volumes together */
+      /** read and write requests per second, on the sandbox's disk and volumes together */
       disk_iops?: number;
-      /** bytes in a second through its network card, in each direction */
+      /** bytes per second through the sandbox's network card, in each direction */
       network_bytes_per_s?: number;
       [field: string]: unknown;
     };
@@ -6755,7 +6755,7 @@ export type ResolveResult = {
       };
       probe?: {
         port: number;
-        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        /** path that must respond with a status from 200 to 399; without a path, any response is enough */
         path?: string;
         timeout_ms: number;
         period_ms: number;
@@ -6764,7 +6764,7 @@ export type ResolveResult = {
       };
       start?: {
         command?: string;
-        /** repeated until it exits with 0 */
+        /** command that is repeated until it exits with 0 */
         ready?: string;
         [field: string]: unknown;
       };
@@ -6775,14 +6775,14 @@ export type ResolveResult = {
       };
       [field: string]: unknown;
     } | null>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     disk_sync?: boolean;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
-      /** of eth0 */
+      /** MAC address of eth0 */
       mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
@@ -6796,56 +6796,56 @@ export type ResolveResult = {
       /** folders in the guest's memory */
       tmpfs?: Array<{
         path: string;
-        /** as for mount; default: noexec,nosuid,nodev */
+        /** options as for mount(8); default: noexec,nosuid,nodev */
         options?: string;
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
       /** size of the log; default: 2 MiB */
       log_bytes?: number;
-      /** while the daemon is down, output waits and is not dropped */
+      /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
       writable_folders?: Array<string>;
-      /** served by a client through `folder`; the main command waits for them */
+      /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
       folders?: Array<{
         path: string;
         is_file?: boolean;
         read_only?: boolean;
       }>;
-      /** an empty volume gets the files and owner of its folder in the image */
+      /** an empty volume gets the files and the owner that the image has at the mount's path */
       fill_volumes?: boolean;
-      /** of commands; -1: no limit */
+      /** resource limits of commands; -1: no limit */
       ulimits?: Array<{
         name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
         soft: number;
         hard: number;
       }>;
-      /** processes and threads of all commands */
+      /** maximum number of processes and threads of all commands together */
       pids_limit?: number;
-      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
       container?: {
-        /** memory.max */
+        /** memory.max of the container's cgroup */
         memory_bytes?: number;
-        /** cpu.max; 1000 is one processor */
+        /** cpu.max of the container's cgroup; 1000 is one processor */
         cpu_millis?: number;
         /** process 1 is an init that runs the command */
         init?: boolean;
       };
-      /** further groups of commands, by name or number */
+      /** supplementary groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
       [field: string]: unknown;
     };
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     client_data?: string;
-    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
     egress?: {
       /** the first rule that matches decides; a request without a match is allowed */
       rules?: Array<{
-        /** for the request log; default: its position */
+        /** name in the request log; default: the rule's position */
         name?: string;
         action: "allow" | "deny";
         /** default: all hosts */
@@ -6855,12 +6855,12 @@ export type ResolveResult = {
         methods?: Array<string>;
         /** * stands for any characters, also for /; default: all paths */
         path?: string;
-        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
-        /** removed from responses, as secrets are */
+        /** values that are masked in responses, as secrets are */
         hidden_values?: Array<string>;
       }>;
-      /** takes all TCP connections that the network rules allow */
+      /** upstream proxy for all TCP connections that the network rules allow */
       proxy?: {
         url: string;
         /** connects to the proxy by TLS, as https:// does */
@@ -6869,11 +6869,11 @@ export type ResolveResult = {
           server_name?: string;
         };
       };
-      /** the project that owns it */
+      /** the project that owns this object */
       project?: string;
       secrets: Array<{
         name: string;
-        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
         variable?: string;
         placeholder: string;
       }>;
@@ -6886,49 +6886,49 @@ export type ResolveResult = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
-    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    /** in a snapshot: the anonymous volumes that were saved with the sandbox */
     saved_volumes?: Array<{
       size_bytes: number;
       mounts: Array<{
-        /** folder in which the sandbox sees it; created if necessary */
+        /** folder in which the sandbox sees the volume; created if necessary */
         path: string;
         read_only?: boolean;
       }>;
     }>;
-    /** in snapshots: the main command that was started in their sandbox */
+    /** in a snapshot: the main command that was started in the saved sandbox */
     main_command?: {
       /** the program and its arguments */
       command: Array<string>;
-      /** name or number, optionally with :group; the template's by default */
+      /** name or number, optionally with :group; default: the template's user */
       user?: string;
-      /** the template's by default */
+      /** default: the template's working directory */
       working_dir?: string;
-      /** whether input follows; without it there is none */
+      /** keeps the command's standard input open; otherwise the command gets no input */
       stdin?: boolean;
-      /** runs it in a terminal of this size */
+      /** runs the command in a terminal of this size */
       terminal?: {
         columns: number;
         rows: number;
       };
-      /** begins a stop; default: SIGTERM */
+      /** signal that a stop sends first; default: SIGTERM */
       stop_signal?: number;
       /** default of grace_s in a stop */
       stop_grace_s?: number;
       health_check?: {
-        /** exits with 0 if all is well */
+        /** exit code 0 means healthy */
         command: Array<string>;
         /** default: 30 s */
         interval_ms?: number;
         /** default: 30 s */
         timeout_ms?: number;
-        /** failures do not count for this long */
+        /** time after the start in which failed checks do not count */
         start_period_ms?: number;
-        /** within the start period; default: 5 s */
+        /** interval during the start period; default: 5 s */
         start_interval_ms?: number;
-        /** failures in a row that make it unhealthy; default: 3 */
+        /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
         retries?: number;
       };
-      /** replaces `command` if that is too long for its field */
+      /** holds the whole command if it is too long for the field `command` */
       long?: {
         command: Array<string>;
         [field: string]: unknown;
@@ -6936,41 +6936,41 @@ export type ResolveResult = {
       [field: string]: unknown;
     };
     cube_network_config?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** rules of earlier templates, each set of which must allow a destination as well */
+    /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
     inherited_network?: Array<{
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
-    /** in snapshots: the own rules of a sandbox that had no way out */
+    /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
     suspended_network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
   };
 };
 
 export type RestoreProgress = {
-  /** templates and snapshots of this node's last restore that can be used */
+  /** templates and snapshots from this node's last restore that are ready for use */
   ready: number;
   waiting: number;
   failed: Array<{
@@ -6980,7 +6980,7 @@ export type RestoreProgress = {
 };
 
 export type Restored = {
-  /** templates that were added; the other numbers count likewise */
+  /** number of templates that were added; the other counts also mean added objects */
   templates: number;
   snapshots: number;
   tags: number;
@@ -6991,7 +6991,7 @@ export type Restored = {
   failed_volumes?: Array<{
     /** [PROJECT/]NAME */
     name: string;
-    /** its node at the time of the backup */
+    /** the volume's node at the time of the backup */
     node_id: string;
     reason: string;
   }>;
@@ -7052,22 +7052,22 @@ export type RollbackVolumeRequest = {
 export type RunBatchRequest = {
   template_id: string;
   labels?: Record<string, string> | undefined;
-  /** environment of commands that are started in it, added to the template's */
+  /** environment variables of commands in the sandbox, added to those of the template */
   env?: Record<string, string> | undefined;
-  /** what it may reach, instead of the template's rules; the role use only narrows them */
+  /** network rules that replace the template's rules; the role `use` can only add restrictions */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
-  /** secrets, HTTP rules and an upstream proxy for its outgoing requests */
+  /** secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests */
   egress?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: ReadonlyArray<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string | undefined;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -7077,12 +7077,12 @@ export type RunBatchRequest = {
       methods?: ReadonlyArray<string> | undefined;
       /** * stands for any characters, also for /; default: all paths */
       path?: string | undefined;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string> | undefined;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: ReadonlyArray<string> | undefined;
     }> | undefined;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -7093,52 +7093,52 @@ export type RunBatchRequest = {
     } | undefined;
     secrets?: ReadonlyArray<{
       name: string;
-      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
       variable?: string | undefined;
     }> | undefined;
   } | undefined;
-  /** everybody who reaches a node may use its ports, without a token */
+  /** everybody who reaches a node may use the sandbox's ports, without a token */
   public_ports?: boolean | undefined;
-  /** Host header of requests to its ports; ${PORT} stands for the port */
+  /** Host header of requests to the sandbox's ports; ${PORT} stands for the port */
   request_host?: string | undefined;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: ReadonlyArray<number> | undefined;
-  /** ports that its node forwards from 127.0.0.1, besides those of the template */
+  /** ports that the sandbox's node forwards from 127.0.0.1, besides those of the template */
   ports?: ReadonlyArray<{
     port: number;
-    /** needs the role write, without a project; default: a free port */
+    /** needs a token without a project and with the role `write`; default: a free port */
     host_port?: number | undefined;
   }> | undefined;
-  /** volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read */
+  /** volumes to attach as disks. All must be on one node, where the sandbox then starts. A volume can have either one writer or many readers */
   volumes?: ReadonlyArray<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
-    /** many sandboxes can read a volume at once, if none has it to write */
+    /** many sandboxes can read a volume at once, as long as no sandbox writes to it */
     read_only?: boolean | undefined;
   }> | undefined;
   /** volumes that other sandboxes may use at the same time; not together with `volumes` */
   mounts?: ReadonlyArray<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
     read_only?: boolean | undefined;
-    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    /** a folder or file in the volume, which is mounted instead of the whole volume; it must exist at the start */
     subpath?: string | undefined;
-    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    /** an empty volume gets the files, owner and mode that the image has at the path; applies only until the main command first starts */
     fill?: boolean | undefined;
-    /** the volume is deleted with the sandbox, by delete_when or on request */
+    /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean | undefined;
     /** creates the volume on the sandbox's node, unless the volume exists */
     create?: {
       labels?: Record<string, string> | undefined;
-      /** maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
+      /** maximum size; the volume takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
       size_bytes?: number | undefined;
     } | undefined;
   }> | undefined;
-  /** volumes for which its client serves `guest.folders`; they are not mounted, but list it in needed_by */
+  /** volumes that stand for folders which the client serves through `guest.folders`. They are not mounted, but their needed_by lists the sandbox */
   served_volumes?: ReadonlyArray<string> | undefined;
   /** the client program that manages the object; this grants no access */
   owner?: {
@@ -7147,42 +7147,42 @@ export type RunBatchRequest = {
     /** tells instances of that client apart */
     id?: string | undefined;
   } | undefined;
-  /** makes it a temporary guest for the files of its image or its mounts, without a command or a network; it is deleted with its last lease, or after 30 seconds without use */
+  /** starts a temporary guest that only gives access to the files of its image or mounts, without a command or a network. The guest is deleted when its last lease ends, or after 30 seconds without use */
   purpose?: "image" | "volume" | undefined;
-  /** processors, such as 2 or "1500m"; default: as its template */
+  /** processors, such as 2 or "1500m"; default: the template's processors */
   cpus?: number | string | undefined;
-  /** such as 512Mi or 2g; default: as its template */
+  /** such as 512Mi or 2g; default: the template's memory */
   memory?: string | undefined;
   /** a resize must be able to reach this many processors */
   max_cpus?: number | string | undefined;
   /** a resize must be able to reach this much memory */
   max_memory?: string | undefined;
-  /** leaves out the template's command, unless that runs in its snapshot already */
+  /** starts without the template's command, unless that command already runs in the saved guest */
   idle?: boolean | undefined;
-  /** boots from the disk of the snapshot or template, also where its memory cannot run */
+  /** boots from the disk of the snapshot or template, which also works on a node that cannot run the saved memory */
   boot?: boolean | undefined;
-  /** such as linux/arm64; default: the one that the chosen node prefers */
+  /** such as linux/arm64; default: the architecture that the chosen node prefers */
   platform?: string | undefined;
-  /** false: its syncs return at once, and a power cut may damage its disk */
+  /** false: syncs in the guest return at once, and a power cut may damage the sandbox's disk */
   disk_sync?: boolean | undefined;
-  /** hard limits, which its forks, snapshots and commits keep; default: none */
+  /** hard limits, which the sandbox's forks, snapshots and commits keep; default: none */
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number | undefined;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number | undefined;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number | undefined;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number | undefined;
   } | undefined;
-  /** id of the only node that may start them, or self */
+  /** id of the only node that may start the sandboxes, or self */
   node?: string | undefined;
-  /** labels that its node must have */
+  /** labels that the sandbox's node must have */
   node_labels?: Record<string, string> | undefined;
-  /** private networks of its project, which it joins */
+  /** private networks that the sandbox joins, all of its own project */
   networks?: ReadonlyArray<{
-    /** besides the sandbox's name and host name */
+    /** further names, besides the sandbox's name and host name */
     aliases?: ReadonlyArray<string> | undefined;
     /** default: the first free address */
     address?: string | undefined;
@@ -7191,52 +7191,52 @@ export type RunBatchRequest = {
       name: string;
       alias: string;
     }> | undefined;
-    /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+    /** the guest resolves members' names at 127.0.0.11, and eth0 gets this network's address; default: true with `guest.container` */
     name_server?: boolean | undefined;
     name: string;
   }> | undefined;
-  /** false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way */
+  /** false: the sandbox reaches the outside only while it is in a network that is not internal; true: also while it is only in internal networks. Its network rules apply either way */
   default_network?: boolean | undefined;
-  /** its main command, which is pending until a request to `start` or `main` */
+  /** the main command. It does not run until POST /v1/sandboxes/{id}/start or /v1/sandboxes/{id}/main */
   main?: {
-    /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+    /** the program and its arguments; each must be below 128 KiB, and together with the environment they may have 2 MiB */
     command: ReadonlyArray<string>;
-    /** name or number, optionally with :group; the template's by default */
+    /** name or number, optionally with :group; default: the template's user */
     user?: string | undefined;
-    /** the template's by default */
+    /** default: the template's working directory */
     working_dir?: string | undefined;
-    /** whether input follows; without it there is none */
+    /** keeps the command's standard input open; otherwise the command gets no input */
     stdin?: boolean | undefined;
-    /** runs it in a terminal of this size */
+    /** runs the command in a terminal of this size */
     terminal?: {
       columns: number;
       rows: number;
     } | undefined;
-    /** begins a stop; default: SIGTERM */
+    /** signal that a stop sends first; default: SIGTERM */
     stop_signal?: number | undefined;
     /** default of grace_s in a stop */
     stop_grace_s?: number | undefined;
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: ReadonlyArray<string>;
       /** default: 30 s */
       interval_ms?: number | undefined;
       /** default: 30 s */
       timeout_ms?: number | undefined;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number | undefined;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number | undefined;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number | undefined;
     } | undefined;
   } | undefined;
-  /** names, mounts and limits inside it */
+  /** names, mounts and limits inside the guest */
   guest?: {
     /** default: the sandbox's id */
     hostname?: string | undefined;
     domain_name?: string | undefined;
-    /** of eth0 */
+    /** MAC address of eth0 */
     mac_address?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
@@ -7250,75 +7250,75 @@ export type RunBatchRequest = {
     /** folders in the guest's memory */
     tmpfs?: ReadonlyArray<{
       path: string;
-      /** as for mount; default: noexec,nosuid,nodev */
+      /** options as for mount(8); default: noexec,nosuid,nodev */
       options?: string | undefined;
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
     /** size of the log; default: 2 MiB */
     log_bytes?: number | undefined;
-    /** while the daemon is down, output waits and is not dropped */
+    /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean | undefined;
     /** mounts the root file system read-only */
     read_only?: boolean | undefined;
     /** created if missing, and writable in spite of read_only */
     writable_folders?: ReadonlyArray<string> | undefined;
-    /** served by a client through `folder`; the main command waits for them */
+    /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
     folders?: ReadonlyArray<{
       path: string;
       is_file?: boolean | undefined;
       read_only?: boolean | undefined;
     }> | undefined;
-    /** an empty volume gets the files and owner of its folder in the image */
+    /** an empty volume gets the files and the owner that the image has at the mount's path */
     fill_volumes?: boolean | undefined;
-    /** of commands; -1: no limit */
+    /** resource limits of commands; -1: no limit */
     ulimits?: ReadonlyArray<{
       name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
       soft: number;
       hard: number;
     }> | undefined;
-    /** processes and threads of all commands */
+    /** maximum number of processes and threads of all commands together */
     pids_limit?: number | undefined;
-    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
     container?: {
-      /** memory.max */
+      /** memory.max of the container's cgroup */
       memory_bytes?: number | undefined;
-      /** cpu.max; 1000 is one processor */
+      /** cpu.max of the container's cgroup; 1000 is one processor */
       cpu_millis?: number | undefined;
       /** process 1 is an init that runs the command */
       init?: boolean | undefined;
     } | undefined;
-    /** further groups of commands, by name or number */
+    /** supplementary groups of commands, by name or number */
     groups?: ReadonlyArray<string> | undefined;
     sysctls?: Record<string, string> | undefined;
   } | undefined;
-  /** kept for the client, which reads it from `config`; not for secrets */
+  /** the client's own data, which GET /v1/sandboxes/{id}/config returns; not for secrets */
   client_data?: string | undefined;
   /** the sandboxes are called NAME-1, NAME-2, … */
   name?: string | undefined;
   /** seconds after which the sandbox ends; default: no timeout */
   timeout_s?: number | undefined;
-  /** it also times out after so many seconds without use of its processes, files or ports */
+  /** the sandbox also times out after this many seconds without use of its processes, files or ports */
   idle_timeout_s?: number | undefined;
   /** delete (default), or pause, which keeps memory and disk; stop is the older name of delete */
   on_timeout?: "delete" | "pause" | "stop" | undefined;
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   timeout_pause_mode?: "full" | "filesystem" | undefined;
-  /** it is deleted when it has been paused or stopped for so many seconds */
+  /** the sandbox is deleted when it has been paused or stopped for this many seconds */
   delete_after_s?: number | undefined;
-  /** stopped: it is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
+  /** stopped: the sandbox is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
   delete_when?: "stopped" | "detached" | undefined;
-  /** when its node starts it again after it has stopped, as in docker; default: no */
+  /** restart policy for a sandbox that has stopped, as in docker; default: no */
   restart?: string | undefined;
-  /** resumes it when it is paused and somebody uses its processes, files or ports */
+  /** resumes the paused sandbox when somebody uses its processes, files or ports */
   auto_resume?: boolean | undefined;
-  /** its timeout from such a resume on; default: timeout_s */
+  /** the timeout after an automatic resume; default: timeout_s */
   auto_resume_timeout_s?: number | undefined;
-  /** idle seconds after which its process ends until its next use, while it stays RUNNING; 0: never; default: the setting of its template, else of its project, else never */
+  /** idle seconds after which the sandbox is saved to disk until its next use; its status stays RUNNING. 0: never. Default: the setting of its template, else of its project, else never */
   sleep_after_s?: number | undefined;
-  /** another node gets a copy of each pause, from which it continues if its node is lost; default: the setting of its template, else of its project, else false */
+  /** each pause copies the sandbox to another node, so that it can continue if its own node is lost. Default: the setting of its template, else of its project, else false */
   durable?: boolean | undefined;
-  /** makes it durable, and also copies it at this interval while it runs; 0: never */
+  /** makes the sandbox durable, and also copies it at this interval while it runs; 0: never */
   checkpoint_every_s?: number | undefined;
   /** number of sandboxes */
   count: number;
@@ -7328,22 +7328,22 @@ export type RunSandboxRequest = {
   template_id: string;
   sandbox_id?: string | undefined;
   labels?: Record<string, string> | undefined;
-  /** environment of commands that are started in it, added to the template's */
+  /** environment variables of commands in the sandbox, added to those of the template */
   env?: Record<string, string> | undefined;
-  /** what it may reach, instead of the template's rules; the role use only narrows them */
+  /** network rules that replace the template's rules; the role `use` can only add restrictions */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean | undefined;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: ReadonlyArray<string> | undefined;
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   } | undefined;
-  /** secrets, HTTP rules and an upstream proxy for its outgoing requests */
+  /** secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests */
   egress?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: ReadonlyArray<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string | undefined;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -7353,12 +7353,12 @@ export type RunSandboxRequest = {
       methods?: ReadonlyArray<string> | undefined;
       /** * stands for any characters, also for /; default: all paths */
       path?: string | undefined;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string> | undefined;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: ReadonlyArray<string> | undefined;
     }> | undefined;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -7369,52 +7369,52 @@ export type RunSandboxRequest = {
     } | undefined;
     secrets?: ReadonlyArray<{
       name: string;
-      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
       variable?: string | undefined;
     }> | undefined;
   } | undefined;
-  /** everybody who reaches a node may use its ports, without a token */
+  /** everybody who reaches a node may use the sandbox's ports, without a token */
   public_ports?: boolean | undefined;
-  /** Host header of requests to its ports; ${PORT} stands for the port */
+  /** Host header of requests to the sandbox's ports; ${PORT} stands for the port */
   request_host?: string | undefined;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: ReadonlyArray<number> | undefined;
-  /** ports that its node forwards from 127.0.0.1, besides those of the template */
+  /** ports that the sandbox's node forwards from 127.0.0.1, besides those of the template */
   ports?: ReadonlyArray<{
     port: number;
-    /** needs the role write, without a project; default: a free port */
+    /** needs a token without a project and with the role `write`; default: a free port */
     host_port?: number | undefined;
   }> | undefined;
-  /** volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read */
+  /** volumes to attach as disks. All must be on one node, where the sandbox then starts. A volume can have either one writer or many readers */
   volumes?: ReadonlyArray<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
-    /** many sandboxes can read a volume at once, if none has it to write */
+    /** many sandboxes can read a volume at once, as long as no sandbox writes to it */
     read_only?: boolean | undefined;
   }> | undefined;
   /** volumes that other sandboxes may use at the same time; not together with `volumes` */
   mounts?: ReadonlyArray<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
     read_only?: boolean | undefined;
-    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    /** a folder or file in the volume, which is mounted instead of the whole volume; it must exist at the start */
     subpath?: string | undefined;
-    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    /** an empty volume gets the files, owner and mode that the image has at the path; applies only until the main command first starts */
     fill?: boolean | undefined;
-    /** the volume is deleted with the sandbox, by delete_when or on request */
+    /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean | undefined;
     /** creates the volume on the sandbox's node, unless the volume exists */
     create?: {
       labels?: Record<string, string> | undefined;
-      /** maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
+      /** maximum size; the volume takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB */
       size_bytes?: number | undefined;
     } | undefined;
   }> | undefined;
-  /** volumes for which its client serves `guest.folders`; they are not mounted, but list it in needed_by */
+  /** volumes that stand for folders which the client serves through `guest.folders`. They are not mounted, but their needed_by lists the sandbox */
   served_volumes?: ReadonlyArray<string> | undefined;
   /** the client program that manages the object; this grants no access */
   owner?: {
@@ -7423,42 +7423,42 @@ export type RunSandboxRequest = {
     /** tells instances of that client apart */
     id?: string | undefined;
   } | undefined;
-  /** makes it a temporary guest for the files of its image or its mounts, without a command or a network; it is deleted with its last lease, or after 30 seconds without use */
+  /** starts a temporary guest that only gives access to the files of its image or mounts, without a command or a network. The guest is deleted when its last lease ends, or after 30 seconds without use */
   purpose?: "image" | "volume" | undefined;
-  /** processors, such as 2 or "1500m"; default: as its template */
+  /** processors, such as 2 or "1500m"; default: the template's processors */
   cpus?: number | string | undefined;
-  /** such as 512Mi or 2g; default: as its template */
+  /** such as 512Mi or 2g; default: the template's memory */
   memory?: string | undefined;
   /** a resize must be able to reach this many processors */
   max_cpus?: number | string | undefined;
   /** a resize must be able to reach this much memory */
   max_memory?: string | undefined;
-  /** leaves out the template's command, unless that runs in its snapshot already */
+  /** starts without the template's command, unless that command already runs in the saved guest */
   idle?: boolean | undefined;
-  /** boots from the disk of the snapshot or template, also where its memory cannot run */
+  /** boots from the disk of the snapshot or template, which also works on a node that cannot run the saved memory */
   boot?: boolean | undefined;
-  /** such as linux/arm64; default: the one that the chosen node prefers */
+  /** such as linux/arm64; default: the architecture that the chosen node prefers */
   platform?: string | undefined;
-  /** false: its syncs return at once, and a power cut may damage its disk */
+  /** false: syncs in the guest return at once, and a power cut may damage the sandbox's disk */
   disk_sync?: boolean | undefined;
-  /** hard limits, which its forks, snapshots and commits keep; default: none */
+  /** hard limits, which the sandbox's forks, snapshots and commits keep; default: none */
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number | undefined;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number | undefined;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number | undefined;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number | undefined;
   } | undefined;
-  /** id of the only node that may start it, or self; any: the scheduler chooses. Default: the node that gets the request, or another one if that node cannot start it */
+  /** id of the only node that may start the sandbox, or self; any: the scheduler chooses. Default: the node that gets the request, or another node if that node cannot start the sandbox */
   node?: string | undefined;
-  /** labels that its node must have */
+  /** labels that the sandbox's node must have */
   node_labels?: Record<string, string> | undefined;
-  /** private networks of its project, which it joins */
+  /** private networks that the sandbox joins, all of its own project */
   networks?: ReadonlyArray<{
-    /** besides the sandbox's name and host name */
+    /** further names, besides the sandbox's name and host name */
     aliases?: ReadonlyArray<string> | undefined;
     /** default: the first free address */
     address?: string | undefined;
@@ -7467,52 +7467,52 @@ export type RunSandboxRequest = {
       name: string;
       alias: string;
     }> | undefined;
-    /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+    /** the guest resolves members' names at 127.0.0.11, and eth0 gets this network's address; default: true with `guest.container` */
     name_server?: boolean | undefined;
     name: string;
   }> | undefined;
-  /** false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way */
+  /** false: the sandbox reaches the outside only while it is in a network that is not internal; true: also while it is only in internal networks. Its network rules apply either way */
   default_network?: boolean | undefined;
-  /** its main command, which is pending until a request to `start` or `main` */
+  /** the main command. It does not run until POST /v1/sandboxes/{id}/start or /v1/sandboxes/{id}/main */
   main?: {
-    /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+    /** the program and its arguments; each must be below 128 KiB, and together with the environment they may have 2 MiB */
     command: ReadonlyArray<string>;
-    /** name or number, optionally with :group; the template's by default */
+    /** name or number, optionally with :group; default: the template's user */
     user?: string | undefined;
-    /** the template's by default */
+    /** default: the template's working directory */
     working_dir?: string | undefined;
-    /** whether input follows; without it there is none */
+    /** keeps the command's standard input open; otherwise the command gets no input */
     stdin?: boolean | undefined;
-    /** runs it in a terminal of this size */
+    /** runs the command in a terminal of this size */
     terminal?: {
       columns: number;
       rows: number;
     } | undefined;
-    /** begins a stop; default: SIGTERM */
+    /** signal that a stop sends first; default: SIGTERM */
     stop_signal?: number | undefined;
     /** default of grace_s in a stop */
     stop_grace_s?: number | undefined;
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: ReadonlyArray<string>;
       /** default: 30 s */
       interval_ms?: number | undefined;
       /** default: 30 s */
       timeout_ms?: number | undefined;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number | undefined;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number | undefined;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number | undefined;
     } | undefined;
   } | undefined;
-  /** names, mounts and limits inside it */
+  /** names, mounts and limits inside the guest */
   guest?: {
     /** default: the sandbox's id */
     hostname?: string | undefined;
     domain_name?: string | undefined;
-    /** of eth0 */
+    /** MAC address of eth0 */
     mac_address?: string | undefined;
     /** added to /etc/hosts */
     hosts?: ReadonlyArray<{
@@ -7526,75 +7526,75 @@ export type RunSandboxRequest = {
     /** folders in the guest's memory */
     tmpfs?: ReadonlyArray<{
       path: string;
-      /** as for mount; default: noexec,nosuid,nodev */
+      /** options as for mount(8); default: noexec,nosuid,nodev */
       options?: string | undefined;
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
     /** size of the log; default: 2 MiB */
     log_bytes?: number | undefined;
-    /** while the daemon is down, output waits and is not dropped */
+    /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean | undefined;
     /** mounts the root file system read-only */
     read_only?: boolean | undefined;
     /** created if missing, and writable in spite of read_only */
     writable_folders?: ReadonlyArray<string> | undefined;
-    /** served by a client through `folder`; the main command waits for them */
+    /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
     folders?: ReadonlyArray<{
       path: string;
       is_file?: boolean | undefined;
       read_only?: boolean | undefined;
     }> | undefined;
-    /** an empty volume gets the files and owner of its folder in the image */
+    /** an empty volume gets the files and the owner that the image has at the mount's path */
     fill_volumes?: boolean | undefined;
-    /** of commands; -1: no limit */
+    /** resource limits of commands; -1: no limit */
     ulimits?: ReadonlyArray<{
       name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
       soft: number;
       hard: number;
     }> | undefined;
-    /** processes and threads of all commands */
+    /** maximum number of processes and threads of all commands together */
     pids_limit?: number | undefined;
-    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
     container?: {
-      /** memory.max */
+      /** memory.max of the container's cgroup */
       memory_bytes?: number | undefined;
-      /** cpu.max; 1000 is one processor */
+      /** cpu.max of the container's cgroup; 1000 is one processor */
       cpu_millis?: number | undefined;
       /** process 1 is an init that runs the command */
       init?: boolean | undefined;
     } | undefined;
-    /** further groups of commands, by name or number */
+    /** supplementary groups of commands, by name or number */
     groups?: ReadonlyArray<string> | undefined;
     sysctls?: Record<string, string> | undefined;
   } | undefined;
-  /** kept for the client, which reads it from `config`; not for secrets */
+  /** the client's own data, which GET /v1/sandboxes/{id}/config returns; not for secrets */
   client_data?: string | undefined;
-  /** can be used instead of the id; no other sandbox of the cluster may have it */
+  /** can be used instead of the id; unique among the sandboxes of a project */
   name?: string | undefined;
   /** seconds after which the sandbox ends; default: no timeout */
   timeout_s?: number | undefined;
-  /** it also times out after so many seconds without use of its processes, files or ports */
+  /** the sandbox also times out after this many seconds without use of its processes, files or ports */
   idle_timeout_s?: number | undefined;
   /** delete (default), or pause, which keeps memory and disk; stop is the older name of delete */
   on_timeout?: "delete" | "pause" | "stop" | undefined;
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   timeout_pause_mode?: "full" | "filesystem" | undefined;
-  /** it is deleted when it has been paused or stopped for so many seconds */
+  /** the sandbox is deleted when it has been paused or stopped for this many seconds */
   delete_after_s?: number | undefined;
-  /** stopped: it is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
+  /** stopped: the sandbox is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
   delete_when?: "stopped" | "detached" | undefined;
-  /** when its node starts it again after it has stopped, as in docker; default: no */
+  /** restart policy for a sandbox that has stopped, as in docker; default: no */
   restart?: string | undefined;
-  /** resumes it when it is paused and somebody uses its processes, files or ports */
+  /** resumes the paused sandbox when somebody uses its processes, files or ports */
   auto_resume?: boolean | undefined;
-  /** its timeout from such a resume on; default: timeout_s */
+  /** the timeout after an automatic resume; default: timeout_s */
   auto_resume_timeout_s?: number | undefined;
-  /** idle seconds after which its process ends until its next use, while it stays RUNNING; 0: never; default: the setting of its template, else of its project, else never */
+  /** idle seconds after which the sandbox is saved to disk until its next use; its status stays RUNNING. 0: never. Default: the setting of its template, else of its project, else never */
   sleep_after_s?: number | undefined;
-  /** another node gets a copy of each pause, from which it continues if its node is lost; default: the setting of its template, else of its project, else false */
+  /** each pause copies the sandbox to another node, so that it can continue if its own node is lost. Default: the setting of its template, else of its project, else false */
   durable?: boolean | undefined;
-  /** makes it durable, and also copies it at this interval while it runs; 0: never */
+  /** makes the sandbox durable, and also copies it at this interval while it runs; 0: never */
   checkpoint_every_s?: number | undefined;
 };
 
@@ -7619,39 +7619,39 @@ export type RuntimeRef = {
 export type Sandbox = {
   sandbox_id: string;
   name?: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   template_id: string;
   generation?: number;
   snapshot_id?: string;
-  /** the sandbox that it is a copy of */
+  /** present for a fork: the original sandbox */
   forked_from?: string;
   node_id: string;
-  /** the node that had it before its last move */
+  /** the sandbox's node before its last move */
   moved_from?: string;
-  /** how often it has moved; absent if never */
+  /** number of moves between nodes; absent if there were none */
   move_count?: number;
-  /** labels that its start has asked of its node; they also limit its moves */
+  /** node labels that the start request demanded; they also limit the sandbox's moves */
   node_labels?: Record<string, string>;
   status: "STARTING" | "RUNNING" | "PAUSED" | "STOPPED" | "DELETED";
   /** the problem, if the sandbox exists but cannot be used */
   note?: string;
-  /** in lists: its node does not respond, and the status is the last known one */
+  /** only in lists: the sandbox's node does not respond, so `status` is the last known status */
   unreachable?: boolean;
-  /** what it may reach; absent without rules */
+  /** the sandbox's network rules; absent if it has none */
   network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   };
-  /** its secrets, HTTP rules and upstream proxy, without values */
+  /** the sandbox's secrets, HTTP rules and upstream proxy, without secret values */
   egress?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: Array<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -7661,12 +7661,12 @@ export type Sandbox = {
       methods?: Array<string>;
       /** * stands for any characters, also for /; default: all paths */
       path?: string;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string>;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: Array<string>;
     }>;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -7677,63 +7677,63 @@ export type Sandbox = {
     };
     secrets?: Array<{
       name: string;
-      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
       variable?: string;
     }>;
   };
-  /** present while its networks give it no way out: the rules that apply once they do */
+  /** the sandbox's own network rules, while its private networks cut it off from the outside. They apply again when it joins a network that is not internal */
   suspended_network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   };
-  /** rules of its template that hold as well, because the role use cannot lift them */
+  /** network rules from the sandbox's template that a token with the role `use` could not replace. A destination must pass every set, and `network` too */
   inherited_network?: Array<{
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   }>;
-  /** the disks of its last start */
+  /** the volumes that were attached as disks at the sandbox's last start */
   volumes?: Array<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
-    /** many sandboxes can read a volume at once, if none has it to write */
+    /** many sandboxes can read a volume at once, as long as no sandbox writes to it */
     read_only?: boolean;
   }>;
-  /** volumes that it may share with others */
+  /** volumes that other sandboxes may use at the same time */
   mounts?: Array<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
     read_only?: boolean;
-    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    /** a folder or file in the volume, which is mounted instead of the whole volume; it must exist at the start */
     subpath?: string;
-    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    /** an empty volume gets the files, owner and mode that the image has at the path; applies only until the main command first starts */
     fill?: boolean;
-    /** the volume is deleted with the sandbox, by delete_when or on request */
+    /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
-  /** volumes whose files are still on the disk of a container of 0.3.0 */
+  /** volumes whose files are still on the sandbox's own disk, where release 0.3.0 put them */
   deferred_mounts?: Array<{
     /** name of a volume */
     name: string;
-    /** folder in which the sandbox sees it; created if necessary */
+    /** folder in which the sandbox sees the volume; created if necessary */
     path: string;
     read_only?: boolean;
-    /** the folder or file of the volume to show in place of the whole volume; it must exist at the start */
+    /** a folder or file in the volume, which is mounted instead of the whole volume; it must exist at the start */
     subpath?: string;
-    /** until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path */
+    /** an empty volume gets the files, owner and mode that the image has at the path; applies only until the main command first starts */
     fill?: boolean;
-    /** the volume is deleted with the sandbox, by delete_when or on request */
+    /** the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, deletes both */
     anonymous?: boolean;
   }>;
   /** the client program that manages the object; this grants no access */
@@ -7743,71 +7743,71 @@ export type Sandbox = {
     /** tells instances of that client apart */
     id?: string;
   };
-  /** present for a temporary guest of the daemon: volume or image */
+  /** present for a temporary guest that gives access to files: volume or image */
   purpose?: string;
-  /** its guest runs only for a lease, and stops with the last lease */
+  /** present while a stopped sandbox is booted without its command, as by POST /v1/sandboxes/{id}/lease; the guest stops when the last lease ends */
   lease?: {
-    /** its restart policy applies again afterwards */
+    /** the sandbox's restart policy applies again when the last lease ends */
     restarts: boolean;
   };
-  /** a problem of a sandbox that can be used */
+  /** a problem that does not keep the sandbox from being used */
   warning?: string;
-  /** why it ended */
+  /** why the sandbox ended */
   end?: {
     reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
     exit_code?: number;
-    /** the signal that killed its command */
+    /** the signal that killed the sandbox's command */
     signal?: number;
     detail?: string;
-    /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+    /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
     exceeded?: string;
     at: string;
     [field: string]: unknown;
   };
-  /** present if a client has given it a main command */
+  /** state of the main command; present if a client has set one */
   main?: {
-    /** it has not been started since the sandbox's last boot */
+    /** the main command has not been started since the sandbox's last boot */
     pending?: boolean;
-    /** its last start */
+    /** when the main command was last started */
     started_at?: string;
-    /** how it ended before the sandbox's last boot */
+    /** how the main command ended before the sandbox's last boot */
     earlier_end?: {
       reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
       exit_code?: number;
-      /** the signal that killed its command */
+      /** the signal that killed the sandbox's command */
       signal?: number;
       detail?: string;
-      /** the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space */
+      /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
       exceeded?: string;
       at: string;
       [field: string]: unknown;
     };
-    /** why it could not be started */
+    /** why the main command could not be started */
     error?: {
       code: string;
       detail: string;
     };
-    /** present if it has a health check */
+    /** present if the main command has a health check */
     health?: "starting" | "healthy" | "unhealthy";
     [field: string]: unknown;
   };
-  /** present while a start is unfinished: its goal */
+  /** the goal of an unfinished start; absent once the start has ended */
   wanted?: {
-    /** a guest with its command, only a guest, or after a stop no guest */
+    /** command: a guest that runs the command; idle: a guest without the command; stopped: no guest, because a stop has cancelled the start */
     state: "command" | "idle" | "stopped";
     cause: "creation" | "request" | "policy" | "resume" | "rollback" | "lease";
-    /** a boot leaves out the template's own command */
+    /** the guest boots without the template's own command */
     boots_idle?: boolean;
-    /** the timeout from the boot on */
+    /** the sandbox's timeout, counted from the boot */
     timeout_s?: number;
-    /** what a shutdown has left of a stop's grace period */
+    /** rest of the grace period of a stop that the host's shutdown interrupted */
     grace_s?: number;
     /** the paused sandbox has yet to boot from its disk */
     resumes?: boolean;
-    /** the networks that the sandbox has yet to join, and the role of its creator */
+    /** the networks that the sandbox has yet to join, and the role of the caller that created the sandbox */
     joins?: {
       networks: Array<{
-        /** besides the sandbox's name and host name */
+        /** further names, besides the sandbox's name and host name */
         aliases?: Array<string>;
         /** default: the first free address */
         address?: string;
@@ -7816,7 +7816,7 @@ export type Sandbox = {
           name: string;
           alias: string;
         }>;
-        /** names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container` */
+        /** the guest resolves members' names at 127.0.0.11, and eth0 gets this network's address; default: true with `guest.container` */
         name_server?: boolean;
         name: string;
       }>;
@@ -7828,9 +7828,9 @@ export type Sandbox = {
   };
   /** absent: amd64 */
   architecture?: string;
-  /** the template of which template_id is a variant */
+  /** present if template_id is a variant for another architecture: the id of the main template */
   variant_of?: string;
-  /** it was started with main, guest or client_data */
+  /** the sandbox was started with `main`, `guest` or `client_data` */
   has_config?: boolean;
   pid?: number;
   ports: Record<string, {
@@ -7840,212 +7840,212 @@ export type Sandbox = {
   labels: Record<string, string>;
   timings: Record<string, number>;
   created_at: string;
-  /** caller that started it, as in the audit trail */
+  /** the caller that started the sandbox, named as in the audit trail */
   started_by?: string;
-  /** access token that started it */
+  /** id of the access token that started the sandbox */
   token_id?: string;
-  /** its OpenTelemetry trace, if it has one */
+  /** id of the OpenTelemetry trace, if there is one */
   trace_id?: string;
   timeout_s?: number;
-  /** when its timeout expires; absent while it is paused */
+  /** when the timeout expires; absent while the sandbox is paused */
   end_at?: string;
   idle_timeout_s?: number;
-  /** when its idle timeout expires unless it is used; present while it is RUNNING */
+  /** when the idle timeout expires unless the sandbox is used; present while the sandbox is RUNNING */
   idle_end_at?: string;
-  /** absent or stop: it is deleted */
+  /** pause: the sandbox is paused at its timeout; stop, or absent: the sandbox is deleted */
   on_timeout?: "stop" | "pause";
   auto_resume?: boolean;
   auto_resume_timeout_s?: number;
   delete_after_s?: number;
   delete_when?: "stopped" | "detached";
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   timeout_pause_mode?: "full" | "filesystem";
-  /** its restart policy */
+  /** the restart policy */
   restart?: string;
-  /** restarts by its policy since its last start on request */
+  /** restarts by the restart policy since the last requested start */
   restart_count?: number;
-  /** time of the last of these restarts */
+  /** when the restart policy last restarted the sandbox */
   restarted_at?: string;
-  /** why its node has paused it without a request */
+  /** why the node paused the sandbox without a request */
   pause_reason?: string;
-  /** it is asleep because its node lacks memory, and continues when there is room */
+  /** present while the sandbox sleeps because its node lacks memory; it continues when there is room */
   memory_wait?: {
-    /** the free memory with which it continues at once */
+    /** free memory at which the sandbox continues at once */
     bytes: number;
-    /** pauses for memory in a row */
+    /** number of consecutive pauses for lack of memory */
     pauses: number;
-    /** those of them at which it had most of its node's memory */
+    /** number of those pauses in which the sandbox used most of its node's memory */
     fills: number;
   };
-  /** why its node could not restart or resume it */
+  /** why the node could not restart or resume the sandbox */
   restart_error?: string;
-  /** a stop holds back its restart policy */
+  /** the sandbox was stopped on purpose, so its restart policy does not start it again */
   stop_requested?: boolean;
-  /** its last stop holds back delete_when */
+  /** delete_when does not delete the stopped sandbox, because the stop had `keep` or was part of a rollback */
   stop_keeps?: boolean;
-  /** it was paused for its host's shutdown, a move or its project's suspension, and resumes by itself */
+  /** present if the sandbox was paused for its host's shutdown, a move or its project's suspension; it then resumes by itself */
   shutdown_pause?: {
-    /** when its timeout expires after the resume */
+    /** when the timeout expires after the resume */
     end_at?: string;
-    /** failed attempts to resume it */
+    /** number of failed attempts to resume the sandbox */
     failures?: number;
-    /** a move has paused it, so its restart policy does not boot it */
+    /** a move paused the sandbox, so its restart policy does not boot it */
     for_move?: boolean;
-    /** it continues when its project is resumed */
+    /** the sandbox continues when its project's suspension ends */
     for_suspension?: boolean;
-    /** replaces end_at: seconds from the resume */
+    /** instead of end_at: seconds of the timeout that are left after the resume */
     left_s?: number;
-    /** it continues asleep */
+    /** the sandbox was asleep, and sleeps again afterwards */
     was_asleep?: boolean;
   };
-  /** the part of its project's past_suspensions that its deadlines take into account */
+  /** suspended time of the project (see its past_suspensions) by which the sandbox's deadlines have already been extended */
   project_suspended_ms?: number;
-  /** the end of its last suspension, from which its time paused or stopped counts anew */
+  /** when the project's last suspension ended; limits on the time paused or stopped count from then on */
   project_resumed_at?: string;
-  /** processes that are killed as soon as it runs again */
+  /** processes that are killed as soon as the sandbox runs again */
   pending_kills?: {
     pids: Array<number>;
-    /** identifies the guest that has them */
+    /** identifies the guest in which these processes run */
     guest: string;
   };
   paused_at?: string;
-  /** idle seconds after which it sleeps */
+  /** idle seconds after which the sandbox sleeps */
   sleep_after_s?: number;
-  /** present while it sleeps: it is RUNNING without a process, and any use wakes it */
+  /** present while the sandbox sleeps: its status is RUNNING, it has no process, and any use wakes it */
   asleep_since?: string;
-  /** it outlives its node */
+  /** the sandbox has a copy outside its node, so it survives the loss of that node */
   durable?: boolean;
   checkpoint_every_s?: number;
   /** the latest copy of a durable sandbox outside its node */
   checkpoint?: {
     taken_at: string;
-    /** it has not run since, so no work would be lost */
+    /** the sandbox has not run since the checkpoint, so no work would be lost */
     is_current: boolean;
     holders: Array<string>;
-    /** what it counts in a quota */
+    /** size that counts towards the disk quota */
     size_bytes?: number;
   };
-  /** its node was lost, and it continues from a checkpoint; until its next pause */
+  /** present if the sandbox's node was lost and the sandbox continues from a checkpoint; removed at its next pause */
   recovered?: {
     at: string;
     /** when the checkpoint was taken */
     checkpoint_at: string;
-    /** it may have run on after the checkpoint */
+    /** the sandbox may have kept running after the checkpoint; that work is lost */
     may_lack_work: boolean;
   };
-  /** it is what a returned node had of that sandbox, which another node has taken over */
+  /** present for an outdated copy of the sandbox with this id. Another node took that sandbox over while this node was away, and this node kept its own version so that you can rescue files */
   stale_copy_of?: string;
-  /** present if its project's max_lifetime_s has set end_at: the end by its timeout, or null */
+  /** present if the project's max_lifetime_s has set end_at: when the sandbox's own timeout would expire, or null if it has none */
   requested_end_at?: string | null;
-  /** when its project's max_paused_s deletes it */
+  /** when the project's max_paused_s deletes the paused sandbox */
   paused_until?: string;
-  /** in a project: its last start or resume */
+  /** for a project's sandbox: time of its last start or resume */
   running_since?: string;
-  /** in a project: how long it has run before that */
+  /** for a project's sandbox: seconds that it ran before running_since */
   ran_s?: number;
-  /** filesystem keeps only the disk, from which a resume boots; default: full */
+  /** filesystem saves only the disk, so a resume boots the sandbox; default: full */
   pause_mode?: "full" | "filesystem";
-  /** time of its last rollback */
+  /** time of the sandbox's last rollback */
   rolled_back_at?: string;
-  /** everybody who reaches a node may use its ports, without a token */
+  /** everybody who reaches a node may use the sandbox's ports, without a token */
   public_ports?: boolean;
-  /** Host header of requests to its ports; ${PORT} stands for the port */
+  /** Host header of requests to the sandbox's ports; ${PORT} stands for the port */
   request_host?: string;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: Array<number>;
-  /** opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it */
+  /** token for the sandbox's ports, to send in E2B-Traffic-Access-Token; shown only to callers who may work in the sandbox */
   traffic_token?: string;
-  /** X-Access-Token of envd's protocol at port 49983; for callers who may work in it */
+  /** token for envd's protocol at port 49983, to send in X-Access-Token; shown only to callers who may work in the sandbox */
   envd_token?: string;
   cpu_count?: number;
-  /** its hard limits, lowered to its project's ceilings */
+  /** the hard limits in effect, after the project's ceilings have been applied */
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number;
     [field: string]: unknown;
   };
-  /** present while a ceiling lowers `limits`: the limits that it has asked for */
+  /** the limits that the sandbox asked for; present while a ceiling of its project lowers `limits` */
   requested_limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number;
     [field: string]: unknown;
   };
-  /** network rules and ceilings of its project, as its node has applied them */
+  /** the project's network rules and ceilings, as the sandbox's node has applied them */
   project_policy?: {
-    /** rules that must allow a destination besides each guest's own; null: no rules */
+    /** rules that a destination must pass besides each guest's own rules; null: no rules */
     network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     } | null;
-    /** highest disk_bytes_per_s of each of its guests; null: no ceiling */
+    /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
     max_disk_bytes_per_s?: number | null;
-    /** highest disk_iops of each of its guests; null: no ceiling */
+    /** highest disk_iops of each of the project's guests; null: no ceiling */
     max_disk_iops?: number | null;
-    /** highest network_bytes_per_s of each of its guests; null: no ceiling */
+    /** highest network_bytes_per_s of each of the project's guests; null: no ceiling */
     max_network_bytes_per_s?: number | null;
     [field: string]: unknown;
   };
   memory_mib?: number;
-  /** most processors that a resize can give it */
+  /** largest number of processors that a resize can reach */
   max_cpu_count?: number;
-  /** most memory that a resize can give it */
+  /** largest memory size that a resize can reach */
   max_memory_mib?: number;
-  /** the range between its guest and the host, unless that is 10.0.2.0/24 */
+  /** address range of the network between the guest and its host; absent for 10.0.2.0/24 */
   guest_subnet?: string;
-  /** by how much its clock was ahead of its host's before the last correction */
+  /** how far the guest's clock was ahead of the host's clock before the last correction */
   clock_offset_ms?: number;
   [field: string]: unknown;
 };
 
 export type SandboxConfig = {
-  /** `KEY=VALUE`, with those of the template; the last of a key counts */
+  /** `KEY=VALUE`, including the template's variables; if a key is repeated, its last value counts */
   env: Array<string>;
   main?: {
-    /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+    /** the program and its arguments; each must be below 128 KiB, and together with the environment they may have 2 MiB */
     command: Array<string>;
-    /** name or number, optionally with :group; the template's by default */
+    /** name or number, optionally with :group; default: the template's user */
     user?: string;
-    /** the template's by default */
+    /** default: the template's working directory */
     working_dir?: string;
-    /** whether input follows; without it there is none */
+    /** keeps the command's standard input open; otherwise the command gets no input */
     stdin?: boolean;
-    /** runs it in a terminal of this size */
+    /** runs the command in a terminal of this size */
     terminal?: {
       columns: number;
       rows: number;
     };
-    /** begins a stop; default: SIGTERM */
+    /** signal that a stop sends first; default: SIGTERM */
     stop_signal?: number;
     /** default of grace_s in a stop */
     stop_grace_s?: number;
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: Array<string>;
       /** default: 30 s */
       interval_ms?: number;
       /** default: 30 s */
       timeout_ms?: number;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number;
     };
   };
@@ -8053,7 +8053,7 @@ export type SandboxConfig = {
     /** default: the sandbox's id */
     hostname?: string;
     domain_name?: string;
-    /** of eth0 */
+    /** MAC address of eth0 */
     mac_address?: string;
     /** added to /etc/hosts */
     hosts?: Array<{
@@ -8067,45 +8067,45 @@ export type SandboxConfig = {
     /** folders in the guest's memory */
     tmpfs?: Array<{
       path: string;
-      /** as for mount; default: noexec,nosuid,nodev */
+      /** options as for mount(8); default: noexec,nosuid,nodev */
       options?: string;
     }>;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number;
     /** size of the log; default: 2 MiB */
     log_bytes?: number;
-    /** while the daemon is down, output waits and is not dropped */
+    /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean;
     /** mounts the root file system read-only */
     read_only?: boolean;
     /** created if missing, and writable in spite of read_only */
     writable_folders?: Array<string>;
-    /** served by a client through `folder`; the main command waits for them */
+    /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
     folders?: Array<{
       path: string;
       is_file?: boolean;
       read_only?: boolean;
     }>;
-    /** an empty volume gets the files and owner of its folder in the image */
+    /** an empty volume gets the files and the owner that the image has at the mount's path */
     fill_volumes?: boolean;
-    /** of commands; -1: no limit */
+    /** resource limits of commands; -1: no limit */
     ulimits?: Array<{
       name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
       soft: number;
       hard: number;
     }>;
-    /** processes and threads of all commands */
+    /** maximum number of processes and threads of all commands together */
     pids_limit?: number;
-    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
     container?: {
-      /** memory.max */
+      /** memory.max of the container's cgroup */
       memory_bytes?: number;
-      /** cpu.max; 1000 is one processor */
+      /** cpu.max of the container's cgroup; 1000 is one processor */
       cpu_millis?: number;
       /** process 1 is an init that runs the command */
       init?: boolean;
     };
-    /** further groups of commands, by name or number */
+    /** supplementary groups of commands, by name or number */
     groups?: Array<string>;
     sysctls?: Record<string, string>;
   };
@@ -8113,11 +8113,11 @@ export type SandboxConfig = {
   health?: {
     /** failed checks in a row */
     failures: number;
-    /** the last five since its node's daemon has started */
+    /** the last five checks since the node's daemon started */
     checks: Array<{
       started_at: string;
       ended_at: string;
-      /** -1 if it did not start, or took too long */
+      /** -1 if the check did not start, or took too long */
       exit_code: number;
       output: string;
     }>;
@@ -8127,7 +8127,7 @@ export type SandboxConfig = {
     name: string;
     subnet: string;
     internal: boolean;
-    /** the address of the clients of its published ports */
+    /** the address from which clients of the sandbox's published ports appear to come */
     gateway?: string;
     address: string;
     aliases: Array<string>;
@@ -8136,7 +8136,7 @@ export type SandboxConfig = {
       alias: string;
       [field: string]: unknown;
     }>;
-    /** with `name_server`: 0 for eth0 */
+    /** with `name_server`: number of the guest's interface, such as 0 for eth0 */
     interface?: number;
   }>;
   sandbox?: (Sandbox) & (unknown);
@@ -8145,7 +8145,7 @@ export type SandboxConfig = {
 export type SandboxFile = {
   name: string;
   path: string;
-  /** of a link, the type of its target */
+  /** for a symbolic link: the type of its target */
   type: "file" | "folder" | "other";
   size_bytes: number;
   /** permission bits */
@@ -8153,7 +8153,7 @@ export type SandboxFile = {
   uid: number;
   gid: number;
   modified_at: string;
-  /** of a symbolic link */
+  /** target of a symbolic link */
   target?: string;
   /** permission bits of a link's target, if that exists */
   target_mode?: number;
@@ -8165,7 +8165,7 @@ export type SandboxRequest = {
   preferred_node_id?: string;
   instance_type?: string;
   network_type?: string;
-  /** of the guest; absent in a template: amd64 */
+  /** architecture of the guest; a template without this field is amd64 */
   architecture?: string;
   runtime_handler?: string;
   namespace?: string;
@@ -8175,11 +8175,11 @@ export type SandboxRequest = {
   limits?: {
     /** processor time; 1000 is one processor. Needs cgroups on the node */
     cpu_millis?: number;
-    /** bytes read and written in a second, on its disk and its volumes together */
+    /** bytes read and written per second, on the sandbox's disk and volumes together */
     disk_bytes_per_s?: number;
-    /** read and write requests in a second, on its disk and its volumes together */
+    /** read and write requests per second, on the sandbox's disk and volumes together */
     disk_iops?: number;
-    /** bytes in a second through its network card, in each direction */
+    /** bytes per second through the sandbox's network card, in each direction */
     network_bytes_per_s?: number;
     [field: string]: unknown;
   };
@@ -8208,7 +8208,7 @@ export type SandboxRequest = {
     };
     probe?: {
       port: number;
-      /** must respond with a status from 200 to 399; if absent, any response is enough */
+      /** path that must respond with a status from 200 to 399; without a path, any response is enough */
       path?: string;
       /** 30000 by default */
       timeout_ms?: number;
@@ -8221,7 +8221,7 @@ export type SandboxRequest = {
     };
     start?: {
       command?: string;
-      /** repeated until it exits with 0 */
+      /** command that is repeated until it exits with 0 */
       ready?: string;
       [field: string]: unknown;
     };
@@ -8232,14 +8232,14 @@ export type SandboxRequest = {
     };
     [field: string]: unknown;
   } | null>;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   disk_sync?: boolean;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   guest?: {
     /** default: the sandbox's id */
     hostname?: string;
     domain_name?: string;
-    /** of eth0 */
+    /** MAC address of eth0 */
     mac_address?: string;
     /** added to /etc/hosts */
     hosts?: Array<{
@@ -8253,56 +8253,56 @@ export type SandboxRequest = {
     /** folders in the guest's memory */
     tmpfs?: Array<{
       path: string;
-      /** as for mount; default: noexec,nosuid,nodev */
+      /** options as for mount(8); default: noexec,nosuid,nodev */
       options?: string;
     }>;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number;
     /** size of the log; default: 2 MiB */
     log_bytes?: number;
-    /** while the daemon is down, output waits and is not dropped */
+    /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean;
     /** mounts the root file system read-only */
     read_only?: boolean;
     /** created if missing, and writable in spite of read_only */
     writable_folders?: Array<string>;
-    /** served by a client through `folder`; the main command waits for them */
+    /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
     folders?: Array<{
       path: string;
       is_file?: boolean;
       read_only?: boolean;
     }>;
-    /** an empty volume gets the files and owner of its folder in the image */
+    /** an empty volume gets the files and the owner that the image has at the mount's path */
     fill_volumes?: boolean;
-    /** of commands; -1: no limit */
+    /** resource limits of commands; -1: no limit */
     ulimits?: Array<{
       name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
       soft: number;
       hard: number;
     }>;
-    /** processes and threads of all commands */
+    /** maximum number of processes and threads of all commands together */
     pids_limit?: number;
-    /** makes the main command process 1, in a cgroup whose limits give the default size */
+    /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
     container?: {
-      /** memory.max */
+      /** memory.max of the container's cgroup */
       memory_bytes?: number;
-      /** cpu.max; 1000 is one processor */
+      /** cpu.max of the container's cgroup; 1000 is one processor */
       cpu_millis?: number;
       /** process 1 is an init that runs the command */
       init?: boolean;
     };
-    /** further groups of commands, by name or number */
+    /** supplementary groups of commands, by name or number */
     groups?: Array<string>;
     sysctls?: Record<string, string>;
     [field: string]: unknown;
   };
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   client_data?: string;
-  /** in snapshots: the secrets and HTTP rules of their sandbox */
+  /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
   egress?: {
     /** the first rule that matches decides; a request without a match is allowed */
     rules?: Array<{
-      /** for the request log; default: its position */
+      /** name in the request log; default: the rule's position */
       name?: string;
       action: "allow" | "deny";
       /** default: all hosts */
@@ -8312,12 +8312,12 @@ export type SandboxRequest = {
       methods?: Array<string>;
       /** * stands for any characters, also for /; default: all paths */
       path?: string;
-      /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+      /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
       headers?: Record<string, string>;
-      /** removed from responses, as secrets are */
+      /** values that are masked in responses, as secrets are */
       hidden_values?: Array<string>;
     }>;
-    /** takes all TCP connections that the network rules allow */
+    /** upstream proxy for all TCP connections that the network rules allow */
     proxy?: {
       url: string;
       /** connects to the proxy by TLS, as https:// does */
@@ -8326,11 +8326,11 @@ export type SandboxRequest = {
         server_name?: string;
       };
     };
-    /** the project that owns it */
+    /** the project that owns this object */
     project?: string;
     secrets: Array<{
       name: string;
-      /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+      /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
       variable?: string;
       placeholder: string;
     }>;
@@ -8343,49 +8343,49 @@ export type SandboxRequest = {
     is_changeable?: boolean;
     [field: string]: unknown;
   };
-  /** in snapshots: the anonymous volumes that were saved with their sandbox */
+  /** in a snapshot: the anonymous volumes that were saved with the sandbox */
   saved_volumes?: Array<{
     size_bytes: number;
     mounts: Array<{
-      /** folder in which the sandbox sees it; created if necessary */
+      /** folder in which the sandbox sees the volume; created if necessary */
       path: string;
       read_only?: boolean;
     }>;
   }>;
-  /** in snapshots: the main command that was started in their sandbox */
+  /** in a snapshot: the main command that was started in the saved sandbox */
   main_command?: {
     /** the program and its arguments */
     command: Array<string>;
-    /** name or number, optionally with :group; the template's by default */
+    /** name or number, optionally with :group; default: the template's user */
     user?: string;
-    /** the template's by default */
+    /** default: the template's working directory */
     working_dir?: string;
-    /** whether input follows; without it there is none */
+    /** keeps the command's standard input open; otherwise the command gets no input */
     stdin?: boolean;
-    /** runs it in a terminal of this size */
+    /** runs the command in a terminal of this size */
     terminal?: {
       columns: number;
       rows: number;
     };
-    /** begins a stop; default: SIGTERM */
+    /** signal that a stop sends first; default: SIGTERM */
     stop_signal?: number;
     /** default of grace_s in a stop */
     stop_grace_s?: number;
     health_check?: {
-      /** exits with 0 if all is well */
+      /** exit code 0 means healthy */
       command: Array<string>;
       /** default: 30 s */
       interval_ms?: number;
       /** default: 30 s */
       timeout_ms?: number;
-      /** failures do not count for this long */
+      /** time after the start in which failed checks do not count */
       start_period_ms?: number;
-      /** within the start period; default: 5 s */
+      /** interval during the start period; default: 5 s */
       start_interval_ms?: number;
-      /** failures in a row that make it unhealthy; default: 3 */
+      /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
       retries?: number;
     };
-    /** replaces `command` if that is too long for its field */
+    /** holds the whole command if it is too long for the field `command` */
     long?: {
       command: Array<string>;
       [field: string]: unknown;
@@ -8393,44 +8393,44 @@ export type SandboxRequest = {
     [field: string]: unknown;
   };
   cube_network_config?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   };
-  /** rules of earlier templates, each set of which must allow a destination as well */
+  /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
   inherited_network?: Array<{
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   }>;
-  /** in snapshots: as their sandbox was started */
+  /** in a snapshot: the value with which the saved sandbox was started */
   default_network?: boolean;
-  /** in snapshots: the own rules of a sandbox that had no way out */
+  /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
   suspended_network?: {
-    /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
     allow_internet_access?: boolean;
     /** addresses, networks and domains that may be reached, whatever deny_out says */
     allow_out?: Array<string>;
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   };
-  /** the role use has chosen cube_network_config, and may change it in this sandbox */
+  /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
   network_narrowed?: boolean;
   [field: string]: unknown;
 };
 
 export type SandboxSettings = {
-  /** can be used instead of the id; no other sandbox of the cluster may have it */
+  /** can be used instead of the id; unique among the sandboxes of a project */
   name?: string | undefined;
-  /** when its node starts it again after it has stopped, as in docker; default: no */
+  /** restart policy for a sandbox that has stopped, as in docker; default: no */
   restart?: string | undefined;
-  /** kept for the client, which reads it from `config`; not for secrets */
+  /** the client's own data, which GET /v1/sandboxes/{id}/config returns; not for secrets */
   client_data?: string | undefined;
 };
 
@@ -8438,27 +8438,27 @@ export type SandboxStats = {
   sandbox_id: string;
   at: string;
   cpu_count: number;
-  /** of all of its processors, since a moment before */
+  /** recent use, in percent of all the sandbox's processors */
   cpu_used_pct?: number;
-  /** processor time on the host since it began to run */
+  /** processor time on the host since the sandbox began to run */
   cpu_ms?: number;
-  /** memory on the host; what several sandboxes share is divided among them */
+  /** memory on the host; memory that several sandboxes share is divided among them */
   memory_host_bytes?: number;
-  /** as seen in the sandbox, like the following fields */
+  /** as seen inside the sandbox, like memory_used_bytes, memory_cache_bytes, disk_total_bytes and disk_used_bytes */
   memory_total_bytes: number;
   memory_used_bytes?: number;
   memory_cache_bytes?: number;
   disk_total_bytes?: number;
   disk_used_bytes?: number;
-  /** its own files on the host */
+  /** disk space of the sandbox's own files on the host */
   disk_host_bytes?: number;
   network_received_bytes?: number;
   network_sent_bytes?: number;
-  /** with `guest.container`: the use of its cgroup */
+  /** with `guest.container`: resource use of the container's cgroup */
   container?: {
     /** processes and threads */
     pids: number;
-    /** with cached files */
+    /** memory use, including cached files */
     memory_bytes: number;
     /** the cached files that the kernel would drop first */
     inactive_file_bytes: number;
@@ -8477,10 +8477,10 @@ export type SandboxTimeoutRequest = {
 export type Secret = {
   secret_id: string;
   name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   hosts: Array<string>;
-  /** decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed */
+  /** rules for each request that would get the secret's value, whatever the sandbox's own rules allow. The first match decides, and a request without a match is allowed */
   rules?: Array<{
     action: "allow" | "deny";
     /** default: all hosts */
@@ -8503,12 +8503,12 @@ export type SecretUsers = {
     name?: string;
     node_id: string;
     status: string;
-    /** those that hold its placeholder */
+    /** environment variables that hold the secret's placeholder */
     variables: Array<string>;
-    /** one of its HTTP rules names the secret */
+    /** one of the sandbox's HTTP rules puts the secret into a header */
     in_header: boolean;
   }>;
-  /** nodes whose sandboxes may be missing */
+  /** nodes that did not respond, whose sandboxes may be missing */
   unanswered?: Array<{
     node_id: string;
     reason: string;
@@ -8516,7 +8516,7 @@ export type SecretUsers = {
 };
 
 export type SignalSandboxRequest = {
-  /** its number in Linux */
+  /** the signal's number in Linux */
   signal: number;
 };
 
@@ -8526,7 +8526,7 @@ export type Snapshot = {
   version: string;
   status: string;
   display_name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   /** access token that started the sandbox */
   origin_token_id?: string;
@@ -8542,9 +8542,9 @@ export type Snapshot = {
   updated_at: string;
   runtime_ref_count: number;
   runtime_ref_sandboxes: Array<string>;
-  /** nodes that should hold it; absent if not set */
+  /** number of nodes that should store the snapshot; absent if not set */
   copies?: number;
-  /** it is deleted when unused for this long */
+  /** the snapshot is deleted when no sandbox has used it for this many seconds */
   expire_after_s?: number;
   replicas: Array<Replica>;
   create_request?: {
@@ -8553,7 +8553,7 @@ export type Snapshot = {
     preferred_node_id?: string;
     instance_type?: string;
     network_type?: string;
-    /** of the guest; absent in a template: amd64 */
+    /** architecture of the guest; a template without this field is amd64 */
     architecture?: string;
     runtime_handler?: string;
     namespace?: string;
@@ -8563,11 +8563,11 @@ export type Snapshot = {
     limits?: {
       /** processor time; 1000 is one processor. Needs cgroups on the node */
       cpu_millis?: number;
-      /** bytes read and written in a second, on its disk and its volumes together */
+      /** bytes read and written per second, on the sandbox's disk and volumes together */
       disk_bytes_per_s?: number;
-      /** read and write requests in a second, on its disk and its volumes together */
+      /** read and write requests per second, on the sandbox's disk and volumes together */
       disk_iops?: number;
-      /** bytes in a second through its network card, in each direction */
+      /** bytes per second through the sandbox's network card, in each direction */
       network_bytes_per_s?: number;
       [field: string]: unknown;
     };
@@ -8596,7 +8596,7 @@ export type Snapshot = {
       };
       probe?: {
         port: number;
-        /** must respond with a status from 200 to 399; if absent, any response is enough */
+        /** path that must respond with a status from 200 to 399; without a path, any response is enough */
         path?: string;
         timeout_ms: number;
         period_ms: number;
@@ -8605,7 +8605,7 @@ export type Snapshot = {
       };
       start?: {
         command?: string;
-        /** repeated until it exits with 0 */
+        /** command that is repeated until it exits with 0 */
         ready?: string;
         [field: string]: unknown;
       };
@@ -8616,14 +8616,14 @@ export type Snapshot = {
       };
       [field: string]: unknown;
     } | null>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     disk_sync?: boolean;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     guest?: {
       /** default: the sandbox's id */
       hostname?: string;
       domain_name?: string;
-      /** of eth0 */
+      /** MAC address of eth0 */
       mac_address?: string;
       /** added to /etc/hosts */
       hosts?: Array<{
@@ -8637,56 +8637,56 @@ export type Snapshot = {
       /** folders in the guest's memory */
       tmpfs?: Array<{
         path: string;
-        /** as for mount; default: noexec,nosuid,nodev */
+        /** options as for mount(8); default: noexec,nosuid,nodev */
         options?: string;
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
       /** size of the log; default: 2 MiB */
       log_bytes?: number;
-      /** while the daemon is down, output waits and is not dropped */
+      /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
       /** mounts the root file system read-only */
       read_only?: boolean;
       /** created if missing, and writable in spite of read_only */
       writable_folders?: Array<string>;
-      /** served by a client through `folder`; the main command waits for them */
+      /** folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command starts when they are mounted */
       folders?: Array<{
         path: string;
         is_file?: boolean;
         read_only?: boolean;
       }>;
-      /** an empty volume gets the files and owner of its folder in the image */
+      /** an empty volume gets the files and the owner that the image has at the mount's path */
       fill_volumes?: boolean;
-      /** of commands; -1: no limit */
+      /** resource limits of commands; -1: no limit */
       ulimits?: Array<{
         name: "cpu" | "fsize" | "data" | "stack" | "core" | "rss" | "nproc" | "nofile" | "memlock" | "as" | "locks" | "sigpending" | "msgqueue" | "nice" | "rtprio" | "rttime";
         soft: number;
         hard: number;
       }>;
-      /** processes and threads of all commands */
+      /** maximum number of processes and threads of all commands together */
       pids_limit?: number;
-      /** makes the main command process 1, in a cgroup whose limits give the default size */
+      /** runs the main command as process 1 in a cgroup; the cgroup's limits determine the sandbox's default size */
       container?: {
-        /** memory.max */
+        /** memory.max of the container's cgroup */
         memory_bytes?: number;
-        /** cpu.max; 1000 is one processor */
+        /** cpu.max of the container's cgroup; 1000 is one processor */
         cpu_millis?: number;
         /** process 1 is an init that runs the command */
         init?: boolean;
       };
-      /** further groups of commands, by name or number */
+      /** supplementary groups of commands, by name or number */
       groups?: Array<string>;
       sysctls?: Record<string, string>;
       [field: string]: unknown;
     };
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     client_data?: string;
-    /** in snapshots: the secrets and HTTP rules of their sandbox */
+    /** in a snapshot: the secrets and HTTP rules of the saved sandbox */
     egress?: {
       /** the first rule that matches decides; a request without a match is allowed */
       rules?: Array<{
-        /** for the request log; default: its position */
+        /** name in the request log; default: the rule's position */
         name?: string;
         action: "allow" | "deny";
         /** default: all hosts */
@@ -8696,12 +8696,12 @@ export type Snapshot = {
         methods?: Array<string>;
         /** * stands for any characters, also for /; default: all paths */
         path?: string;
-        /** set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
+        /** headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values */
         headers?: Record<string, string>;
-        /** removed from responses, as secrets are */
+        /** values that are masked in responses, as secrets are */
         hidden_values?: Array<string>;
       }>;
-      /** takes all TCP connections that the network rules allow */
+      /** upstream proxy for all TCP connections that the network rules allow */
       proxy?: {
         url: string;
         /** connects to the proxy by TLS, as https:// does */
@@ -8710,11 +8710,11 @@ export type Snapshot = {
           server_name?: string;
         };
       };
-      /** the project that owns it */
+      /** the project that owns this object */
       project?: string;
       secrets: Array<{
         name: string;
-        /** gets the placeholder; default: the name in capitals, with _ for dots and dashes */
+        /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
         variable?: string;
         placeholder: string;
       }>;
@@ -8727,49 +8727,49 @@ export type Snapshot = {
       is_changeable?: boolean;
       [field: string]: unknown;
     };
-    /** in snapshots: the anonymous volumes that were saved with their sandbox */
+    /** in a snapshot: the anonymous volumes that were saved with the sandbox */
     saved_volumes?: Array<{
       size_bytes: number;
       mounts: Array<{
-        /** folder in which the sandbox sees it; created if necessary */
+        /** folder in which the sandbox sees the volume; created if necessary */
         path: string;
         read_only?: boolean;
       }>;
     }>;
-    /** in snapshots: the main command that was started in their sandbox */
+    /** in a snapshot: the main command that was started in the saved sandbox */
     main_command?: {
       /** the program and its arguments */
       command: Array<string>;
-      /** name or number, optionally with :group; the template's by default */
+      /** name or number, optionally with :group; default: the template's user */
       user?: string;
-      /** the template's by default */
+      /** default: the template's working directory */
       working_dir?: string;
-      /** whether input follows; without it there is none */
+      /** keeps the command's standard input open; otherwise the command gets no input */
       stdin?: boolean;
-      /** runs it in a terminal of this size */
+      /** runs the command in a terminal of this size */
       terminal?: {
         columns: number;
         rows: number;
       };
-      /** begins a stop; default: SIGTERM */
+      /** signal that a stop sends first; default: SIGTERM */
       stop_signal?: number;
       /** default of grace_s in a stop */
       stop_grace_s?: number;
       health_check?: {
-        /** exits with 0 if all is well */
+        /** exit code 0 means healthy */
         command: Array<string>;
         /** default: 30 s */
         interval_ms?: number;
         /** default: 30 s */
         timeout_ms?: number;
-        /** failures do not count for this long */
+        /** time after the start in which failed checks do not count */
         start_period_ms?: number;
-        /** within the start period; default: 5 s */
+        /** interval during the start period; default: 5 s */
         start_interval_ms?: number;
-        /** failures in a row that make it unhealthy; default: 3 */
+        /** number of failed checks in a row after which the sandbox is unhealthy; default: 3 */
         retries?: number;
       };
-      /** replaces `command` if that is too long for its field */
+      /** holds the whole command if it is too long for the field `command` */
       long?: {
         command: Array<string>;
         [field: string]: unknown;
@@ -8777,34 +8777,34 @@ export type Snapshot = {
       [field: string]: unknown;
     };
     cube_network_config?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** rules of earlier templates, each set of which must allow a destination as well */
+    /** rule sets inherited from earlier templates; a destination must pass every set, besides cube_network_config */
     inherited_network?: Array<{
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
-    /** in snapshots: as their sandbox was started */
+    /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
-    /** in snapshots: the own rules of a sandbox that had no way out */
+    /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
     suspended_network?: {
-      /** false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does */
+      /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
       allow_internet_access?: boolean;
       /** addresses, networks and domains that may be reached, whatever deny_out says */
       allow_out?: Array<string>;
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     };
-    /** the role use has chosen cube_network_config, and may change it in this sandbox */
+    /** a token with the role `use` has set cube_network_config, so that role may also change it in this sandbox */
     network_narrowed?: boolean;
     [field: string]: unknown;
   };
@@ -8819,7 +8819,7 @@ export type SnapshotCopies = {
 };
 
 export type SnapshotCopiesRequest = {
-  /** nodes that hold it; those that have it beyond that keep it */
+  /** number of nodes that should store the snapshot; lowering the number removes no existing copy */
   copies: number;
 };
 
@@ -8845,40 +8845,40 @@ export type SnapshotOperation = {
 };
 
 export type StartProcessRequest = {
-  /** the program and its arguments: each below 128 KiB, and with all variables 2 MiB */
+  /** the program and its arguments; each must be below 128 KiB, and together with the environment they may have 2 MiB */
   command: ReadonlyArray<string>;
   /** added to the sandbox's environment */
   env?: Record<string, string> | undefined;
-  /** name or number, optionally with :group; the template's by default */
+  /** name or number, optionally with :group; default: the template's user */
   user?: string | undefined;
-  /** the template's by default */
+  /** default: the template's working directory */
   working_dir?: string | undefined;
-  /** whether input follows; without it there is none */
+  /** keeps the command's standard input open; otherwise the command gets no input */
   stdin?: boolean | undefined;
-  /** runs it in a terminal of this size */
+  /** runs the command in a terminal of this size */
   terminal?: {
     columns: number;
     rows: number;
   } | undefined;
   /** kills the command and everything that it has started after this time, which includes pauses; not for a main command */
   timeout_s?: number | undefined;
-  /** makes it the sandbox's main command: its output also goes to the log, the sandbox stops when it exits, and a start of the stopped sandbox runs it again. Its environment, user and folder become the defaults of later commands; a missing folder is created */
+  /** makes the command the sandbox's main command: its output also goes to the log, the sandbox stops when the command exits, and a start of the stopped sandbox runs the command again. Its environment, user and folder become the defaults of later commands; a missing folder is created */
   main?: boolean | undefined;
 };
 
 export type StartSandboxRequest = {
-  /** seconds from now; default: the timeout that it was first started with */
+  /** seconds from now; default: the timeout of the sandbox's first start */
   timeout_s?: number | undefined;
-  /** leaves out the sandbox's own command and its probe */
+  /** boots without the sandbox's own command and its probe */
   idle?: boolean | undefined;
 };
 
 export type StopSandboxRequest = {
-  /** seconds between SIGTERM to its main command and the end of all processes; default 10 */
+  /** seconds between SIGTERM to the main command and the end of all processes; default: 10 */
   grace_s?: number | undefined;
-  /** in place of SIGTERM, or of the main command's stop_signal */
+  /** signal to send instead of SIGTERM, or instead of the main command's stop_signal */
   signal?: number | undefined;
-  /** keeps it in spite of delete_when, for another start */
+  /** delete_when does not delete the sandbox after this stop, so it can be started again */
   keep?: boolean | undefined;
 };
 
@@ -8895,43 +8895,43 @@ export type StorageList = {
     volume_count?: number;
     snapshot_count?: number;
     build_cache_bytes?: number;
-    /** absent while it is empty */
+    /** absent while the chunk store is empty */
     chunk_store?: {
       /** space that the cached chunks take */
       bytes: number;
       limit_bytes: number;
       /** images that the node can start on demand */
       images: number;
-      /** guests whose chunks do not arrive */
+      /** number of guests that wait for chunks which do not arrive */
       waiting_guests: number;
       /** why guests wait, if that is known */
       problem?: string;
     };
-    /** the images that it holds in packs, as of the last collection; absent without any */
+    /** the images that the node stores in packs of chunks, as of the last garbage collection; absent if there are none */
     image_packs?: {
-      /** space that the packs take */
+      /** disk space of the packs, the files that hold the images' chunks */
       bytes: number;
       /** the part of bytes that no image needs */
       unused_bytes: number;
       /** what the images would take as whole files */
       unshared_bytes: number;
       images: number;
-      /** pulled images that were dropped for space, and that the node does not hold */
+      /** pulled images that were removed to free disk space, and that this node does not store now */
       dropped_images?: number;
       largest: Array<{
         artifact_id: string;
         template_id?: string;
         project?: string;
         image: string;
-        /** of its files */
+        /** size of the image's files */
         bytes: number;
-        /** what its removal would free */
+        /** space that removing the image would free */
         own_bytes: number;
       }>;
       /** why unused chunks cannot be removed */
       problem?: string;
     };
-    /** space that only users can free; absent if the node does not report it */
+    /** disk space that is freed only when users delete these objects; absent if the node does not report it */
     held_by?: {
       paused_sandboxes: {
         count: number;
@@ -8946,7 +8946,7 @@ export type StorageList = {
         bytes: number;
       };
     };
-    /** what takes the most space besides templates; absent if the node does not report it */
+    /** the objects that take the most space, besides templates; absent if the node does not report them */
     largest?: {
       objects: Array<{
         /** sandbox, snapshot, volume, checkpoint, build, build_cache or uploads */
@@ -8982,7 +8982,7 @@ export type SuspensionReport = {
   confirmed: boolean;
   nodes: Array<{
     node_id: string;
-    /** nothing of a suspended project runs there; after a resume, all runs again */
+    /** after a suspension: nothing of the project runs on the node; after a resume: everything runs again */
     confirmed: boolean;
     /** why the node has not confirmed */
     reason?: string;
@@ -9014,13 +9014,13 @@ export type Swarm = {
 export type Tag = {
   name: string;
   template_id: string;
-  /** the name of an image that the tag stands for */
+  /** present if the tag stores an image's name: that name */
   image?: string;
   history: Array<{
     change_id: string;
     template_id: string;
     rollback?: boolean;
-    /** a pull has found this digest for the name */
+    /** the digest that a pull found for the name */
     pulled_digest?: string;
     actor: string;
     at: string;
@@ -9039,29 +9039,29 @@ export type Template = {
   status: string;
   kind: "template" | "snapshot";
   display_name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
-  /** all projects may run it; default: only if it is a template without a project */
+  /** all projects may run the template; default: true only for a template without a project */
   shared?: boolean;
   labels: Record<string, string>;
-  /** image: an image of /v1/images; empty: the root of the daemon's temporary guests */
+  /** image: the template is listed by /v1/images; empty: the template is the root filesystem of the daemon's temporary guests */
   purpose?: string;
-  /** with the purpose image: what it was made from */
+  /** the image's origin; present if `purpose` is image */
   image?: {
-    /** hash of its reference and settings, while it has the name of its source */
+    /** hash of the image's reference and settings; present while the image has its source's name */
     key?: string;
-    /** of the image that was converted */
+    /** digest of the image that was converted */
     digest?: string;
-    /** the conversion itself has recorded the digest */
+    /** `digest` was recorded by the conversion, and so matches the converted files */
     verified?: boolean;
-    /** what docker's clients know a loaded image by */
+    /** the id and the layers that docker's clients see for a loaded image */
     identity?: {
       id: string;
       layers: Array<string>;
-      /** the id is not the digest of its configuration */
+      /** the id comes from a saved archive, and is not the digest of the image's configuration */
       unverified?: boolean;
     };
-    /** hash of the build that has made it */
+    /** hash of the build that made the image */
     build_key?: string;
     [field: string]: unknown;
   };
@@ -9070,11 +9070,11 @@ export type Template = {
   sleep_after_s?: number;
   /** default of durable for its sandboxes */
   durable?: boolean;
-  /** default for its durable sandboxes */
+  /** default of checkpoint_every_s for its durable sandboxes */
   checkpoint_every_s?: number;
   last_error: string;
   warning: string;
-  /** retention will delete it, not before due_at, unless it is used, tagged or protected */
+  /** present if the template is due for automatic deletion, at due_at or later. Using, tagging or protecting the template cancels the deletion */
   retention?: {
     reason: string;
     announced_at: string;
@@ -9085,42 +9085,42 @@ export type Template = {
   created_at: string;
   updated_at: string;
   image_info: string;
-  /** its names as an image, normalised; empty for an image that has no name any more */
+  /** the template's image names, normalised; empty for an image that has lost all its names */
   image_names?: Array<string>;
   job_id: string;
   artifact_id: string;
-  /** of its artifact and replicas; absent: amd64 */
+  /** architecture of the artifact and the replicas; absent: amd64 */
   architecture?: string;
-  /** its other architectures, each with an artifact and replicas under its own id */
+  /** the template's other architectures; each has its own id, artifact and replicas */
   variants?: Array<{
     template_id?: string;
     job_id?: string;
-    /** why the template lacks this architecture, until a redo */
+    /** why the template lacks this architecture; a redo tries again */
     error?: string;
     architecture: string;
     status: string;
     [field: string]: unknown;
   }>;
-  /** the template whose name, tags and settings it has */
+  /** present for a variant: the template whose name, tags and settings the variant shares */
   variant_of?: string;
   artifact_digest: string;
   /** size of the root filesystem, with its free space */
   artifact_size_bytes: number;
-  /** what the root filesystem takes on the disk of the responding node, if it is there; with the chunks that other images share */
+  /** disk space of the root filesystem on the responding node, including chunks that other images share; absent if that node lacks the root filesystem */
   artifact_disk_bytes?: number;
-  /** the size of its files, without the free space */
+  /** size of the files in the root filesystem, without the free space */
   artifact_data_bytes?: number;
-  /** on demand only, and not for other projects: the space that no other template needs. Measured for the operator's templates on their holders, else estimated from the layers that the owner's templates share */
+  /** disk space that no other template needs. Present only for on-demand templates, and hidden from other projects. A node that has the whole image measures this space for the operator's templates; otherwise it is estimated from the layers that the owner's templates share */
   artifact_own_bytes?: number;
   replicas: Array<Replica>;
   desired_nodes: Array<string>;
-  /** desired_nodes hold the image whole; the others fetch what their sandboxes read */
+  /** only desired_nodes store the whole image; other nodes fetch the chunks that their sandboxes read */
   on_demand?: boolean;
   /** why a start would wait. dropped: no node has kept the image; pulling: the responding node is pulling it again; damaged: the responding node's copy lacks chunks */
   image_state?: string;
-  /** with on_demand: nodes that should hold the image whole */
+  /** with on_demand: number of nodes that should store the whole image */
   copies?: number;
-  /** it is deleted after it has had no sandbox on any node for this many seconds */
+  /** the template is deleted after it has had no sandbox on any node for this many seconds */
   expire_after_s?: number;
   cube_egress_ca_baked: boolean;
   cube_egress_ca_fingerprint: string;
@@ -9163,9 +9163,9 @@ export type TemplateWhy = {
 
 export type UpdateSecretRequest = {
   value?: string | undefined;
-  /** the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret */
+  /** the only hosts that get the value. If the list is empty, the value goes only to the hosts of HTTP rules in which a caller with the role `write` names the secret */
   hosts?: ReadonlyArray<string> | undefined;
-  /** decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed */
+  /** rules for each request that would get the secret's value, whatever the sandbox's own rules allow. The first match decides, and a request without a match is allowed */
   rules?: ReadonlyArray<{
     action: "allow" | "deny";
     /** default: all hosts */
@@ -9185,26 +9185,26 @@ export type UsageReport = {
   /** the requested time, rounded up to a whole hour */
   until: string;
   period: "total" | "month" | "day" | "hour";
-  /** by period, then by project; none without any usage */
+  /** ordered by period, then by project; rows without any usage are left out */
   items: Array<{
-    /** blank for what belongs to no project */
+    /** blank for usage that belongs to no project */
     project: string;
     period_start: string;
-    /** time that its sandboxes have run */
+    /** time that the project's sandboxes have run or slept */
     sandbox_seconds: number;
-    /** that time, multiplied by each sandbox's processors */
+    /** time that sandboxes were awake, multiplied by each sandbox's processors */
     cpu_seconds: number;
-    /** that time, multiplied by each sandbox's memory size */
+    /** time that sandboxes were awake, multiplied by each sandbox's memory size */
     memory_mib_seconds: number;
-    /** what counts for max_disk_bytes, multiplied by how long it was kept */
+    /** disk space that counts for max_disk_bytes, multiplied by how long it was kept */
     disk_mib_seconds: number;
-    /** received by its sandboxes over their network */
+    /** bytes that the project's sandboxes received over their network */
     network_in_bytes: number;
-    /** sent by its sandboxes over their network */
+    /** bytes that the project's sandboxes sent over their network */
     network_out_bytes: number;
-    /** sent to its sandboxes through the daemon: commands, files and ports */
+    /** bytes sent to the project's sandboxes through the daemon: commands, files and ports */
     api_in_bytes: number;
-    /** received from its sandboxes through the daemon */
+    /** bytes received from the project's sandboxes through the daemon */
     api_out_bytes: number;
   }>;
   /** nodes whose usage is missing, or only known from another node's copy */
@@ -9216,12 +9216,12 @@ export type UsageReport = {
 
 export type Volume = {
   name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
-  /** the node on which sandboxes can use it */
+  /** the node that stores the volume */
   node_id: string;
   size_bytes: number;
-  /** space that it takes on the node's disk */
+  /** disk space that the volume takes on its node */
   used_bytes: number;
   created_at: string;
   created_by?: string;
@@ -9233,40 +9233,40 @@ export type Volume = {
     /** tells instances of that client apart */
     id?: string;
   };
-  /** kept for the client; not for secrets */
+  /** the client's own data; not for secrets */
   client_data?: string;
-  /** containers get anonymous volumes inside it; absent if 0.3.0 may have put their files into it */
+  /** containers get anonymous volumes at paths inside this volume; absent if release 0.3.0 may have stored the files of such paths in this volume */
   allows_inner_volumes?: boolean;
-  /** how often it has moved; absent if never */
+  /** number of moves between nodes; absent if there were none */
   move_count?: number;
   /** oldest first; absent if none */
   snapshots?: Array<VolumeSnapshot>;
-  /** nodes that should hold it; absent if 1 */
+  /** number of nodes that should store the volume; absent if 1 */
   copies?: number;
-  /** its latest copy outside its node */
+  /** the volume's latest copy outside its node */
   checkpoint?: {
     taken_at: string;
-    /** no sandbox has had it to write since */
+    /** no sandbox has attached the volume for writing since the checkpoint */
     is_current: boolean;
     holders: Array<string>;
   };
-  /** its node does not respond; its use is not known */
+  /** the volume's node does not respond, so its use is unknown */
   unreachable?: boolean;
-  /** sandboxes that have it, also paused ones */
+  /** sandboxes that have the volume attached, including paused sandboxes */
   used_by: Array<{
     sandbox_id: string;
     read_only: boolean;
     [field: string]: unknown;
   }>;
-  /** sandboxes of any node and status that name it; in responses to GET */
+  /** all sandboxes that name the volume, on any node and in any status; only in responses to GET */
   needed_by?: Array<{
     sandbox_id: string;
     name?: string;
     node_id: string;
     status: string;
-    /** it names the volume in `mounts`, not in `volumes` */
+    /** the sandbox names the volume in `mounts`, not in `volumes` */
     shared: boolean;
-    /** its node does not respond; the status may be old */
+    /** the sandbox's node does not respond, so the status may be outdated */
     unreachable?: boolean;
     [field: string]: unknown;
   }>;
@@ -9276,7 +9276,7 @@ export type Volume = {
 };
 
 export type VolumeCopiesRequest = {
-  /** nodes that hold it, with its own; with more than 1 it outlives its node */
+  /** number of nodes that store the volume, including its own node; with more than 1, the volume survives the loss of its node */
   copies: number;
 };
 
@@ -9290,9 +9290,9 @@ export type VolumeList = {
 
 export type VolumeSnapshot = {
   name: string;
-  /** the volume's size at that time */
+  /** the volume's size when the snapshot was taken */
   size_bytes: number;
-  /** space that it takes, and counts in a quota */
+  /** disk space of the snapshot, which also counts towards the quota */
   used_bytes: number;
   created_at: string;
   created_by?: string;
@@ -9304,34 +9304,34 @@ export type VolumeSnapshotList = {
 };
 
 export type Webhook = {
-  /** operators see that of a project as PROJECT/NAME */
+  /** operators see a project's webhook as PROJECT/NAME */
   name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   events: Array<string>;
   attempts: number;
   created_at: string;
   created_by: string;
-  /** protocol, host and port of its address */
+  /** protocol, host and port of the webhook's URL */
   origin: string;
 };
 
 export type WebhookInfo = {
-  /** operators see that of a project as PROJECT/NAME */
+  /** operators see a project's webhook as PROJECT/NAME */
   name: string;
-  /** the project that owns it */
+  /** the project that owns this object */
   project?: string;
   events: Array<string>;
   attempts: number;
   created_at: string;
   created_by: string;
-  /** protocol, host and port of its address */
+  /** protocol, host and port of the webhook's URL */
   origin: string;
-  /** events that wait */
+  /** number of events that wait for delivery */
   pending: number;
-  /** subjects whose next event has failed at least once */
+  /** number of templates, snapshots and sandboxes whose next event has failed at least once */
   failing: number;
-  /** events that were given up */
+  /** number of events that were dropped without delivery */
   dropped: number;
   oldest_pending_at?: string;
   last_delivered_at?: string;
@@ -9356,21 +9356,21 @@ export type WebhookInfo = {
 
 export type WebhookList = {
   items: Array<{
-    /** operators see that of a project as PROJECT/NAME */
+    /** operators see a project's webhook as PROJECT/NAME */
     name: string;
-    /** the project that owns it */
+    /** the project that owns this object */
     project?: string;
     events: Array<string>;
     attempts: number;
     created_at: string;
     created_by: string;
-    /** protocol, host and port of its address */
+    /** protocol, host and port of the webhook's URL */
     origin: string;
-    /** events that wait */
+    /** number of events that wait for delivery */
     pending: number;
-    /** subjects whose next event has failed at least once */
+    /** number of templates, snapshots and sandboxes whose next event has failed at least once */
     failing: number;
-    /** events that were given up */
+    /** number of events that were dropped without delivery */
     dropped: number;
     oldest_pending_at?: string;
     last_delivered_at?: string;

@@ -32,21 +32,23 @@ export type AccessToken = z.infer<typeof accessTokenSchema>;
 export const createAccessTokenSchema = z
   .strictObject({
     name: tokenNameSchema.optional().describe("name in lists and in the audit trail"),
-    role: z.enum(ROLES).describe("read < use < write < admin"),
+    role: z.enum(ROLES).describe("each role includes the roles before it: read, use, write, admin"),
     project: projectNameSchema.optional().describe("limits the token to what this project owns"),
     templates: z
       .array(z.string().regex(PATTERN, "must be a template's id, name or tag; * stands for any"))
       .min(1)
       .max(64)
       .optional()
-      .describe("for the role use: templates that it may run, by id, name or tag; default: all"),
+      .describe(
+        "for the role `use`: templates that the token may run, by id, name or tag; default: all",
+      ),
     ttl_seconds: z
       .number()
       .int()
       .min(1)
       .max(3_650 * DAY_SECONDS)
       .optional()
-      .describe("seconds until it expires; default: never"),
+      .describe("seconds until the token expires; default: never"),
     e2b: z.boolean().optional().describe("makes a token in the form that E2B's SDKs accept"),
   })
   .refine(({ role, templates }) => templates === undefined || role === "use", {
@@ -68,7 +70,9 @@ export const accessTokenListSchema = z.object({
   items: z.array(accessTokenViewSchema),
   required: z
     .boolean()
-    .describe("requests over TCP need a token, also for reading; true since the first token"),
+    .describe(
+      "requests over TCP need a token, also for reading; true once the first token has been created",
+    ),
 });
 export type AccessTokenList = z.infer<typeof accessTokenListSchema>;
 

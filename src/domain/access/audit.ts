@@ -9,7 +9,7 @@ export const auditEntrySchema = z.looseObject({
   node_id: z.string().describe("node that handled the request"),
   sequence: count,
   at: z.string(),
-  actor: z.string().describe("socket, token:NAME, page:SESSION, anonymous"),
+  actor: z.string().describe("the caller: socket, token:NAME, page:SESSION or anonymous"),
   action: z.string().describe("method and route, such as DELETE /v1/templates/{id}"),
   subject: z.string(),
   result: z.string().describe("ok, or the error's code"),
@@ -48,8 +48,11 @@ const unanswered = z.array(z.object({ node_id: z.string(), reason: z.string() })
 
 export const auditPageSchema = z.object({
   items: z.array(auditEntrySchema).describe("newest first; with `after`, oldest first"),
-  next_token: z.string().optional().describe("there may be older rows, even if items is short"),
-  read_to: z.string().describe("pass it as `after` for what comes later"),
+  next_token: z
+    .string()
+    .optional()
+    .describe("present if there may be older rows, even if this page is not full"),
+  read_to: z.string().describe("pass this value as `after` to get the rows that are written later"),
   unanswered: unanswered.describe("nodes whose rows are missing here"),
 });
 export type AuditPage = z.infer<typeof auditPageSchema>;
@@ -64,8 +67,10 @@ export type AuditHead = z.infer<typeof auditHeadSchema>;
 
 export const auditVerdictSchema = z.looseObject({
   intact: z.boolean(),
-  rows: count.optional().describe("sequence of the last row"),
-  unchained: count.optional().describe("rows from before the chain, which proves nothing of them"),
+  rows: count.optional().describe("sequence number of the last row"),
+  unchained: count
+    .optional()
+    .describe("number of old rows without a hash, which cannot be verified"),
   head: z.string().optional(),
   sequence: count.optional().describe("first row that is wrong or missing"),
   reason: z.string().optional(),
@@ -76,7 +81,9 @@ export const auditReportSchema = z.object({
   nodes: z.array(
     auditVerdictSchema.extend({
       node_id: z.string(),
-      witnessed: count.describe("earlier states of its trail that other nodes had recorded"),
+      witnessed: count.describe(
+        "number of earlier ends of the node's trail that other nodes had recorded",
+      ),
     }),
   ),
   unanswered,

@@ -16,4 +16,4 @@ export const ownerFilterSchema = z
   .string()
   .regex(/^[\w.-]{1,64}(:[\s\S]{1,256})?$/, "must be CLIENT or CLIENT:ID")
   .optional()
-  .describe("only those whose `owner` is this CLIENT or CLIENT:ID");
+  .describe("only the objects whose `owner` is this CLIENT or CLIENT:ID");

@@ -5,13 +5,16 @@ import { diskIopsSchema, diskRateSchema, networkRateSchema } from "../base/rate-
 import { pickFields } from "../base/fields.ts";
 
 const ceiling = (rate: z.ZodNumber, name: string) =>
-  rate.nullable().optional().describe(`highest ${name} of each of its guests; null: no ceiling`);
+  rate
+    .nullable()
+    .optional()
+    .describe(`highest ${name} of each of the project's guests; null: no ceiling`);
 
 export const projectPolicySchema = z.object({
   network: networkConfigSchema
     .nullable()
     .optional()
-    .describe("rules that must allow a destination besides each guest's own; null: no rules"),
+    .describe("rules that a destination must pass besides each guest's own rules; null: no rules"),
   max_disk_bytes_per_s: ceiling(diskRateSchema, "disk_bytes_per_s"),
   max_disk_iops: ceiling(diskIopsSchema, "disk_iops"),
   max_network_bytes_per_s: ceiling(networkRateSchema, "network_bytes_per_s"),

@@ -29,7 +29,10 @@ export const nodeSuspensionSchema = z.object({
   node_id: z.string(),
   confirmed: z
     .boolean()
-    .describe("nothing of a suspended project runs there; after a resume, all runs again"),
+    .describe(
+      "after a suspension: nothing of the project runs on the node; after a resume: everything " +
+        "runs again",
+    ),
   reason: z.string().optional().describe("why the node has not confirmed"),
   sandboxes: z
     .array(z.object({ sandbox_id: z.string(), problem: z.string() }))

@@ -12,7 +12,7 @@ export const projectNameSchema = z
   .regex(/^[a-z0-9][a-z0-9-]{0,39}$/, "must be up to 40 lower-case letters, digits and dashes");
 
 /** The field `project` of everything that a project can own. */
-export const ownerSchema = shortTextSchema.optional().describe("the project that owns it");
+export const ownerSchema = shortTextSchema.optional().describe("the project that owns this object");
 
 const SERVER = /^(?:[a-z0-9][a-z0-9.-]*|\[[0-9a-f:.]+\])(?::\d{1,5})?$/i;
 
@@ -32,20 +32,24 @@ const settingsSchema = z.strictObject({
     .array(textSchema.regex(/^\//, "must be an absolute path"))
     .max(64)
     .optional()
-    .describe("folders of the hosts below which its tokens may name images; default: none"),
+    .describe(
+      "folders on the hosts in which the project's tokens may name local images; default: none",
+    ),
   private_addresses: z
     .array(addressSchema)
     .max(64)
     .optional()
     .describe(
-      "loopback and private addresses that its registries and webhooks may have: " +
-        "HOST, HOST:PORT or CIDR; default: none",
+      "loopback and private addresses that the project's pulls and webhooks may reach: HOST, " +
+        "HOST:PORT or CIDR; default: none",
     ),
   registry_logins: z
     .array(serverSchema)
     .max(64)
     .optional()
-    .describe("registries for which its pulls use the nodes' saved logins; default: none"),
+    .describe(
+      "registries for which the project's pulls use the nodes' saved logins; default: none",
+    ),
 });
 
 export const projectSchema = z.looseObject({
@@ -58,7 +62,7 @@ export const projectSchema = z.looseObject({
   past_suspensions: z
     .object({ total_ms: z.number(), ended_at: timestampSchema })
     .optional()
-    .describe("the length of all its suspensions that have ended, and the end of the last"),
+    .describe("total length of the project's past suspensions, and when the last one ended"),
   created_at: timestampSchema,
   created_by: shortTextSchema,
 });

@@ -19,14 +19,14 @@ const limit = (description: string, min = 0, max = Number.MAX_SAFE_INTEGER) =>
 
 export const quotaSchema = z.object({
   max_sandboxes: limit("sandboxes that run at once in the cluster"),
-  max_memory_mib: limit("sum of the memory sizes of its running sandboxes"),
-  max_cpus: limit("sum of the processors of its running sandboxes"),
+  max_memory_mib: limit("sum of the memory sizes of the project's running sandboxes"),
+  max_cpus: limit("sum of the processors of the project's running sandboxes"),
   max_disk_bytes: limit(
-    "size of its sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds",
+    "size of the project's sandboxes, checkpoints, snapshots, volumes, templates, uploads and builds",
   ),
   max_lifetime_s: limit("time that one sandbox may run, over all its resumes", 1, TEN_YEARS_S),
   max_paused_s: limit("time after which a paused sandbox is deleted", 1, TEN_YEARS_S),
-  max_networks: limit("private networks"),
+  max_networks: limit("number of private networks"),
   max_starts_per_minute: limit("starts, copies and resumes within any 60 seconds"),
 });
 export type Quota = z.infer<typeof quotaSchema>;
@@ -70,7 +70,7 @@ export const quotaStatusSchema = z.object({
       uploads: amount,
       builds: amount.describe("guests of builds, and cached steps"),
     })
-    .describe("bytes of disk_bytes by kind; the rest is reserved for operations in progress"),
+    .describe("disk_bytes divided by kind; any remainder is reserved for operations in progress"),
   unanswered: z
     .array(z.string())
     .describe("nodes that did not respond; they count with their last known sandboxes and volumes"),

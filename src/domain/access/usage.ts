@@ -9,19 +9,25 @@ export type UsagePeriod = (typeof USAGE_PERIODS)[number];
 const counter = (description: string) => z.number().nonnegative().describe(description);
 
 export const usageCountersSchema = z.object({
-  sandbox_seconds: counter("time that its sandboxes have run"),
-  cpu_seconds: counter("that time, multiplied by each sandbox's processors"),
-  memory_mib_seconds: counter("that time, multiplied by each sandbox's memory size"),
-  disk_mib_seconds: counter("what counts for max_disk_bytes, multiplied by how long it was kept"),
-  network_in_bytes: counter("received by its sandboxes over their network"),
-  network_out_bytes: counter("sent by its sandboxes over their network"),
-  api_in_bytes: counter("sent to its sandboxes through the daemon: commands, files and ports"),
-  api_out_bytes: counter("received from its sandboxes through the daemon"),
+  sandbox_seconds: counter("time that the project's sandboxes have run or slept"),
+  cpu_seconds: counter("time that sandboxes were awake, multiplied by each sandbox's processors"),
+  memory_mib_seconds: counter(
+    "time that sandboxes were awake, multiplied by each sandbox's memory size",
+  ),
+  disk_mib_seconds: counter(
+    "disk space that counts for max_disk_bytes, multiplied by how long it was kept",
+  ),
+  network_in_bytes: counter("bytes that the project's sandboxes received over their network"),
+  network_out_bytes: counter("bytes that the project's sandboxes sent over their network"),
+  api_in_bytes: counter(
+    "bytes sent to the project's sandboxes through the daemon: commands, files and ports",
+  ),
+  api_out_bytes: counter("bytes received from the project's sandboxes through the daemon"),
 });
 export type UsageCounters = Readonly<z.infer<typeof usageCountersSchema>>;
 
 export const usageRowSchema = z.object({
-  project: z.string().describe("blank for what belongs to no project"),
+  project: z.string().describe("blank for usage that belongs to no project"),
   period_start: z.string(),
   ...usageCountersSchema.shape,
 });
@@ -31,7 +37,9 @@ export const usageReportSchema = z.object({
   since: z.string().describe("the requested time, rounded down to a whole hour"),
   until: z.string().describe("the requested time, rounded up to a whole hour"),
   period: z.enum(USAGE_PERIODS),
-  items: z.array(usageRowSchema).describe("by period, then by project; none without any usage"),
+  items: z
+    .array(usageRowSchema)
+    .describe("ordered by period, then by project; rows without any usage are left out"),
   unanswered: z
     .array(z.object({ node_id: z.string(), reason: z.string() }))
     .describe("nodes whose usage is missing, or only known from another node's copy"),

@@ -6,7 +6,9 @@ export const networkConfigSchema = z.strictObject({
   allow_internet_access: z
     .boolean()
     .optional()
-    .describe("false denies all that allow_out does not name, as 0.0.0.0/0 in deny_out does"),
+    .describe(
+      "false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out",
+    ),
   allow_out: rulesSchema
     .optional()
     .describe("addresses, networks and domains that may be reached, whatever deny_out says"),

@@ -12,7 +12,10 @@ export const spanContextSchema = z.looseObject({
 });
 export type SpanContext = z.infer<typeof spanContextSchema>;
 
-export const traceIdSchema = z.string().max(256).describe("its OpenTelemetry trace, if it has one");
+export const traceIdSchema = z
+  .string()
+  .max(256)
+  .describe("id of the OpenTelemetry trace, if there is one");
 
 /**
  * Holds ids, counts and this program's own constants. Texts of users and guests may contain

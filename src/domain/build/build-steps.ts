@@ -44,10 +44,16 @@ export const buildStepSchema = z.discriminatedUnion("type", [
   z.strictObject({
     ...common,
     type: z.literal("run"),
-    words: z.array(scriptText).min(1).max(256).describe("program and arguments, not expanded"),
-    user: shortTextSchema.optional().describe("instead of the stage's user"),
+    words: z
+      .array(scriptText)
+      .min(1)
+      .max(256)
+      .describe("program and arguments, without expansion of variables"),
+    user: shortTextSchema
+      .optional()
+      .describe("runs the program as this user instead of the stage's user"),
     input: z.string().optional().describe("standard input of the program"),
-    secrets: secretUsesSchema.optional().describe("the program gets their placeholders"),
+    secrets: secretUsesSchema.optional().describe("secrets whose placeholders the program gets"),
   }),
   z.strictObject({
     ...common,
@@ -67,7 +73,7 @@ export const buildStepSchema = z.discriminatedUnion("type", [
     create: z
       .boolean()
       .optional()
-      .describe("creates the user, with a home and all rights of sudo, if there is none"),
+      .describe("creates the user if missing, with a home folder and full sudo rights"),
   }),
   z.strictObject({
     ...common,
@@ -80,14 +86,18 @@ export const buildStepSchema = z.discriminatedUnion("type", [
       .min(1)
       .max(1_000)
       .describe(
-        "paths in the archive or stage, of folders the content; `*`, `?` and `[…]` match names",
+        "paths in the archive or stage; a folder stands for its content. `*`, `?` and `[…]` " +
+          "are wildcards",
       ),
-    to: pathText.describe("a folder if it ends in a slash, is one, or there are several sources"),
+    to: pathText.describe(
+      "the destination. It is treated as a folder if it ends with a slash, if it is an " +
+        "existing folder, or if there are several sources",
+    ),
     owner: shortTextSchema.optional().describe("user or user:group; the stage's user by default"),
     keep_owner: z
       .boolean()
       .optional()
-      .describe("without `owner`: entries keep theirs from the archive or stage"),
+      .describe("without `owner`: files keep the owners that they have in the archive or stage"),
     exclude: z
       .array(pathText)
       .max(1_000)
@@ -101,13 +111,14 @@ export const buildStepSchema = z.discriminatedUnion("type", [
       .boolean()
       .optional()
       .describe(
-        "with `stage`: keeps the folders of each source, from `/./` on; `**` matches folders",
+        "with `stage`: also copies each source's parent folders, beginning after `/./` if the " +
+          "path has that; `**` matches any folders",
       ),
     times: uploadHash
       .optional()
       .describe(
-        "with `upload`: another upload with the modification time of each entry, in seconds, " +
-          "as a big-endian float of 8 bytes. It is no part of the build cache's key",
+        "with `upload`: a second upload that has each entry's modification time in seconds, as " +
+          "an 8-byte big-endian float. The times do not affect the build cache",
       ),
   }),
 ]);
@@ -128,7 +139,9 @@ export type BuildStage = z.infer<typeof stageSchema>;
 /** Changes to the last stage's image configuration, as an image from its Dockerfile would have. */
 const imageChangesSchema = z.strictObject({
   ...imageExtrasSchema.shape,
-  health_check: healthCheckSchema.nullish().describe("null removes that of the parent"),
+  health_check: healthCheckSchema
+    .nullish()
+    .describe("null removes the parent image's health check"),
   entrypoint: z.array(commandText).optional(),
   cmd: z.array(commandText).optional(),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).optional(),
@@ -142,7 +155,7 @@ export const buildTemplateSchema = z.strictObject({
     .array(shortTextSchema)
     .max(32)
     .optional()
-    .describe("promoted to the template when it is READY"),
+    .describe("tags that move to the template when it is READY"),
   labels: z.record(shortTextSchema, z.string().max(4_096)).optional(),
   stages: z.array(stageSchema).min(1).max(64),
   image_digests: z
@@ -152,13 +165,14 @@ export const buildTemplateSchema = z.strictObject({
     )
     .optional()
     .describe(
-      "by the `image` of a stage: the digest to pull from its registry, whatever its tag is",
+      "maps a stage's `image` to the digest that is pulled for it, wherever its tag points",
     ),
   image_changes: imageChangesSchema
     .extend({ exposed_udp_ports: imageChangesSchema.shape.exposed_ports })
     .optional(),
   platform: platformSchema.describe(
-    "only this architecture and those of variants; default: those of the nodes",
+    "builds only this architecture and those in `variants`; default: the architectures of " +
+      "the nodes",
   ),
   variants: z
     .partialRecord(
@@ -180,7 +194,9 @@ export const buildTemplateSchema = z.strictObject({
       command: scriptText.optional(),
       ready: scriptText
         .optional()
-        .describe("run every 2 seconds until it exits with 0; then the snapshot is taken"),
+        .describe(
+          "command that runs every 2 seconds until it exits with 0; then the guest is saved",
+        ),
     })
     .optional(),
   probe: z
@@ -191,33 +207,43 @@ export const buildTemplateSchema = z.strictObject({
       failure_threshold: httpProbeSchema.shape.failure_threshold.unwrap().optional(),
     })
     .optional()
-    .describe("must respond over HTTP before the snapshot; any response without `path`"),
-  force: z.boolean().optional().describe("runs every step again"),
+    .describe(
+      "HTTP check that must succeed before the guest is saved; without `path`, any response is " +
+        "enough",
+    ),
+  force: z.boolean().optional().describe("runs every step again, without the cache"),
   as_image: z
     .boolean()
     .optional()
     .describe(
-      "makes an image of /v1/images: its sandboxes idle, and it is on demand and expires without a name. " +
-        "An unchanged build on templates gets an ended job with the same template",
+      "makes an image that /v1/images lists. Its sandboxes start without a command, it is " +
+        "stored on demand, and it expires if it has no name. Repeating an unchanged build that " +
+        "is based on templates returns a finished job with the same template",
     ),
   registry_username: shortTextSchema
     .optional()
-    .describe("for images from the first image's registry"),
+    .describe("login for the registry of the first image; other registries do not get it"),
   registry_password: z.string().max(4_096).optional(),
   writable_layer_size: z.string().trim().min(1).max(32).optional().describe("10Gi by default"),
-  cpu: shortTextSchema.optional().describe("of the build and of sandboxes; 2000m by default"),
-  memory: shortTextSchema.optional().describe("of the build and of sandboxes; 2000Mi by default"),
+  cpu: shortTextSchema
+    .optional()
+    .describe("processors of the build and of the template's sandboxes; default: 2000m"),
+  memory: shortTextSchema
+    .optional()
+    .describe("memory of the build and of the template's sandboxes; default: 2000Mi"),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   cube_network_config: networkConfigSchema.optional(),
-  step_network: networkConfigSchema.optional().describe("what the steps may reach"),
+  step_network: networkConfigSchema.optional().describe("network rules of the steps"),
   step_rules: egressRulesSchema.shape.rules.describe("HTTP rules of the steps"),
   step_hosts: guestOptionsSchema.shape.hosts.describe("added to /etc/hosts while the steps run"),
-  step_ulimits: guestOptionsSchema.shape.ulimits.describe("of the steps' commands; -1: no limit"),
+  step_ulimits: guestOptionsSchema.shape.ulimits.describe(
+    "resource limits of the steps' commands; -1: no limit",
+  ),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
   ...storageRequestSchema.shape,
   on_demand: storageRequestSchema.shape.on_demand.describe(
-    "only some nodes hold the image, and store only what the steps have changed; " +
-      "default: on_demand_builds of the node that gets the request",
+    "only some nodes store the image, and they add only the chunks that the steps have " +
+      "changed; default: the setting on_demand_builds of the node that gets the request",
   ),
 });
 export type BuildTemplateRequest = z.infer<typeof buildTemplateSchema>;

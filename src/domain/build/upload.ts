@@ -2,12 +2,12 @@
 import { z } from "zod";
 
 export const uploadSchema = z.object({
-  sha256: z.string().describe("the name under which it was uploaded"),
-  project: z.string().optional().describe("the project in whose disk quota it counts"),
+  sha256: z.string().describe("the hash under which the archive was uploaded"),
+  project: z.string().optional().describe("the project whose disk quota the upload counts towards"),
   size_bytes: z.number().nonnegative(),
-  nodes: z.array(z.string()).describe("the nodes that have it"),
-  expires_at: z.string().describe("when it is deleted, unless it is used before"),
-  used_by: z.array(z.string()).describe("active jobs that build with it"),
+  nodes: z.array(z.string()).describe("the nodes that have the upload"),
+  expires_at: z.string().describe("when the upload is deleted, unless it is used before then"),
+  used_by: z.array(z.string()).describe("active jobs that need the upload"),
 });
 export type UploadInfo = z.infer<typeof uploadSchema>;
 

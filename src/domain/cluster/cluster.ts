@@ -19,10 +19,13 @@ export const memberSchema = z.looseObject({
   joined_at: timestampSchema,
   /** A drained node leads no template and gets no new replicas. */
   drained: z.boolean(),
-  down_since: timestampSchema.optional().describe("set after it has been down for a while"),
+  down_since: timestampSchema.optional().describe("set once the member has been down for a while"),
   suspended_at: timestampSchema
     .optional()
-    .describe("it has been down for a day, and takes part again only with an emptied catalog"),
+    .describe(
+      "set once the member has been down for a day; when it returns, it empties its catalog " +
+        "and joins again",
+    ),
 });
 export type Member = z.infer<typeof memberSchema>;
 
@@ -57,21 +60,24 @@ export const lossReportSchema = z.looseObject({
   node_id: shortTextSchema,
   at: timestampSchema,
   cause: shortTextSchema.describe(
-    "replaced: a new member took the name; removed: by an operator; absent: by accept_sandbox_loss",
+    "replaced: a new member took the node's name; removed: an operator removed the node; " +
+      "absent: the node was removed for its absence, with accept_sandbox_loss",
   ),
   counts: z
     .record(shortTextSchema, count)
-    .describe("by kind; `outdated` counts the objects of which an older copy is left"),
+    .describe(
+      "number of lost objects by kind; `outdated` counts the objects of which an older copy is left",
+    ),
   items: z
     .array(
       z.looseObject({
         kind: shortTextSchema.describe("sandbox, volume, snapshot or template"),
-        id: shortTextSchema.describe("of a volume: its name"),
+        id: shortTextSchema.describe("the object's id; for a volume, its name"),
         name: textSchema.optional(),
         project: shortTextSchema.optional(),
         copied_at: timestampSchema
           .optional()
-          .describe("a copy of this time is left, so only later changes are lost"),
+          .describe("time of the copy that is left; only later changes are lost"),
       }),
     )
     .describe("all reports together name at most 500 objects"),
@@ -225,7 +231,7 @@ export const clusterViewSchema = z.object({
   waiting_for: z
     .string()
     .optional()
-    .describe("what a node with a cluster secret waits for, until it is in a cluster"),
+    .describe("for a node with a cluster secret that is in no cluster yet: what it waits for"),
   cluster_id: z.string(),
   node_id: z.string(),
   peer_id: z.string(),
@@ -247,16 +253,18 @@ export const clusterViewSchema = z.object({
     .object({
       groups: z.array(
         z.object({
-          nodes: z.array(z.string()).describe("nodes that can take each other's new guests"),
+          nodes: z
+            .array(z.string())
+            .describe("nodes that can run each other's newly booted guests"),
           refused_by: z
             .array(z.object({ nodes: z.array(z.string()), reason: z.string() }))
-            .describe("nodes that cannot take those guests; all others can"),
+            .describe("nodes that cannot run this group's guests; all other nodes can"),
         }),
       ),
       best_guest_cpu: z
         .string()
         .optional()
-        .describe("the model with the most features that all have"),
+        .describe("the best value of guest_cpu that all nodes support"),
     })
     .optional(),
   leaders: z.array(
@@ -274,7 +282,10 @@ export const clusterViewSchema = z.object({
   losses: z
     .array(lossReportSchema)
     .optional()
-    .describe("what was lost with members, for a week or until it is acknowledged; oldest first"),
+    .describe(
+      "reports of the data that was lost with members, oldest first; each is kept for a week, " +
+        "or until it is acknowledged",
+    ),
   tokens: z.array(joinTokenSchema.omit({ secret_sha256: true, internal: true })),
   /** Gossip messages and requests since start, by outcome: accepted, rejected:<reason>, … */
   messages: z.record(z.string(), count),

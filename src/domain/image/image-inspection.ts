@@ -10,9 +10,9 @@ export const inspectImageSchema = z.strictObject({
     .trim()
     .min(1)
     .max(1_024)
-    .describe("a reference; docker-archive:@SHA256 is an upload"),
+    .describe("an image reference; docker-archive:@SHA256 names an upload"),
   platform: platformSchema.describe(
-    "such as linux/arm64; default: the first of the nodes that the image has",
+    "such as linux/arm64; default: the first of the nodes' architectures that the image has",
   ),
   registry_username: shortTextSchema.optional(),
   registry_password: z.string().max(4_096).optional(),
@@ -32,9 +32,17 @@ export const imageExtrasSchema = z.object({
 export type ImageExtras = z.infer<typeof imageExtrasSchema>;
 
 export const imageInspectionSchema = z.object({
-  reference: z.string().describe("normalised"),
-  digest: z.string().describe("of what the reference names; for `image_digests` of a build"),
-  template_id: z.string().optional().describe("with as_parent: the local image or template"),
+  reference: z.string().describe("the image's reference, normalised"),
+  digest: z
+    .string()
+    .describe(
+      "digest of the manifest or index that the reference names; pass it in `image_digests` of " +
+        "a build",
+    ),
+  template_id: z
+    .string()
+    .optional()
+    .describe("with as_parent: the id of the cluster's own image or template that has the name"),
   architecture: z.string().optional(),
   env: texts,
   user: z.string(),
@@ -42,7 +50,7 @@ export const imageInspectionSchema = z.object({
   entrypoint: texts,
   cmd: texts,
   exposed_ports: texts.optional().describe("as in the image: `80/tcp`"),
-  shell: texts.describe("of `SHELL`; empty if the image has none"),
-  on_build: texts.describe("instructions of `ONBUILD`"),
+  shell: texts.describe("value of the image's `SHELL`; empty if the image has none"),
+  on_build: texts.describe("the image's `ONBUILD` instructions"),
 });
 export type ImageInspection = z.infer<typeof imageInspectionSchema>;

@@ -49,7 +49,7 @@ export const compatRowSchema = z.object({
   kind: z.enum(["template", "snapshot"]),
   display_name: text,
   origin_sandbox_id: text.describe(
-    "sandbox that the snapshot was taken of; a rebuild would lose its memory",
+    "for a snapshot: the sandbox that was saved; a rebuild would lose that sandbox's memory",
   ),
   overall: z.enum(COMPAT_STATUSES),
   nodes: z.array(nodeCompatSchema),

@@ -30,7 +30,7 @@ export const compatPreviewSchema = z.object({
     z.object({
       template_id: text,
       display_name: text,
-      nodes: z.array(text).describe("nodes on which it would become stale"),
+      nodes: z.array(text).describe("nodes on which the template's replica would become stale"),
       is_unusable: z.boolean(),
     }),
   ),

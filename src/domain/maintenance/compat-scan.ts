@@ -12,7 +12,9 @@ export type RescanCompatRequest = z.infer<typeof rescanCompatSchema>;
 
 export const nodeScanSchema = z.object({
   node_id: z.string(),
-  healthy: z.boolean().describe("false: the node is down, so nothing could be written there"),
+  healthy: z
+    .boolean()
+    .describe("false: the node is down, so the scan could not update its replicas"),
   scanned: count.describe("READY replicas that were checked"),
   changed: count.describe("replicas whose status changed"),
   stale: count,
@@ -25,7 +27,7 @@ export type CompatScan = z.infer<typeof compatScanSchema>;
 
 export const adoptedCompatSchema = z.object({
   template_id: z.string(),
-  updated: count.describe("replicas that took over the versions of their node"),
+  updated: count.describe("replicas that now have the versions of their node"),
   nodes: z.array(z.string()).describe("nodes of these replicas"),
 });
 export type AdoptedCompat = z.infer<typeof adoptedCompatSchema>;

@@ -10,7 +10,9 @@ const unanswered = z
 export const cachedStepSchema = z.object({
   id: z.string(),
   node_id: z.string(),
-  bytes: bytes.describe("a file that several steps share counts for the earliest of them"),
+  bytes: bytes.describe(
+    "disk space of the step; a file that several steps share counts for the earliest step",
+  ),
   in_use: z.boolean().describe("a running build needs the step"),
   used_at: z.string(),
 });
@@ -21,8 +23,12 @@ export type BuildCache = z.infer<typeof buildCacheSchema>;
 
 export const cacheSelectionSchema = z.strictObject({
   ids: z.array(z.string().max(64)).optional().describe("only these steps"),
-  unused_s: z.number().nonnegative().optional().describe("only steps that were unused this long"),
-  keep_bytes: bytes.optional().describe("each node keeps this much of its latest steps"),
+  unused_s: z
+    .number()
+    .nonnegative()
+    .optional()
+    .describe("only steps that have been unused for this many seconds"),
+  keep_bytes: bytes.optional().describe("each node keeps its most recent steps up to this size"),
   all_projects: z
     .boolean()
     .optional()

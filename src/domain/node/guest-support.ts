@@ -7,27 +7,40 @@ export const MAX_CPU_MODELS = 64;
 const supportSchema = z.looseObject({
   cpu_features: textSchema
     .optional()
-    .describe("the processor features that it can give, encoded; absent during its trial boot"),
-  arm_features: textSchema.optional().describe("the same for arm64 guests with KVM"),
+    .describe(
+      "the processor features that the node can give to guests, encoded; absent during the " +
+        "node's trial boot",
+    ),
+  arm_features: textSchema
+    .optional()
+    .describe("the processor features that the node can give to arm64 guests with KVM"),
   cpu_address_bits: z
     .number()
     .optional()
-    .describe("the widest physical addresses that it can give to amd64 guests"),
+    .describe("the widest physical addresses that the node can give to amd64 guests"),
   min_memory_mib: z
     .number()
     .optional()
-    .describe("the least memory in which its guest kernel boots; absent for 128"),
+    .describe("the least memory in which the node's guest kernel boots; absent for 128"),
   waits_for_kvm: z
     .boolean()
     .optional()
-    .describe("it starts and resumes no guest until KVM works; its versions are those with KVM"),
+    .describe(
+      "the node starts and resumes no guest until KVM works; it reports the versions that it " +
+        "has with KVM",
+    ),
   cpu_models: z
     .array(shortTextSchema)
     .max(MAX_CPU_MODELS)
-    .describe("the values of guest_cpu that it can run, beginning with the most features"),
+    .describe(
+      "the values of guest_cpu that the node can run, beginning with the model that has the " +
+        "most features",
+    ),
   unloadable_qemu: z
     .array(shortTextSchema)
-    .describe("releases of QEMU, such as 7.2, whose saved guests have failed its trial loads"),
+    .describe(
+      "releases of QEMU, such as 7.2, whose saved guests the node has tried and failed to load",
+    ),
 });
 
 export const guestSupportSchema = supportSchema.extend({
@@ -40,6 +53,6 @@ export const guestSupportSchema = supportSchema.extend({
     )
     .max(8)
     .optional()
-    .describe("for each of its architectures after the first"),
+    .describe("the corresponding values for each of the node's architectures after the first"),
 });
 export type GuestSupport = z.infer<typeof guestSupportSchema>;

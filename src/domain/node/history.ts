@@ -19,7 +19,9 @@ export const resourceUseSchema = z.object({
   cpus_total: amount("processors of the hosts, or of the sandboxes"),
   memory_used_bytes: amount("on the hosts; memory that sandboxes share is divided among them"),
   memory_total_bytes: amount("memory of the hosts, or sizes of the sandboxes"),
-  disk_used_bytes: amount("of the hosts' data disks, or by the running sandboxes' own files"),
+  disk_used_bytes: amount(
+    "space used on the hosts' data disks, or by the running sandboxes' own files",
+  ),
   disk_total_bytes: amount("size of the hosts' data disks; null for projects and sandboxes"),
 });
 export type ResourceUse = Readonly<z.infer<typeof resourceUseSchema>>;
@@ -30,7 +32,7 @@ export const toUse = (read: (field: UseField, index: number) => number | null): 
   Object.fromEntries(USE_FIELDS.map((field, index) => [field, read(field, index)])) as ResourceUse;
 
 export const historyPointSchema = resourceUseSchema.extend({
-  at: z.number().int().describe("start of the point's time, in seconds since the epoch"),
+  at: z.number().int().describe("start of the point's interval, in seconds since the epoch"),
 });
 export type HistoryPoint = ResourceUse & { readonly at: number };
 
@@ -40,9 +42,11 @@ const unanswered = z
 
 export const historySchema = z.object({
   since: z.number().int().describe("start of the range, in seconds since the epoch"),
-  until: z.number().int().describe("start of the current point"),
+  until: z.number().int().describe("end of the range, which is the start of the current point"),
   step_s: z.number().int().describe("time that each point covers"),
-  points: z.array(historyPointSchema).describe("oldest first; times without a reading have none"),
+  points: z
+    .array(historyPointSchema)
+    .describe("oldest first; an interval without a measurement has no point"),
   unanswered,
 });
 export type History = z.infer<typeof historySchema>;

@@ -10,22 +10,24 @@ export const hostIsolationSchema = z.looseObject({
   cgroup_controllers: z
     .array(z.string().max(64))
     .max(16)
-    .describe("those that apply to each VM: cpu, io, memory, pids"),
+    .describe("the controllers that apply to each VM: cpu, io, memory, pids"),
   reaches_open_api: z
     .boolean()
     .optional()
-    .describe("its VMs may connect to its API, which needs no token"),
-  lacks_ping: z.boolean().optional().describe("the host does not let its guests ping"),
+    .describe("the node's VMs can connect to its API, and that API needs no token"),
+  lacks_ping: z.boolean().optional().describe("the host does not allow guests to ping"),
   subnet_conflict: z
     .string()
     .max(4_096)
     .optional()
-    .describe("what the host has in the range of its guests"),
+    .describe("says which address or route of the host overlaps guest_subnet"),
   cgroup_problem: z.string().max(4_096).optional().describe("why VMs get no cgroups"),
   memory_limit: z
     .looseObject({
       bytes: z.number(),
-      is_of_host: z.boolean().describe("the daemon's cgroup has no limit below the host's memory"),
+      is_of_host: z
+        .boolean()
+        .describe("the limit is the host's memory, because the daemon's cgroup has no lower limit"),
       kills_all: z.boolean().describe("the kernel would kill the daemon and all VMs together"),
     })
     .optional()

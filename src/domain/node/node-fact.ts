@@ -10,13 +10,13 @@ const bucketFactSchema = z.looseObject({
   key_id: shortTextSchema.describe("blank until the bucket has accepted the node's key"),
   pending_count: z.number().int().nonnegative().describe("uploads that the node has yet to make"),
   problem: textSchema.optional().describe("why the node cannot use the bucket"),
-  error: textSchema.optional().describe("why an upload or the collection fails"),
+  error: textSchema.optional().describe("why an upload, or the removal of unused data, fails"),
 });
 export type BucketFact = z.infer<typeof bucketFactSchema>;
 
 export const nodeFactSchema = z.looseObject({
   node_id: shortTextSchema,
-  data_id: shortTextSchema.optional().describe("changes when its data folder is replaced"),
+  data_id: shortTextSchema.optional().describe("changes when the node's data folder is replaced"),
   node_ip: shortTextSchema,
   address: textSchema,
   instance_type: shortTextSchema,
@@ -29,12 +29,14 @@ export const nodeFactSchema = z.looseObject({
   labels: z
     .record(shortTextSchema, shortTextSchema)
     .optional()
-    .describe("its setting node_labels, by which requests choose nodes"),
+    .describe("the node's setting node_labels, by which requests choose nodes"),
   architectures: z
     .array(shortTextSchema)
     .max(8)
     .optional()
-    .describe("of its guests, the preferred one first; absent: amd64"),
+    .describe(
+      "architectures of the guests that the node runs, the preferred one first; absent: amd64",
+    ),
   driver: shortTextSchema.describe("qemu, rootfs or exec"),
   driver_capabilities: z
     .array(z.string().max(64))
@@ -44,12 +46,14 @@ export const nodeFactSchema = z.looseObject({
   driver_detail: textSchema,
   driver_error: textSchema
     .optional()
-    .describe("why the driver does not respond; absent while it does"),
+    .describe("why the driver does not respond; absent while the driver works"),
   kvm_diagnosis: z
     .object({ cause: textSchema, remedy: textSchema })
     .optional()
-    .describe("why its guests do not run with KVM, and what to do; absent while they do"),
-  isolation: hostIsolationSchema.optional().describe("what it enforces on its VMs"),
+    .describe("why the node's guests do not run with KVM, and what to do; absent while KVM works"),
+  isolation: hostIsolationSchema
+    .optional()
+    .describe("the restrictions that the node enforces on its VMs"),
   guest_image_version: shortTextSchema,
   agent_version: shortTextSchema,
   guest_versions: z
@@ -58,7 +62,9 @@ export const nodeFactSchema = z.looseObject({
     .describe("guest image and agent version; only set by earlier releases"),
   kernel_version: shortTextSchema,
   versions_extra: z.record(shortTextSchema, textSchema),
-  guest_support: guestSupportSchema.optional().describe("what it can give to saved guests"),
+  guest_support: guestSupportSchema
+    .optional()
+    .describe("the node's abilities that decide which saved guests it can run"),
   /** Least time between two automatic rebuilds of its stale replicas; absent: none are rebuilt. */
   resnapshot_interval_ms: z.number().int().positive().optional(),
   /** Oldest and newest wire version that it supports. */
@@ -67,8 +73,12 @@ export const nodeFactSchema = z.looseObject({
     .array(z.string().max(64))
     .max(64)
     .optional()
-    .describe("what its release can do beyond 0.2.0, such as idle_timeouts"),
-  record_level: z.number().int().optional().describe("level of the records it reads; absent: 1"),
+    .describe("features of the node's release that 0.2.0 lacked, such as idle_timeouts"),
+  record_level: z
+    .number()
+    .int()
+    .optional()
+    .describe("newest format level of records that the node can read; absent: 1"),
   certificate_ends_at: shortTextSchema
     .optional()
     .describe("when the certificate for HTTPS expires"),
@@ -84,11 +94,15 @@ export const nodeFactSchema = z.looseObject({
     .optional(),
   audit_head: auditHeadSchema
     .optional()
-    .describe("end of its audit trail some time ago, for other nodes to record"),
+    .describe(
+      "a recent end of the node's audit trail; other nodes record it to detect removed rows",
+    ),
   p2p_addresses: z
     .array(z.string().max(1_024))
     .max(32)
     .optional()
-    .describe("addresses for other members, until the cluster's record has them"),
+    .describe(
+      "the addresses at which other members reach the node, until the cluster's record has them",
+    ),
 });
 export type NodeFact = z.infer<typeof nodeFactSchema>;

@@ -46,13 +46,20 @@ const chunkStoreSchema = z.object({
   bytes: z.number().nonnegative().describe("space that the cached chunks take"),
   limit_bytes: z.number().nonnegative(),
   images: z.number().int().nonnegative().describe("images that the node can start on demand"),
-  waiting_guests: z.number().int().nonnegative().describe("guests whose chunks do not arrive"),
+  waiting_guests: z
+    .number()
+    .int()
+    .nonnegative()
+    .describe("number of guests that wait for chunks which do not arrive"),
   problem: z.string().optional().describe("why guests wait, if that is known"),
 });
 export type ChunkStoreStatus = z.infer<typeof chunkStoreSchema>;
 
 const imagePacksSchema = z.object({
-  bytes: z.number().nonnegative().describe("space that the packs take"),
+  bytes: z
+    .number()
+    .nonnegative()
+    .describe("disk space of the packs, the files that hold the images' chunks"),
   unused_bytes: z.number().nonnegative().describe("the part of bytes that no image needs"),
   unshared_bytes: z.number().nonnegative().describe("what the images would take as whole files"),
   images: z.number().int().nonnegative(),
@@ -61,15 +68,17 @@ const imagePacksSchema = z.object({
     .int()
     .nonnegative()
     .optional()
-    .describe("pulled images that were dropped for space, and that the node does not hold"),
+    .describe(
+      "pulled images that were removed to free disk space, and that this node does not store now",
+    ),
   largest: z.array(
     z.object({
       artifact_id: z.string(),
       template_id: z.string().optional(),
       project: z.string().optional(),
       image: z.string(),
-      bytes: z.number().nonnegative().describe("of its files"),
-      own_bytes: z.number().nonnegative().describe("what its removal would free"),
+      bytes: z.number().nonnegative().describe("size of the image's files"),
+      own_bytes: z.number().nonnegative().describe("space that removing the image would free"),
     }),
   ),
   problem: z.string().optional().describe("why unused chunks cannot be removed"),
@@ -96,10 +105,13 @@ export const storageSchema = z.object({
   snapshot_count: z.number().int().nonnegative().optional(),
   /** Space that the results of build steps take. They go first when space is short. */
   build_cache_bytes: z.number().nonnegative().optional(),
-  chunk_store: chunkStoreSchema.optional().describe("absent while it is empty"),
+  chunk_store: chunkStoreSchema.optional().describe("absent while the chunk store is empty"),
   image_packs: imagePacksSchema
     .optional()
-    .describe("the images that it holds in packs, as of the last collection; absent without any"),
+    .describe(
+      "the images that the node stores in packs of chunks, as of the last garbage collection; " +
+        "absent if there are none",
+    ),
   held_by: z
     .object({
       paused_sandboxes: consumerSchema,
@@ -107,10 +119,16 @@ export const storageSchema = z.object({
       volumes: consumerSchema,
     })
     .optional()
-    .describe("space that only users can free; absent if the node does not report it"),
+    .describe(
+      "disk space that is freed only when users delete these objects; absent if the node does " +
+        "not report it",
+    ),
   largest: largestSchema
     .optional()
-    .describe("what takes the most space besides templates; absent if the node does not report it"),
+    .describe(
+      "the objects that take the most space, besides templates; absent if the node does not " +
+        "report them",
+    ),
 });
 export type NodeStorage = z.infer<typeof storageSchema>;
 

@@ -49,8 +49,8 @@ export const artifactRecordSchema = z.looseObject({
     .array(z.object({ key: shortTextSchema, bytes: z.number().nonnegative() }))
     .optional()
     .describe(
-      "what an image that is stored in chunks consists of, from its base up; " +
-        "images that have a part with the same key share its bytes",
+      "the parts of an image that is stored in chunks, beginning with its base; parts with the " +
+        "same key are stored once for all images",
     ),
   writable_layer_size: shortTextSchema,
   image_config: imageConfigSchema.optional(),
@@ -79,8 +79,13 @@ export const artifactRecordSchema = z.looseObject({
   built_on: shortTextSchema.optional(),
   base_of: sharedBootSchema
     .optional()
-    .describe("a file of this template's booted guest, kept until its other nodes have fetched it"),
-  provenance: provenanceSchema.optional().describe("absent if its builder did not sign it"),
+    .describe(
+      "present if the artifact is a file of this template's saved guest; it is kept until the " +
+        "template's other nodes have fetched it",
+    ),
+  provenance: provenanceSchema
+    .optional()
+    .describe("absent if the node that built the artifact did not sign it"),
   created_at: timestampSchema,
   updated_at: timestampSchema,
 });
@@ -103,7 +108,10 @@ export const artifactInfoSchema = artifactRecordSchema.omit({ download_token: tr
   disk_bytes: z
     .number()
     .optional()
-    .describe("what it takes on the responding node if it is there, with its shared chunks"),
+    .describe(
+      "disk space on the responding node, including shared chunks; absent if that node lacks " +
+        "the artifact",
+    ),
   provenance_status: z
     .enum(PROVENANCE_STATUSES)
     .optional()

@@ -42,7 +42,9 @@ export const jobRecordSchema = z.looseObject({
   platform: shortTextSchema.optional(),
   /** The architecture for which its steps run, once that is chosen. */
   architecture: shortTextSchema.optional(),
-  variant_of: shortTextSchema.optional().describe("it makes a variant of this template"),
+  variant_of: shortTextSchema
+    .optional()
+    .describe("present if the job makes a variant: the template to which the variant belongs"),
   ...templatePurposeSchema.shape,
   /** Pulls only: a name that has moved since this time does not go to the job's template. */
   name_requested_at: timestampSchema.optional(),
@@ -126,7 +128,9 @@ export const jobRecordSchema = z.looseObject({
   ),
   /** Time that counted for its deadline, when it last entered a phase. */
   worked_ms: z.number().nonnegative().optional(),
-  deadline_at: timestampSchema.describe("later by the time that it waits"),
+  deadline_at: timestampSchema.describe(
+    "when an unfinished job fails; time that the job spends waiting postpones the failure",
+  ),
   created_at: timestampSchema,
   updated_at: timestampSchema,
   ended_at: timestampSchema.optional(),
@@ -136,12 +140,12 @@ export type JobRecord = z.infer<typeof jobRecordSchema>;
 const registryWaitSchema = z
   .object({ registry: textSchema, retry_at: timestampSchema })
   .optional()
-  .describe("while the job waits for a registry that limits requests");
+  .describe("present while the job waits for a registry that limits requests");
 
 // Not an enum, so that this version can read the progress of a later version with more reasons.
 const waitingForSchema = shortTextSchema
   .optional()
-  .describe(`while the job waits: ${WAIT_REASONS.join(", ")}; \`note\` has the details`);
+  .describe(`what the job waits for: ${WAIT_REASONS.join(", ")}; \`note\` has the details`);
 
 export const jobProgressSchema = z.looseObject({
   job_id: shortTextSchema,

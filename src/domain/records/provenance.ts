@@ -12,16 +12,19 @@ const SIGNED_PREFIX = "templatecenter provenance 1\0";
 /** Later releases may add fields: the signature covers all of them. */
 export const provenanceSchema = z.looseObject({
   image_ref: textSchema.describe(
-    "the image as it was named; of a committed sandbox: its template's",
+    "the image's reference as it was given; for a committed sandbox, that of the sandbox's " +
+      "template",
   ),
   image_digest: shortTextSchema.describe("blank for a committed sandbox"),
   artifact_digest: shortTextSchema,
   builder: shortTextSchema.describe("program and version"),
   node_id: shortTextSchema,
   built_at: z.string(),
-  options: z.record(shortTextSchema, shortTextSchema).describe("what else determined the bytes"),
+  options: z
+    .record(shortTextSchema, shortTextSchema)
+    .describe("further settings that affected the artifact's content"),
   packages_digest: shortTextSchema.optional().describe("SHA-256 of the list of packages"),
-  key: shortTextSchema.describe("peer id of the node's key; it contains the public key"),
+  key: shortTextSchema.describe("peer id of the signing node, which contains its public key"),
   signature: shortTextSchema.describe("Ed25519, in base64"),
 });
 export type Provenance = z.infer<typeof provenanceSchema>;

@@ -30,7 +30,9 @@ export const createFromImageSchema = z.strictObject({
     .describe("accepted and ignored: the template always gets a new id"),
   display_name: nameSchema
     .optional()
-    .describe("name that can be used instead of the id; it belongs to the newest successful build"),
+    .describe(
+      "name that can be used instead of the id; a name points to its newest successful build",
+    ),
   instance_type: shortTextSchema.optional(),
   network_type: shortTextSchema.optional(),
   cube_network_config: networkConfigSchema.optional(),
@@ -38,19 +40,25 @@ export const createFromImageSchema = z.strictObject({
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
   distribution_scope: z.array(shortTextSchema).max(1_000).optional(),
   platform: platformSchema.describe(
-    "only this architecture, such as linux/arm64; default: those of the nodes",
+    "converts only this architecture, such as linux/arm64; default: the architectures of the " +
+      "nodes",
   ),
   on_demand: z
     .boolean()
     .optional()
-    .describe("only some nodes hold the image whole; the others fetch what their sandboxes read"),
+    .describe(
+      "only some nodes store the whole image; other nodes fetch the chunks that their " +
+        "sandboxes read",
+    ),
   copies: z
     .number()
     .int()
     .min(1)
     .max(MAX_COPIES)
     .optional()
-    .describe(`with on_demand: nodes that hold the image whole; default ${DEFAULT_COPIES}`),
+    .describe(
+      `with on_demand: number of nodes that store the whole image; default: ${DEFAULT_COPIES}`,
+    ),
   expire_after_s: z
     .number()
     .int()
@@ -91,7 +99,9 @@ export const sandboxRequestSchema = z.looseObject({
   preferred_node_id: shortTextSchema.optional(),
   instance_type: shortTextSchema.optional(),
   network_type: shortTextSchema.optional(),
-  architecture: shortTextSchema.optional().describe("of the guest; absent in a template: amd64"),
+  architecture: shortTextSchema
+    .optional()
+    .describe("architecture of the guest; a template without this field is amd64"),
   runtime_handler: shortTextSchema.optional(),
   namespace: shortTextSchema.optional(),
   annotations: stringMapSchema.optional(),
@@ -100,35 +110,52 @@ export const sandboxRequestSchema = z.looseObject({
   limits: sandboxLimitsSchema.loose().optional(),
   volumes: z.array(z.looseObject({ name: shortTextSchema })).optional(),
   containers: z.array(containerSchema.nullable()).optional(),
-  disk_sync: z.boolean().optional().describe("in snapshots: as their sandbox was started"),
+  disk_sync: z
+    .boolean()
+    .optional()
+    .describe("in a snapshot: the value with which the saved sandbox was started"),
   guest: guestOptionsSchema
     .loose()
     .optional()
-    .describe("in snapshots: as their sandbox was started"),
-  client_data: z.string().optional().describe("in snapshots: as their sandbox was started"),
+    .describe("in a snapshot: the value with which the saved sandbox was started"),
+  client_data: z
+    .string()
+    .optional()
+    .describe("in a snapshot: the value with which the saved sandbox was started"),
   egress: storedEgressSchema
     .optional()
-    .describe("in snapshots: the secrets and HTTP rules of their sandbox"),
+    .describe("in a snapshot: the secrets and HTTP rules of the saved sandbox"),
   saved_volumes: savedVolumesSchema
     .optional()
-    .describe("in snapshots: the anonymous volumes that were saved with their sandbox"),
+    .describe("in a snapshot: the anonymous volumes that were saved with the sandbox"),
   main_command: mainCommandSchema
     .optional()
-    .describe("in snapshots: the main command that was started in their sandbox"),
+    .describe("in a snapshot: the main command that was started in the saved sandbox"),
   cube_network_config: networkConfigSchema.optional(),
   inherited_network: z
     .array(networkConfigSchema)
     .max(MAX_INHERITED_NETWORKS)
     .optional()
-    .describe("rules of earlier templates, each set of which must allow a destination as well"),
-  default_network: z.boolean().optional().describe("in snapshots: as their sandbox was started"),
+    .describe(
+      "rule sets inherited from earlier templates; a destination must pass every set, besides " +
+        "cube_network_config",
+    ),
+  default_network: z
+    .boolean()
+    .optional()
+    .describe("in a snapshot: the value with which the saved sandbox was started"),
   suspended_network: networkConfigSchema
     .optional()
-    .describe("in snapshots: the own rules of a sandbox that had no way out"),
+    .describe(
+      "in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside",
+    ),
   network_narrowed: z
     .boolean()
     .optional()
-    .describe("the role use has chosen cube_network_config, and may change it in this sandbox"),
+    .describe(
+      "a token with the role `use` has set cube_network_config, so that role may also change " +
+        "it in this sandbox",
+    ),
 });
 export type SandboxRequest = z.infer<typeof sandboxRequestSchema>;
 export type ContainerSpec = z.infer<typeof containerSchema>;

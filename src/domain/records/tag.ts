@@ -33,7 +33,7 @@ export const tagNameSchema = z
 export const tagRecordSchema = z.looseObject({
   name: shortTextSchema,
   template_id: shortTextSchema,
-  image: z.string().optional().describe("the name of an image that the tag stands for"),
+  image: z.string().optional().describe("present if the tag stores an image's name: that name"),
   /** Oldest first; the last one is the current target. */
   history: z.array(
     z.looseObject({
@@ -43,7 +43,7 @@ export const tagRecordSchema = z.looseObject({
       rollback: z.boolean().optional(),
       pulled_digest: shortTextSchema
         .optional()
-        .describe("a pull has found this digest for the name"),
+        .describe("the digest that a pull found for the name"),
       actor: shortTextSchema,
       at: z.string(),
       /** When it was requested: a build that began earlier no longer takes the name. */

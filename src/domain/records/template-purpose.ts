@@ -12,27 +12,41 @@ export const imageIdentitySchema = z
   .object({
     id: digestSchema,
     layers: z.array(digestSchema).max(512),
-    unverified: z.boolean().optional().describe("the id is not the digest of its configuration"),
+    unverified: z
+      .boolean()
+      .optional()
+      .describe(
+        "the id comes from a saved archive, and is not the digest of the image's configuration",
+      ),
   })
-  .describe("what docker's clients know a loaded image by");
+  .describe("the id and the layers that docker's clients see for a loaded image");
 export type ImageIdentity = z.infer<typeof imageIdentitySchema>;
 
 export const templatePurposeSchema = z.object({
   purpose: shortTextSchema
     .optional()
-    .describe("image: an image of /v1/images; empty: the root of the daemon's temporary guests"),
+    .describe(
+      "image: the template is listed by /v1/images; empty: the template is the root filesystem " +
+        "of the daemon's temporary guests",
+    ),
   image: z
     .looseObject({
       key: shortTextSchema
         .optional()
-        .describe("hash of its reference and settings, while it has the name of its source"),
-      digest: shortTextSchema.optional().describe("of the image that was converted"),
-      verified: z.boolean().optional().describe("the conversion itself has recorded the digest"),
+        .describe(
+          "hash of the image's reference and settings; present while the image has its " +
+            "source's name",
+        ),
+      digest: shortTextSchema.optional().describe("digest of the image that was converted"),
+      verified: z
+        .boolean()
+        .optional()
+        .describe("`digest` was recorded by the conversion, and so matches the converted files"),
       identity: imageIdentitySchema.optional(),
-      build_key: shortTextSchema.optional().describe("hash of the build that has made it"),
+      build_key: shortTextSchema.optional().describe("hash of the build that made the image"),
     })
     .optional()
-    .describe("with the purpose image: what it was made from"),
+    .describe("the image's origin; present if `purpose` is image"),
 });
 export type TemplatePurpose = z.infer<typeof templatePurposeSchema>;
 

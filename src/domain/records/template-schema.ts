@@ -32,7 +32,9 @@ export const replicaSchema = z.looseObject({
   node_ip: shortTextSchema.default(""),
   instance_type: shortTextSchema.optional(),
   spec: shortTextSchema.optional(),
-  status: z.enum(["READY", "PENDING", "FAILED"]).describe("PENDING: it is being fetched or booted"),
+  status: z
+    .enum(["READY", "PENDING", "FAILED"])
+    .describe("PENDING: the replica is being fetched or booted"),
   phase: z.enum(REPLICA_PHASES),
   artifact_id: shortTextSchema.optional(),
   last_job_id: shortTextSchema.optional(),
@@ -46,7 +48,7 @@ export const replicaSchema = z.looseObject({
   on_demand: z
     .boolean()
     .optional()
-    .describe("made without the whole image on its node, which fetches what sandboxes read"),
+    .describe("made without the whole image; the node fetches the chunks that sandboxes read"),
   guest_image_version: shortTextSchema.optional(),
   agent_version: shortTextSchema.optional(),
   kernel_version: shortTextSchema.optional(),
@@ -83,7 +85,10 @@ export type Deletion = z.infer<typeof deletionSchema>;
 const variantSchema = z.looseObject({
   template_id: shortTextSchema.optional(),
   job_id: shortTextSchema.optional(),
-  error: z.string().optional().describe("why the template lacks this architecture, until a redo"),
+  error: z
+    .string()
+    .optional()
+    .describe("why the template lacks this architecture; a redo tries again"),
 });
 export type Variant = z.infer<typeof variantSchema>;
 
@@ -172,13 +177,17 @@ export const templateInfoSchema = z.object({
   shared: z
     .boolean()
     .optional()
-    .describe("all projects may run it; default: only if it is a template without a project"),
+    .describe(
+      "all projects may run the template; default: true only for a template without a project",
+    ),
   labels: stringMapSchema,
   ...templatePurposeSchema.shape,
   protected: z.boolean(),
   sleep_after_s: sleepAfterS.optional().describe("default of sleep_after_s for its sandboxes"),
   durable: z.boolean().optional().describe("default of durable for its sandboxes"),
-  checkpoint_every_s: checkpointEveryS.optional().describe("default for its durable sandboxes"),
+  checkpoint_every_s: checkpointEveryS
+    .optional()
+    .describe("default of checkpoint_every_s for its durable sandboxes"),
   last_error: z.string(),
   /** A problem in how it was made that its users should know; blank when there is none. */
   warning: z.string(),
@@ -186,7 +195,8 @@ export const templateInfoSchema = z.object({
     .object({ reason: z.string(), announced_at: z.string(), due_at: z.string() })
     .optional()
     .describe(
-      "retention will delete it, not before due_at, unless it is used, tagged or protected",
+      "present if the template is due for automatic deletion, at due_at or later. Using, " +
+        "tagging or protecting the template cancels the deletion",
     ),
   /**
    * The sandbox it was made from, and what that ran on; blank for a template made from an image.
@@ -199,42 +209,56 @@ export const templateInfoSchema = z.object({
   image_names: z
     .array(z.string())
     .optional()
-    .describe("its names as an image, normalised; empty for an image that has no name any more"),
+    .describe(
+      "the template's image names, normalised; empty for an image that has lost all its names",
+    ),
   job_id: z.string(),
   artifact_id: z.string(),
-  architecture: z.string().optional().describe("of its artifact and replicas; absent: amd64"),
+  architecture: z
+    .string()
+    .optional()
+    .describe("architecture of the artifact and the replicas; absent: amd64"),
   variants: z
     .array(variantSchema.extend({ architecture: z.string(), status: z.string() }))
     .optional()
-    .describe("its other architectures, each with an artifact and replicas under its own id"),
-  variant_of: z.string().optional().describe("the template whose name, tags and settings it has"),
+    .describe("the template's other architectures; each has its own id, artifact and replicas"),
+  variant_of: z
+    .string()
+    .optional()
+    .describe(
+      "present for a variant: the template whose name, tags and settings the variant shares",
+    ),
   artifact_digest: z.string(),
   artifact_size_bytes: z.number().describe("size of the root filesystem, with its free space"),
   artifact_disk_bytes: z
     .number()
     .optional()
     .describe(
-      "what the root filesystem takes on the disk of the responding node, if it is there; " +
-        "with the chunks that other images share",
+      "disk space of the root filesystem on the responding node, including chunks that other " +
+        "images share; absent if that node lacks the root filesystem",
     ),
   artifact_data_bytes: z
     .number()
     .optional()
-    .describe("the size of its files, without the free space"),
+    .describe("size of the files in the root filesystem, without the free space"),
   artifact_own_bytes: z
     .number()
     .optional()
     .describe(
-      "on demand only, and not for other projects: the space that no other template needs. " +
-        "Measured for the operator's templates on their holders, else estimated from the " +
-        "layers that the owner's templates share",
+      "disk space that no other template needs. Present only for on-demand templates, and " +
+        "hidden from other projects. A node that has the whole image measures this space for the " +
+        "operator's templates; otherwise it is estimated from the layers that the owner's " +
+        "templates share",
     ),
   replicas: z.array(replicaSchema),
   desired_nodes: z.array(z.string()),
   on_demand: z
     .boolean()
     .optional()
-    .describe("desired_nodes hold the image whole; the others fetch what their sandboxes read"),
+    .describe(
+      "only desired_nodes store the whole image; other nodes fetch the chunks that their " +
+        "sandboxes read",
+    ),
   image_state: z
     .string()
     .optional()
@@ -242,11 +266,16 @@ export const templateInfoSchema = z.object({
       "why a start would wait. dropped: no node has kept the image; pulling: the responding node " +
         "is pulling it again; damaged: the responding node's copy lacks chunks",
     ),
-  copies: z.number().optional().describe("with on_demand: nodes that should hold the image whole"),
+  copies: z
+    .number()
+    .optional()
+    .describe("with on_demand: number of nodes that should store the whole image"),
   expire_after_s: z
     .number()
     .optional()
-    .describe("it is deleted after it has had no sandbox on any node for this many seconds"),
+    .describe(
+      "the template is deleted after it has had no sandbox on any node for this many seconds",
+    ),
   cube_egress_ca_baked: z.boolean(),
   cube_egress_ca_fingerprint: z.string(),
   cube_egress_ca_targets_written: z.number(),

@@ -20,7 +20,9 @@ export const runBatchSchema = runSandboxSchema.omit({ sandbox_id: true }).extend
     )
     .optional()
     .describe("the sandboxes are called NAME-1, NAME-2, …"),
-  node: runSandboxSchema.shape.node.describe("id of the only node that may start them, or self"),
+  node: runSandboxSchema.shape.node.describe(
+    "id of the only node that may start the sandboxes, or self",
+  ),
 });
 export type RunBatchRequest = z.infer<typeof runBatchSchema>;
 
@@ -28,8 +30,13 @@ const count = z.number().int().nonnegative();
 
 /** A result, the end, or an empty object that keeps the connection alive. */
 export const batchEventSchema = forkedSchema.extend({
-  index: count.optional().describe("of the sandbox or error, from 1; results come as they happen"),
-  done: z.object({ started: count, failed: count }).optional().describe("the last line"),
+  index: count
+    .optional()
+    .describe(
+      "number of the sandbox in the batch, from 1; results arrive in the order in which the " +
+        "starts end",
+    ),
+  done: z.object({ started: count, failed: count }).optional().describe("present in the last line"),
 });
 export type BatchEvent = z.infer<typeof batchEventSchema>;
 

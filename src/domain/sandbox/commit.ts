@@ -36,15 +36,20 @@ export const commitTemplateSchema = z.strictObject({
     .enum(["full", "filesystem"])
     .optional()
     .describe(
-      "filesystem takes only the root disk, without memory, so the sandbox may have volumes",
+      "filesystem saves only the root disk, without memory, and so also works for a sandbox " +
+        "with volumes",
     ),
   ...storageRequestSchema.shape,
   on_demand: storageRequestSchema.shape.on_demand.describe(
-    "needs the mode filesystem; default: as the sandbox's template in that mode",
+    "needs the mode filesystem; in that mode, the default is the setting of the sandbox's " +
+      "template",
   ),
   create_request: sandboxRequestSchema
     .optional()
-    .describe("create request of the template's sandboxes; overrides this sandbox's request"),
+    .describe(
+      "create request for the new template's sandboxes; overrides the request of the committed " +
+        "sandbox",
+    ),
   wait: z.boolean().optional().describe("accepted and ignored: clients poll the job instead"),
 });
 export type CommitTemplateRequest = z.infer<typeof commitTemplateSchema>;

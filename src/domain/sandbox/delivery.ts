@@ -24,7 +24,13 @@ export const deliverSnapshotSchema = z.strictObject({
   nodes: z
     .union([z.literal(ALL_NODES), z.array(name).min(1).max(1_000)])
     .describe("ids or addresses of nodes, or ALL: every node that can run the snapshot"),
-  boot: z.boolean().optional().describe("also to nodes that can only boot it from its disk"),
+  boot: z
+    .boolean()
+    .optional()
+    .describe(
+      "also delivers to nodes that cannot run the saved memory, and can only boot the " +
+        "snapshot's disk",
+    ),
 });
 export type DeliverSnapshotRequest = z.infer<typeof deliverSnapshotSchema>;
 

@@ -89,14 +89,15 @@ export const recoverRequestSchema = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      "also from a checkpoint after which it has run on; make sure that its old node is off",
+      "also recovers from an outdated checkpoint, which loses all later changes; make sure " +
+        "that the old node is off",
     ),
 });
 export type RecoverRequest = z.infer<typeof recoverRequestSchema>;
 
 export const recoveredSandboxSchema = z.object({
   sandbox_id: z.string(),
-  node_id: z.string().describe("its new node"),
+  node_id: z.string().describe("the sandbox's new node"),
   checkpoint_at: z.string().describe("when the checkpoint was taken"),
   checkpoint_age_s: z.number(),
 });

@@ -44,16 +44,18 @@ const memorySchema = z
 export const sizeFields = {
   cpus: cpusSchema
     .optional()
-    .describe('processors, such as 2 or "1500m"; default: as its template'),
-  memory: memorySchema.optional().describe("such as 512Mi or 2g; default: as its template"),
+    .describe('processors, such as 2 or "1500m"; default: the template\'s processors'),
+  memory: memorySchema.optional().describe("such as 512Mi or 2g; default: the template's memory"),
   max_cpus: cpusSchema.optional().describe("a resize must be able to reach this many processors"),
   max_memory: memorySchema.optional().describe("a resize must be able to reach this much memory"),
 };
 
 export const resizeSandboxSchema = z
   .strictObject({
-    cpus: cpusSchema.optional().describe('processors, such as 2 or "1500m"; more or fewer'),
-    memory: memorySchema.optional().describe("such as 512Mi or 2g; not less than it has"),
+    cpus: cpusSchema
+      .optional()
+      .describe('processors, such as 2 or "1500m"; the number can rise or fall'),
+    memory: memorySchema.optional().describe("such as 512Mi or 2g; memory cannot shrink"),
     container: containerLimitsSchema.optional().describe("new limits of guest.container"),
   })
   .refine(

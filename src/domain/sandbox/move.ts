@@ -15,9 +15,15 @@ export type MoveRequest = z.infer<typeof moveRequestSchema>;
 
 const reportSchema = z.object({
   from_node_id: z.string(),
-  sent_bytes: z.number().describe("of its own files on the wire, without the image"),
-  final_bytes: z.number().describe("the part of sent_bytes that went while it could not be used"),
-  stopped_ms: z.number().describe("how long its guest did not run; 0 if it was not running"),
+  sent_bytes: z
+    .number()
+    .describe("bytes transferred for the moved object's own files, without the image"),
+  final_bytes: z
+    .number()
+    .describe("the part of sent_bytes that was transferred while the object could not be used"),
+  stopped_ms: z
+    .number()
+    .describe("how long the guest was stopped for the move; 0 if it was not running"),
   total_ms: z.number(),
 });
 export type MoveReport = z.infer<typeof reportSchema>;

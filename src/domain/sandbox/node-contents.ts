@@ -12,7 +12,7 @@ const evacuationSchema = z.object({
   moved: z
     .number()
     .int()
-    .describe("sandboxes and free volumes that have left, and snapshots that were copied"),
+    .describe("sandboxes and unused volumes that have moved away, and snapshots that were copied"),
   sent_bytes: z.number(),
   moving: z.array(itemSchema),
   failed: z
@@ -21,22 +21,31 @@ const evacuationSchema = z.object({
 });
 export type Evacuation = z.infer<typeof evacuationSchema>;
 
-const isCopied = z.boolean().optional().describe("another holder has its present state");
+const isCopied = z.boolean().optional().describe("a current copy exists outside this node");
 
 export const nodeContentsSchema = z.object({
   node_id: z.string(),
-  drained: z.boolean().describe("the node itself knows that it is drained, if it responds"),
-  responds: z.boolean().describe("if not, the lists are what the cluster last heard"),
+  drained: z
+    .boolean()
+    .describe("the node is drained; if the node responds, it has learned of the drain itself"),
+  responds: z.boolean().describe("false: the lists show what the cluster last heard from the node"),
   pending: z
     .number()
     .int()
     .nonnegative()
-    .describe("starts, other creations, and handovers of on-demand images under way"),
+    .describe(
+      "number of operations in progress: starts, other creations, and handovers of on-demand images",
+    ),
   evacuation: evacuationSchema
     .optional()
-    .describe("progress of a drain with move; absent without one, and after a restart of the node"),
+    .describe(
+      "progress of a drain with `move`; absent without such a drain, and after a restart of " +
+        "the node",
+    ),
   leaving: z
-    .object({ obstacles: z.array(z.string()).describe("why it could not leave so far") })
+    .object({
+      obstacles: z.array(z.string()).describe("why the node has not been able to leave yet"),
+    })
     .optional()
     .describe("present while the node moves everything away in order to leave"),
   sandboxes: z.array(

@@ -41,8 +41,8 @@ export const startSandboxSchema = z.strictObject({
   timeout_s: sandboxTimeoutS
     .min(1)
     .optional()
-    .describe("seconds from now; default: the timeout that it was first started with"),
-  idle: z.boolean().optional().describe("leaves out the sandbox's own command and its probe"),
+    .describe("seconds from now; default: the timeout of the sandbox's first start"),
+  idle: z.boolean().optional().describe("boots without the sandbox's own command and its probe"),
 });
 export type StartSandboxRequest = z.infer<typeof startSandboxSchema>;
 
@@ -50,12 +50,17 @@ export const stopSandboxSchema = z.strictObject({
   grace_s: graceSchema
     .optional()
     .describe(
-      "seconds between SIGTERM to its main command and the end of all processes; default 10",
+      "seconds between SIGTERM to the main command and the end of all processes; default: 10",
     ),
   signal: mainRequestSchema.shape.stop_signal.describe(
-    "in place of SIGTERM, or of the main command's stop_signal",
+    "signal to send instead of SIGTERM, or instead of the main command's stop_signal",
   ),
-  keep: z.boolean().optional().describe("keeps it in spite of delete_when, for another start"),
+  keep: z
+    .boolean()
+    .optional()
+    .describe(
+      "delete_when does not delete the sandbox after this stop, so it can be started again",
+    ),
 });
 export type StopSandboxRequest = z.infer<typeof stopSandboxSchema>;
 
@@ -67,7 +72,9 @@ const publishedPortsSchema = z
       port: portNumber,
       host_port: portNumber
         .optional()
-        .describe("needs the role write, without a project; default: a free port"),
+        .describe(
+          "needs a token without a project and with the role `write`; default: a free port",
+        ),
     }),
   )
   .max(64)
@@ -75,7 +82,7 @@ const publishedPortsSchema = z
     (all) => new Set(all.map(({ port }) => port)).size === all.length,
     "must have each port of the sandbox once",
   )
-  .describe("ports that its node forwards from 127.0.0.1, besides those of the template");
+  .describe("ports that the sandbox's node forwards from 127.0.0.1, besides those of the template");
 
 export interface ResumedSandbox {
   readonly sandbox: z.infer<typeof sandboxSchema>;
@@ -88,11 +95,13 @@ export const MAX_FORKS = 100;
 
 export const forkSandboxSchema = z.strictObject({
   count: z.number().int().min(1).max(MAX_FORKS).optional().describe("number of copies; default 1"),
-  timeout_s: sandboxTimeoutS.optional().describe("of each copy; that of the sandbox by default"),
+  timeout_s: sandboxTimeoutS
+    .optional()
+    .describe("timeout of each copy; default: the original's timeout"),
   labels: z
     .record(z.string().max(256), z.string().max(4_096))
     .optional()
-    .describe("added to those of the sandbox"),
+    .describe("added to the original's labels"),
 });
 export type ForkSandboxRequest = z.infer<typeof forkSandboxSchema>;
 
@@ -115,13 +124,15 @@ export const runSandboxSchema = z.strictObject({
   labels: stringMapSchema.optional(),
   env: environmentSchema
     .optional()
-    .describe("environment of commands that are started in it, added to the template's"),
+    .describe("environment variables of commands in the sandbox, added to those of the template"),
   network: networkConfigSchema
     .optional()
-    .describe("what it may reach, instead of the template's rules; the role use only narrows them"),
+    .describe(
+      "network rules that replace the template's rules; the role `use` can only add restrictions",
+    ),
   egress: egressSchema
     .optional()
-    .describe("secrets, HTTP rules and an upstream proxy for its outgoing requests"),
+    .describe("secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests"),
   public_ports: publicPorts.optional(),
   ...portFields,
   ports: publishedPortsSchema.optional(),
@@ -132,63 +143,80 @@ export const runSandboxSchema = z.strictObject({
     .max(32)
     .optional()
     .describe(
-      "volumes for which its client serves `guest.folders`; they are not mounted, but list it in needed_by",
+      "volumes that stand for folders which the client serves through `guest.folders`. They " +
+        "are not mounted, but their needed_by lists the sandbox",
     ),
   owner: managingClientSchema.optional(),
   purpose: z
     .enum(["image", "volume"])
     .optional()
     .describe(
-      "makes it a temporary guest for the files of its image or its mounts, without a command or " +
-        "a network; it is deleted with its last lease, or after 30 seconds without use",
+      "starts a temporary guest that only gives access to the files of its image or mounts, " +
+        "without a command or a network. The guest is deleted when its last lease ends, or after " +
+        "30 seconds without use",
     ),
   ...sizeFields,
   idle: z
     .boolean()
     .optional()
-    .describe("leaves out the template's command, unless that runs in its snapshot already"),
+    .describe(
+      "starts without the template's command, unless that command already runs in the saved guest",
+    ),
   boot: z
     .boolean()
     .optional()
-    .describe("boots from the disk of the snapshot or template, also where its memory cannot run"),
+    .describe(
+      "boots from the disk of the snapshot or template, which also works on a node that cannot " +
+        "run the saved memory",
+    ),
   platform: platformSchema.describe(
-    "such as linux/arm64; default: the one that the chosen node prefers",
+    "such as linux/arm64; default: the architecture that the chosen node prefers",
   ),
   disk_sync: z
     .boolean()
     .optional()
-    .describe("false: its syncs return at once, and a power cut may damage its disk"),
+    .describe(
+      "false: syncs in the guest return at once, and a power cut may damage the sandbox's disk",
+    ),
   limits: sandboxLimitsSchema
     .optional()
-    .describe("hard limits, which its forks, snapshots and commits keep; default: none"),
+    .describe("hard limits, which the sandbox's forks, snapshots and commits keep; default: none"),
   node: z
     .string()
     .min(1)
     .max(256)
     .optional()
     .describe(
-      "id of the only node that may start it, or self; any: the scheduler chooses. Default: the " +
-        "node that gets the request, or another one if that node cannot start it",
+      "id of the only node that may start the sandbox, or self; any: the scheduler chooses. " +
+        "Default: the node that gets the request, or another node if that node cannot start the " +
+        "sandbox",
     ),
-  node_labels: nodeLabelsSchema.optional().describe("labels that its node must have"),
+  node_labels: nodeLabelsSchema.optional().describe("labels that the sandbox's node must have"),
   networks: startNetworksSchema
     .optional()
-    .describe("private networks of its project, which it joins"),
+    .describe("private networks that the sandbox joins, all of its own project"),
   default_network: z
     .boolean()
     .optional()
     .describe(
-      "false: it has a way out only while it is in a network that is not internal; true: also in internal networks. Its rules apply either way",
+      "false: the sandbox reaches the outside only while it is in a network that is not " +
+        "internal; true: also while it is only in internal networks. Its network rules apply " +
+        "either way",
     ),
   main: mainRequestSchema
     .optional()
-    .describe("its main command, which is pending until a request to `start` or `main`"),
-  guest: guestOptionsSchema.optional().describe("names, mounts and limits inside it"),
+    .describe(
+      "the main command. It does not run until POST /v1/sandboxes/{id}/start or " +
+        "/v1/sandboxes/{id}/main",
+    ),
+  guest: guestOptionsSchema.optional().describe("names, mounts and limits inside the guest"),
   client_data: z
     .string()
     .max(65_536)
     .optional()
-    .describe("kept for the client, which reads it from `config`; not for secrets"),
+    .describe(
+      "the client's own data, which GET /v1/sandboxes/{id}/config returns; not for secrets",
+    ),
   ...sandboxLifecycleFields,
 });
 export type RunSandboxRequest = z.infer<typeof runSandboxSchema>;
@@ -218,7 +246,9 @@ export type SandboxSettings = z.infer<typeof sandboxSettingsSchema>;
 export const sandboxConfigSchema = z.object({
   env: z
     .array(z.string())
-    .describe("`KEY=VALUE`, with those of the template; the last of a key counts"),
+    .describe(
+      "`KEY=VALUE`, including the template's variables; if a key is repeated, its last value counts",
+    ),
   main: mainRequestSchema.optional(),
   guest: guestOptionsSchema.optional(),
   client_data: z.string().optional(),

@@ -27,7 +27,7 @@ export const sandboxTimeoutS = z.number().int().min(0).max(MAX_SANDBOX_TIMEOUT_S
 
 export const pauseModeSchema = z
   .enum(["full", "filesystem"])
-  .describe("filesystem keeps only the disk, from which a resume boots; default: full");
+  .describe("filesystem saves only the disk, so a resume boots the sandbox; default: full");
 export type PauseMode = z.infer<typeof pauseModeSchema>;
 
 /** Fields of a start request that control the sandbox's lifecycle. */
@@ -39,7 +39,7 @@ export const sandboxLifecycleFields = {
       "must be at most 128 letters, digits, _, . and -, and begin with a letter or digit",
     )
     .optional()
-    .describe("can be used instead of the id; no other sandbox of the cluster may have it"),
+    .describe("can be used instead of the id; unique among the sandboxes of a project"),
   timeout_s: sandboxTimeoutS
     .min(1)
     .optional()
@@ -48,7 +48,8 @@ export const sandboxLifecycleFields = {
     .min(1)
     .optional()
     .describe(
-      "it also times out after so many seconds without use of its processes, files or ports",
+      "the sandbox also times out after this many seconds without use of its processes, files " +
+        "or ports",
     ),
   on_timeout: z
     .enum(TIMEOUT_ACTIONS)
@@ -60,13 +61,13 @@ export const sandboxLifecycleFields = {
   delete_after_s: sandboxTimeoutS
     .min(1)
     .optional()
-    .describe("it is deleted when it has been paused or stopped for so many seconds"),
+    .describe("the sandbox is deleted when it has been paused or stopped for this many seconds"),
   delete_when: z
     .enum(DELETE_CONDITIONS)
     .optional()
     .describe(
-      "stopped: it is deleted when it stops. detached: also when the client that started its " +
-        "main command disconnects, or when it has had no such client for a minute",
+      "stopped: the sandbox is deleted when it stops. detached: also when the client that " +
+        "started its main command disconnects, or when it has had no such client for a minute",
     ),
   restart: z
     .string()
@@ -75,36 +76,39 @@ export const sandboxLifecycleFields = {
       "must be no, on-failure[:N], always or unless-stopped",
     )
     .optional()
-    .describe("when its node starts it again after it has stopped, as in docker; default: no"),
+    .describe("restart policy for a sandbox that has stopped, as in docker; default: no"),
   auto_resume: z
     .boolean()
     .optional()
-    .describe("resumes it when it is paused and somebody uses its processes, files or ports"),
+    .describe("resumes the paused sandbox when somebody uses its processes, files or ports"),
   auto_resume_timeout_s: sandboxTimeoutS
     .min(1)
     .optional()
-    .describe("its timeout from such a resume on; default: timeout_s"),
+    .describe("the timeout after an automatic resume; default: timeout_s"),
   sleep_after_s: sleepAfterS
     .optional()
     .describe(
-      "idle seconds after which its process ends until its next use, while it stays RUNNING; " +
-        "0: never; default: the setting of its template, else of its project, else never",
+      "idle seconds after which the sandbox is saved to disk until its next use; its status " +
+        "stays RUNNING. 0: never. Default: the setting of its template, else of its project, " +
+        "else never",
     ),
   durable: z
     .boolean()
     .optional()
     .describe(
-      "another node gets a copy of each pause, from which it continues if its node is lost; " +
-        "default: the setting of its template, else of its project, else false",
+      "each pause copies the sandbox to another node, so that it can continue if its own node " +
+        "is lost. Default: the setting of its template, else of its project, else false",
     ),
   checkpoint_every_s: checkpointEveryS
     .optional()
-    .describe("makes it durable, and also copies it at this interval while it runs; 0: never"),
+    .describe(
+      "makes the sandbox durable, and also copies it at this interval while it runs; 0: never",
+    ),
 };
 
 export const publicPorts = z
   .boolean()
-  .describe("everybody who reaches a node may use its ports, without a token");
+  .describe("everybody who reaches a node may use the sandbox's ports, without a token");
 
 /** The port at which each sandbox serves envd's protocol. */
 export const ENVD_PORT = 49_983;
@@ -120,7 +124,7 @@ export const portFields = {
       "must be a host name, optionally with a port, such as localhost:${PORT}",
     )
     .optional()
-    .describe("Host header of requests to its ports; ${PORT} stands for the port"),
+    .describe("Host header of requests to the sandbox's ports; ${PORT} stands for the port"),
   https_ports: z
     .array(z.number().int().min(1).max(65_535))
     .max(128)
@@ -138,138 +142,242 @@ export const sandboxSchema = z.looseObject({
   generation: z.number().int().nonnegative().optional(),
   /** The snapshot it runs on since its last rollback; absent when it runs on its template. */
   snapshot_id: shortTextSchema.optional(),
-  forked_from: shortTextSchema.optional().describe("the sandbox that it is a copy of"),
+  forked_from: shortTextSchema.optional().describe("present for a fork: the original sandbox"),
   node_id: shortTextSchema,
-  moved_from: shortTextSchema.optional().describe("the node that had it before its last move"),
-  move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
+  moved_from: shortTextSchema.optional().describe("the sandbox's node before its last move"),
+  move_count: z
+    .number()
+    .int()
+    .optional()
+    .describe("number of moves between nodes; absent if there were none"),
   node_labels: z
     .record(shortTextSchema, shortTextSchema)
     .optional()
-    .describe("labels that its start has asked of its node; they also limit its moves"),
+    .describe("node labels that the start request demanded; they also limit the sandbox's moves"),
   status: z.enum(SANDBOX_STATUSES),
   note: textSchema.optional().describe("the problem, if the sandbox exists but cannot be used"),
   unreachable: z
     .boolean()
     .optional()
-    .describe("in lists: its node does not respond, and the status is the last known one"),
-  network: networkConfigSchema.optional().describe("what it may reach; absent without rules"),
+    .describe(
+      "only in lists: the sandbox's node does not respond, so `status` is the last known status",
+    ),
+  network: networkConfigSchema
+    .optional()
+    .describe("the sandbox's network rules; absent if it has none"),
   egress: egressSchema
     .optional()
-    .describe("its secrets, HTTP rules and upstream proxy, without values"),
+    .describe("the sandbox's secrets, HTTP rules and upstream proxy, without secret values"),
   suspended_network: networkConfigSchema
     .optional()
-    .describe("present while its networks give it no way out: the rules that apply once they do"),
+    .describe(
+      "the sandbox's own network rules, while its private networks cut it off from the " +
+        "outside. They apply again when it joins a network that is not internal",
+    ),
   inherited_network: z
     .array(networkConfigSchema)
     .optional()
-    .describe("rules of its template that hold as well, because the role use cannot lift them"),
-  volumes: z.array(volumeMountSchema).optional().describe("the disks of its last start"),
-  mounts: z.array(mountSchema).optional().describe("volumes that it may share with others"),
+    .describe(
+      "network rules from the sandbox's template that a token with the role `use` could not " +
+        "replace. A destination must pass every set, and `network` too",
+    ),
+  volumes: z
+    .array(volumeMountSchema)
+    .optional()
+    .describe("the volumes that were attached as disks at the sandbox's last start"),
+  mounts: z
+    .array(mountSchema)
+    .optional()
+    .describe("volumes that other sandboxes may use at the same time"),
   deferred_mounts: z
     .array(mountSchema)
     .optional()
-    .describe("volumes whose files are still on the disk of a container of 0.3.0"),
+    .describe(
+      "volumes whose files are still on the sandbox's own disk, where release 0.3.0 put them",
+    ),
   owner: managingClientSchema.optional(),
   purpose: shortTextSchema
     .optional()
-    .describe("present for a temporary guest of the daemon: volume or image"),
+    .describe("present for a temporary guest that gives access to files: volume or image"),
   lease: z
-    .object({ restarts: z.boolean().describe("its restart policy applies again afterwards") })
+    .object({
+      restarts: z
+        .boolean()
+        .describe("the sandbox's restart policy applies again when the last lease ends"),
+    })
     .optional()
-    .describe("its guest runs only for a lease, and stops with the last lease"),
-  warning: textSchema.optional().describe("a problem of a sandbox that can be used"),
-  end: sandboxEndSchema.optional().describe("why it ended"),
-  main: mainStateSchema.optional().describe("present if a client has given it a main command"),
-  wanted: wantedSchema.optional().describe("present while a start is unfinished: its goal"),
+    .describe(
+      "present while a stopped sandbox is booted without its command, as by POST " +
+        "/v1/sandboxes/{id}/lease; the guest stops when the last lease ends",
+    ),
+  warning: textSchema
+    .optional()
+    .describe("a problem that does not keep the sandbox from being used"),
+  end: sandboxEndSchema.optional().describe("why the sandbox ended"),
+  main: mainStateSchema
+    .optional()
+    .describe("state of the main command; present if a client has set one"),
+  wanted: wantedSchema
+    .optional()
+    .describe("the goal of an unfinished start; absent once the start has ended"),
   architecture: z.string().optional().describe("absent: amd64"),
-  variant_of: z.string().optional().describe("the template of which template_id is a variant"),
-  has_config: z.boolean().optional().describe("it was started with main, guest or client_data"),
+  variant_of: z
+    .string()
+    .optional()
+    .describe(
+      "present if template_id is a variant for another architecture: the id of the main template",
+    ),
+  has_config: z
+    .boolean()
+    .optional()
+    .describe("the sandbox was started with `main`, `guest` or `client_data`"),
   pid: z.number().int().optional(),
   ports: z.record(z.string(), z.object({ host: z.string(), port: z.number().int() })),
   labels: z.record(shortTextSchema, textSchema),
   /** Duration of each step of the start, in milliseconds. */
   timings: z.record(z.string(), z.number()),
   created_at: z.string(),
-  started_by: shortTextSchema.optional().describe("caller that started it, as in the audit trail"),
-  token_id: shortTextSchema.optional().describe("access token that started it"),
+  started_by: shortTextSchema
+    .optional()
+    .describe("the caller that started the sandbox, named as in the audit trail"),
+  token_id: shortTextSchema.optional().describe("id of the access token that started the sandbox"),
   trace_id: traceIdSchema.optional(),
   timeout_s: sandboxTimeoutS.optional(),
-  end_at: z.string().optional().describe("when its timeout expires; absent while it is paused"),
+  end_at: z
+    .string()
+    .optional()
+    .describe("when the timeout expires; absent while the sandbox is paused"),
   idle_timeout_s: sandboxTimeoutS.optional(),
   idle_end_at: z
     .string()
     .optional()
-    .describe("when its idle timeout expires unless it is used; present while it is RUNNING"),
-  on_timeout: z.enum(["stop", "pause"]).optional().describe("absent or stop: it is deleted"),
+    .describe(
+      "when the idle timeout expires unless the sandbox is used; present while the sandbox is " +
+        "RUNNING",
+    ),
+  on_timeout: z
+    .enum(["stop", "pause"])
+    .optional()
+    .describe(
+      "pause: the sandbox is paused at its timeout; stop, or absent: the sandbox is deleted",
+    ),
   auto_resume: z.boolean().optional(),
   auto_resume_timeout_s: sandboxTimeoutS.optional(),
   delete_after_s: sandboxTimeoutS.optional(),
   delete_when: z.enum(DELETE_CONDITIONS).optional(),
   timeout_pause_mode: pauseModeSchema.optional(),
-  restart: shortTextSchema.optional().describe("its restart policy"),
+  restart: shortTextSchema.optional().describe("the restart policy"),
   restart_count: z
     .number()
     .int()
     .optional()
-    .describe("restarts by its policy since its last start on request"),
-  restarted_at: z.string().optional().describe("time of the last of these restarts"),
-  pause_reason: textSchema.optional().describe("why its node has paused it without a request"),
+    .describe("restarts by the restart policy since the last requested start"),
+  restarted_at: z
+    .string()
+    .optional()
+    .describe("when the restart policy last restarted the sandbox"),
+  pause_reason: textSchema.optional().describe("why the node paused the sandbox without a request"),
   memory_wait: z
     .object({
-      bytes: z.number().describe("the free memory with which it continues at once"),
-      pauses: z.number().int().describe("pauses for memory in a row"),
-      fills: z.number().int().describe("those of them at which it had most of its node's memory"),
-    })
-    .optional()
-    .describe("it is asleep because its node lacks memory, and continues when there is room"),
-  restart_error: textSchema.optional().describe("why its node could not restart or resume it"),
-  stop_requested: z.boolean().optional().describe("a stop holds back its restart policy"),
-  stop_keeps: z.boolean().optional().describe("its last stop holds back delete_when"),
-  shutdown_pause: z
-    .object({
-      end_at: z.string().optional().describe("when its timeout expires after the resume"),
-      failures: z.number().int().optional().describe("failed attempts to resume it"),
-      for_move: z
-        .boolean()
-        .optional()
-        .describe("a move has paused it, so its restart policy does not boot it"),
-      for_suspension: z.boolean().optional().describe("it continues when its project is resumed"),
-      left_s: z.number().optional().describe("replaces end_at: seconds from the resume"),
-      was_asleep: z.boolean().optional().describe("it continues asleep"),
+      bytes: z.number().describe("free memory at which the sandbox continues at once"),
+      pauses: z.number().int().describe("number of consecutive pauses for lack of memory"),
+      fills: z
+        .number()
+        .int()
+        .describe("number of those pauses in which the sandbox used most of its node's memory"),
     })
     .optional()
     .describe(
-      "it was paused for its host's shutdown, a move or its project's suspension, and resumes by itself",
+      "present while the sandbox sleeps because its node lacks memory; it continues when there " +
+        "is room",
+    ),
+  restart_error: textSchema
+    .optional()
+    .describe("why the node could not restart or resume the sandbox"),
+  stop_requested: z
+    .boolean()
+    .optional()
+    .describe("the sandbox was stopped on purpose, so its restart policy does not start it again"),
+  stop_keeps: z
+    .boolean()
+    .optional()
+    .describe(
+      "delete_when does not delete the stopped sandbox, because the stop had `keep` or was " +
+        "part of a rollback",
+    ),
+  shutdown_pause: z
+    .object({
+      end_at: z.string().optional().describe("when the timeout expires after the resume"),
+      failures: z
+        .number()
+        .int()
+        .optional()
+        .describe("number of failed attempts to resume the sandbox"),
+      for_move: z
+        .boolean()
+        .optional()
+        .describe("a move paused the sandbox, so its restart policy does not boot it"),
+      for_suspension: z
+        .boolean()
+        .optional()
+        .describe("the sandbox continues when its project's suspension ends"),
+      left_s: z
+        .number()
+        .optional()
+        .describe("instead of end_at: seconds of the timeout that are left after the resume"),
+      was_asleep: z
+        .boolean()
+        .optional()
+        .describe("the sandbox was asleep, and sleeps again afterwards"),
+    })
+    .optional()
+    .describe(
+      "present if the sandbox was paused for its host's shutdown, a move or its project's " +
+        "suspension; it then resumes by itself",
     ),
   project_suspended_ms: z
     .number()
     .optional()
-    .describe("the part of its project's past_suspensions that its deadlines take into account"),
+    .describe(
+      "suspended time of the project (see its past_suspensions) by which the sandbox's " +
+        "deadlines have already been extended",
+    ),
   project_resumed_at: z
     .string()
     .optional()
-    .describe("the end of its last suspension, from which its time paused or stopped counts anew"),
+    .describe(
+      "when the project's last suspension ended; limits on the time paused or stopped count " +
+        "from then on",
+    ),
   pending_kills: z
     .object({
       pids: z.array(z.number()),
-      guest: z.string().describe("identifies the guest that has them"),
+      guest: z.string().describe("identifies the guest in which these processes run"),
     })
     .optional()
-    .describe("processes that are killed as soon as it runs again"),
+    .describe("processes that are killed as soon as the sandbox runs again"),
   paused_at: z.string().optional(),
-  sleep_after_s: sleepAfterS.optional().describe("idle seconds after which it sleeps"),
+  sleep_after_s: sleepAfterS.optional().describe("idle seconds after which the sandbox sleeps"),
   asleep_since: z
     .string()
     .optional()
-    .describe("present while it sleeps: it is RUNNING without a process, and any use wakes it"),
-  durable: z.boolean().optional().describe("it outlives its node"),
+    .describe(
+      "present while the sandbox sleeps: its status is RUNNING, it has no process, and any use " +
+        "wakes it",
+    ),
+  durable: z
+    .boolean()
+    .optional()
+    .describe("the sandbox has a copy outside its node, so it survives the loss of that node"),
   checkpoint_every_s: checkpointEveryS.optional(),
   checkpoint: z
     .object({
       taken_at: z.string(),
-      is_current: z.boolean().describe("it has not run since, so no work would be lost"),
+      is_current: z
+        .boolean()
+        .describe("the sandbox has not run since the checkpoint, so no work would be lost"),
       holders: z.array(z.string()),
-      size_bytes: z.number().optional().describe("what it counts in a quota"),
+      size_bytes: z.number().optional().describe("size that counts towards the disk quota"),
     })
     .optional()
     .describe("the latest copy of a durable sandbox outside its node"),
@@ -277,57 +385,95 @@ export const sandboxSchema = z.looseObject({
     .object({
       at: z.string(),
       checkpoint_at: z.string().describe("when the checkpoint was taken"),
-      may_lack_work: z.boolean().describe("it may have run on after the checkpoint"),
+      may_lack_work: z
+        .boolean()
+        .describe("the sandbox may have kept running after the checkpoint; that work is lost"),
     })
     .optional()
-    .describe("its node was lost, and it continues from a checkpoint; until its next pause"),
+    .describe(
+      "present if the sandbox's node was lost and the sandbox continues from a checkpoint; " +
+        "removed at its next pause",
+    ),
   stale_copy_of: shortTextSchema
     .optional()
-    .describe("it is what a returned node had of that sandbox, which another node has taken over"),
+    .describe(
+      "present for an outdated copy of the sandbox with this id. Another node took that " +
+        "sandbox over while this node was away, and this node kept its own version so that you " +
+        "can rescue files",
+    ),
   requested_end_at: z
     .string()
     .nullable()
     .optional()
     .describe(
-      "present if its project's max_lifetime_s has set end_at: the end by its timeout, or null",
+      "present if the project's max_lifetime_s has set end_at: when the sandbox's own timeout " +
+        "would expire, or null if it has none",
     ),
-  paused_until: z.string().optional().describe("when its project's max_paused_s deletes it"),
-  running_since: z.string().optional().describe("in a project: its last start or resume"),
-  ran_s: z.number().optional().describe("in a project: how long it has run before that"),
+  paused_until: z
+    .string()
+    .optional()
+    .describe("when the project's max_paused_s deletes the paused sandbox"),
+  running_since: z
+    .string()
+    .optional()
+    .describe("for a project's sandbox: time of its last start or resume"),
+  ran_s: z
+    .number()
+    .optional()
+    .describe("for a project's sandbox: seconds that it ran before running_since"),
   pause_mode: pauseModeSchema.optional(),
-  rolled_back_at: z.string().optional().describe("time of its last rollback"),
+  rolled_back_at: z.string().optional().describe("time of the sandbox's last rollback"),
   public_ports: publicPorts.optional(),
   ...portFields,
   traffic_token: shortTextSchema
     .optional()
-    .describe("opens its ports, in E2B-Traffic-Access-Token; for callers who may work in it"),
+    .describe(
+      "token for the sandbox's ports, to send in E2B-Traffic-Access-Token; shown only to " +
+        "callers who may work in the sandbox",
+    ),
   envd_token: shortTextSchema
     .optional()
-    .describe("X-Access-Token of envd's protocol at port 49983; for callers who may work in it"),
+    .describe(
+      "token for envd's protocol at port 49983, to send in X-Access-Token; shown only to " +
+        "callers who may work in the sandbox",
+    ),
   cpu_count: z.number().int().optional(),
   limits: sandboxLimitsSchema
     .loose()
     .optional()
-    .describe("its hard limits, lowered to its project's ceilings"),
+    .describe("the hard limits in effect, after the project's ceilings have been applied"),
   requested_limits: sandboxLimitsSchema
     .loose()
     .optional()
-    .describe("present while a ceiling lowers `limits`: the limits that it has asked for"),
+    .describe(
+      "the limits that the sandbox asked for; present while a ceiling of its project lowers " +
+        "`limits`",
+    ),
   project_policy: projectPolicySchema
     .loose()
     .optional()
-    .describe("network rules and ceilings of its project, as its node has applied them"),
+    .describe("the project's network rules and ceilings, as the sandbox's node has applied them"),
   memory_mib: z.number().int().optional(),
-  max_cpu_count: z.number().int().optional().describe("most processors that a resize can give it"),
-  max_memory_mib: z.number().int().optional().describe("most memory that a resize can give it"),
+  max_cpu_count: z
+    .number()
+    .int()
+    .optional()
+    .describe("largest number of processors that a resize can reach"),
+  max_memory_mib: z
+    .number()
+    .int()
+    .optional()
+    .describe("largest memory size that a resize can reach"),
   guest_subnet: z
     .string()
     .optional()
-    .describe("the range between its guest and the host, unless that is 10.0.2.0/24"),
+    .describe(
+      "address range of the network between the guest and its host; absent for 10.0.2.0/24",
+    ),
   clock_offset_ms: z
     .number()
     .optional()
-    .describe("by how much its clock was ahead of its host's before the last correction"),
+    .describe("how far the guest's clock was ahead of the host's clock before the last correction"),
 });
 export type SandboxInfo = z.infer<typeof sandboxSchema>;
 

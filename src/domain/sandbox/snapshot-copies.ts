@@ -7,7 +7,9 @@ import { assertDeliverable, findDeliveryObstacle, type DeliveryState } from "./d
 export const copiesSchema = z.number().int().min(1).max(MAX_COPIES);
 
 export const snapshotCopiesSchema = z.strictObject({
-  copies: copiesSchema.describe("nodes that hold it; those that have it beyond that keep it"),
+  copies: copiesSchema.describe(
+    "number of nodes that should store the snapshot; lowering the number removes no existing copy",
+  ),
 });
 export type SnapshotCopiesRequest = z.infer<typeof snapshotCopiesSchema>;
 

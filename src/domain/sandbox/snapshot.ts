@@ -35,14 +35,22 @@ export const createSnapshotSchema = z.strictObject({
   mode: z
     .enum(["full", "filesystem"])
     .optional()
-    .describe("filesystem leaves out the memory, so its sandboxes have none of the processes"),
+    .describe(
+      "filesystem leaves out the memory, so sandboxes from the snapshot have none of the " +
+        "original's processes",
+    ),
   copies: copiesSchema
     .optional()
-    .describe("nodes that hold it, with the sandbox's own; a copy that is lost is replaced"),
+    .describe(
+      "number of nodes that store the snapshot, including the sandbox's node; a lost copy is " +
+        "replaced",
+    ),
   expire_after_s: sandboxTimeoutS
     .min(1)
     .optional()
-    .describe("it is deleted after it has had no sandbox on any node for this many seconds"),
+    .describe(
+      "the snapshot is deleted after no sandbox on any node has used it for this many seconds",
+    ),
 });
 export type CreateSnapshotRequest = z.infer<typeof createSnapshotSchema>;
 
@@ -72,8 +80,15 @@ export const snapshotInfoSchema = z.object({
   updated_at: text,
   runtime_ref_count: z.number().int().nonnegative(),
   runtime_ref_sandboxes: z.array(text),
-  copies: z.number().int().optional().describe("nodes that should hold it; absent if not set"),
-  expire_after_s: z.number().optional().describe("it is deleted when unused for this long"),
+  copies: z
+    .number()
+    .int()
+    .optional()
+    .describe("number of nodes that should store the snapshot; absent if not set"),
+  expire_after_s: z
+    .number()
+    .optional()
+    .describe("the snapshot is deleted when no sandbox has used it for this many seconds"),
   replicas: z.array(replicaSchema),
   create_request: sandboxRequestSchema.optional(),
 });

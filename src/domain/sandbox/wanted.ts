@@ -6,20 +6,26 @@ import { startNetworksSchema } from "../guest/network/private-network.ts";
 export const wantedSchema = z.looseObject({
   state: z
     .enum(["command", "idle", "stopped"])
-    .describe("a guest with its command, only a guest, or after a stop no guest"),
+    .describe(
+      "command: a guest that runs the command; idle: a guest without the command; stopped: no " +
+        "guest, because a stop has cancelled the start",
+    ),
   cause: z.enum(["creation", "request", "policy", "resume", "rollback", "lease"]),
-  boots_idle: z.boolean().optional().describe("a boot leaves out the template's own command"),
-  timeout_s: z.number().int().optional().describe("the timeout from the boot on"),
+  boots_idle: z.boolean().optional().describe("the guest boots without the template's own command"),
+  timeout_s: z.number().int().optional().describe("the sandbox's timeout, counted from the boot"),
   grace_s: z
     .number()
     .int()
     .optional()
-    .describe("what a shutdown has left of a stop's grace period"),
+    .describe("rest of the grace period of a stop that the host's shutdown interrupted"),
   resumes: z.boolean().optional().describe("the paused sandbox has yet to boot from its disk"),
   joins: z
     .object({ networks: startNetworksSchema, role: z.enum(ROLES).optional() })
     .optional()
-    .describe("the networks that the sandbox has yet to join, and the role of its creator"),
+    .describe(
+      "the networks that the sandbox has yet to join, and the role of the caller that created " +
+        "the sandbox",
+    ),
   join_error: z
     .string()
     .optional()

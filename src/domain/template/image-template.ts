@@ -12,18 +12,29 @@ export const imageTemplateRequestSchema = inspectImageSchema.extend({
     .enum(["missing", "always", "never"])
     .optional()
     .describe(
-      "when to look the image up at its source. Default: missing for images of a registry, " +
-        "always for local ones, except with the role use. An unchanged image keeps its template",
+      "when to check the image at its source. Default: missing for a registry's image; always " +
+        "for a local image, except with the role `use`. An unchanged image keeps its template",
     ),
   identity: imageIdentitySchema.optional(),
   same_as: z
     .string()
     .max(256)
     .optional()
-    .describe("an image of the project that is the result, if it can still be started"),
+    .describe(
+      "template id of one of the project's images; that image is returned without a conversion " +
+        "if it can still be started",
+    ),
   writable_layer_size: z.string().trim().min(1).max(32).optional().describe("default: 10Gi"),
-  cpus: z.string().max(32).optional().describe("of the sandbox that is to start, such as 2"),
-  memory: z.string().max(32).optional().describe("of the sandbox that is to start, such as 512Mi"),
+  cpus: z
+    .string()
+    .max(32)
+    .optional()
+    .describe("processors of the sandbox that will be started, such as 2"),
+  memory: z
+    .string()
+    .max(32)
+    .optional()
+    .describe("memory of the sandbox that will be started, such as 512Mi"),
 });
 export type ImageTemplateRequest = z.infer<typeof imageTemplateRequestSchema>;
 
@@ -33,15 +44,30 @@ export const imageTemplateSchema = z.object({
   is_pulled_again: z
     .boolean()
     .optional()
-    .describe("the job brings back an image that was dropped or is damaged"),
+    .describe("the job pulls an image again that was dropped to free space, or is damaged"),
   has_size: z
     .boolean()
     .optional()
-    .describe("no node can choose a size at the start, so the template has cpus and memory"),
-  cpus: z.string().optional().describe("the project's default, if the template has another"),
-  memory: z.string().optional().describe("the project's default, if the template has another"),
-  entrypoint: z.array(z.string()).describe("of the image"),
-  cmd: z.array(z.string()).describe("of the image"),
+    .describe(
+      "the template was made with the requested cpus and memory, because no node can change " +
+        "the size at a start. Leave both out of the start request",
+    ),
+  cpus: z
+    .string()
+    .optional()
+    .describe(
+      "the project's default size, to pass in the start request; present if the template's " +
+        "size differs",
+    ),
+  memory: z
+    .string()
+    .optional()
+    .describe(
+      "the project's default size, to pass in the start request; present if the template's " +
+        "size differs",
+    ),
+  entrypoint: z.array(z.string()).describe("from the image's configuration"),
+  cmd: z.array(z.string()).describe("from the image's configuration"),
   exposed_ports: z.array(z.number()).describe("TCP ports that the image declares"),
 });
 export type ImageTemplate = z.infer<typeof imageTemplateSchema>;
@@ -59,19 +85,24 @@ export const PARENT_IMAGE_LABEL = "templatecenter.parent-image";
 
 export const imageInfoSchema = z.object({
   template_id: z.string(),
-  names: z.array(z.string()).describe("normalised references that mean it"),
-  source: z.string().optional().describe("REPOSITORY@DIGEST, if it has come from a registry"),
+  names: z.array(z.string()).describe("the image's names, as normalised references"),
+  source: z.string().optional().describe("REPOSITORY@DIGEST, if the image came from a registry"),
   identity: imageIdentitySchema.optional(),
   parent: z.string().optional().describe("after `docker commit`: the id of the container's image"),
   is_booted: z
     .boolean()
     .optional()
-    .describe("its command already runs: POST /v1/images/template gives a template for containers"),
-  rootfs_digest: z.string().optional().describe("of its file system"),
+    .describe(
+      "the template was saved with its command running. For containers, get a template from " +
+        "POST /v1/images/template",
+    ),
+  rootfs_digest: z.string().optional().describe("digest of the image's root filesystem"),
   created_at: z.string(),
-  size_bytes: z.number().describe("of its files"),
+  size_bytes: z.number().describe("size of the image's files"),
   parts: artifactRecordSchema.shape.parts,
-  config: imageConfigSchema.describe("without variables if the caller may not run it"),
+  config: imageConfigSchema.describe(
+    "the image's configuration; without environment variables if the caller may not run the image",
+  ),
 });
 export type ImageInfo = z.infer<typeof imageInfoSchema>;
 
@@ -87,6 +118,6 @@ export const removedImageSchema = z.object({
   deleted: z
     .string()
     .optional()
-    .describe("the template; absent if it has other names, or sandboxes"),
+    .describe("id of the deleted template; absent if the image still has other names or sandboxes"),
 });
 export type RemovedImage = z.infer<typeof removedImageSchema>;

@@ -25,9 +25,15 @@ export const renderedSchema = z.object({
     cpu_millis: z.number(),
     memory_mib: z.number(),
     exposed_ports: z.array(z.number()),
-    isolated: z.boolean().describe("it reaches nothing outside itself"),
-    guest_network: z.string().optional().describe("the node's mode, which the rules only narrow"),
-    allow_out: z.array(z.string()).optional().describe("rules that are enforced; these win"),
+    isolated: z.boolean().describe("the guest reaches nothing outside itself"),
+    guest_network: z
+      .string()
+      .optional()
+      .describe("the node's setting guest_network; rules can only restrict it further"),
+    allow_out: z
+      .array(z.string())
+      .optional()
+      .describe("enforced exceptions, which take precedence over deny_out"),
     deny_out: z.array(z.string()).optional().describe("0.0.0.0/0 names all destinations"),
     network_warning: z.string().optional().describe("rules that are not enforced, and why"),
     probe_port: z.number().optional(),

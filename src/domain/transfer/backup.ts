@@ -89,7 +89,7 @@ export type BackupTrouble = z.infer<typeof troubleSchema>;
 
 const volumeTroubleSchema = z.object({
   name: z.string().describe("[PROJECT/]NAME"),
-  node_id: z.string().describe("its node at the time of the backup"),
+  node_id: z.string().describe("the volume's node at the time of the backup"),
   reason: z.string(),
 });
 export type VolumeTrouble = z.infer<typeof volumeTroubleSchema>;
@@ -101,7 +101,9 @@ export const backupEndSchema = z.object({
 });
 
 export const restoredSchema = z.object({
-  templates: count.describe("templates that were added; the other numbers count likewise"),
+  templates: count.describe(
+    "number of templates that were added; the other counts also mean added objects",
+  ),
   snapshots: count,
   tags: count,
   tokens: count,
@@ -115,7 +117,9 @@ export const restoredSchema = z.object({
 export type Restored = z.infer<typeof restoredSchema>;
 
 export const restoreProgressSchema = z.object({
-  ready: count.describe("templates and snapshots of this node's last restore that can be used"),
+  ready: count.describe(
+    "templates and snapshots from this node's last restore that are ready for use",
+  ),
   waiting: count,
   failed: z.array(troubleSchema),
 });

@@ -22,23 +22,35 @@ export const MAX_LISTED_PENDING = 1_000;
 const count = z.number().int().nonnegative();
 
 export const bucketStatusSchema = z.object({
-  url: z.string().describe("with the prefix; blank if the responding node has no bucket"),
+  url: z
+    .string()
+    .describe("the bucket's URL with the prefix; blank if the responding node has no bucket"),
   key_id: z.string().describe("identifies the key without revealing it; blank if it is unknown"),
-  problem: z.string().optional().describe("why the bucket cannot be used; the rest is then empty"),
-  stored_count: count.describe("images, snapshots and checkpoints in use that the bucket has"),
+  problem: z
+    .string()
+    .optional()
+    .describe("why the bucket cannot be used; the other fields are then empty"),
+  stored_count: count.describe(
+    "number of images, snapshots and checkpoints that are in use and stored in the bucket",
+  ),
   pending_count: count,
   pending: z
     .array(
       z.object({
         kind: z.enum(BUCKET_KINDS),
-        id: z.string().describe("for an image, a template or snapshot that uses it"),
+        id: z
+          .string()
+          .describe("for an image: the id of a template or snapshot that uses the image"),
         reason: z.string(),
       }),
     )
     .describe(`what is not in the bucket yet; at most ${MAX_LISTED_PENDING}`),
   other_clusters: z
     .array(z.object({ id: z.string(), entry_count: count }))
-    .describe("clusters with the same key, such as a lost one, whose data stays until released"),
+    .describe(
+      "other clusters that have used the bucket with the same key, such as a lost cluster; " +
+        "their data stays until it is released",
+    ),
 });
 export type BucketStatus = z.infer<typeof bucketStatusSchema>;
 

@@ -97,7 +97,9 @@ const settingsSchema = z.strictObject({
       (text) => !/^[^/]*\/\/[^/?#]*@/.test(text),
       "must not have a user or password: the signature tells the receiver who sends",
     )
-    .describe("receives the events; only its origin is shown again, as the rest may be secret"),
+    .describe(
+      "URL that receives the events; responses show only its origin, because the rest may be secret",
+    ),
   events: z
     .array(filterSchema)
     .min(1)
@@ -108,21 +110,23 @@ const settingsSchema = z.strictObject({
     .string()
     .regex(SECRET, "must be whsec_ and 24 to 64 random bytes in base64")
     .optional()
-    .describe("signs the events; default: a new one"),
+    .describe("secret that signs the events; default: a generated secret"),
   attempts: z
     .number()
     .int()
     .min(1)
     .max(1_000)
     .optional()
-    .describe(`attempts until an event is dropped; default: ${WEBHOOK_LIMITS.attempts}, a day`),
+    .describe(
+      `attempts until an event is dropped; default: ${WEBHOOK_LIMITS.attempts}, which take about a day`,
+    ),
 });
 
 export const createWebhookSchema = settingsSchema.extend({ name: tokenNameSchema });
 export const changeWebhookSchema = settingsSchema.partial();
 
 const publicFields = {
-  name: z.string().describe("operators see that of a project as PROJECT/NAME"),
+  name: z.string().describe("operators see a project's webhook as PROJECT/NAME"),
   project: ownerSchema,
   events: z.array(z.string()),
   attempts: z.number().int(),
@@ -154,7 +158,7 @@ type WithE2b<Schema extends z.ZodType> = z.infer<Schema> & { readonly e2b?: E2bW
 
 export const webhookViewSchema = z.object({
   ...publicFields,
-  origin: z.string().describe("protocol, host and port of its address"),
+  origin: z.string().describe("protocol, host and port of the webhook's URL"),
 });
 type WebhookView = z.infer<typeof webhookViewSchema>;
 
@@ -165,7 +169,10 @@ export function webhookView(webhook: Webhook): WebhookView {
 }
 
 export const createdWebhookSchema = webhookViewSchema.extend({
-  secret: z.string().optional().describe("shown only here, and only if the request had none"),
+  secret: z
+    .string()
+    .optional()
+    .describe("shown only here, and only if the request named no secret"),
 });
 export type CreatedWebhook = z.infer<typeof createdWebhookSchema>;
 
@@ -183,9 +190,14 @@ const webhookFailureSchema = z.object({
 export type WebhookFailure = z.infer<typeof webhookFailureSchema>;
 
 export const webhookProgressSchema = z.object({
-  pending: z.number().int().describe("events that wait"),
-  failing: z.number().int().describe("subjects whose next event has failed at least once"),
-  dropped: z.number().int().describe("events that were given up"),
+  pending: z.number().int().describe("number of events that wait for delivery"),
+  failing: z
+    .number()
+    .int()
+    .describe(
+      "number of templates, snapshots and sandboxes whose next event has failed at least once",
+    ),
+  dropped: z.number().int().describe("number of events that were dropped without delivery"),
   oldest_pending_at: z.string().optional(),
   last_delivered_at: z.string().optional(),
   failures: z.array(webhookFailureSchema).describe("the latest failures, newest first"),

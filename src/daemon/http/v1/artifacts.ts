@@ -24,7 +24,7 @@ const list = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Root filesystem artifacts by id: all of them, or one page",
+    summary: "Root filesystem artifacts, ordered by id: all of them, or one page",
     tag,
     query: z.strictObject(pageQuery),
     responses: { 200: { description: "the artifacts", schema: pageSchema(Artifact) } },

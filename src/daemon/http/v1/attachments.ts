@@ -114,10 +114,14 @@ export const attachmentRoute = route(
     upload: { type: BYTES, interactive: true },
     responses: {
       200: {
-        description: "one event a line; docs/internals/attachments.md describes both bodies",
+        description:
+          "one event per line; docs/internals/attachments.md describes the request's and the " +
+          "response's body",
         contentType: LINES,
         schema: attachmentEventSchema.extend({
-          config: Config.optional().describe("after the start of a stored main command"),
+          config: Config.optional().describe(
+            "the sandbox's configuration; sent after the start of a stored main command",
+          ),
         }),
       },
     },

@@ -23,7 +23,7 @@ const search = route(
     tag,
     query: z.strictObject({
       since: time.describe("an age such as 2h or 7d, or a date"),
-      until: time.describe("the same"),
+      until: time.describe("an age such as 2h or 7d, or a date"),
       actor: text.describe("part of the caller's name"),
       action: text.describe("part of the action, such as DELETE or /v1/templates"),
       subject: text.describe("part of the id of what was changed, or of the name that was typed"),

@@ -41,12 +41,16 @@ const write = route(
       files: z
         .enum(BACKUP_FILES)
         .optional()
-        .describe("files to include; irreplaceable: those that no registry's image can rebuild"),
+        .describe(
+          "which files to include; irreplaceable: the files that cannot be rebuilt from a " +
+            "registry's image",
+        ),
       volumes: flag.optional().describe("include the volumes of all nodes, with their snapshots"),
     }),
     headers: {
       [FORMAT_HEADER]:
-        "the newest format that the caller reads: 3 has each chunk once; the default, 2, has each image whole",
+        "the newest format that the caller can read: 3 stores each chunk once; 2, the " +
+        "default, stores each image whole",
     },
     responses: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
   },
@@ -70,10 +74,12 @@ const restore = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "Restore a backup. Nothing changes until all of it has been verified",
+    summary: "Restore a backup. Nothing changes until the whole backup has been verified",
     tag,
     query: z.strictObject({
-      merge: flag.optional().describe("add what is missing, although there are templates already"),
+      merge: flag
+        .optional()
+        .describe("adds what is missing to a cluster that already has templates"),
     }),
     upload: { type: BUNDLE_TYPE },
     responses: {

@@ -28,10 +28,14 @@ const release = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "Let the data be collected that only another cluster, such as a lost one, has used",
+    summary:
+      "Release the bucket's data that only another cluster, such as a lost cluster, has " +
+      "used, so that it is deleted",
     tag,
     query: z.strictObject({
-      accept_data_loss: flag.optional().describe("also while this cluster has pending uploads"),
+      accept_data_loss: flag
+        .optional()
+        .describe("releases the data even while this cluster has pending uploads"),
     }),
     responses: { 200: { description: "the bucket's state afterwards", schema: BucketView } },
   },

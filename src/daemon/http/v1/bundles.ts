@@ -74,27 +74,27 @@ const importBundle = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Import a bundle. Nothing of it is visible until all of it has been verified",
+    summary: "Import a bundle. Nothing is visible until the whole bundle has been verified",
     tag: "bundles",
     query: z.strictObject({
       template_id: z
         .string()
         .max(256)
         .optional()
-        .describe("import under this id instead of its own"),
+        .describe("import under this id instead of the id in the bundle"),
       new_id: flag.optional().describe("import under a new id"),
       display_name: z.string().max(256).optional(),
       distribution_scope: listOfText
         .optional()
-        .describe("nodes that may have it, separated by commas"),
-      on_demand: flag.optional().describe("only some nodes hold the template's image whole"),
+        .describe("nodes that may store the import, separated by commas"),
+      on_demand: flag.optional().describe("only some nodes store the template's whole image"),
       copies: z.coerce
         .number()
         .int()
         .min(1)
         .max(MAX_COPIES)
         .optional()
-        .describe("with on_demand: nodes that hold the image whole"),
+        .describe("with on_demand: number of nodes that store the whole image"),
       trust: listOfText
         .optional()
         .describe("peer ids of additional trusted keys, besides the members'"),
@@ -109,9 +109,12 @@ const importBundle = route(
       201: {
         description: "the READY snapshot",
         schema: ImportedView,
-        headers: { Location: "/v1/snapshots/{id} of it" },
+        headers: { Location: "/v1/snapshots/{id} of the snapshot" },
       },
-      200: { description: "it existed already", schema: ImportedView },
+      200: {
+        description: "the cluster already had the template or snapshot",
+        schema: ImportedView,
+      },
     },
   },
   async ({ services }, c, { query }) => {

@@ -26,8 +26,8 @@ const MAX_LEAVE_TIMEOUT_S = 7 * 24 * 3_600;
 const acceptDataLoss = flag
   .optional()
   .describe(
-    "continue even if that node has sandboxes or volumes, the only copy of a snapshot, or a " +
-      "template that no image can make again",
+    "continues even if the node has sandboxes, volumes, the only copy of a snapshot, or a " +
+      "template that cannot be rebuilt from an image",
   );
 const gone = () => new Response(null, { status: 204 });
 
@@ -69,11 +69,13 @@ const acknowledge = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "Acknowledge the reports of what was lost with members, which ends them on all nodes",
+    summary:
+      "Acknowledge the reports of data that was lost with members, which removes the reports " +
+      "on all nodes",
     tag,
     responses: {
       200: {
-        description: "the reports that have ended",
+        description: "the reports that were removed",
         schema: listSchema(named("LossReport", lossReportSchema)),
       },
     },
@@ -159,8 +161,8 @@ const leaveQuery = z
     move: flag
       .optional()
       .describe(
-        "first drain the node, and move away all that only it has; the response comes at the end, " +
-          "and the node's contents have the progress. Safe to repeat",
+        "first drains the node, and moves away all data that no other node has. The response " +
+          "comes at the end; GET /v1/nodes/{id}/contents shows the progress. Safe to repeat",
       ),
     timeout_s: count(1, MAX_LEAVE_TIMEOUT_S)
       .optional()
@@ -183,9 +185,9 @@ const leave = route(
     target: "local",
     ownership: "none",
     summary:
-      "Let this node leave the cluster and restart alone. Unless it was the last member, it keeps only " +
-      "its snapshots of sandboxes. With `force` it leaves even without a quorum, and " +
-      "keeps everything. With `move` it first gives all its data to other nodes",
+      "Let this node leave the cluster and restart alone. Unless it was the last member, it " +
+      "keeps only its snapshots of sandboxes. With `force`, it leaves even without a quorum, " +
+      "and keeps everything. With `move`, it first moves all its data to other nodes",
     tag,
     query: leaveQuery,
     responses: { 202: { description: "the node has left" } },
@@ -224,7 +226,8 @@ const drain = route(
     target: "local",
     ownership: "none",
     summary:
-      "Drain a node: it leads no jobs and gets no new templates, sandboxes or volumes. Or end the draining",
+      "Drain a node, so that it leads no jobs and gets no new templates, sandboxes or " +
+      "volumes, or end the drain",
     tag,
     body: z
       .strictObject({
@@ -233,7 +236,8 @@ const drain = route(
           .boolean()
           .optional()
           .describe(
-            "the node moves its sandboxes and volumes away; its contents have the progress",
+            "also moves the node's sandboxes and volumes away; GET /v1/nodes/{id}/contents " +
+              "shows the progress",
           ),
       })
       .refine(({ drained, move }) => drained || move !== true, {
@@ -256,10 +260,13 @@ const contents = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The sandboxes and volumes of a node, also of one that is down",
+    summary: "The sandboxes and volumes of a node, even if the node is down",
     tag,
     responses: {
-      200: { description: "oldest first", schema: named("NodeContents", nodeContentsSchema) },
+      200: {
+        description: "the node's sandboxes and volumes, oldest first",
+        schema: named("NodeContents", nodeContentsSchema),
+      },
     },
   },
   async ({ services }, c) => json(await services.cluster.contents(param(c))),
@@ -272,7 +279,7 @@ const swarms = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Artifacts that are being distributed, and the share that each node has",
+    summary: "Artifacts that are being distributed, and how much of each the nodes have",
     tag,
     responses: { 200: { description: "the distributions", schema: listSchema(Swarm) } },
   },
@@ -288,7 +295,7 @@ const artifactSwarm = route(
     ownership: "none",
     summary: "The distribution of one artifact",
     tag,
-    responses: { 200: { description: "its distributions", schema: listSchema(Swarm) } },
+    responses: { 200: { description: "the artifact's distributions", schema: listSchema(Swarm) } },
   },
   ({ services }, c) => json({ items: services.artifacts.swarms(param(c)) }),
 );

@@ -26,7 +26,7 @@ const matrix = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Templates by nodes: whether each replica matches the versions on its node",
+    summary: "For each template and node, whether the replica matches the node's versions",
     tag,
     query: z.strictObject({
       ...pageQuery,
@@ -87,7 +87,10 @@ const adopt = route(
       "Assume that replicas of unknown versions were made with the current versions of their nodes",
     tag,
     responses: {
-      200: { description: "the replicas that have adopted them", schema: AdoptedCompatView },
+      200: {
+        description: "the replicas that now have their nodes' versions",
+        schema: AdoptedCompatView,
+      },
     },
   },
   async ({ services }, c) => json(await services.compat.adoptBaseline(param(c), callContext(c))),
@@ -117,7 +120,9 @@ const resume = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Continue after a failure. Does nothing if it has not stopped",
+    summary:
+      "Continue the replacement of stale replicas after a failure. Does nothing unless the " +
+      "replacement has stopped",
     tag,
     responses: { 200: { description: "the current progress", schema: ResnapshotState } },
   },

@@ -18,7 +18,8 @@ export const debugRoute = route(
     }),
     responses: {
       200: {
-        description: "texts by file name; both may change with any release",
+        description:
+          "the text of each file, by file name; names and texts may change with any release",
         schema: z.object({ files: z.record(z.string(), z.string()), missing: z.array(z.string()) }),
       },
     },

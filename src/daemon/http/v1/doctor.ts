@@ -10,7 +10,7 @@ const findingSchema = z.object({
   check: z.string().describe("what was checked, such as disk or quorum; may occur several times"),
   result: z.enum(["ok", "warn", "fail"]),
   detail: z.string(),
-  fix: z.string().optional().describe("how to fix it"),
+  fix: z.string().optional().describe("how to fix the problem"),
 });
 
 export const doctorRoute = route(
@@ -26,7 +26,10 @@ export const doctorRoute = route(
       url: z
         .url({ protocol: /^https?$/, error: "must be a URL such as https://registry.example.com" })
         .optional()
-        .describe("also sends this server a HEAD request, through the node's proxy; needs admin"),
+        .describe(
+          "also sends a HEAD request to this server, through the node's proxy; needs the role " +
+            "`admin`",
+        ),
     }),
     responses: {
       200: {

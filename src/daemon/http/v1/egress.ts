@@ -86,7 +86,7 @@ const requests = route(
     summary: "The sandbox's latest requests to hosts with a secret or an HTTP rule",
     responses: {
       200: {
-        description: "the requests, in the order of their ends",
+        description: "the requests, in the order in which they ended",
         schema: listSchema(named("LoggedRequest", loggedRequestSchema)),
       },
     },

@@ -46,11 +46,12 @@ const events = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Stream of changes. Begins with hello or resync, then sends one event per change",
+    summary:
+      "Stream changes. The first event is `hello` or `resync`, and then each change has one event",
     tag: "events",
     query: z.strictObject({
       types: z.string().max(256).optional().describe("event types, separated by commas"),
-      since: z.string().max(128).optional().describe("as Last-Event-ID"),
+      since: z.string().max(128).optional().describe("same as the header Last-Event-ID"),
     }),
     headers: { "Last-Event-ID": "id of the last received event" },
     responses: { 200: { description: "server-sent events", contentType: "text/event-stream" } },

@@ -10,7 +10,7 @@ export const pathSchema = z
   .max(4_096)
   .refine((path) => path !== "", "must not be empty")
   .refine((path) => !path.includes("\0"), "must not contain a NUL character")
-  .describe("absolute, or from the working folder of commands; ~ is the home of their user");
+  .describe("absolute, or relative to the working folder of commands; ~ is the home of their user");
 
 /** Gives a path the meaning that it has in a command. A relative path needs a running guest. */
 export async function resolvePath(deps: RouteDeps, c: AppContext, path: string): Promise<string> {

@@ -15,7 +15,9 @@ const Change = named(
   z.object({
     type: z
       .enum(["created", "written", "removed", "moved_away", "changed"])
-      .describe("a rename is moved_away and created; changed is about the mode, owner or times"),
+      .describe(
+        "a rename is reported as moved_away and created; changed means a new mode, owner or time",
+      ),
     path: z.string().describe("relative to the watched folder"),
   }),
 );
@@ -63,11 +65,11 @@ export const watchRoute = route(
     tag: "sandboxes",
     query: z.strictObject({
       path: pathSchema,
-      recursive: flag.optional().describe("also watches the folders below it"),
+      recursive: flag.optional().describe("also watches all subfolders"),
     }),
     responses: {
       200: {
-        description: "one event a line; empty events keep the connection open",
+        description: "one event per line; empty events keep the connection open",
         contentType: LINES,
         schema: Event,
       },

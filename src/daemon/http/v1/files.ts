@@ -36,7 +36,7 @@ const read = route(
       path: pathSchema,
       archive: flag
         .optional()
-        .describe("gives a tar archive, whose names begin with the path's last part"),
+        .describe("returns a tar archive, whose names begin with the path's last part"),
     }),
     responses: {
       200: { description: "the bytes, or the archive", contentType: BYTES, orTypes: [TAR] },
@@ -68,7 +68,7 @@ const info = route(
     summary: "One file or folder of a sandbox",
     tag,
     query: z.strictObject({ path: pathSchema }),
-    responses: { 200: { description: "its type, size and owner", schema: File } },
+    responses: { 200: { description: "the file's type, size and owner", schema: File } },
   },
   async (deps, c, { query }) => {
     return json(fileView(await readFiles(deps, c, query.path, (files, path) => files.stat(path))));
@@ -86,7 +86,7 @@ const listFolder = route(
     summary: "The files and folders in a folder of a sandbox",
     tag,
     query: z.strictObject({ path: pathSchema }),
-    responses: { 200: { description: "in the order of their names", schema: listSchema(File) } },
+    responses: { 200: { description: "the entries, ordered by name", schema: listSchema(File) } },
   },
   async (deps, c, { query }) => {
     return json({
@@ -108,7 +108,7 @@ const remove = route(
     summary: "Remove a file of a sandbox, or a folder with everything in it",
     tag,
     query: z.strictObject({ path: pathSchema }),
-    responses: { 204: { description: "it does not exist" } },
+    responses: { 204: { description: "the path no longer exists" } },
   },
   async (deps, c, { query }) => {
     // As rm does, because the working folder is often the root.
@@ -141,14 +141,17 @@ const write = route(
         .optional()
         .describe("the body is a tar archive, plain or gzipped, and the path a folder"),
       create: flag.optional().describe("creates the folder for the archive"),
-      owners: flag.optional().describe("keeps the owners of the archive, whatever `user` says"),
+      owners: flag
+        .optional()
+        .describe("keeps the owners that the archive has, whatever `user` says"),
       user: owner,
       mode: z
         .string()
         .regex(/^[0-7]{3,4}$/, "must be an octal mode such as 644")
         .optional()
         .describe(
-          "octal mode of a single file; by default a new file gets 644, and others keep theirs",
+          "octal mode of a single file; by default a new file gets 644, and an existing file " +
+            "keeps its mode",
         ),
     }),
     upload: { type: BYTES },
@@ -200,7 +203,11 @@ const rename = route(
       "RenameFileRequest",
       z.strictObject({ from: pathSchema, to: pathSchema, user: owner }),
     ),
-    responses: { 204: { description: "it has the new path, whose missing folders were created" } },
+    responses: {
+      204: {
+        description: "the file or folder has the new path; missing parent folders were created",
+      },
+    },
   },
   async (deps, c, { body }) => {
     await changeFiles(deps, c, body.from, async (guest, from) => {

@@ -57,7 +57,8 @@ const volume = route(
     ...common,
     path: "/v1/sandboxes/{id}/volume-server",
     summary:
-      "Let a sandbox respond to FUSE requests from one of its volumes, for the `folder` of another",
+      "Serve one of a sandbox's volumes by FUSE, so that another sandbox can mount the " +
+      "volume through its `folder` route",
     query: z.strictObject({ volume: z.string().max(256), read_only: flag.optional() }),
     responses: { 200: { description: "FUSE responses", contentType: BYTES } },
   },

@@ -23,7 +23,9 @@ const collect = route(
     role: "admin",
     target: "local",
     ownership: "none",
-    summary: "Remove unreferenced artifacts whose grace period is over, now",
+    summary:
+      "Remove the unreferenced artifacts whose grace period is over, without waiting for the " +
+      "next collection",
     tag,
     query: z.strictObject({
       dry_run: flag.optional(),
@@ -33,7 +35,8 @@ const collect = route(
         .max(1_024)
         .optional()
         .describe(
-          "remove only this entry of a dry run, permanently and despite any reason to keep it",
+          "an entry from a dry run. Only that entry is removed, permanently and despite any " +
+            "reason to keep it",
         ),
     }),
     responses: {
@@ -101,9 +104,14 @@ const whyTemplate = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The users of a template or snapshot, and the reasons why it is not ready on a node",
+    summary: "What uses a template or snapshot, and why it is not ready on a node",
     tag,
-    responses: { 200: { description: "its users and its nodes", schema: TemplateWhyView } },
+    responses: {
+      200: {
+        description: "the users of the template or snapshot, and its state on each node",
+        schema: TemplateWhyView,
+      },
+    },
   },
   async ({ services }, c) => json(await services.templates.explain(param(c))),
 );
@@ -115,7 +123,7 @@ const undelete = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Keep an artifact that is about to be removed. Possible until its copies are gone",
+    summary: "Keep an artifact that is about to be removed. This works until its last copy is gone",
     tag,
     responses: { 200: { description: "the artifact", schema: Artifact } },
   },

@@ -53,8 +53,8 @@ const probe = (path: string, summary: string, read: "live" | "ready"): Route =>
       tag,
       query,
       responses: {
-        200: { description: "yes", schema: Health },
-        503: { description: "no", schema: Health },
+        200: { description: "the check has passed", schema: Health },
+        503: { description: "the check has failed", schema: Health },
       },
     },
     ({ health }, c, input) =>

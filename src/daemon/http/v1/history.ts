@@ -10,7 +10,7 @@ const name = z.string().min(1).max(256).optional();
 const range = z
   .enum(HISTORY_RANGES)
   .optional()
-  .describe("hour (default), with a point every 30 s, or day, with one every 10 min");
+  .describe("hour (default), with a point every 30 s, or day, with a point every 10 min");
 const responses = { 200: { description: "the points", schema: named("History", historySchema) } };
 
 const history = route(
@@ -19,7 +19,8 @@ const history = route(
     path: "/v1/history",
     target: "local",
     summary:
-      "What the cluster, a node or a project has used lately. A project's token gets only its own",
+      "Recent resource use of the cluster, a node or a project. A project's token gets only " +
+      "that project's use",
     tag: "nodes",
     query: z.strictObject({
       range,
@@ -37,7 +38,7 @@ const latest = route(
     ...common,
     path: "/v1/history/latest",
     target: "local",
-    summary: "What each node uses now",
+    summary: "The current resource use of each node",
     tag: "nodes",
     responses: {
       200: { description: "one entry per node", schema: named("NodeUseList", nodeUseListSchema) },
@@ -51,7 +52,7 @@ const ofSandbox = route(
     ...common,
     path: "/v1/sandboxes/{id}/history",
     target: "sandbox",
-    summary: "What a sandbox has used of its hosts lately",
+    summary: "A sandbox's recent resource use on its hosts",
     tag: "sandboxes",
     query: z.strictObject({ range }),
     responses,

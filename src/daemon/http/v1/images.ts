@@ -39,7 +39,10 @@ const inspect = route(
     query: z.strictObject({
       as_parent: flag
         .optional()
-        .describe("as for FROM: a local image or template of that name comes first"),
+        .describe(
+          "resolves the name as a Dockerfile's FROM does: the cluster's own image or template " +
+            "comes before a registry",
+        ),
     }),
     body: InspectImage,
     responses: { 200: { description: "the configuration", schema: ImageInspection } },
@@ -81,7 +84,8 @@ const template = route(
     target: "local",
     ownership: "none",
     summary:
-      "Find the template in which commands of an image run, or create it with the role write. It expires when unused",
+      "Find the template that runs an image's commands. With the role `write`, a missing " +
+      "template is created; it expires when unused",
     tag: "templates",
     headers,
     body: named("ImageTemplateRequest", imageTemplateRequestSchema),
@@ -130,7 +134,7 @@ const giveName = route(
     path: "/v1/images",
     role: "write",
     ...local,
-    summary: "Give an image a further name, which another image may have had",
+    summary: "Give an image a further name, taking the name from any image that has it",
     body: named(
       "NameImageRequest",
       z.strictObject({ name: name.describe("REPOSITORY[:TAG]"), image: name }),
@@ -149,13 +153,17 @@ const remove = route(
     path: "/v1/images",
     role: "write",
     ...local,
-    summary: "Remove a name of an image, and with the last name its template",
+    summary: "Remove a name of an image. Removing the last name deletes the image's template",
     query: z.strictObject({
       name,
       force: flag
         .optional()
-        .describe("also all names of an id, and the names of an image that has sandboxes"),
-      all_names: flag.optional().describe("also all names of an id, unless it has sandboxes"),
+        .describe(
+          "for an id, removes all its names; also removes the names of an image that has sandboxes",
+        ),
+      all_names: flag
+        .optional()
+        .describe("for an id, removes all its names, unless the image has sandboxes"),
     }),
     responses: {
       200: { description: "what was removed", schema: named("RemovedImage", removedImageSchema) },

@@ -111,7 +111,9 @@ const events = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Stream of the job's events: snapshot, then job, progress and log, and finally end",
+    summary:
+      "Stream a job's events: first `snapshot`, then `job`, `progress` and `log`, and " +
+      "finally `end`",
     tag,
     headers: { "Last-Event-ID": "id of the last received event" },
     responses: { 200: { description: "server-sent events", contentType: "text/event-stream" } },
@@ -158,7 +160,7 @@ const log = route(
         .min(1)
         .max(256)
         .optional()
-        .describe("only the lines that this node keeps, by its id or address"),
+        .describe("only the lines that one node keeps; the value is that node's id or address"),
     }),
     responses: { 200: { description: "the lines", schema: logPage } },
   },
@@ -172,7 +174,7 @@ const cancel = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Cancel the job. It ends FAILED",
+    summary: "Cancel a job, which then ends as FAILED",
     tag,
     responses: { 202: { description: "the job, which is being cancelled", schema: Job } },
   },

@@ -27,13 +27,16 @@ export const leaseRoute = route(
     target: "sandbox",
     ownership: "sandbox",
     ...guestRoute,
-    summary: "Give a stopped sandbox a guest without its command, until the request's body ends",
+    summary:
+      "Boot a stopped sandbox without its command, and keep it running until the request's " +
+      "body ends",
     tag: "sandboxes",
     upload: { type: BYTES, interactive: true },
     responses: {
       200: {
         description:
-          "blank events while the guest runs; the last lease's response ends after the guest",
+          "empty events while the guest runs; the response to the last lease ends when the " +
+          "guest has stopped",
         contentType: LINES,
         schema: z.object({}),
       },

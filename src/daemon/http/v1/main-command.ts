@@ -36,17 +36,19 @@ const signal = route(
 
 const waitQuery = z.strictObject({
   timeout_s: count(0, 600).optional().describe(`default: ${DEFAULT_WAIT_S}`),
-  deleted: flag.optional().describe("waits for its deletion"),
+  deleted: flag.optional().describe("waits for the sandbox's deletion"),
   after: z
     .string()
     .max(64)
     .optional()
     .describe(
-      "waits until its main command has another end than the one of this time, or any for `none`; `now` stands for its last end",
+      "waits for a new end of the main command instead. The value is the time of the last end " +
+        "that the caller knows, `none` if the command has never ended, or `now` for its latest " +
+        "end",
     ),
   follow: flag
     .optional()
-    .describe("gives two lines: the sandbox at once, and again when the wait is over"),
+    .describe("returns two lines: the sandbox at once, and again when the wait is over"),
 });
 
 const findEndTime = (sandbox: SandboxInfo): string => findMainEnd(sandbox)?.at ?? "none";
@@ -66,7 +68,9 @@ const wait = route(
     query: waitQuery,
     responses: {
       200: {
-        description: "the sandbox; with another status, repeat the request",
+        description:
+          "the sandbox; if the wait has timed out, it lacks the awaited status, so repeat " +
+          "the request",
         schema: Sandbox,
         orTypes: [LINES],
       },

@@ -26,7 +26,8 @@ const sandbox = route(
     mayOmitBody: true,
     responses: {
       200: {
-        description: "the sandbox on its new node; after an error it stays where it was",
+        description:
+          "the sandbox on its new node; after an error, the sandbox stays on its old node",
         schema: named("MovedSandbox", movedSandboxSchema.extend({ sandbox: Sandbox })),
       },
     },
@@ -46,13 +47,13 @@ const recover = route(
     // The sandbox's node is lost.
     target: "local",
     ownership: "none",
-    summary: "Give a durable sandbox of a lost node to another node, as of its last checkpoint",
+    summary: "Continue a lost node's durable sandbox on another node, from its last checkpoint",
     tag: "sandboxes",
     body: recoverRequestSchema,
     mayOmitBody: true,
     responses: {
       200: {
-        description: "another node has the sandbox; one that was running is PAUSED",
+        description: "another node has the sandbox; a sandbox that was running is now PAUSED",
         schema: named("RecoveredSandbox", recoveredSandboxSchema),
       },
     },
@@ -68,13 +69,13 @@ const volume = route(
     role: "write",
     target: "volume",
     ownership: "none",
-    summary: "Move a volume that no sandbox has to another node",
+    summary: "Move a volume to another node. No sandbox may have it attached",
     tag: "volumes",
     body: Move,
     mayOmitBody: true,
     responses: {
       200: {
-        description: "the volume on its new node; after an error it stays where it was",
+        description: "the volume on its new node; after an error, the volume stays on its old node",
         schema: named("MovedVolume", movedVolumeSchema.extend({ volume: Volume })),
       },
     },

@@ -74,12 +74,16 @@ const remove = route(
     path: "/v1/networks/{name}",
     role: "use",
     ...local,
-    summary: "Delete a network that has no sandboxes, or with its sandboxes",
+    summary:
+      "Delete a network. It must be empty, unless its sandboxes are deleted or disconnected too",
     query: z.strictObject({
       disconnect: ownerFilterSchema.describe(
-        "CLIENT or CLIENT:ID: sandboxes of this `owner` whose main command does not run lose the network",
+        "CLIENT or CLIENT:ID: first disconnects the sandboxes of this `owner` whose main " +
+          "command does not run",
       ),
-      with_sandboxes: flag.optional().describe("first delete its sandboxes, with their disks"),
+      with_sandboxes: flag
+        .optional()
+        .describe("first deletes the network's sandboxes, with their disks"),
     }),
     responses: { 204: { description: "deleted" } },
   },
@@ -96,7 +100,7 @@ const change = (operation: "pause" | "resume", verb: string) =>
       path: `/v1/networks/{name}/${operation}`,
       role: "use",
       ...local,
-      summary: `${verb} the sandboxes of a network, and of the networks that they connect it to`,
+      summary: `${verb} the sandboxes of a network, and of the networks that shared members connect to it`,
       responses: { 204: { description: "done" } },
     },
     ({ services }, c) => services.networks[operation](param(c, "name"), callContext(c)).then(done),
@@ -109,7 +113,8 @@ const fork = route(
     role: "use",
     ...local,
     summary:
-      "Copy a network and those connected to it, with their running sandboxes and open connections",
+      "Copy a network and the networks that shared members connect to it, with their running " +
+      "sandboxes and open connections",
     body: named("ForkNetworkRequest", forkNetworkSchema),
     responses: { 201: { description: "the new networks", schema: listSchema(Network) } },
   },
@@ -139,7 +144,7 @@ const leave = route(
     method: "delete",
     ...ofSandbox,
     summary: "Take a sandbox out of a network",
-    responses: { 204: { description: "it is no member" } },
+    responses: { 204: { description: "the sandbox is no longer a member" } },
   },
   ({ services }, c) => {
     c.set("object", param(c, "network"));

@@ -34,8 +34,14 @@ function describeResponse(spec: ResponseSpec) {
 function requestHeaders(spec: RouteSpec): z.ZodObject {
   const changes = spec.method !== "get" && spec.role !== "read";
   const common: Record<string, string> = {
-    "X-Request-Id": "returned in the response, and written to logs and audit rows",
-    ...(changes ? { "Idempotency-Key": "the same key gets the same response for 24 hours" } : {}),
+    "X-Request-Id":
+      "id of the request; it is returned in the response, and written to logs and audit rows",
+    ...(changes
+      ? {
+          "Idempotency-Key":
+            "a repeated request with the same key gets the same response, for 24 hours",
+        }
+      : {}),
   };
   const all = Object.entries({ ...common, ...spec.headers });
   return z.object(
@@ -123,15 +129,16 @@ export function openApiDocument(version: string): Record<string, unknown> {
     type: "http",
     scheme: "bearer",
     description:
-      "Access token, needed over TCP as soon as there are any. With only `api_token_file`, reads " +
-      "work without it, but show values of environment variables and annotations as " +
+      "Access token. Requests over TCP need a token once the cluster has any. With only " +
+      "`api_token_file`, reads work without a token, but show the values of environment " +
+      "variables and annotations as " +
       `"${REDACTED}".`,
   });
   app.openAPIRegistry.registerComponent("securitySchemes", "apiKey", {
     type: "apiKey",
     in: "header",
     name: "X-API-Key",
-    description: "the same token",
+    description: "The access token, as an alternative to the Authorization header.",
   });
   for (const route of ROUTES) register(app, route);
   const info = {

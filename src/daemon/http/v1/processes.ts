@@ -36,7 +36,7 @@ const readPid = (c: AppContext): number => {
   throw new AppError("invalid_request", "a process is named by its number");
 };
 
-const streamed = { 200: { description: "one event a line", contentType: LINES, schema: Event } };
+const streamed = { 200: { description: "one event per line", contentType: LINES, schema: Event } };
 
 const start = route(
   {
@@ -101,11 +101,11 @@ const input = route(
     target: "sandbox",
     ownership: "sandbox",
     ...guestRoute,
-    summary: "Send the body to a process as input, while it arrives",
+    summary: "Stream the request's body to a process as its input",
     tag,
     query: z.strictObject({ end: flag.optional().describe("ends the input after the body") }),
     upload: { type: BYTES, interactive: true },
-    responses: { 204: { description: "the process has taken it, or has ended" } },
+    responses: { 204: { description: "the process has read the input, or has ended" } },
   },
   async (deps, c, { query }) => {
     const process = await requireGuests(deps, c).process(param(c), readPid(c));
@@ -126,7 +126,7 @@ const change = route(
     summary: "Send a signal to a process, or change the size of its terminal",
     tag,
     body: named("ChangeProcessRequest", changeProcessSchema),
-    responses: { 204: { description: "it was sent" } },
+    responses: { 204: { description: "the signal or the new size was sent" } },
   },
   async (deps, c, { body }) => {
     const process = await requireGuests(deps, c).process(param(c), readPid(c));
@@ -147,7 +147,10 @@ const kill = route(
     summary: "Kill a process and everything that it has started",
     tag,
     responses: {
-      204: { description: "they are killed, or will be when the sandbox resumes, or had ended" },
+      204: {
+        description:
+          "the processes were killed, had already ended, or will be killed when the sandbox resumes",
+      },
     },
   },
   async (deps, c) => {

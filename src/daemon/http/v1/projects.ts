@@ -12,7 +12,7 @@ const list = route(
     method: "get",
     path: "/v1/projects",
     role: "read",
-    summary: "Projects by name. A project's token gets only its own",
+    summary: "Projects by name. A project's token gets only its own project",
     responses: { 200: { description: "the projects", schema: Projects } },
   },
   ({ services }) => json({ items: services.projects.list() }),
@@ -52,7 +52,8 @@ const change = route(
     method: "put",
     path: "/v1/projects/{name}",
     role: "admin",
-    summary: "Change the settings of a project. Those that the request lacks stay",
+    summary:
+      "Change the settings of a project. Settings that the request leaves out keep their values",
     body: ChangeProject,
     responses: { 200: { description: "the project", schema: Project } },
   },

@@ -17,11 +17,11 @@ const apply = route(
     tag: "retention",
     query: z.strictObject({
       dry_run: flag.optional(),
-      keep_last: count(0, 1_000).optional().describe("replaces the configured value"),
+      keep_last: count(0, 1_000).optional().describe("overrides the setting retention_keep_last"),
       unused_ttl: duration("0s, 15m or 720h")
         .transform(durationMs)
         .optional()
-        .describe("replaces the configured value, for example 720h"),
+        .describe("overrides the setting retention_unused_ttl, for example 720h"),
     }),
     responses: {
       200: {

@@ -26,7 +26,9 @@ const listOfSnapshot = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "Sandboxes that use a snapshot or template now, from all nodes: all, or one page",
+    summary:
+      "The refs of the sandboxes that use a snapshot or template, from all nodes. A ref " +
+      "prevents its deletion",
     tag,
     query: z.strictObject(pageQuery),
     responses: { 200: { description: "the active refs", schema: refList } },
@@ -45,7 +47,7 @@ const ofOne = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The newest active ref of a sandbox, from any node",
+    summary: "A sandbox's newest active ref to its template or snapshot, from any node",
     tag,
     query: z.strictObject(ofSandbox),
     responses: { 200: { description: "the ref", schema: RuntimeRefView } },
@@ -105,7 +107,8 @@ const observe = route(
     target: "local",
     ownership: "none",
     summary:
-      "Report the sandboxes that another runtime has on this node, or why it can't list them",
+      "Report the sandboxes that another runtime has on this node, or the error that " +
+      "prevents listing them",
     tag,
     body: ObservedRefsBody,
     responses: {

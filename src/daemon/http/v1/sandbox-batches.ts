@@ -68,7 +68,7 @@ const batch = route(
     body: named("RunBatchRequest", runBatchSchema),
     responses: {
       200: {
-        description: "one event a line",
+        description: "one event per line",
         contentType: LINES,
         schema: named("BatchEvent", batchEventSchema),
       },

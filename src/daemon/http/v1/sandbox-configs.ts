@@ -17,7 +17,8 @@ export const Config = named(
   "SandboxConfig",
   sandboxConfigSchema.extend({
     sandbox: Sandbox.optional().describe(
-      "its state at that moment; absent in lists, and if the node does not send it",
+      "the sandbox's state when the configuration was read; absent in lists, and if the node " +
+        "does not send it",
     ),
   }),
 );
@@ -37,7 +38,7 @@ const one = route(
     ownership: "sandbox",
     tag,
     summary: "The variables, main command and options of a sandbox, and its last health checks",
-    responses: { 200: { description: "as they are stored", schema: Config } },
+    responses: { 200: { description: "the stored configuration", schema: Config } },
   },
   (deps, c) => json(readConfigAndState(deps, c)),
 );
@@ -60,7 +61,8 @@ const many = route(
     }),
     responses: {
       200: {
-        description: "without the sandboxes that the node lacks, or cannot describe now",
+        description:
+          "the configurations; sandboxes that the node lacks or cannot describe now are left out",
         schema: listSchema(
           z.object({
             sandbox_id: z.string(),

@@ -13,7 +13,7 @@ import { ALIVE_MS, LINES, requireGuests } from "./guest-routes.ts";
 import { LogReader } from "./log-reader.ts";
 
 const logQuery = z.strictObject({
-  follow: flag.optional().describe("streams what comes later, too"),
+  follow: flag.optional().describe("also streams later output"),
   tail: count(0, 1_000_000_000).optional().describe("begins with this many last lines"),
   from: count(0, Number.MAX_SAFE_INTEGER)
     .optional()
@@ -22,7 +22,9 @@ const logQuery = z.strictObject({
     .optional()
     .describe("skips output before this Unix time"),
   kernel: flag.optional().describe("false leaves out the kernel's messages"),
-  events: flag.optional().describe("gives one event a line, with the source and time of the bytes"),
+  events: flag
+    .optional()
+    .describe("returns one event per line, with the source and time of the bytes"),
 });
 type LogQuery = z.output<typeof logQuery>;
 
@@ -137,8 +139,9 @@ const log = route(
     responses: {
       200: {
         description:
-          "the kept output. An event has `source` (stdout, stderr or kernel), `at`, `position` " +
-          "and `bytes` in base64; the first blank event follows what was written before the request",
+          "the stored output. An event has `source` (stdout, stderr or kernel), `at`, " +
+          "`position` and `bytes` in base64. The first empty event marks the end of what was " +
+          "written before the request",
         contentType: "text/plain",
         orTypes: [LINES],
       },

@@ -50,7 +50,7 @@ const run = route(
     target: "local",
     ownership: "none",
     summary:
-      "Start a sandbox from a template's snapshot: on this node if it can, unless `node` says otherwise",
+      "Start a sandbox from a template or snapshot. By default it starts on this node if possible",
     tag,
     body: RunSandbox,
     responses: { 201: isRunning("the sandbox is running") },
@@ -66,15 +66,21 @@ const run = route(
 
 const ended = flag
   .optional()
-  .describe("includes those that were deleted within the last day, with the reason of their end");
+  .describe(
+    "includes the sandboxes that were deleted within the last day, with the reason of their end",
+  );
 const unanswered = z.array(z.object({ node_id: z.string(), reason: z.string() })).optional();
 const word = z.string().min(1).max(256);
 const listQuery = z.strictObject({
   all: ended,
   cluster: flag
     .optional()
-    .describe("those of all nodes; those of the nodes in `unanswered` are `unreachable`"),
-  node: word.optional().describe("those of this member, whichever node is asked"),
+    .describe(
+      "lists the sandboxes of all nodes; those of a node in `unanswered` have `unreachable`",
+    ),
+  node: word
+    .optional()
+    .describe("only the sandboxes of this member, whichever node gets the request"),
   status: z
     .string()
     .transform((text) => text.toUpperCase().split(","))
@@ -83,11 +89,16 @@ const listQuery = z.strictObject({
     .describe("one or more, separated by commas"),
   label: z.string().max(4_608).optional().describe("KEY or KEY=VALUE; repeat it for more"),
   owner: ownerFilterSchema,
-  template: word.optional().describe("id of the template or snapshot that they run on"),
+  template: word
+    .optional()
+    .describe("only the sandboxes that run on the template or snapshot with this id"),
   name: word.optional(),
-  project: word.optional().describe("only those that this project owns"),
+  project: word.optional().describe("only the objects that this project owns"),
   started_after: z.iso.datetime({ offset: true }).optional(),
-  order: z.enum(["newest", "oldest"]).optional().describe("which come first; newest by default"),
+  order: z
+    .enum(["newest", "oldest"])
+    .optional()
+    .describe("which sandboxes come first; default: the newest"),
   ...pageQuery,
 });
 
@@ -163,7 +174,7 @@ const stats = route(
     ownership: "none",
     summary: "What a sandbox uses: processors, memory, disk and network",
     tag,
-    responses: { 200: { description: "as of now", schema: Stats } },
+    responses: { 200: { description: "the current resource use", schema: Stats } },
   },
   async ({ services }, c) => json(await services.sandboxes.stats(param(c))),
 );
@@ -192,7 +203,7 @@ const resume = route(
     role: "use",
     target: "sandbox",
     ownership: "sandbox",
-    summary: "Let a paused sandbox continue, or give a running one more time",
+    summary: "Resume a paused sandbox, or extend the timeout of a running sandbox",
     tag,
     body: ResumeSandbox,
     mayOmitBody: true,
@@ -316,12 +327,14 @@ const remove = route(
     target: "sandbox",
     deletesTarget: true,
     ownership: "sandbox",
-    summary: "End a sandbox",
+    summary: "Delete a sandbox",
     tag,
     query: z.strictObject({
       volumes: flag
         .optional()
-        .describe("also deletes its anonymous volumes, unless another sandbox needs them"),
+        .describe(
+          "also deletes the sandbox's anonymous volumes, unless another sandbox needs them",
+        ),
     }),
     responses: { 204: { description: "the sandbox was deleted" } },
   },
@@ -338,7 +351,7 @@ const network = route(
     role: "use",
     target: "sandbox",
     ownership: "sandbox",
-    summary: "Replace the rules for what a running sandbox may reach",
+    summary: "Replace a running sandbox's network rules",
     tag,
     body: named("NetworkConfig", networkConfigSchema),
     responses: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },

@@ -128,7 +128,9 @@ export const Packages = z
     SPDXID: spdxText,
     name: spdxText,
     documentNamespace: spdxText,
-    comment: spdxText.optional().openapi({ description: "what could not be listed" }),
+    comment: spdxText
+      .optional()
+      .openapi({ description: "says which packages could not be listed" }),
     creationInfo: z.looseObject({ created: spdxText, creators: z.array(spdxText) }),
     packages: z.array(
       z.looseObject({

@@ -78,7 +78,7 @@ const list = route(
       snapshot_id: z.string().max(256).optional().describe("only the snapshot with this id or tag"),
       sandbox_id: z.string().max(256).optional().describe("only snapshots of this sandbox"),
       name: z.string().max(256).optional().describe("only snapshots with this display name"),
-      project: z.string().max(256).optional().describe("only those that this project owns"),
+      project: z.string().max(256).optional().describe("only the objects that this project owns"),
       status: z
         .string()
         .max(64)
@@ -131,7 +131,9 @@ const deliver = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Deliver a snapshot to other nodes. Responds when they can start a sandbox from it",
+    summary:
+      "Deliver a snapshot to other nodes. Responds when they can start a sandbox from the " +
+      "snapshot",
     tag,
     body: DeliverSnapshot,
     responses: {
@@ -149,12 +151,14 @@ const setCopies = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Keep a snapshot on a number of nodes. Responds when they have it, or as many as can",
+    summary:
+      "Keep a snapshot on a number of nodes. Responds when that many nodes have it, or as " +
+      "many as possible",
     tag,
     body: named("SnapshotCopiesRequest", snapshotCopiesSchema),
     responses: {
       200: {
-        description: "the nodes that hold it, and why there are fewer than requested",
+        description: "the nodes that store the snapshot, and why there are fewer than requested",
         schema: named(
           "SnapshotCopies",
           z.object({
@@ -182,9 +186,11 @@ const renew = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Restart the time after which an unused snapshot expires",
+    summary: "Restart the countdown to an unused snapshot's expiry",
     tag,
-    responses: { 204: { description: "its expire_after_s, if it has one, counts from now" } },
+    responses: {
+      204: { description: "the snapshot's expire_after_s, if it has one, counts from now" },
+    },
   },
   async ({ services }, c) => {
     await services.snapshots.renew(param(c));

@@ -150,7 +150,9 @@ const redo = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Make replicas again. Existing ones stay in service until the new ones are ready",
+    summary:
+      "Make a template's replicas again. The old replicas stay in service until the new ones " +
+      "are ready",
     tag,
     body: RedoTemplate,
     headers: {
@@ -185,8 +187,8 @@ const list = route(
       status: statusQuery([...TEMPLATE_STATUSES, "RUNNING"]).optional(),
       label: z.string().max(512).optional().describe("KEY or KEY=VALUE"),
       text: z.string().max(256).optional().describe("part of the id, name or image"),
-      project: z.string().max(256).optional().describe("only those that this project owns"),
-      kind: z.enum(["template", "snapshot"]).optional().describe("without it, both are listed"),
+      project: z.string().max(256).optional().describe("only the objects that this project owns"),
+      kind: z.enum(["template", "snapshot"]).optional().describe("default: both kinds"),
     }),
     responses: { 200: { description: "one page of templates", schema: pageSchema(Template) } },
   },
@@ -228,7 +230,7 @@ const request = route(
     role: "read",
     target: "local",
     ownership: "none",
-    summary: "The stored create request, with a fresh request id",
+    summary: "The template's stored create request, with a fresh request id",
     tag,
     responses: { 200: { description: "the request", schema: SandboxRequestBody } },
   },

@@ -32,7 +32,8 @@ const create = route(
     ownership: "none",
     replayable: false,
     summary:
-      "Create an access token. From the first one on, requests over TCP need a token at every node",
+      "Create an access token. Once the first token exists, requests over TCP need a token " +
+      "at every node",
     tag,
     body: CreateAccessToken,
     responses: { 201: { description: "the token, shown once", schema: CreatedAccessToken } },
@@ -68,7 +69,7 @@ const reset = route(
     target: "local",
     ownership: "none",
     replayable: false,
-    summary: "Delete all access tokens, so that everything is as before the first one",
+    summary: "Delete all access tokens, so that access works as it did before the first token",
     tag,
     responses: { 204: { description: "there are no access tokens" } },
   },
@@ -99,7 +100,7 @@ const self = route(
             templates: z
               .array(z.string())
               .optional()
-              .describe("with the role use: patterns of the templates that it may run"),
+              .describe("with the role `use`: patterns of the templates that the token may run"),
           }),
         ),
       },

@@ -38,17 +38,22 @@ const tunnel = route(
     target: "sandbox",
     ownership: "sandbox",
     ...guestRoute,
-    summary: "Connect to a port of a sandbox: both bodies stream at the same time",
+    summary:
+      "Connect to a port of a sandbox. The request's and the response's body stream at the " +
+      "same time",
     query: z.strictObject({
       from: z
         .enum(["loopback", "outside"])
         .optional()
-        .describe("where the server sees its client; default: loopback"),
+        .describe(
+          "where the client appears to come from, for the server in the sandbox; default: loopback",
+        ),
       protocol: z
         .enum(["tcp", "udp"])
         .optional()
         .describe(
-          "udp: each datagram follows its length plus 8 and a client's number, as uint32le",
+          "udp: each datagram is preceded by two uint32le values: its length plus 8, and a " +
+            "number that identifies the client",
         ),
     }),
     tag: "sandboxes",

@@ -118,10 +118,11 @@ const remove = route(
     ownership: "none",
     summary: "Delete an upload on all nodes, unless an active build needs it",
     tag,
-    query: projectQuery("the project that has uploaded it; default: that of the token"),
+    query: projectQuery("the project that owns the upload; default: the token's project"),
     responses: {
       200: {
-        description: "it is deleted; a copy on a node that did not respond goes within a day",
+        description:
+          "the upload was deleted; a node that did not respond deletes its copy within a day",
         schema: uploadListSchema.pick({ unanswered: true }),
       },
     },
@@ -144,7 +145,9 @@ const get = route(
     ownership: "none",
     summary: "Whether a node has the upload, so that it need not be sent again",
     tag,
-    responses: { 200: { description: "it is there", schema: z.object({ sha256: z.string() }) } },
+    responses: {
+      200: { description: "the upload exists", schema: z.object({ sha256: z.string() }) },
+    },
   },
   async (deps, c) => {
     const hash = hashIn(c);

@@ -29,20 +29,22 @@ const report = route(
   {
     ...common,
     path: "/v1/usage",
-    summary: "What projects have consumed on all nodes. A project's token gets only its own",
+    summary:
+      "What projects have consumed on all nodes. A project's token gets only its own " +
+      "project's usage",
     query: z.strictObject({
       project: z
         .string()
         .min(1)
         .max(256)
         .optional()
-        .describe("only this project, which may be deleted"),
+        .describe("only this project; it may be a deleted project"),
       since: time.describe("an age such as 2h or 7d, or a date; default: the start of the month"),
       until: time.describe("an age or a date; default: now"),
       period: z
         .enum(USAGE_PERIODS)
         .optional()
-        .describe("one row for each of these, in UTC; default: total"),
+        .describe("the period that each row covers, in UTC; default: total"),
       format: z.enum(["json", "csv"]).optional(),
     }),
     responses: {

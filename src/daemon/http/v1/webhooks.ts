@@ -151,7 +151,7 @@ const retry = route(
     ownership: "none",
     summary: "Retry the waiting events now, without their backoff",
     tag,
-    responses: { 204: { description: "they are tried now" } },
+    responses: { 204: { description: "the events are being retried" } },
   },
   async (deps, c) => {
     await requireWebhooks(deps).change(param(c, "name"), {});

@@ -37,8 +37,13 @@ export const containerLimitsSchema = z
       .number()
       .int()
       .min(6 * 2 ** 20, "must be at least 6 MiB")
-      .describe("memory.max"),
-    cpu_millis: z.number().int().min(10).max(64_000).describe("cpu.max; 1000 is one processor"),
+      .describe("memory.max of the container's cgroup"),
+    cpu_millis: z
+      .number()
+      .int()
+      .min(10)
+      .max(64_000)
+      .describe("cpu.max of the container's cgroup; 1000 is one processor"),
   })
   .partial();
 export type ContainerLimits = z.infer<typeof containerLimitsSchema>;
@@ -53,7 +58,7 @@ export const guestOptionsSchema = z
         /^(?!(00:){5}00)[0-9a-f][02468ace](:[0-9a-f]{2}){5}$/,
         "must be a unicast address such as 02:42:ac:11:00:02",
       )
-      .describe("of eth0"),
+      .describe("MAC address of eth0"),
     hosts: z
       .array(z.strictObject({ name: word, address }))
       .max(128)
@@ -65,7 +70,9 @@ export const guestOptionsSchema = z
       .array(
         z.strictObject({
           path: folder,
-          options: word.optional().describe("as for mount; default: noexec,nosuid,nodev"),
+          options: word
+            .optional()
+            .describe("options as for mount(8); default: noexec,nosuid,nodev"),
         }),
       )
       .max(32)
@@ -81,7 +88,9 @@ export const guestOptionsSchema = z
       .min(LOG_BYTES.min)
       .max(LOG_BYTES.max)
       .describe("size of the log; default: 2 MiB"),
-    log_blocking: z.boolean().describe("while the daemon is down, output waits and is not dropped"),
+    log_blocking: z
+      .boolean()
+      .describe("while the daemon is down, the command blocks instead of losing output"),
     read_only: z.boolean().describe("mounts the root file system read-only"),
     writable_folders: z
       .array(folder)
@@ -94,23 +103,34 @@ export const guestOptionsSchema = z
         (all) => new Set(all.map(({ path }) => path)).size === all.length,
         "must not have a path twice",
       )
-      .describe("served by a client through `folder`; the main command waits for them"),
+      .describe(
+        "folders that a client serves through POST /v1/sandboxes/{id}/folder; the main command " +
+          "starts when they are mounted",
+      ),
     fill_volumes: z
       .boolean()
-      .describe("an empty volume gets the files and owner of its folder in the image"),
-    ulimits: z.array(ulimitSchema).max(ULIMIT_NAMES.length).describe("of commands; -1: no limit"),
+      .describe(
+        "an empty volume gets the files and the owner that the image has at the mount's path",
+      ),
+    ulimits: z
+      .array(ulimitSchema)
+      .max(ULIMIT_NAMES.length)
+      .describe("resource limits of commands; -1: no limit"),
     pids_limit: z
       .number()
       .int()
       .min(1)
       .max(4_194_304)
-      .describe("processes and threads of all commands"),
+      .describe("maximum number of processes and threads of all commands together"),
     container: containerLimitsSchema
       .extend({
         init: z.boolean().optional().describe("process 1 is an init that runs the command"),
       })
-      .describe("makes the main command process 1, in a cgroup whose limits give the default size"),
-    groups: z.array(word).max(64).describe("further groups of commands, by name or number"),
+      .describe(
+        "runs the main command as process 1 in a cgroup; the cgroup's limits determine the " +
+          "sandbox's default size",
+      ),
+    groups: z.array(word).max(64).describe("supplementary groups of commands, by name or number"),
     sysctls: z.record(
       z
         .string()

@@ -44,8 +44,11 @@ export const attachmentEventSchema = processEventSchema.extend({
       position: z
         .number()
         .optional()
-        .describe("of the next byte of output; absent if the guest cannot continue an attachment"),
+        .describe(
+          "position of the next byte of output; absent if the guest cannot continue after a " +
+            "lost connection",
+        ),
     })
     .optional(),
-  input_taken: z.number().optional().describe("bytes of input that the process has got"),
+  input_taken: z.number().optional().describe("bytes of input that the process has received"),
 });

@@ -6,7 +6,7 @@ import { MAX_PROBE_TIMEOUT_MS, PROBE_DEFAULTS } from "./probe-defaults.ts";
 /** Programs beside an idle main process. Each is a command for the image's `/bin/sh`. */
 export const guestStartSchema = z.looseObject({
   command: z.string().optional(),
-  ready: z.string().optional().describe("repeated until it exits with 0"),
+  ready: z.string().optional().describe("command that is repeated until it exits with 0"),
 });
 
 export const httpProbeSchema = z.strictObject({
@@ -14,7 +14,9 @@ export const httpProbeSchema = z.strictObject({
   path: textSchema
     .startsWith("/")
     .optional()
-    .describe("must respond with a status from 200 to 399; if absent, any response is enough"),
+    .describe(
+      "path that must respond with a status from 200 to 399; without a path, any response is enough",
+    ),
   timeout_ms: z
     .number()
     .int()

@@ -21,13 +21,14 @@ const SANDBOX_END_REASONS = [
 export const sandboxEndSchema = z.looseObject({
   reason: z.enum(SANDBOX_END_REASONS),
   exit_code: z.number().int().optional(),
-  signal: z.number().int().optional().describe("the signal that killed its command"),
+  signal: z.number().int().optional().describe("the signal that killed the sandbox's command"),
   detail: z.string().max(4_096).optional(),
   exceeded: z
     .string()
     .optional()
     .describe(
-      "the node has stopped it because it wrote beyond `disk_quota`, its project's limit, or into `disk_reserve`, the node's last free space",
+      "present if the node stopped the sandbox for writing too much: `disk_quota` is the " +
+        "project's quota, and `disk_reserve` is the node's last free space",
     ),
   at: z.string(),
 });

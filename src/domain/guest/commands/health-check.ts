@@ -8,17 +8,21 @@ const milliseconds = z
   .max(2 ** 31 - 1);
 
 export const healthCheckSchema = z.object({
-  command: z.array(z.string().max(65_536)).min(1).max(256).describe("exits with 0 if all is well"),
+  command: z.array(z.string().max(65_536)).min(1).max(256).describe("exit code 0 means healthy"),
   interval_ms: milliseconds.optional().describe("default: 30 s"),
   timeout_ms: milliseconds.optional().describe("default: 30 s"),
-  start_period_ms: milliseconds.optional().describe("failures do not count for this long"),
-  start_interval_ms: milliseconds.optional().describe("within the start period; default: 5 s"),
+  start_period_ms: milliseconds
+    .optional()
+    .describe("time after the start in which failed checks do not count"),
+  start_interval_ms: milliseconds
+    .optional()
+    .describe("interval during the start period; default: 5 s"),
   retries: z
     .number()
     .int()
     .min(1)
     .optional()
-    .describe("failures in a row that make it unhealthy; default: 3"),
+    .describe("number of failed checks in a row after which the sandbox is unhealthy; default: 3"),
 });
 export type HealthCheck = z.infer<typeof healthCheckSchema>;
 
@@ -31,11 +35,11 @@ export const healthLogSchema = z.object({
       z.object({
         started_at: z.string(),
         ended_at: z.string(),
-        exit_code: z.number().describe("-1 if it did not start, or took too long"),
+        exit_code: z.number().describe("-1 if the check did not start, or took too long"),
         output: z.string(),
       }),
     )
-    .describe("the last five since its node's daemon has started"),
+    .describe("the last five checks since the node's daemon started"),
 });
 export type HealthLog = z.infer<typeof healthLogSchema>;
 

@@ -24,21 +24,26 @@ export const mainRequestSchema = startProcessSchema
   .extend({
     stop_signal: signalSandboxSchema.shape.signal
       .optional()
-      .describe("begins a stop; default: SIGTERM"),
+      .describe("signal that a stop sends first; default: SIGTERM"),
     stop_grace_s: graceSchema.optional().describe("default of grace_s in a stop"),
     health_check: healthCheckSchema.optional(),
   });
 export type MainRequest = z.infer<typeof mainRequestSchema>;
 
 export const mainStateSchema = z.looseObject({
-  pending: z.boolean().optional().describe("it has not been started since the sandbox's last boot"),
-  started_at: z.string().optional().describe("its last start"),
-  earlier_end: sandboxEndSchema.optional().describe("how it ended before the sandbox's last boot"),
+  pending: z
+    .boolean()
+    .optional()
+    .describe("the main command has not been started since the sandbox's last boot"),
+  started_at: z.string().optional().describe("when the main command was last started"),
+  earlier_end: sandboxEndSchema
+    .optional()
+    .describe("how the main command ended before the sandbox's last boot"),
   error: z
     .object({ code: z.string(), detail: z.string() })
     .optional()
-    .describe("why it could not be started"),
-  health: healthStatusSchema.optional().describe("present if it has a health check"),
+    .describe("why the main command could not be started"),
+  health: healthStatusSchema.optional().describe("present if the main command has a health check"),
 });
 export type MainState = z.infer<typeof mainStateSchema>;
 
@@ -48,7 +53,7 @@ export const mainCommandSchema = mainRequestSchema
     long: z
       .looseObject({ command: z.array(z.string()).min(1) })
       .optional()
-      .describe("replaces `command` if that is too long for its field"),
+      .describe("holds the whole command if it is too long for the field `command`"),
   })
   .loose();
 type MainCommand = z.infer<typeof mainCommandSchema>;

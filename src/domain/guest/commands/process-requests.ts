@@ -16,16 +16,26 @@ export const startProcessSchema = z.strictObject({
   command: z
     .array(z.string())
     .min(1)
-    .describe("the program and its arguments: each below 128 KiB, and with all variables 2 MiB"),
+    .describe(
+      "the program and its arguments; each must be below 128 KiB, and together with the " +
+        "environment they may have 2 MiB",
+    ),
   env: environmentSchema.optional().describe("added to the sandbox's environment"),
   user: z
     .string()
     .max(256)
     .optional()
-    .describe("name or number, optionally with :group; the template's by default"),
-  working_dir: z.string().max(4_096).optional().describe("the template's by default"),
-  stdin: z.boolean().optional().describe("whether input follows; without it there is none"),
-  terminal: terminalSchema.optional().describe("runs it in a terminal of this size"),
+    .describe("name or number, optionally with :group; default: the template's user"),
+  working_dir: z
+    .string()
+    .max(4_096)
+    .optional()
+    .describe("default: the template's working directory"),
+  stdin: z
+    .boolean()
+    .optional()
+    .describe("keeps the command's standard input open; otherwise the command gets no input"),
+  terminal: terminalSchema.optional().describe("runs the command in a terminal of this size"),
   timeout_s: z
     .number()
     .positive()
@@ -39,9 +49,10 @@ export const startProcessSchema = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      "makes it the sandbox's main command: its output also goes to the log, the sandbox stops " +
-        "when it exits, and a start of the stopped sandbox runs it again. Its environment, user " +
-        "and folder become the defaults of later commands; a missing folder is created",
+      "makes the command the sandbox's main command: its output also goes to the log, the " +
+        "sandbox stops when the command exits, and a start of the stopped sandbox runs the " +
+        "command again. Its environment, user and folder become the defaults of later commands; " +
+        "a missing folder is created",
     ),
 });
 export type StartProcessRequest = z.infer<typeof startProcessSchema>;
@@ -49,7 +60,7 @@ export type StartProcessRequest = z.infer<typeof startProcessSchema>;
 const signalSchema = z.number().int().min(1).max(64);
 
 export const signalSandboxSchema = z.strictObject({
-  signal: signalSchema.describe("its number in Linux"),
+  signal: signalSchema.describe("the signal's number in Linux"),
 });
 
 export const changeProcessSchema = z.strictObject({
@@ -69,8 +80,8 @@ export const processEventSchema = z.object({
   exited: z
     .object({
       code: z.number(),
-      signal: z.number().describe("0 if it exited normally"),
-      timed_out: z.boolean().optional().describe("present if `timeout_s` has ended it"),
+      signal: z.number().describe("0 if the process exited normally"),
+      timed_out: z.boolean().optional().describe("present if `timeout_s` ended the process"),
     })
     .optional(),
   error: z
@@ -82,13 +93,13 @@ export type ProcessEvent = z.infer<typeof processEventSchema>;
 export const sandboxFileSchema = z.object({
   name: z.string(),
   path: z.string(),
-  type: z.enum(["file", "folder", "other"]).describe("of a link, the type of its target"),
+  type: z.enum(["file", "folder", "other"]).describe("for a symbolic link: the type of its target"),
   size_bytes: z.number(),
   mode: z.number().describe("permission bits"),
   uid: z.number(),
   gid: z.number(),
   modified_at: z.string(),
-  target: z.string().optional().describe("of a symbolic link"),
+  target: z.string().optional().describe("target of a symbolic link"),
   target_mode: z.number().optional().describe("permission bits of a link's target, if that exists"),
 });
 
@@ -98,7 +109,9 @@ export const processSchema = z.object({
   main: z
     .object({ stdin: z.boolean(), terminal: z.boolean() })
     .optional()
-    .describe("present for the main command: whether it reads input, and has a terminal"),
+    .describe(
+      "present for the main command: whether it reads input, and whether it has a terminal",
+    ),
 });
 export type ProcessInfo = z.infer<typeof processSchema>;
 
@@ -109,11 +122,11 @@ export const processRowSchema = z.object({
   command: z.string(),
   use: z
     .object({
-      name: z.string().describe("of its program"),
+      name: z.string().describe("name of the process's program"),
       state: z.string().describe("the kernel's letter, such as R or S"),
       terminal: z.string().optional(),
       cpu_ms: z.number(),
-      elapsed_ms: z.number().describe("since its start"),
+      elapsed_ms: z.number().describe("time since the process started"),
       virtual_bytes: z.number(),
       resident_bytes: z.number(),
     })

@@ -11,13 +11,16 @@ import { assertNoProblems } from "../../base/field-problems.ts";
 
 export const egressChangeSchema = z.strictObject({
   add_rules: egressRulesSchema.shape.rules.describe(
-    "a denial comes first; an allowance comes before the first rule that covers it, or else last",
+    "a deny rule is put first; an allow rule is put before the first rule that covers its " +
+      "requests, or else last",
   ),
   remove_rules: z
     .array(z.string().max(16_384))
     .max(MAX_HTTP_RULES)
     .optional()
-    .describe("each by its name, or by its text such as `deny POST api.example.com/v1/*`"),
+    .describe(
+      "rules to remove, each by its name or by its text, such as `deny POST api.example.com/v1/*`",
+    ),
   proxy: egressRulesSchema.shape.proxy.nullable().describe("null removes the proxy"),
 });
 export type EgressChange = z.infer<typeof egressChangeSchema>;

@@ -68,7 +68,8 @@ export const requestCheckSchema = decisionSchema.extend({
   secrets: z
     .array(decisionSchema.extend({ name: z.string() }))
     .describe(
-      "the decision for the request with each secret that it can get. If all are denied, so is the request",
+      "for each secret that the request can get, the decision about the request with that " +
+        "secret. If every decision is a denial, the request is denied",
     ),
 });
 export type RequestCheck = z.infer<typeof requestCheckSchema>;

@@ -45,7 +45,7 @@ export const egressRulesSchema = z.strictObject({
     .describe("the first rule that matches decides; a request without a match is allowed"),
   proxy: upstreamProxySchema
     .optional()
-    .describe("takes all TCP connections that the network rules allow"),
+    .describe("upstream proxy for all TCP connections that the network rules allow"),
 });
 export type EgressRules = z.infer<typeof egressRulesSchema>;
 
@@ -55,7 +55,10 @@ const secretUseSchema = z.strictObject({
     .string()
     .regex(/^[A-Za-z_]\w{0,127}$/, "must be the name of a variable")
     .optional()
-    .describe("gets the placeholder; default: the name in capitals, with _ for dots and dashes"),
+    .describe(
+      "environment variable that gets the placeholder; default: the secret's name in capitals, " +
+        "with _ for dots and dashes",
+    ),
 });
 export type SecretUse = z.infer<typeof secretUseSchema>;
 export const secretUsesSchema = z.array(secretUseSchema).max(64);
@@ -152,7 +155,7 @@ export const loggedRequestSchema = z.object({
     .string()
     .optional()
     .describe("the name or position of the deciding rule, such as `#2`, or `KEY#2` in a secret"),
-  rule_text: z.string().optional().describe("what that rule said at the time"),
+  rule_text: z.string().optional().describe("the text of that rule when it decided"),
   secrets: z.array(z.string()).describe("names of the secrets that were added"),
   error: z
     .string()

@@ -30,7 +30,7 @@ export const httpRuleSchema = z.strictObject({
     .min(1)
     .max(128)
     .optional()
-    .describe("for the request log; default: its position"),
+    .describe("name in the request log; default: the rule's position"),
   action: z.enum(["allow", "deny"]),
   host: hostPatternSchema.optional().describe("default: all hosts"),
   scheme: z.enum(["http", "https"]).optional(),
@@ -53,12 +53,13 @@ export const httpRuleSchema = z.strictObject({
     .record(headerName, headerValue)
     .optional()
     .describe(
-      "set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the API hide the values",
+      "headers to set in HTTPS requests; a value may contain ${secrets.NAME}. Responses of the " +
+        "API hide the values",
     ),
   hidden_values: z
     .array(headerValue)
     .max(32)
     .optional()
-    .describe("removed from responses, as secrets are"),
+    .describe("values that are masked in responses, as secrets are"),
 });
 export type HttpRule = z.infer<typeof httpRuleSchema>;

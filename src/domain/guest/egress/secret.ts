@@ -22,7 +22,8 @@ const rules = z
   .array(httpRuleSchema.pick({ action: true, host: true, scheme: true, methods: true, path: true }))
   .max(MAX_HTTP_RULES)
   .describe(
-    "decide about each request that would get the value, whatever its sandbox's rules allow; the first match decides, and a request without a match is allowed",
+    "rules for each request that would get the secret's value, whatever the sandbox's own " +
+      "rules allow. The first match decides, and a request without a match is allowed",
   );
 const version = z.number().int().min(1);
 const labels = z
@@ -33,7 +34,8 @@ export const createSecretSchema = z.strictObject({
   name: secretNameSchema,
   value: z.string().regex(/^[ -~]{1,8192}$/, "must be one line of 1 to 8,192 ASCII characters"),
   hosts: hosts.describe(
-    "the only hosts that get the value; without any, those of the HTTP rules in which the role write names the secret",
+    "the only hosts that get the value. If the list is empty, the value goes only to the " +
+      "hosts of HTTP rules in which a caller with the role `write` names the secret",
   ),
   rules: rules.optional(),
   labels: labels.optional(),
@@ -64,14 +66,18 @@ export const secretUsersSchema = z.object({
       name: z.string().optional(),
       node_id: z.string(),
       status: z.string(),
-      variables: z.array(z.string()).describe("those that hold its placeholder"),
-      in_header: z.boolean().describe("one of its HTTP rules names the secret"),
+      variables: z
+        .array(z.string())
+        .describe("environment variables that hold the secret's placeholder"),
+      in_header: z
+        .boolean()
+        .describe("one of the sandbox's HTTP rules puts the secret into a header"),
     }),
   ),
   unanswered: z
     .array(z.object({ node_id: z.string(), reason: z.string() }))
     .optional()
-    .describe("nodes whose sandboxes may be missing"),
+    .describe("nodes that did not respond, whose sandboxes may be missing"),
 });
 export type SecretUsers = z.infer<typeof secretUsersSchema>;
 

@@ -76,11 +76,16 @@ const word = z
 const networkOptionsSchema = z
   .object({
     ip_range: z.cidrv4().describe("the part of `subnet` for members that choose no address"),
-    gateway: z.ipv4().describe("clients of published ports have it; default: the first address"),
+    gateway: z
+      .ipv4()
+      .describe(
+        "the address from which clients of published ports appear to come; default: the " +
+          "subnet's first address",
+      ),
     reserved: z
       .record(word, z.ipv4())
       .refine((all) => Object.keys(all).length <= 64, "must have at most 64 addresses")
-      .describe("addresses that no member gets, by any name"),
+      .describe("addresses that no member gets; the keys are names of your choice"),
     mtu: z.number().int().min(576).max(65_535).describe("default: 65000"),
     client_data: z.string().max(4_096),
   })
@@ -100,7 +105,7 @@ export const createNetworkSchema = z.strictObject({
   internal: z
     .boolean()
     .optional()
-    .describe("a sandbox that starts only in such networks has no way out"),
+    .describe("a sandbox that starts only in internal networks reaches nothing outside them"),
   owner: managingClientSchema.optional(),
   labels: stringMapSchema
     .refine((labels) => JSON.stringify(labels).length <= 8_192, "must have at most 8 KiB")
@@ -134,7 +139,11 @@ export function assertWithinSubnet({
 }
 
 export const joinNetworkSchema = z.strictObject({
-  aliases: z.array(word).max(16).optional().describe("besides the sandbox's name and host name"),
+  aliases: z
+    .array(word)
+    .max(16)
+    .optional()
+    .describe("further names, besides the sandbox's name and host name"),
   address: z.ipv4().optional().describe("default: the first free address"),
   links: z
     .array(z.strictObject({ name: word, alias: word }))
@@ -145,7 +154,8 @@ export const joinNetworkSchema = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      "names come from 127.0.0.11, and eth0 gets the address; default: with `guest.container`",
+      "the guest resolves members' names at 127.0.0.11, and eth0 gets this network's address; " +
+        "default: true with `guest.container`",
     ),
 });
 export type JoinNetworkRequest = z.infer<typeof joinNetworkSchema>;
@@ -156,7 +166,9 @@ export const startNetworksSchema = z
 
 const memberSchema = z.looseObject({
   sandbox_id: z.string(),
-  created_at: z.string().describe("of the sandbox, whose id a later sandbox may get"),
+  created_at: z
+    .string()
+    .describe("when the sandbox was created, which tells it from a later sandbox with the same id"),
   node_id: z.string(),
   move_count: z.number().optional(),
   name: z.string().optional(),
@@ -164,8 +176,16 @@ const memberSchema = z.looseObject({
   aliases: z.array(z.string()),
   address: z.ipv4(),
   links: z.array(z.looseObject({ name: z.string(), alias: z.string() })).optional(),
-  interface: z.number().optional().describe("with `name_server`: 0 for eth0"),
-  stopped: z.boolean().optional().describe("kept while a member has `name_server`"),
+  interface: z
+    .number()
+    .optional()
+    .describe("with `name_server`: number of the guest's interface, such as 0 for eth0"),
+  stopped: z
+    .boolean()
+    .optional()
+    .describe(
+      "the member's main command does not run; maintained only while some member has `name_server`",
+    ),
 });
 export type NetworkMember = z.infer<typeof memberSchema>;
 
@@ -183,8 +203,13 @@ export const networkRecordSchema = z.looseObject({
   not_copied: z
     .array(z.string())
     .optional()
-    .describe("of a fork: the original's members that were paused or stopped"),
-  domain: z.string().optional().describe("of a fork: NETWORK in the names NAME.NETWORK"),
+    .describe(
+      "for a fork: the original's members that were left out because they were paused or stopped",
+    ),
+  domain: z
+    .string()
+    .optional()
+    .describe("for a fork: the NETWORK part of its members' DNS names, NAME.NETWORK"),
   created_at: z.string(),
   created_by: z.string(),
   token_id: z.string().optional(),
@@ -205,7 +230,10 @@ export const membershipSchema = z.object({
     subnet: true,
     internal: true,
   }).shape,
-  gateway: z.ipv4().optional().describe("the address of the clients of its published ports"),
+  gateway: z
+    .ipv4()
+    .optional()
+    .describe("the address from which clients of the sandbox's published ports appear to come"),
   ...memberSchema.pick({ address: true, aliases: true, links: true, interface: true }).shape,
 });
 

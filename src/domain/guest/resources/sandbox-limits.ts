@@ -12,12 +12,12 @@ export const sandboxLimitsSchema = z.strictObject({
     .describe("processor time; 1000 is one processor. Needs cgroups on the node"),
   disk_bytes_per_s: diskRateSchema
     .optional()
-    .describe("bytes read and written in a second, on its disk and its volumes together"),
+    .describe("bytes read and written per second, on the sandbox's disk and volumes together"),
   disk_iops: diskIopsSchema
     .optional()
-    .describe("read and write requests in a second, on its disk and its volumes together"),
+    .describe("read and write requests per second, on the sandbox's disk and volumes together"),
   network_bytes_per_s: networkRateSchema
     .optional()
-    .describe("bytes in a second through its network card, in each direction"),
+    .describe("bytes per second through the sandbox's network card, in each direction"),
 });
 export type SandboxLimits = z.infer<typeof sandboxLimitsSchema>;

@@ -7,27 +7,36 @@ export const sandboxStatsSchema = z.object({
   sandbox_id: z.string(),
   at: z.string(),
   cpu_count: z.number(),
-  cpu_used_pct: z.number().optional().describe("of all of its processors, since a moment before"),
-  cpu_ms: z.number().optional().describe("processor time on the host since it began to run"),
+  cpu_used_pct: z
+    .number()
+    .optional()
+    .describe("recent use, in percent of all the sandbox's processors"),
+  cpu_ms: z
+    .number()
+    .optional()
+    .describe("processor time on the host since the sandbox began to run"),
   memory_host_bytes: bytes
     .optional()
-    .describe("memory on the host; what several sandboxes share is divided among them"),
-  memory_total_bytes: bytes.describe("as seen in the sandbox, like the following fields"),
+    .describe("memory on the host; memory that several sandboxes share is divided among them"),
+  memory_total_bytes: bytes.describe(
+    "as seen inside the sandbox, like memory_used_bytes, memory_cache_bytes, " +
+      "disk_total_bytes and disk_used_bytes",
+  ),
   memory_used_bytes: bytes.optional(),
   memory_cache_bytes: bytes.optional(),
   disk_total_bytes: bytes.optional(),
   disk_used_bytes: bytes.optional(),
-  disk_host_bytes: bytes.optional().describe("its own files on the host"),
+  disk_host_bytes: bytes.optional().describe("disk space of the sandbox's own files on the host"),
   network_received_bytes: bytes.optional(),
   network_sent_bytes: bytes.optional(),
   container: z
     .object({
       pids: z.number().describe("processes and threads"),
-      memory_bytes: bytes.describe("with cached files"),
+      memory_bytes: bytes.describe("memory use, including cached files"),
       inactive_file_bytes: bytes.describe("the cached files that the kernel would drop first"),
     })
     .optional()
-    .describe("with `guest.container`: the use of its cgroup"),
+    .describe("with `guest.container`: resource use of the container's cgroup"),
 });
 export type SandboxStats = z.infer<typeof sandboxStatsSchema>;
 

@@ -31,18 +31,23 @@ export const mountSchema = z.object({
     )
     .optional()
     .describe(
-      "the folder or file of the volume to show in place of the whole volume; it must exist at the start",
+      "a folder or file in the volume, which is mounted instead of the whole volume; it must " +
+        "exist at the start",
     ),
   fill: z
     .boolean()
     .optional()
     .describe(
-      "until the main command first starts, an empty volume gets the files, owner and mode that the image has at the path",
+      "an empty volume gets the files, owner and mode that the image has at the path; applies " +
+        "only until the main command first starts",
     ),
   anonymous: z
     .boolean()
     .optional()
-    .describe("the volume is deleted with the sandbox, by delete_when or on request"),
+    .describe(
+      "the volume belongs to the sandbox; delete_when, or a deletion with volumes=true, " +
+        "deletes both",
+    ),
 });
 export type SandboxMount = z.infer<typeof mountSchema>;
 

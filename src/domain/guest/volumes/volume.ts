@@ -52,11 +52,13 @@ const mountPathSchema = z
 
 export const volumeMountSchema = z.strictObject({
   name: volumeNameSchema.describe("name of a volume"),
-  path: mountPathSchema.describe("folder in which the sandbox sees it; created if necessary"),
+  path: mountPathSchema.describe(
+    "folder in which the sandbox sees the volume; created if necessary",
+  ),
   read_only: z
     .boolean()
     .optional()
-    .describe("many sandboxes can read a volume at once, if none has it to write"),
+    .describe("many sandboxes can read a volume at once, as long as no sandbox writes to it"),
 });
 export type VolumeMount = z.infer<typeof volumeMountSchema>;
 
@@ -68,7 +70,8 @@ export const volumeMountsSchema = z
   .refine((all) => isUnique(all.map(({ name }) => name)), "names a volume twice")
   .refine((all) => isUnique(all.map(({ path }) => path)), "uses a folder twice")
   .describe(
-    "volumes of one node, where the sandbox then starts; one sandbox can have a volume to write, or many to read",
+    "volumes to attach as disks. All must be on one node, where the sandbox then starts. A " +
+      "volume can have either one writer or many readers",
   );
 
 const sizeSchema = z.number().int().min(VOLUME_BYTES.min).max(VOLUME_BYTES.max);
@@ -77,7 +80,7 @@ const clientDataSchema = z
   .string()
   .max(8_192)
   .optional()
-  .describe("kept for the client; not for secrets");
+  .describe("the client's own data; not for secrets");
 
 const MAX_VOLUME_COPIES = 5;
 const copiesSchema = z
@@ -85,14 +88,18 @@ const copiesSchema = z
   .int()
   .min(1)
   .max(MAX_VOLUME_COPIES)
-  .describe("nodes that hold it, with its own; with more than 1 it outlives its node");
+  .describe(
+    "number of nodes that store the volume, including its own node; with more than 1, the " +
+      "volume survives the loss of its node",
+  );
 
 export const createVolumeSchema = z.strictObject({
   name: volumeNameSchema,
   size_bytes: sizeSchema
     .optional()
     .describe(
-      "maximum size; it takes space only as it is filled. Default: 10 GiB, or half of the project's free disk quota if that is below 11 GiB",
+      "maximum size; the volume takes space only as it is filled. Default: 10 GiB, or half of " +
+        "the project's free disk quota if that is below 11 GiB",
     ),
   copies: copiesSchema.optional(),
   labels: stringMapSchema
@@ -108,8 +115,8 @@ export const createVolumeSchema = z.strictObject({
     .regex(/^([a-z0-9-]{1,63}\/)?[\w.-]{1,96}:[a-z0-9-]{1,63}$/, "must be VOLUME:SNAPSHOT")
     .optional()
     .describe(
-      "VOLUME:SNAPSHOT whose files it begins with, on that volume's node; the snapshot's size is " +
-        "then the default and the minimum",
+      "VOLUME:SNAPSHOT to copy. The new volume is created on that volume's node, and the " +
+        "snapshot's size is its default and minimum size",
     ),
   node: z
     .string()
@@ -117,8 +124,8 @@ export const createVolumeSchema = z.strictObject({
     .max(256)
     .optional()
     .describe(
-      "id of its node, or self; any: the node with the most free disk space. Default: the node " +
-        "that gets the request, or another one if that node takes no volumes",
+      "id of the volume's node, or self; any: the node with the most free disk space. Default: " +
+        "the node that gets the request, or another node if that node takes no volumes",
     ),
 });
 export type CreateVolumeRequest = z.infer<typeof createVolumeSchema>;
@@ -143,8 +150,11 @@ export type RollbackVolumeRequest = z.infer<typeof rollbackVolumeSchema>;
 
 export const volumeSnapshotSchema = z.looseObject({
   name: z.string(),
-  size_bytes: z.number().nonnegative().describe("the volume's size at that time"),
-  used_bytes: z.number().nonnegative().describe("space that it takes, and counts in a quota"),
+  size_bytes: z.number().nonnegative().describe("the volume's size when the snapshot was taken"),
+  used_bytes: z
+    .number()
+    .nonnegative()
+    .describe("disk space of the snapshot, which also counts towards the quota"),
   created_at: z.string(),
   created_by: z.string().optional(),
 });
@@ -155,17 +165,20 @@ const volumeNeedSchema = z.looseObject({
   name: z.string().optional(),
   node_id: z.string(),
   status: z.string(),
-  shared: z.boolean().describe("it names the volume in `mounts`, not in `volumes`"),
-  unreachable: z.boolean().optional().describe("its node does not respond; the status may be old"),
+  shared: z.boolean().describe("the sandbox names the volume in `mounts`, not in `volumes`"),
+  unreachable: z
+    .boolean()
+    .optional()
+    .describe("the sandbox's node does not respond, so the status may be outdated"),
 });
 export type VolumeNeed = z.infer<typeof volumeNeedSchema>;
 
 export const volumeSchema = z.looseObject({
   name: z.string(),
-  project: z.string().optional().describe("the project that owns it"),
-  node_id: z.string().describe("the node on which sandboxes can use it"),
+  project: z.string().optional().describe("the project that owns this object"),
+  node_id: z.string().describe("the node that stores the volume"),
   size_bytes: z.number().nonnegative(),
-  used_bytes: z.number().nonnegative().describe("space that it takes on the node's disk"),
+  used_bytes: z.number().nonnegative().describe("disk space that the volume takes on its node"),
   created_at: z.string(),
   created_by: z.string().optional(),
   labels: stringMapSchema.optional(),
@@ -175,27 +188,43 @@ export const volumeSchema = z.looseObject({
     .boolean()
     .optional()
     .describe(
-      "containers get anonymous volumes inside it; absent if 0.3.0 may have put their files into it",
+      "containers get anonymous volumes at paths inside this volume; absent if release 0.3.0 " +
+        "may have stored the files of such paths in this volume",
     ),
-  move_count: z.number().int().optional().describe("how often it has moved; absent if never"),
+  move_count: z
+    .number()
+    .int()
+    .optional()
+    .describe("number of moves between nodes; absent if there were none"),
   snapshots: z.array(volumeSnapshotSchema).optional().describe("oldest first; absent if none"),
-  copies: z.number().int().optional().describe("nodes that should hold it; absent if 1"),
+  copies: z
+    .number()
+    .int()
+    .optional()
+    .describe("number of nodes that should store the volume; absent if 1"),
   checkpoint: z
     .object({
       taken_at: z.string(),
-      is_current: z.boolean().describe("no sandbox has had it to write since"),
+      is_current: z
+        .boolean()
+        .describe("no sandbox has attached the volume for writing since the checkpoint"),
       holders: z.array(z.string()),
     })
     .optional()
-    .describe("its latest copy outside its node"),
-  unreachable: z.boolean().optional().describe("its node does not respond; its use is not known"),
+    .describe("the volume's latest copy outside its node"),
+  unreachable: z
+    .boolean()
+    .optional()
+    .describe("the volume's node does not respond, so its use is unknown"),
   used_by: z
     .array(z.looseObject({ sandbox_id: z.string(), read_only: z.boolean() }))
-    .describe("sandboxes that have it, also paused ones"),
+    .describe("sandboxes that have the volume attached, including paused sandboxes"),
   needed_by: z
     .array(volumeNeedSchema)
     .optional()
-    .describe("sandboxes of any node and status that name it; in responses to GET"),
+    .describe(
+      "all sandboxes that name the volume, on any node and in any status; only in responses to GET",
+    ),
   use_unknown_on: z
     .array(z.string())
     .optional()
