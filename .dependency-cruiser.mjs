@@ -1,3 +1,100 @@
+// The import check, which `npm run deps` runs. ARCHITECTURE.md says what each folder does.
+
+/**
+ * The order of the folders within each of these folders of `src`, lowest layer first. The names in
+ * one string form a layer. A folder may import itself and the layers before its own, but no other
+ * folder of its own layer. A new folder needs a place here before its neighbours can import it.
+ */
+const LAYERS = {
+  domain: [
+    "base",
+    "cluster",
+    "access",
+    "node",
+    "guest",
+    "image",
+    "records",
+    "template",
+    "build",
+    "sandbox",
+    "maintenance",
+    "webhook",
+    "catalog",
+    "transfer",
+    "service",
+  ],
+  gossip: [
+    "ports",
+    "channels leaders sync",
+    "members registers swarm",
+    "formation libp2p",
+    "discovery",
+  ],
+  ui: ["frame", "models", "fragments", "pages", "live", "routes"],
+  client: ["api", "dockerfile folders", "sandboxes", "docker-api library mcp"],
+  daemon: [
+    "work",
+    "host",
+    "control debug images packets",
+    "http runtime",
+    "proxy",
+    "start",
+    "cli",
+    "main.ts",
+  ],
+  "daemon/control": [
+    "records",
+    "deps",
+    "rpc",
+    "disk inventory jobs refs secrets usage webhooks",
+    "quotas transfer",
+    "access artifacts content volumes",
+    "chunks replicas",
+    "builds bundles sandboxes",
+    "backups history leases networks pruning scheduler templates",
+    "ownership",
+    "bucket mounts",
+    "lifecycle",
+    "snapshots",
+    "cluster",
+  ],
+  "daemon/runtime": [
+    "disk guest memory network",
+    "agent",
+    "vm",
+    "nbd",
+    "exec qemu rootfs",
+    "drivers.ts",
+  ],
+  "daemon/runtime/vm": [
+    "guest-limit.ts hypervisor.ts process-state.ts",
+    "folders",
+    "cgroups guests",
+    "supervision",
+    "snapshots",
+    "starts",
+    "operations",
+    "driver.ts",
+    "workers",
+  ],
+};
+
+/** Matches these folders and files of `parent`. */
+const toPattern = (parent, names) =>
+  `^src/${parent}/(${names.join("|").replaceAll(".", "\\.")})(/|$)`;
+
+const toLayerRules = (parent, layers) =>
+  layers.flatMap((layer, index) => {
+    const lower = layers.slice(0, index).flatMap((names) => names.split(" "));
+    return layer.split(" ").map((name) => ({
+      name: `${parent}/${name}-layer`,
+      comment: `see LAYERS for the order within src/${parent}`,
+      severity: "error",
+      from: { path: toPattern(parent, [name]) },
+      to: { path: `^src/${parent}/`, pathNot: toPattern(parent, [...lower, name]) },
+    }));
+  });
+
 const only = (from, allowed, comment) => ({
   name: `${from}-imports`,
   comment,
@@ -6,18 +103,10 @@ const only = (from, allowed, comment) => ({
   to: { path: "^src/", pathNot: `^src/(${allowed.join("|")})/` },
 });
 
-/** The domain's folders. Each imports only from itself and from the folders before it. */
-const DOMAIN = `base cluster access node guest image records template build sandbox maintenance
-  webhook catalog transfer service`
-  .split(/\s+/)
-  .map((folder) => `domain/${folder}`);
-
 export default {
   forbidden: [
+    ...Object.entries(LAYERS).flatMap(([parent, layers]) => toLayerRules(parent, layers)),
     only("domain", ["domain"], "the domain imports nothing but itself"),
-    ...DOMAIN.map((folder, index) =>
-      only(folder, DOMAIN.slice(0, index + 1), "the domain's folders have a fixed order"),
-    ),
     only("storage", ["storage", "domain", "formats/packs"], "storage knows the domain and packs"),
     only(
       "gossip",
