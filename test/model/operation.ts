@@ -33,6 +33,8 @@ export interface Action<Result = unknown> {
   readonly changes?: readonly (string | undefined)[];
   readonly uses?: readonly (string | undefined)[];
   readonly need?: Need;
+  /** The code of a refusal for space after which the nodes complete the action by themselves. */
+  readonly outlasts?: string;
   /** Under a limit that concerns the need: reads what the cluster may decide otherwise then. */
   readonly follow?: (api: Api, model: Model) => Promise<void>;
   send(api: Api, cluster: Cluster): Promise<Result>;
@@ -92,7 +94,7 @@ export const sdkRoutes = (method: string, path: string): string[] =>
   ["/e2b", "/cubeapi"].map((base) => `${method} ${base}${path}`);
 
 interface ObjectAction<Item, Result>
-  extends RequestParts, Pick<Action, "changes" | "uses" | "need" | "follow"> {
+  extends RequestParts, Pick<Action, "changes" | "uses" | "need" | "outlasts" | "follow"> {
   readonly detail?: string;
   /** By default the route is sent with `params`, which default to the object's id. */
   send?(api: Api, cluster: Cluster): Promise<Result>;
@@ -148,6 +150,7 @@ export const operationsOn =
         changes: [...(action.changes ?? []), held?.volume],
         uses: [...(action.uses ?? []), held?.source],
         need: action.need,
+        outlasts: action.outlasts,
         follow: action.follow,
         send: (api, cluster) =>
           action.send?.(api, cluster) ?? api.send<Result>(route, { params: [id], ...action }),

@@ -82,7 +82,10 @@ function applyInOrder(
     const objection = lacksRoom && objectToRefusal(error, need, model, room, besideMib);
     if (objection) return new Finding(`refusal of "${name}"`, `${objection}, but ${error.message}`);
     // The change is made, but the other action or a limit has prevented its copy to another node.
-    const isDone = !error || ((mayConflict || lacksRoom) && error.code === "not_durable");
+    const isDone =
+      !error ||
+      ((mayConflict || lacksRoom) && error.code === "not_durable") ||
+      (lacksRoom && action.outlasts === error.code);
     if (mustRefuse(need, model, room)) refusals.push("quota_exceeded");
     if (isDone && refusals.length === 0) action.apply(model, result);
     else if (!error || !(lacksRoom || [...refusals, ...alsoAllowed].includes(error.code))) {

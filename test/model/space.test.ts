@@ -1,4 +1,5 @@
 import { expect, it } from "vitest";
+import { deliveryError } from "../../src/domain/index.ts";
 import { RequestError } from "./client.ts";
 import { createModel, EMPTY, type Model } from "./model.ts";
 import type { Action } from "./operation.ts";
@@ -33,6 +34,7 @@ function explain(
   const action: Action = {
     caller: "acme",
     need,
+    outlasts: "snapshot_not_delivered",
     send: () => Promise.resolve(),
     refusals: () => [],
     apply: ({ networks }) => networks.push("acme"),
@@ -76,4 +78,21 @@ it("accepts no refusal that hides its cause or its node", () => {
 
 it("keeps a change whose copy has found no space", () => {
   expect(explain(NEED, toRoom(10), ["not_durable", NO_SPACE[1]])).toBe(true);
+});
+
+it("accepts a failed delivery only if it names a full node, and expects the copy later", () => {
+  const need = { nodes: ["a", "b"], mib: 100 };
+  const deliver = (node_id: string, reason: string) => {
+    const { code, message } = deliveryError({
+      ready: [],
+      waiting: [],
+      failed: [{ node_id, reason }],
+    })!;
+    return explain(need, toRoom(900), [code, message]);
+  };
+  expect(deliver("b", "about 9 bytes are needed on node b")).toBe(true);
+  expect(deliver("b", "node b accepts no new data")).toBe(true);
+  expect(() => deliver("a", "about 9 bytes are needed on node a")).toThrow("have the space");
+  expect(() => deliver("b", "disk_space_low")).toThrow("does not say");
+  expect(() => deliver("b", "the node gave no reason")).toThrow("expected a success");
 });

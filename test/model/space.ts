@@ -202,6 +202,7 @@ const CODES = [
   "not_durable",
   "quota_exceeded",
   "snapshot_failed",
+  "snapshot_not_delivered",
   "storage_not_writable",
 ];
 
@@ -224,6 +225,10 @@ export function objectToRefusal(
     return "the error does not say which node or project lacks the space";
   if (!listShortages(need, model, room, besideMib).includes(limit))
     return `${JSON.stringify(need)} fits into ${JSON.stringify(room)}`;
+  const named = NODES.filter((node) => new RegExp(`node ${node}\\b`).test(message));
+  const ofNamed = listShortages({ ...need, nodes: named }, model, room, besideMib);
+  if (limit === "disk" && !ofNamed.includes(limit))
+    return "the error names only nodes that have the space";
   const readMib = (field: string) =>
     Number(new RegExp(`"${field}":(\\d+)`).exec(message)?.[1]) / MIB;
   // A comparison with a field that the error lacks is false.

@@ -161,6 +161,7 @@ const deliverSnapshot = onSource({
     return {
       body: { nodes: [node] },
       need: needs.transfer(snapshot, [node]),
+      outlasts: "snapshot_not_delivered",
       apply: ({ nodes }) => nodes.push(node),
     };
   },
@@ -174,6 +175,7 @@ const copySnapshot = onSource({
   plan: (copied) => ({
     body: { copies: 2 },
     need: needs.transfer(copied, NODES),
+    outlasts: "snapshot_not_delivered",
     apply: (snapshot) => (snapshot.copies = 2),
   }),
 });
