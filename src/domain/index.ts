@@ -195,6 +195,7 @@ export * from "./sandbox/delivery.ts";
 export * from "./sandbox/container-limits.ts";
 export * from "./sandbox/earlier-agents.ts";
 export * from "./sandbox/guest-size.ts";
+export * from "./sandbox/held-names.ts";
 export * from "./sandbox/identity.ts";
 export * from "./sandbox/idleness.ts";
 export * from "./sandbox/guest-policy.ts";

@@ -1,4 +1,5 @@
 import { expect, it } from "vitest";
+import { LIMITS, creationInProgressError } from "../../src/domain/index.ts";
 import { RequestError } from "./client.ts";
 import { createModel } from "./model.ts";
 import type { Action } from "./operation.ts";
@@ -39,14 +40,42 @@ it("accepts a conflict only between actions on one object, and never an internal
   expect(() => explain(create("new"), create("new", "internal"))).toThrow("internal");
 });
 
-it("accepts a taken name beside a start of that name that was refused for another reason", () => {
-  const start = (name: string, code: string, isPredicted = false): Outcome => {
-    const { action, ...outcome } = create(code, code);
-    const refusals = () => [isPredicted && code];
-    return { ...outcome, action: { ...action, changes: [`name ${name}`], refusals } };
+/** Creates the key, but is refused for its quota if `code` says so. */
+function claim(key: string, taken: string, code?: string, detail = "refused"): Outcome {
+  const action: Action = {
+    caller: "",
+    changes: [key],
+    send: () => Promise.resolve(),
+    refusals: ({ networks }) => [
+      networks.includes(key) && taken,
+      code === "quota_exceeded" && code,
+    ],
+    apply: ({ networks }) => networks.push(key),
   };
-  const taken = start("one", "sandbox_already_exists");
-  expect(explain(taken, start("one", "quota_exceeded", true))).toHaveLength(2);
-  expect(() => explain(taken, start("two", "quota_exceeded", true))).toThrow("expected a success");
-  expect(() => explain(taken, taken)).toThrow("expected a success");
+  const error = code === undefined ? undefined : new RequestError("POST", code, detail);
+  return { name: "create", action, error };
+}
+
+it.each([
+  ["name web", "sandbox_already_exists"],
+  ["data", "volume_already_exists"],
+])("accepts no taken %s beside a request for it that was refused", (key, taken) => {
+  const second = claim(key, taken, taken);
+  expect(explain(second, claim(key, taken))).toHaveLength(1);
+  expect(() => explain(second, claim(key, taken, "quota_exceeded"))).toThrow("expected a success");
 });
+
+it.each([
+  ["sandbox", "sandbox_unavailable"],
+  ["volume", "volume_busy"],
+] as const)(
+  "accepts a held name of a %s only after the whole wait for its holder",
+  (kind, code) => {
+    const held = claim("web", "taken", code, creationInProgressError(kind, "web").message);
+    const waited = { ...held, durationMs: LIMITS.nameWaitMs };
+    expect(explain(waited, claim("web", "taken"))).toHaveLength(2);
+    expect(() => explain({ ...held, durationMs: 100 }, claim("web", "taken"))).toThrow(code);
+    expect(() => explain(waited, claim("other", "taken"))).toThrow(code);
+    expect(() => explain(waited)).toThrow(code);
+  },
+);

@@ -1,4 +1,5 @@
 /** Decides whether the responses to one or two simultaneous actions fit the model. */
+import { LIMITS } from "../../src/domain/index.ts";
 import type { RequestError } from "./client.ts";
 import { Finding } from "./finding.ts";
 import type { Checksums, Holder, LargeFile, Model } from "./model.ts";
@@ -10,6 +11,8 @@ export interface Outcome {
   readonly action: Action;
   readonly result?: unknown;
   readonly error?: RequestError;
+  /** Present with an error. */
+  readonly durationMs?: number;
 }
 
 /** A request may get these while another operation on one of its objects is under way. */
@@ -53,13 +56,12 @@ const areOneDeletion = (one: Outcome, other: Outcome): boolean =>
   one.action.subject === other.action.subject &&
   one.action.caller === other.action.caller;
 
-/** A start holds its name while it waits for quota and space, even if it is refused in the end. */
-function isNameHeld({ action, error }: Outcome, outcomes: readonly Outcome[]): boolean {
-  const name = action.changes?.find((key) => key?.startsWith("name "));
-  const isHolder = (other: Outcome) =>
-    other.action.changes?.includes(name) && other.error && other.error.code !== error?.code;
-  return error?.code === "sandbox_already_exists" && name !== undefined && outcomes.some(isHolder);
-}
+/** A request may stop waiting for a name that the other request holds, but only at its limit. */
+const hasWaitedInVain = ({ error, durationMs = 0 }: Outcome): boolean =>
+  durationMs >= LIMITS.nameWaitMs && isNameHeld(error);
+
+const isNameHeld = (error: RequestError | undefined): boolean =>
+  /the creation of .* is in progress/.test(error?.message ?? "");
 
 function applyInOrder(
   before: Model,
@@ -67,13 +69,13 @@ function applyInOrder(
   mayConflict: boolean,
   room: Room,
 ) {
-  const alsoAllowed = mayConflict ? BUSY_CODES : [];
   const model = structuredClone(before);
   const neededMib = outcomes.reduce((sum, { action }) => sum + (action.need?.mib ?? 0), 0);
   for (const outcome of outcomes) {
-    if (isNameHeld(outcome, outcomes)) continue;
+    if (mayConflict && hasWaitedInVain(outcome)) continue;
     const { name, action, result, error } = outcome;
     const { need } = action;
+    const alsoAllowed = mayConflict && !isNameHeld(error) ? BUSY_CODES : [];
     const refusals = listRefusals(action, model);
     // The error of a stopped sandbox repeats the limit that has stopped it earlier.
     const isKnownStop = error?.code === "wrong_status" && refusals.includes(error.code);

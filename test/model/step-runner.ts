@@ -242,6 +242,7 @@ export class StepRunner implements Runner {
   }
 
   async #send({ operation: { name }, node, plan: action }: Planned<Action>): Promise<Outcome> {
+    const beganMs = performance.now();
     try {
       const result = await action.send(this.cluster.api(node, action.caller), this.cluster);
       this.#log(`  ${name}: done`);
@@ -249,7 +250,7 @@ export class StepRunner implements Runner {
     } catch (error) {
       if (!isRequestError(error)) throw error;
       this.#log(`  ${name}: ${error.message}`);
-      return { name, action, error };
+      return { name, action, error, durationMs: performance.now() - beganMs };
     }
   }
 

@@ -13,6 +13,7 @@ import {
   sandboxKeys,
   type ChangeEvent,
   type SandboxInfo,
+  type VolumeInfo,
 } from "../../src/domain/index.ts";
 import type { Members, Transport } from "../../src/gossip/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
@@ -34,6 +35,8 @@ const openMemoryCatalog = () =>
 
 export class InventoryNet {
   readonly clock = { ...manualClock(), monotonic: (): number => this.clock.time, time: 1.8e12 };
+  /** These nodes respond to claims as 0.4.0 does. */
+  readonly released = new Set<string>();
   /** Requests between members, and the bytes of their responses. */
   readonly traffic = { requests: 0, bytes: 0 };
   #names: readonly string[] = [];
@@ -118,11 +121,18 @@ export class InventoryNet {
       clock,
       queues: createQueues(),
     });
+    // A request that waits for a name lets the time pass.
+    const sleep = async (ms: number, { signal }: { signal?: AbortSignal } = {}) => {
+      signal?.throwIfAborted();
+      await new Promise(setImmediate);
+      this.clock.time += ms;
+    };
+    const volumes: VolumeInfo[] = [];
     const rpc = createSandboxRpc({
       transport: this.#transport(self),
       members,
       inventory,
-      clock,
+      clock: { ...clock, sleep },
       nodes: { get: () => undefined, all: () => [] },
       records: { get: () => undefined },
       sandboxes: {
@@ -135,7 +145,7 @@ export class InventoryNet {
         findEnded: () => undefined,
         findSigner: () => undefined,
       },
-      ownVolumes: async () => [],
+      ownVolumes: async () => volumes,
     });
     const put = (wanted: Wanted): SandboxInfo => {
       const created_at = new Date(++this.clock.time).toISOString();
@@ -153,8 +163,27 @@ export class InventoryNet {
     };
     const start = (wanted: Wanted) =>
       rpc.claimSandbox(sandboxKeys(wanted), async () => put(wanted));
+    const createVolume = (name: string) =>
+      rpc.claimVolume(name, async () => {
+        const created_at = new Date(clock.now()).toISOString();
+        const volume = { name, node_id: self, size_bytes: 1, created_at };
+        volumes.push({ ...volume, used_bytes: 0, used_by: [] });
+        await inventory.updateVolume(volume, true);
+      });
     const sent = new Map<string, number>();
-    return { catalog, members, inventory, rpc, rows, events, sent, put, remove, start };
+    return {
+      catalog,
+      members,
+      inventory,
+      rpc,
+      rows,
+      events,
+      sent,
+      put,
+      remove,
+      start,
+      createVolume,
+    };
   }
 
   #members(self: string): Members {
@@ -185,7 +214,12 @@ export class InventoryNet {
         const response = await handler(self, body);
         this.traffic.requests++;
         this.traffic.bytes += response.length;
-        return response;
+        if (!this.released.has(to)) return response;
+        return Buffer.from(
+          Buffer.from(response)
+            .toString()
+            .replaceAll(/,"is_pending":\w+/g, ""),
+        );
       },
     };
     return transport as Transport;

@@ -296,7 +296,7 @@ export async function createRuntime(
     fetchVolumes: (nodeId, key, user) => sandboxRpc.volumes(nodeId, key, user),
     fetchSandboxes: (nodeId, key) => sandboxRpc.listNeeding(nodeId, key),
     publishesNeeds: (nodeId) => !isTooOld(state.nodes.get(nodeId) ?? {}),
-    claimName: (key, create) => sandboxRpc.claimVolume(key, create),
+    claimName: (key, create, signal) => sandboxRpc.claimVolume(key, create, { signal }),
   });
   const compatScan = new CompatScanWorker(forModule(state, "compat"));
   return {

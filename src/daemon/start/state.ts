@@ -28,6 +28,7 @@ import {
   openArtifactStore,
 } from "../../storage/index.ts";
 import { createAccessTokens, type AccessTokens } from "../control/access/access-tokens.ts";
+import { createNameTurns } from "../control/access/name-turns.ts";
 import { createProjects, type Projects } from "../control/access/projects.ts";
 import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail.ts";
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
@@ -446,9 +447,10 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
       },
       opened,
     );
-  const projects = createProjects(node);
+  const withName = createNameTurns(node);
+  const projects = createProjects({ ...node, withName });
   const projectSuspensions = new ProjectSuspensions(projects);
-  const accessTokens = createAccessTokens({ ...node, projects, projectSuspensions });
+  const accessTokens = createAccessTokens({ ...node, projects, projectSuspensions, withName });
   const audit = createAudit(catalog.table("audit"), clock, (keys) =>
     catalog.merge([], { local: keys.map((key) => ({ table: "audit", key })), sync: false }),
   );

@@ -25,6 +25,8 @@ export const LIMITS = {
   progressSpreadMs: 250,
   /** Longest time for which a busy node collects the facts of unnamed sandboxes. */
   factBatchMs: 1_000,
+  /** Longest wait for the outcome of another request that holds an id or name. */
+  nameWaitMs: 30_000,
   /** How long the response to a change is kept for its Idempotency-Key. */
   idempotencyTtlMs: 24 * 60 * 60_000,
   /**

@@ -29,6 +29,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "volume-export",
   "audit",
   "idempotency",
+  "names",
   "webhooks",
   "history",
   "quotas",

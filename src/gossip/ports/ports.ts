@@ -75,6 +75,8 @@ export type Protocol =
   | "environment"
   /** The requests that have come through a load balancer with an Idempotency-Key. */
   | "idempotency"
+  /** Claims of the names of access tokens and projects. */
+  | "names"
   /** What a project has, and is about to get, on a node. */
   | "quotas"
   /** How far a node is with the suspension or the resume of a project. */

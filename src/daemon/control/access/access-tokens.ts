@@ -17,6 +17,7 @@ import {
   type AccessTokenService,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { WithName } from "./name-turns.ts";
 import type { Projects } from "./projects.ts";
 
 /** Row that is there while requests over TCP need a token. It outlives the cluster's records. */
@@ -49,6 +50,7 @@ export interface AccessTokenDeps extends NodeDeps<
   "clock" | "random" | "log" | "catalog" | "records" | "projectSuspensions"
 > {
   readonly projects: Pick<Projects, "read">;
+  readonly withName: WithName;
 }
 
 const sha256Hex = (text: string): string => createHash("sha256").update(text).digest("hex");
@@ -161,7 +163,12 @@ export function createAccessTokens(deps: AccessTokenDeps): AccessTokens {
           ? {}
           : { expires_at: new Date(clock.now() + ttl * 1_000).toISOString() }),
       };
-      await records.update("token", token_id, () => token, { isNew: true });
+      const write = () => {
+        assertFree(name);
+        return records.update("token", token_id, () => token, { isNew: true });
+      };
+      // A generated name needs no claim.
+      await (request.name === undefined ? write() : deps.withName("access token", name, write));
       await dropOld();
       const view = accessTokenView(token, clock.now());
       return { ...view, token: secret, ...(isFirst ? { note: FIRST_NOTE } : {}) };

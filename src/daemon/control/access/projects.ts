@@ -6,6 +6,7 @@ import {
   timestampNow,
   findCarriedId,
   type Project,
+  type ProjectRecord,
   type ProjectService,
   enforcesRestrictions,
   type ProjectPolicy,
@@ -15,6 +16,7 @@ import {
   toPolicy,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { WithName } from "./name-turns.ts";
 
 export interface Projects extends Pick<ProjectService, "list" | "get" | "create" | "change"> {
   /** From memory, and cheap enough for every request. */
@@ -34,7 +36,11 @@ export interface Projects extends Pick<ProjectService, "list" | "get" | "create"
   assertEnforced(subject: string): void;
 }
 
-export type ProjectDeps = NodeDeps<"clock" | "catalog" | "records" | "members" | "nodes">;
+export interface ProjectDeps extends NodeDeps<
+  "clock" | "catalog" | "records" | "members" | "nodes"
+> {
+  readonly withName: WithName;
+}
 
 function notFound(name: string): never {
   throw new AppError("project_not_found", `project ${JSON.stringify(name)} not found`);
@@ -99,7 +105,7 @@ export function createProjects(deps: ProjectDeps): Projects {
         created_by: actor.slice(0, 256),
       };
       let isProposed = false;
-      await records.update("project", name, (record) => {
+      const add = (record: ProjectRecord | undefined) => {
         if (record === undefined) {
           isProposed = true;
           return { project };
@@ -108,7 +114,8 @@ export function createProjects(deps: ProjectDeps): Projects {
         if (isProposed && record.project?.created_at === project.created_at) return undefined;
         const takenBy = record.project === undefined ? "a deleted project" : "a project";
         throw new AppError("project_name_taken", `${name} is the name of ${takenBy}`);
-      });
+      };
+      await deps.withName("project", name, () => records.update("project", name, add));
       return project;
     },
     async change(name, request) {

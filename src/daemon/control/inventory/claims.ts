@@ -4,30 +4,37 @@
  * both are undecided, the node with the higher id gives way. For a member that does not respond,
  * the inventory and the claims that it has recently made count instead, as any responding member
  * knows them. Only nodes without any member in common can give out a name twice.
+ *
+ * The request behind a claim may still fail, so a claim never proves that an object exists. A
+ * request that meets a claim withdraws its own, and tries again until the outcome is known. It
+ * holds no key while it waits, so two requests cannot wait for each other.
  */
 import { z } from "zod";
 import {
-  AppError,
-  isSandboxSummary,
-  sandboxKeys,
-  volumeKey,
-  type InventoryItem,
+  LIMITS,
+  backoffMs,
+  creationInProgressError,
+  isCreationInProgress,
+  type AppError,
+  type NameKind,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Inventory } from "./inventory.ts";
-
-type Kind = "sandbox" | "volume";
+import type { Nodes } from "../records/nodes.ts";
 
 /** A node that has or is about to have an id or name. */
 export const claimantSchema = z.object({
   key: z.string(),
   node_id: z.string(),
   sandbox_id: z.string().optional(),
+  /** The request that creates the object may still fail. 0.4.0 neither sends nor reads this. */
+  is_pending: z.boolean().optional(),
 });
 export type Claimant = z.infer<typeof claimantSchema>;
 
 /** Time for which another node's claim is remembered, unless its object appears earlier. */
 const GRANTED_MS = 10_000;
+/** Nothing reports the end of another node's claim, so a waiting request polls. */
+const RETRY = { firstMs: 20, maxMs: 500 };
 
 interface OwnClaim {
   isDecided: boolean;
@@ -36,73 +43,153 @@ interface OwnClaim {
 }
 
 export interface ClaimDeps extends NodeDeps<"clock" | "members"> {
-  readonly inventory: Pick<Inventory, "findSandboxes" | "findVolumes" | "onRemoteChange">;
+  readonly nodes: Pick<Nodes, "get">;
 }
 
-export interface Claim {
-  readonly kind: Kind;
+/** The objects that have names of one kind. */
+export interface NamedObjects {
+  /** Lists the objects of all nodes that have the key, as far as this node knows. */
+  find(key: string): Claimant[];
+  toTakenError(claimant: Claimant, where: "here" | "up" | "down"): AppError;
+}
+
+export interface ClaimOptions {
+  /** Ends the wait for another request's claim. */
+  readonly signal?: AbortSignal | undefined;
+  /** The claim outlasts successful work until this aborts, because a later step may undo the work. */
+  readonly keepUntil?: AbortSignal | undefined;
+}
+
+export interface Claim extends ClaimOptions {
   readonly keys: readonly string[];
   /** Makes `respond` run on a member. Rejects if the member does not respond. */
   readonly send: (nodeId: string) => Promise<readonly Claimant[]>;
 }
 
+const toPending = (key: string, node_id: string): Claimant => ({ key, node_id, is_pending: true });
+const isSettled = ({ is_pending }: Claimant): boolean => is_pending !== true;
+
 export class Claims {
   readonly #deps: ClaimDeps;
+  readonly #kind: NameKind;
+  readonly #objects: NamedObjects | undefined;
   readonly #own = new Map<string, OwnClaim>();
   /** Monotonic times of other nodes' claims, by key and node. The oldest key is first. */
   readonly #granted = new Map<string, Map<string, number>>();
 
-  constructor(deps: ClaimDeps) {
+  /** @param objects if absent, requests only take turns, and their work looks for the name */
+  constructor(deps: ClaimDeps, kind: NameKind, objects?: NamedObjects) {
     this.#deps = deps;
-    deps.inventory.onRemoteChange((item) => this.#forgetGrants(item));
+    this.#kind = kind;
+    this.#objects = objects;
   }
 
   /**
-   * Runs work that creates an object with these keys, if no other object has any of them. The
-   * object must be in this node's inventory when the work ends.
-   * @throws AppError sandbox_already_exists, volume_already_exists
+   * Runs work that creates an object with these keys, if no other object has any of them. `find`
+   * must list the object when the work ends. Work that throws `creationInProgressError` is repeated.
+   * @throws AppError the kind's error for a taken name; `creationInProgressError` if another
+   * request holds a key for too long, or on a node that is down
    */
-  async hold<T>({ kind, keys, send }: Claim, work: () => Promise<T>): Promise<T> {
-    if (keys.length === 0) return work();
-    const { self } = this.#deps.members;
-    const here = keys
-      .flatMap((key) => this.#claimants(kind, key))
-      .find((it) => it.node_id === self);
-    if (here !== undefined) throw takenError(kind, here, "here");
-    const claim: OwnClaim = { isDecided: false };
-    for (const key of keys) this.#own.set(`${kind} ${key}`, claim);
-    try {
-      const { confirmed, reported, silent } = await this.#askAll(send);
-      const claimant = confirmed[0] ?? claim.lostTo;
-      if (claimant !== undefined) throw takenError(kind, claimant, "up");
-      const known = [...reported, ...keys.flatMap((key) => this.#claimants(kind, key))];
-      const absent = known.find(({ node_id }) => silent.has(node_id));
-      if (absent !== undefined) throw takenError(kind, absent, "down");
-      claim.isDecided = true;
-      return await work();
-    } finally {
-      for (const key of keys) this.#own.delete(`${kind} ${key}`);
+  async hold<T>(claim: Claim, work: () => Promise<T>): Promise<T> {
+    if (claim.keys.length === 0) return work();
+    const { clock, nodes } = this.#deps;
+    const deadlineMs = clock.monotonic() + LIMITS.nameWaitMs;
+    const unresolved = new Map<string, Claimant>();
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await this.#attempt(claim, work, unresolved);
+      } catch (error) {
+        if (!isCreationInProgress(error)) throw error;
+        const isDown = nodes.get(String(error.meta["node_id"]))?.healthy === false;
+        if (isDown || clock.monotonic() >= deadlineMs) throw error;
+      }
+      await clock.sleep(backoffMs(RETRY, attempt), { signal: claim.signal });
     }
   }
 
   /** Handles another node's claim. Returns the claimants that this node knows, itself included. */
-  respond(kind: Kind, keys: readonly string[], from: string): Claimant[] {
+  respond(keys: readonly string[], from: string): Claimant[] {
     const { self } = this.#deps.members;
     const givesWay = ({ key, node_id }: Claimant): boolean =>
-      node_id === self && from < self && this.#own.get(`${kind} ${key}`)?.isDecided === false;
-    const all = keys.flatMap((key) => this.#claimants(kind, key));
-    const claimants = all.filter((one) => one.node_id !== from && !givesWay(one));
+      node_id === self && from < self && this.#own.get(key)?.isDecided === false;
+    const claimants = keys
+      .flatMap(this.list)
+      .filter((one) => one.node_id !== from && !givesWay(one));
     if (claimants.some(({ node_id }) => node_id === self)) return claimants;
     for (const key of keys) {
-      const claim = this.#own.get(`${kind} ${key}`);
-      if (claim !== undefined) claim.lostTo ??= { key, node_id: from };
-      this.#grant(`${kind} ${key}`, from);
+      const claim = this.#own.get(key);
+      if (claim !== undefined) claim.lostTo ??= toPending(key, from);
+      this.#grant(key, from);
     }
     return claimants;
   }
 
   /** Lists the nodes that have the key or have recently claimed it, as far as this node knows. */
-  list = (kind: Kind, key: string): Claimant[] => this.#claimants(kind, key);
+  list = (key: string): Claimant[] => {
+    const { members, clock } = this.#deps;
+    const isClaimed = this.#own.has(key);
+    const claimants = (this.#objects?.find(key) ?? []).map((one) =>
+      isClaimed && one.node_id === members.self ? { ...one, is_pending: true } : one,
+    );
+    if (isClaimed) claimants.push(toPending(key, members.self));
+    for (const [nodeId, atMs] of this.#granted.get(key) ?? []) {
+      if (clock.monotonic() - atMs < GRANTED_MS) claimants.push(toPending(key, nodeId));
+    }
+    return claimants;
+  };
+
+  /** Call this when `find` has learned of the node's object, and so says whether it has the key. */
+  forgetGrant(key: string, nodeId: string): void {
+    this.#granted.get(key)?.delete(nodeId);
+  }
+
+  /**
+   * @param unresolved by node, the claims of earlier attempts whose outcome is unknown. They still
+   * count when the members have forgotten them: their node may be at work behind a broken link.
+   */
+  async #attempt<T>(
+    { keys, send, keepUntil }: Claim,
+    work: () => Promise<T>,
+    unresolved: Map<string, Claimant>,
+  ): Promise<T> {
+    const { self } = this.#deps.members;
+    const here = keys.flatMap(this.list).filter(({ node_id }) => node_id === self);
+    this.#assertFree({ here });
+    const claim: OwnClaim = { isDecided: false };
+    for (const key of keys) this.#own.set(key, claim);
+    const release = () => keys.forEach((key) => this.#own.delete(key));
+    try {
+      const { confirmed, reported, silent } = await this.#askAll(send);
+      const up = claim.lostTo === undefined ? confirmed : [...confirmed, claim.lostTo];
+      const known = [...reported, ...keys.flatMap(this.list), ...unresolved.values()];
+      const down = known.filter(({ node_id }) => silent.has(node_id));
+      unresolved.clear();
+      for (const one of [...up, ...down]) unresolved.set(one.node_id, one);
+      this.#assertFree({ up, down });
+      claim.isDecided = true;
+      const result = await work();
+      if (keepUntil?.aborted === false) keepUntil.addEventListener("abort", release);
+      else release();
+      return result;
+    } catch (error) {
+      release();
+      throw error;
+    }
+  }
+
+  /** An object that exists decides the request, whatever becomes of the pending claims. */
+  #assertFree(claimants: Partial<Record<"here" | "up" | "down", readonly Claimant[]>>): void {
+    const all = (["here", "up", "down"] as const).flatMap((where) =>
+      (claimants[where] ?? []).map((claimant) => ({ claimant, where })),
+    );
+    const taken = all.find(({ claimant }) => isSettled(claimant));
+    if (taken !== undefined && this.#objects !== undefined)
+      throw this.#objects.toTakenError(taken.claimant, taken.where);
+    const [held] = all;
+    if (held === undefined) return;
+    const { key, node_id: nodeId } = held.claimant;
+    throw creationInProgressError(this.#kind, key, { nodeId, isSilent: held.where === "down" });
+  }
 
   /** `confirmed` are the claimants that have said so themselves. */
   async #askAll(send: Claim["send"]) {
@@ -121,22 +208,6 @@ export class Claims {
     return { confirmed, reported, silent };
   }
 
-  #claimants(kind: Kind, key: string): Claimant[] {
-    const { inventory, members, clock } = this.#deps;
-    const claimants: Claimant[] =
-      kind === "sandbox"
-        ? inventory
-            .findSandboxes(key)
-            .map(({ node_id, sandbox_id }) => ({ key, node_id, sandbox_id }))
-        : inventory.findVolumes(key).map(({ node_id }) => ({ key, node_id }));
-    const own = this.#own.get(`${kind} ${key}`);
-    if (own !== undefined) claimants.push({ key, node_id: members.self });
-    for (const [node_id, atMs] of this.#granted.get(`${kind} ${key}`) ?? []) {
-      if (clock.monotonic() - atMs < GRANTED_MS) claimants.push({ key, node_id });
-    }
-    return claimants;
-  }
-
   #grant(key: string, nodeId: string): void {
     const nowMs = this.#deps.clock.monotonic();
     const times = this.#granted.get(key) ?? new Map<string, number>();
@@ -147,34 +218,4 @@ export class Claims {
     }
     this.#granted.set(key, times.set(nodeId, nowMs));
   }
-
-  /** From now on the inventory says whether the node has the keys. */
-  #forgetGrants(item: InventoryItem): void {
-    if (this.#granted.size === 0) return;
-    if (!isSandboxSummary(item)) {
-      this.#granted.get(`volume ${volumeKey(item)}`)?.delete(item.node_id);
-    } else if (item.status !== "DELETED") {
-      for (const key of sandboxKeys(item))
-        this.#granted.get(`sandbox ${key}`)?.delete(item.node_id);
-    }
-  }
-}
-
-function takenError(kind: Kind, claimant: Claimant, where: "here" | "up" | "down"): AppError {
-  const { key, node_id, sandbox_id = key } = claimant;
-  const place = where === "down" ? `node ${node_id}, which does not respond` : `node ${node_id}`;
-  const hint = `choose another name; this one is free again when its ${kind} is deleted or ${node_id} is removed`;
-  const meta = { node_id, ...(where === "down" ? { hint } : {}) };
-  if (kind === "volume") {
-    return new AppError("volume_already_exists", `volume ${key} already exists on ${place}`, {
-      meta,
-    });
-  }
-  const text =
-    where === "here"
-      ? `sandbox ${key} already exists`
-      : sandbox_id === key
-        ? `sandbox ${key} already exists on ${place}`
-        : `the name ${key} belongs to sandbox ${sandbox_id} on ${place}`;
-  return new AppError("sandbox_already_exists", text, { meta });
 }

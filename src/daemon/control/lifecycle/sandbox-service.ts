@@ -4,6 +4,7 @@ import {
   assertMayWorkIn,
   assertNetwork,
   splitName,
+  isAppError,
   sandboxKeys,
   selectSandboxes,
   type SandboxService,
@@ -101,7 +102,13 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
     async changeSettings(id, settings) {
       const { sandbox_id, name, project } = get(id);
       const keys = settings.name === name ? [] : sandboxKeys({ name: settings.name, project });
-      return sandboxRpc.claimSandbox(keys, () => sandboxes.changeSettings(sandbox_id, settings));
+      const change = () => sandboxes.changeSettings(sandbox_id, settings);
+      return sandboxRpc.claimSandbox(keys, change).catch((error: unknown) => {
+        // A simultaneous request may have given this very sandbox the name.
+        const isOwn = sandboxes.find(sandbox_id)?.name === settings.name;
+        if (isOwn && isAppError(error, "sandbox_already_exists")) return change();
+        throw error;
+      });
     },
     async fork(id, request) {
       refuseWhenDraining();

@@ -131,9 +131,11 @@ export class SandboxStarts {
     return createdVolumes.provide(withPurposeSettings(given), context, async (request) => {
       const wanted = toWantedOfCreation(request, context.caller);
       if (wanted !== undefined) this.#creations.add(wanted);
+      // A step that fails after the boot removes the sandbox, so its name stays claimed until then.
+      const ended = wanted && new AbortController();
       try {
         const created = await sources.withInput(request, context, (input) =>
-          this.#createGuest({ ...input, wanted }),
+          this.#createGuest({ ...input, wanted }, ended?.signal),
         );
         if (wanted === undefined) return created;
         const { sandbox_id: id } = created;
@@ -148,6 +150,7 @@ export class SandboxStarts {
         return sandboxes.find(id) ?? withoutFields(created, "wanted");
       } finally {
         if (wanted !== undefined) this.#creations.delete(wanted);
+        ended?.abort();
       }
     });
   }
@@ -287,24 +290,27 @@ export class SandboxStarts {
   }
 
   /** The new row has the wanted state. A daemon that finds the row before its guest runs removes both. */
-  async #createGuest(input: RunInput): Promise<SandboxInfo> {
+  async #createGuest(input: RunInput, keepUntil?: AbortSignal): Promise<SandboxInfo> {
     const { sandboxes, sandboxRpc, copiedVolumes, disks } = this.#deps;
-    const { request, startedBy } = input;
+    const { request, startedBy, signal } = input;
     const { volumes, mounts, purpose, main } = request;
     const project = startedBy?.project;
     // The volume's server has locked the disk for its temporary guest.
     const needs = purpose === undefined ? { volumes, mounts, project } : {};
-    const unlockDisks = await disks.lock(needs, { takes: main === undefined });
-    try {
-      // A generated id needs no claim.
-      return await sandboxRpc.claimSandbox(sandboxKeys({ ...request, project }), () =>
-        copiedVolumes.withSavedVolumes(input, (complete) =>
+    // The disks are locked within the claim, so that a request that waits for its name holds none.
+    const run = async () => {
+      const unlockDisks = await disks.lock(needs, { takes: main === undefined });
+      try {
+        return await copiedVolumes.withSavedVolumes(input, (complete) =>
           sandboxes.run({ ...complete, announceUse: disks.announceUse }),
-        ),
-      );
-    } finally {
-      unlockDisks();
-    }
+        );
+      } finally {
+        unlockDisks();
+      }
+    };
+    // A generated id needs no claim.
+    const keys = sandboxKeys({ ...request, project });
+    return sandboxRpc.claimSandbox(keys, run, { signal, keepUntil });
   }
 
   /**

@@ -12,15 +12,11 @@ import {
   readOwner,
   withoutFields,
 } from "../../../domain/index.ts";
-import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Quotas } from "../quotas/quotas.ts";
 import type { CleanupPlan, CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { NodeVolumes } from "../volumes/volume-service.ts";
 
-/** Another request that has claimed a name ends without any event on this node if it fails. */
-const CLAIM_RETRY = { times: 300, pauseMs: 100 };
-
-interface CreationDeps extends NodeDeps<"clock"> {
+interface CreationDeps {
   readonly volumeService: Pick<NodeVolumes, "find" | "create">;
   readonly quotas: Pick<Quotas, "measureFreeDisk">;
   readonly cleanupPlans: Pick<CleanupPlans, "plan">;
@@ -121,16 +117,12 @@ export class CreatedVolumes {
 
   /** @returns false if another request has created the volume */
   async #create(volume: CreateVolumeRequest, context: CallContext): Promise<boolean> {
-    for (let attempt = 1; ; attempt++) {
-      try {
-        await this.#deps.volumeService.create(volume, context);
-        return true;
-      } catch (error) {
-        if (!isAppError(error, "volume_already_exists")) throw error;
-        if (await this.exists(context.caller?.project, volume.name)) return false;
-        if (attempt === CLAIM_RETRY.times) throw error;
-      }
-      await this.#deps.clock.sleep(CLAIM_RETRY.pauseMs, { signal: context.signal });
+    try {
+      await this.#deps.volumeService.create(volume, context);
+      return true;
+    } catch (error) {
+      if (isAppError(error, "volume_already_exists")) return false;
+      throw error;
     }
   }
 }

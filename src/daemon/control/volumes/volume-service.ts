@@ -4,7 +4,6 @@
  */
 import {
   AppError,
-  KeyedLock,
   ambiguousError,
   assertCapability,
   chooseVolumeBytes,
@@ -53,8 +52,8 @@ export interface VolumeServiceDeps extends VolumeChangesDeps, Omit<ClusterNeedsD
   readonly diskHolders: {
     withDisksFree<T>(keys: readonly string[], work: () => Promise<T>): Promise<T>;
   };
-  /** Runs the work if no node has such a volume. @throws AppError volume_already_exists */
-  readonly claimName: <T>(key: string, work: () => Promise<T>) => Promise<T>;
+  /** Runs the work if no node has such a volume. @throws AppError volume_already_exists, volume_busy */
+  readonly claimName: <T>(key: string, work: () => Promise<T>, signal?: AbortSignal) => Promise<T>;
 }
 
 export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
@@ -91,16 +90,6 @@ export interface NodeVolumes extends Omit<VolumeService, "move" | "recover"> {
 export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
   const { nodeId: self, volumes, inventory, sandboxes, driver } = deps;
   const needs = new ClusterNeeds(deps);
-  const creations = new KeyedLock();
-  /**
-   * Clients take `volume_already_exists` for a usable volume. So a request waits for another that
-   * may still fail, and a node without space claims no new name from the other nodes.
-   */
-  const withName = <T>(key: string, work: () => Promise<T>): Promise<T> =>
-    creations.run(key, async () => {
-      if (inventory.findVolumes(key).length === 0) await deps.space.assertWritable();
-      return deps.claimName(key, work);
-    });
   /** Deletions and rollbacks under way. Their volumes accept no new users. */
   const losses = new Set<{ readonly keys: readonly string[]; readonly loss: VolumeLoss }>();
   /** @param check surveys the volumes' users, and throws if they forbid the work */
@@ -263,7 +252,7 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
     },
     async create(
       { name, from, copies, labels, owner, client_data, ...request },
-      { actor, caller },
+      { actor, caller, signal },
     ) {
       assertCapability(driver, "volumes");
       const key = qualifiedName(caller?.project, name);
@@ -291,7 +280,9 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         const what = `volume ${name} exists: its node is lost, and other nodes have copies`;
         throw new AppError("volume_already_exists", what);
       }
-      const created = await withName(key, async () => {
+      // A node of 0.4.0 takes a claim for a volume, so a node without space makes no claim.
+      if (inventory.findVolumes(key).length === 0) await deps.space.assertWritable();
+      const createClaimed = async () => {
         await deps.space.assertWritable();
         const demand = { holdings: [volumeHolding({ name, size_bytes })] };
         const made = await deps.quotas.within(caller?.project, demand, async () =>
@@ -301,7 +292,8 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
         );
         await inventory.updateVolume(made, true);
         return made;
-      });
+      };
+      const created = await deps.claimName(key, createClaimed, signal);
       await hooks?.save(key);
       return describe(created);
     },

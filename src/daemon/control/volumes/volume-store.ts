@@ -8,6 +8,7 @@
 import { basename, join } from "node:path";
 import {
   AppError,
+  creationInProgressError,
   CONTENT_FOLDER,
   type CreateVolumeRequest,
   type Folders,
@@ -274,11 +275,12 @@ export class Volumes {
     }
   }
 
-  /** @throws AppError volume_already_exists */
+  /** @throws AppError volume_already_exists; volume_busy while a volume may yet come or stay */
   #reserveName(name: string): void {
-    if (this.#known.has(name) || this.#making.has(name) || this.#held.has(name)) {
+    if (this.#known.has(name))
       throw new AppError("volume_already_exists", `this node has a volume ${name}`);
-    }
+    if (this.#making.has(name) || this.#held.has(name))
+      throw creationInProgressError("volume", name);
     this.#making.add(name);
   }
 
@@ -376,13 +378,12 @@ export class Volumes {
    * Keeps sandboxes and requests from the volumes, and their names from new volumes.
    * @param activity completes "volume data is being …"
    * @returns a function that ends this
-   * @throws AppError move_in_progress, volume_busy, volume_already_exists
+   * @throws AppError move_in_progress, volume_busy
    */
   hold(names: readonly string[], activity = MOVED): () => void {
     for (const name of names) {
       this.assertNotHeld(name);
-      if (!this.#making.has(name)) continue;
-      throw new AppError("volume_already_exists", `this node has a volume ${name}`);
+      if (this.#making.has(name)) throw creationInProgressError("volume", name);
     }
     for (const name of names) this.#held.set(name, activity);
     return () => names.forEach((name) => this.#held.delete(name));

@@ -4,6 +4,7 @@ import {
   ANY_NODE,
   AppError,
   isAppError,
+  isCreationInProgress,
   nodeCapabilities,
   type DriverCapability,
   type RunSandboxRequest,
@@ -143,7 +144,9 @@ export async function startOnce(
   try {
     return await startSandbox(deps, c, { wanted: { ...wanted, name }, ...options });
   } catch (error) {
-    if (!isAppError(error, "sandbox_already_exists") || listenerKind(c) === "member") throw error;
+    const isHeld = isAppError(error, "sandbox_unavailable") && isCreationInProgress(error);
+    const isTaken = isHeld || isAppError(error, "sandbox_already_exists");
+    if (!isTaken || listenerKind(c) === "member") throw error;
     return respondWithNamed(deps, c, name);
   }
 }

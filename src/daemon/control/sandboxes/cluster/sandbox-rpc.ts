@@ -28,7 +28,12 @@ import { defineProtocol, type RpcRequest } from "../../rpc/protocol.ts";
 import { createRpcClient, serveRpc } from "../../rpc/rpc.ts";
 import type { Nodes } from "../../records/nodes.ts";
 import type { Records } from "../../records/records.ts";
-import { Claims, claimantSchema, type Claimant } from "../../inventory/claims.ts";
+import { claimantSchema, type ClaimOptions, type Claimant } from "../../inventory/claims.ts";
+import {
+  completeSandboxClaimants,
+  completeVolumeClaimants,
+  createInventoryClaims,
+} from "../../inventory/inventory-claims.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
 import { trackReportedIds } from "../../inventory/reported-ids.ts";
 import {
@@ -117,11 +122,15 @@ export interface SandboxRpc {
   find(reference: string): Promise<FoundSandbox>;
   /**
    * Runs a start if no sandbox of the cluster has any of the keys.
-   * @throws AppError sandbox_already_exists
+   * @throws AppError sandbox_already_exists, sandbox_unavailable
    */
-  claimSandbox<T>(keys: readonly string[], start: () => Promise<T>): Promise<T>;
-  /** @throws AppError volume_already_exists */
-  claimVolume<T>(key: string, create: () => Promise<T>): Promise<T>;
+  claimSandbox<T>(
+    keys: readonly string[],
+    start: () => Promise<T>,
+    options?: ClaimOptions,
+  ): Promise<T>;
+  /** @throws AppError volume_already_exists, volume_busy */
+  claimVolume<T>(key: string, create: () => Promise<T>, options?: ClaimOptions): Promise<T>;
   /** Lists the sandboxes of all nodes. @throws AppError invalid_request */
   list(filter: SandboxFilter): Promise<SandboxPage>;
   /** Finds the sandbox of another node with whose token the request was signed. */
@@ -154,7 +163,7 @@ function fitIntoFrame(page: SandboxPage): SandboxPage {
 
 export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   const { transport, members, nodes, sandboxes, inventory } = deps;
-  const claims = new Claims(deps);
+  const claims = createInventoryClaims(deps);
   const wasReported = trackReportedIds(inventory);
   const whyBound = (one: SandboxSummary): string | undefined => {
     const template = deps.records.get("template", one.template_id);
@@ -183,7 +192,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     }
     const moved_to = live === undefined ? sandboxes.gate.movedTo(key) : undefined;
     const found = live ?? sandboxes.findEnded(key);
-    if (found === undefined) return { moved_to, holders: claims.list("sandbox", key) };
+    if (found === undefined) return { moved_to, holders: claims.sandboxes.list(key) };
     const { sandbox_id, move_count } = found;
     return { moved_to, found: { sandbox_id, is_ended: live === undefined, move_count } };
   };
@@ -196,13 +205,13 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     find({ sandbox, claim }, peer) {
       assertStarted();
       if (claim === undefined) return findHere(sandbox);
-      return { holders: claims.respond("sandbox", claim, toNode(peer)) };
+      return { holders: claims.sandboxes.respond(claim, toNode(peer)) };
     },
     async volumes({ name, claim, user }, peer) {
       if (claim !== true || name === undefined)
         return { volumes: await deps.ownVolumes(name, user) };
       assertStarted();
-      return { volumes: [], holders: claims.respond("volume", [name], toNode(peer)) };
+      return { volumes: [], holders: claims.volumes.respond([name], toNode(peer)) };
     },
     signed: (signed) => ({ sandbox_id: sandboxes.findSigner(signed) }),
     list({ filter, needing }) {
@@ -253,18 +262,30 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     const { items, next_token } = await client.call(nodeId, "list", request);
     return next_token === undefined ? { items } : { items, next_token };
   };
-  const claimSandboxOn = async (nodeId: string, keys: readonly string[]): Promise<Claimant[]> =>
-    (await client.call(nodeId, "find", { sandbox: keys[0] ?? "", claim: keys })).holders ?? [];
-  const claimVolumeOn = async (nodeId: string, key: string): Promise<Claimant[]> =>
-    (await client.call(nodeId, "volumes", { name: key, claim: true })).holders ?? [];
+  const claimSandboxOn = async (nodeId: string, keys: readonly string[]): Promise<Claimant[]> => {
+    const { holders = [] } = await client.call(nodeId, "find", {
+      sandbox: keys[0] ?? "",
+      claim: keys,
+    });
+    return completeSandboxClaimants(holders);
+  };
+  const claimVolumeOn = async (nodeId: string, name: string): Promise<Claimant[]> => {
+    const { holders = [] } = await client.call(nodeId, "volumes", { name, claim: true });
+    const hasVolume = async () =>
+      (await client.call(nodeId, "volumes", { name })).volumes.length > 0;
+    return completeVolumeClaimants(holders, nodeId, hasVolume);
+  };
 
   return {
     find: (reference) => findInCluster({ members, inventory, findOn, wasReported }, reference),
     list: (filter) => listCluster({ members, inventory, whyBound, pageOf }, filter),
-    claimSandbox: (keys, start) =>
-      claims.hold({ kind: "sandbox", keys, send: (to) => claimSandboxOn(to, keys) }, start),
-    claimVolume: (key, create) =>
-      claims.hold({ kind: "volume", keys: [key], send: (to) => claimVolumeOn(to, key) }, create),
+    claimSandbox: (keys, start, options) =>
+      claims.sandboxes.hold({ ...options, keys, send: (to) => claimSandboxOn(to, keys) }, start),
+    claimVolume: (key, create, options) =>
+      claims.volumes.hold(
+        { ...options, keys: [key], send: (to) => claimVolumeOn(to, key) },
+        create,
+      ),
     async findSigner(signed) {
       const found = await Promise.all(
         members.others().map(async (nodeId) => {

@@ -1,6 +1,7 @@
 /** The sandboxes of this node, their indexes, and the runtime refs that follow from them. */
 import {
   AppError,
+  creationInProgressError,
   originSnapshotId,
   findSandbox,
   hasProcess,
@@ -83,7 +84,10 @@ export class SandboxRegistry implements SandboxParent {
     return sandbox;
   }
 
-  /** Adds a sandbox whose id and name must be free. @throws AppError sandbox_already_exists */
+  /**
+   * Adds a sandbox whose id and name must be free.
+   * @throws AppError sandbox_already_exists; sandbox_unavailable while a start or a move has a key
+   */
   claim(row: SandboxRow, state: SandboxState): Sandbox {
     const keys = sandboxKeys(row.info);
     for (const other of keys.flatMap((key) => this.#names.list(key))) {
@@ -92,6 +96,8 @@ export class SandboxRegistry implements SandboxParent {
       const otherKeys = other.state.kind === "left" ? [other.id] : sandboxKeys(other.info);
       const taken = keys.find((key) => otherKeys.includes(key));
       if (taken === undefined) continue;
+      if (!isListed(other.state) || other.state.kind === "starting")
+        throw creationInProgressError("sandbox", taken);
       throw new AppError("sandbox_already_exists", `sandbox ${taken} already exists`);
     }
     return this.add(row, state);

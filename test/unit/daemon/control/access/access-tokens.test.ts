@@ -23,6 +23,7 @@ let tokens: AccessTokens;
 const open = async () => {
   const made = createAccessTokens({
     projects: { read: (name) => Promise.reject(new Error(name)) },
+    withName: (_kind, _name, work) => work(),
     catalog,
     records,
     clock,

@@ -3,6 +3,7 @@ import { describe, expect, it } from "vitest";
 import { InventoryNet } from "../../../../support/inventory-net.ts";
 
 const taken = { code: "sandbox_already_exists" };
+const inProgress = { meta: { reason: "creation_in_progress" } };
 const outcomes = async (starts: readonly Promise<unknown>[]) =>
   (await Promise.allSettled(starts)).map(({ status }) => status === "fulfilled");
 
@@ -28,9 +29,7 @@ describe("an id or name", () => {
     const nodes = ["c", "b", "a", "a"].map((name) => net.node(name));
     const byName = nodes.map((node, at) => node.start({ sandbox_id: `s${at}`, name: "web" }));
     const byId = nodes.map((node) => node.start({ sandbox_id: "same" }));
-    const volumes = nodes.map((node) =>
-      node.rpc.claimVolume("web", () => new Promise(setImmediate)),
-    );
+    const volumes = nodes.map((node) => node.createVolume("web"));
     for (const results of await Promise.all([byName, byId, volumes].map(outcomes))) {
       expect(results.filter(Boolean)).toHaveLength(1);
     }
@@ -39,11 +38,49 @@ describe("an id or name", () => {
   it("is not taken from a start that is under way, and is free when that fails", async () => {
     const net = await InventoryNet.make("a", "b");
     const failing = net.node("b").rpc.claimSandbox(["web"], async () => {
-      await expect(net.node("a").start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+      await expect(net.node("a").start({ sandbox_id: "web" })).rejects.toMatchObject(inProgress);
       throw new Error("no memory");
     });
     await expect(failing).rejects.toThrow("no memory");
     await net.node("a").start({ sandbox_id: "web" });
+  });
+
+  it("ends its wait for another request when its own request is aborted", async () => {
+    const net = await InventoryNet.make("a");
+    const { rpc } = net.node("a");
+    const signal = AbortSignal.abort(new Error("cancelled"));
+    const claim = () => rpc.claimSandbox(["web"], async () => undefined, { signal });
+    await expect(rpc.claimSandbox(["web"], claim)).rejects.toThrow("cancelled");
+  });
+
+  it("is refused at once if one key has a sandbox and the other only a claim", async () => {
+    const net = await InventoryNet.make("a", "b", "c");
+    await net.node("c").start({ sandbox_id: "one" });
+    const start = () => net.node("a").start({ sandbox_id: "one", name: "web" });
+    await expect(net.node("b").rpc.claimSandbox(["web"], start)).rejects.toMatchObject(taken);
+  });
+
+  it("goes to one of two requests that each want the other's key as well", async () => {
+    const net = await InventoryNet.make("a", "b");
+    const a = net.node("a").start({ sandbox_id: "one", name: "two" });
+    const b = net.node("b").start({ sandbox_id: "two", name: "one" });
+    expect(await Promise.allSettled([a, b])).toMatchObject([{ value: {} }, { reason: taken }]);
+  });
+
+  it("is not called taken for a start or a claim on a node of 0.4.0", async () => {
+    const net = await InventoryNet.make("a", "b");
+    net.released.add("b");
+    const [a, b] = [net.node("a"), net.node("b")];
+    const startTwice = () => {
+      b.put({ sandbox_id: "one", name: "web" });
+      return a.start({ sandbox_id: "two", name: "web" });
+    };
+    await expect(b.rpc.claimSandbox(["web"], startTwice)).rejects.toMatchObject(inProgress);
+    await expect(a.start({ sandbox_id: "web" })).rejects.toMatchObject(taken);
+    const create = () => a.createVolume("data");
+    await expect(b.rpc.claimVolume("data", create)).rejects.toMatchObject(inProgress);
+    await b.createVolume("data");
+    await expect(create()).rejects.toMatchObject({ code: "volume_already_exists" });
   });
 
   it("stays taken while its node is down or starting, until that node is removed", async () => {

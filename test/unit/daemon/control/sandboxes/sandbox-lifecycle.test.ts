@@ -275,8 +275,11 @@ it("an id and a name are given out once, also to requests at the same moment", a
   const codes = same.map((one) =>
     one.status === "rejected" ? (one.reason as AppError).code : "started",
   );
-  const taken = "sandbox_already_exists";
-  expect(codes).toEqual(["started", taken, "started", taken, taken]);
+  // The first starts may still fail at that moment.
+  const held = "sandbox_unavailable";
+  expect(codes).toEqual(["started", held, "started", held, held]);
+  for (const again of [{ sandbox_id: "same" }, { name: "once" }, { name: "same" }])
+    await expect(run(again)).rejects.toMatchObject({ code: "sandbox_already_exists" });
 });
 
 describe("copies of a sandbox", () => {

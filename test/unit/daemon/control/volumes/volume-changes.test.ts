@@ -4,6 +4,7 @@ import { readdir, rm, writeFile, readlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, describe } from "vitest";
+import { Claims } from "../../../../../src/daemon/control/inventory/claims.ts";
 import { createVolumeService } from "../../../../../src/daemon/control/volumes/volume-service.ts";
 import { Volumes } from "../../../../../src/daemon/control/volumes/volume-store.ts";
 import {
@@ -22,6 +23,7 @@ import {
   type SandboxInfo,
   type VolumeImages,
 } from "../../../../../src/domain/index.ts";
+import type { Members } from "../../../../../src/gossip/index.ts";
 import { createDisks, diskIo, writeToDisk } from "../../../../support/disks.ts";
 import { recordingLog } from "../../../../support/source-ports.ts";
 import { DAMAGES, makeUnreadable } from "../../../../support/file-damage.ts";
@@ -51,7 +53,11 @@ async function start(images: Partial<VolumeImages> = {}) {
     log: recordingLog(),
   });
   await volumes.load();
-  const claimed = new Set<string>();
+  const members = { self: "a", others: (): readonly string[] => [] } as Members;
+  const claims = new Claims(
+    { clock: realClock, members, nodes: { get: () => undefined } },
+    "volume",
+  );
   const service = createVolumeService({
     diskHolders: { withDisksFree: (_keys, work) => work() },
     nodeId: "a",
@@ -73,11 +79,7 @@ async function start(images: Partial<VolumeImages> = {}) {
         return work();
       },
     },
-    async claimName(key, create) {
-      if (claimed.has(key)) throw new AppError("volume_already_exists");
-      claimed.add(key);
-      return create().finally(() => claimed.delete(key));
-    },
+    claimName: (key, create) => claims.hold({ keys: [key], send: async () => [] }, create),
     sandboxes: { listByVolume: () => sandboxes, handOver: { lock: (_id, work) => work() } },
     driver: { name: "qemu", capabilities: toCapabilities(["volumes"]) },
     space: {
