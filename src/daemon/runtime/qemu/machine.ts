@@ -33,6 +33,11 @@ import { spawnVm, type Spawned } from "./process/vm-process.ts";
 
 /** Limit for saving or loading the devices' state. */
 const MIGRATE_TIMEOUT_MS = 60_000;
+/**
+ * Limit for QEMU's first response. QEMU loads its libraries and builds the machine before that,
+ * which on a slow or busy host takes longer than any command may.
+ */
+const START_TIMEOUT_MS = 60_000;
 
 export interface Machine {
   readonly dir: string;
@@ -102,15 +107,15 @@ export async function startMachine(
     const digest = vm.rootfs?.onDemand;
     if (digest !== undefined) await vm.disks?.attach(started.id, digest);
     if (vm.changesRootfs === true) vm.disks?.expect(started.id);
+    const limit = { timeoutMs: START_TIMEOUT_MS, ...(signal !== undefined && { signal }) };
+    // Memory shared with its file is then not part of the state.
+    const capabilities = ["x-ignore-shared", "events"].map((capability) => ({
+      capability,
+      state: true,
+    }));
     await Promise.all([
-      qmp.execute("qmp_capabilities", {}, signal === undefined ? {} : { signal }),
-      // Memory shared with its file is then not part of the state.
-      qmp.execute("migrate-set-capabilities", {
-        capabilities: ["x-ignore-shared", "events"].map((capability) => ({
-          capability,
-          state: true,
-        })),
-      }),
+      qmp.execute("qmp_capabilities", {}, limit),
+      qmp.execute("migrate-set-capabilities", { capabilities }, limit),
     ]);
     // QEMU responds only when it has opened its files.
     await assertReadOnly(started.id.pid, dir, access);
