@@ -246,12 +246,15 @@ describe("a template made from a sandbox", () => {
     });
     const id = job.template_id;
     await cluster.inSync();
-    expect(await cluster.node(0).get("/v1/templates/mine")).toMatchObject({
+    const committed = await cluster.node(0).get("/v1/templates/mine");
+    expect(committed).toMatchObject({
       template_id: id,
       kind: "template",
       status: "READY",
       parent_id: parent,
       origin_sandbox_id: "sb-3",
+      origin_node_id: "node-1",
+      rootfs_size_bytes_at_snapshot: committed["artifact_size_bytes"],
     });
     const tree = await cluster.node(2).items(`/v1/lineage?id=${id}`);
     expect(tree.map((one) => [one["id"], one["depth"]])).toEqual([

@@ -46,6 +46,28 @@ describe("a running sandbox", () => {
     await waitFor("its files to go", async () => !(await daemon.names("templates")).includes(id));
   });
 
+  it("has a snapshot whose origin and size the routes for templates show", async () => {
+    await start(templateId, "sb-three");
+    const id = await snapshot("sb-three");
+    const node = String((await daemon.get("/v1/nodes/self"))["node_id"]);
+    const size = (await daemon.get(`/v1/snapshots/${id}`))["rootfs_size_bytes_at_snapshot"];
+    expect(size).toBeGreaterThan(0);
+    const fields = {
+      origin_node_id: node,
+      storage_backend: "local",
+      retain: true,
+      rootfs_size_bytes_at_snapshot: size,
+    };
+    expect(await daemon.get(`/v1/templates/${id}`)).toMatchObject(fields);
+    const listed = await daemon.items("/v1/templates");
+    expect(listed.find((one) => one["template_id"] === id)).toMatchObject(fields);
+    expect((await daemon.cli(["tpl", "info", id])).stdout).toContain(`origin_node_id: ${node}\n`);
+    const ofImage = await daemon.get(`/v1/templates/${templateId}`);
+    expect(Object.keys(fields).filter((field) => field in ofImage)).toEqual([]);
+    await daemon.request("DELETE", "/v1/sandboxes/sb-three");
+    expect((await daemon.request("DELETE", `/v1/snapshots/${id}`)).status).toBe(200);
+  });
+
   it("starts from its snapshot even after its template was deleted", async () => {
     const sandbox = await start(templateId, "sb-five");
     await note(sandbox, "child");

@@ -203,6 +203,19 @@ export const templateInfoSchema = z.object({
    */
   origin_sandbox_id: z.string(),
   parent_id: z.string(),
+  origin_node_id: z
+    .string()
+    .optional()
+    .describe("the node on which the sandbox was saved; absent for a template made from an image"),
+  storage_backend: z.string().optional().describe("how a snapshot is stored; absent for templates"),
+  retain: z.boolean().optional().describe("a snapshot outlives its sandbox; absent for templates"),
+  rootfs_size_bytes_at_snapshot: z
+    .number()
+    .optional()
+    .describe(
+      "the size of a snapshot's saved memory and disk changes, or of a committed template's " +
+        "root filesystem; absent for a template made from an image",
+    ),
   created_at: z.string(),
   updated_at: z.string(),
   image_info: z.string(),

@@ -250,6 +250,7 @@ function templateText(one: TemplateDetail): string {
     ["architectures", formatArchitectures(one)],
     ["variant_of", one.variant_of ?? ""],
     ["origin_sandbox_id", one.origin_sandbox_id],
+    ["origin_node_id", one.origin_node_id],
     ["parent_id", one.parent_id],
     ["job_id", one.job_id],
     ["artifact", artifact],

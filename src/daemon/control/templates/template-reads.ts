@@ -210,6 +210,14 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
   };
 }
 
+/** Only snapshots and committed templates have these fields. */
+const SAVED_SANDBOX_FIELDS = [
+  "origin_node_id",
+  "storage_backend",
+  "retain",
+  "rootfs_size_bytes_at_snapshot",
+] as const;
+
 function templateView(
   template: TemplateRecord,
   replicas: readonly ReplicaStatus[],
@@ -234,6 +242,7 @@ function templateView(
     ...noticeView(template.retention_notice),
     origin_sandbox_id: template.origin_sandbox_id ?? "",
     parent_id: template.parent_id ?? "",
+    ...pickFields(template, SAVED_SANDBOX_FIELDS),
     created_at: template.created_at,
     updated_at: template.updated_at,
     image_info: template.image_info ?? "",
