@@ -40,6 +40,7 @@ import {
   type Entry,
   type MemoryBrake,
   type NodeFact,
+  type SnapshotOperation,
   type RecordKind,
   type RuntimeDriver,
   type ForeignSandboxes,
@@ -419,7 +420,12 @@ export async function startNode(
     isolateGuests: false,
     inUse: (id: string) => sandboxes.uses(id),
   });
+  /** The operations that were reported as ended, as `OPERATION STATUS`. */
+  const endedOperations: string[] = [];
+  const onOperationEnd = ({ operation, status }: SnapshotOperation) =>
+    void endedOperations.push(`${operation} ${status}`);
   const worker = new SnapshotsWorker({
+    onOperationEnd,
     // These sandboxes have neither a main command nor volumes.
     starts: {
       rollBack: (id, order) =>
@@ -478,6 +484,7 @@ export async function startNode(
       records,
       nodes,
       sandboxes,
+      onOperationEnd,
       deletions: {
         remove: async (id) => {
           await records.update("template", id, (current) => {
@@ -498,6 +505,7 @@ export async function startNode(
   worker.start();
   await runOnce(own);
   const made = {
+    endedOperations,
     own,
     records,
     facts,

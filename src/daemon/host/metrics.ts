@@ -16,6 +16,7 @@ import {
   type CountedKind,
   type JobRecord,
   type Services,
+  type SnapshotOperation,
 } from "../../domain/index.ts";
 import { countBucket, type BucketMetrics } from "./bucket-metrics.ts";
 import { countChunks, type ChunkMetrics } from "./chunk-metrics.ts";
@@ -38,6 +39,8 @@ export interface Metrics extends WorkMetrics {
   readonly chunks: ChunkMetrics;
   readonly bucket: BucketMetrics;
   resolveStage(stage: string, milliseconds: number): void;
+  resolveEnded(milliseconds: number): void;
+  snapshotOperationEnded(operation: SnapshotOperation): void;
   sandboxStarted(milliseconds: number): void;
   sandboxWoken(milliseconds: number): void;
   jobEnded(job: JobRecord): void;
@@ -95,6 +98,18 @@ export function createMetrics(version: string, node: string): Metrics {
     help: "Time of each stage of resolving a template",
     labelNames: ["stage"],
     buckets: SECONDS.resolve,
+    registers,
+  });
+  const wholeResolve = new Histogram({
+    name: `${PREFIX}resolve_duration_seconds`,
+    help: "Time of resolving a template, with all stages, also if it fails",
+    buckets: SECONDS.resolve,
+    registers,
+  });
+  const snapshotOperations = new Counter({
+    name: `${PREFIX}snapshot_operations_total`,
+    help: "Creations, rollbacks, deliveries and requested deletions of snapshots that ended on this node",
+    labelNames: ["operation", "result"],
     registers,
   });
   const sandbox = new Histogram({
@@ -166,6 +181,9 @@ export function createMetrics(version: string, node: string): Metrics {
     writeRefused: (what) => refused.inc({ what }),
     provenanceRefused: () => forged.inc(),
     resolveStage: (stage, milliseconds) => resolve.observe({ stage }, milliseconds / 1_000),
+    resolveEnded: (milliseconds) => wholeResolve.observe(milliseconds / 1_000),
+    snapshotOperationEnded: ({ operation, status }) =>
+      snapshotOperations.inc({ operation, result: status }),
     sandboxStarted: (milliseconds) => sandbox.observe(milliseconds / 1_000),
     sandboxWoken: (milliseconds) => wake.observe(milliseconds / 1_000),
     loopDelay: (milliseconds) => loop.observe(milliseconds / 1_000),

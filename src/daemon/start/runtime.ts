@@ -338,5 +338,6 @@ export function createSnapshotWork(
     templatesDir: dirs.templates,
     workDir: dirs.work,
     release: (id, { jobId }) => cleanup.release(id, { jobId, isUrgent: true }),
+    onOperationEnd: (operation) => state.metrics.snapshotOperationEnded(operation),
   });
 }

@@ -183,6 +183,7 @@ export function createControl(
     checkReference: (reference) => checkReference(reference, policy),
     normalizeReference: (reference) => normalizedReference(parseReference(reference)),
     onResolveStage: (stage, milliseconds) => metrics.resolveStage(stage, milliseconds),
+    onResolveEnd: (milliseconds) => metrics.resolveEnded(milliseconds),
   });
   const admitted = new AdmittedWork({ ...state, refuseWhenDraining });
   const moves: Moves = createMoves(state, runtime, {
@@ -253,7 +254,13 @@ export function createControl(
       swarms: () => cluster.swarm.views(),
     }),
     bundles: createBundleService(state, runtime, { files, templates, refuseWhenDraining }),
-    snapshots: createSnapshotService({ ...jobDeps, sandboxes, sandboxRpc, filterId }),
+    snapshots: createSnapshotService({
+      ...jobDeps,
+      sandboxes,
+      sandboxRpc,
+      filterId,
+      onOperationEnd: (operation) => metrics.snapshotOperationEnded(operation),
+    }),
     sandboxes: scheduling.sandboxes,
     volumes: scheduling.volumes,
     networks: createNetworkService({ ...state, sandboxRpc, networkMembers, environments }),

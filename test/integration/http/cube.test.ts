@@ -30,6 +30,13 @@ const ended = (id: unknown) =>
     return ["READY", "FAILED"].includes(String((now as Row)["status"])) ? (now as Row) : undefined;
   });
 
+/** Returns the values of a metric by their labels. */
+async function readSamples(metric: string): Promise<Record<string, number>> {
+  const text = await (await daemon.fetch(daemon.url, "/metrics")).text();
+  const samples = [...text.matchAll(new RegExp(`^${metric}(\\{.*\\})? (.+)$`, "gm"))];
+  return Object.fromEntries(samples.map(([, labels = "", value]) => [labels, Number(value)]));
+}
+
 const TEXT = expect.any(String);
 const TIME = expect.stringMatching(/^\d{4}-\d\d-\d\dT.*Z$/);
 const HEX = expect.stringMatching(/^[0-9a-f]{64}$/);
@@ -495,6 +502,7 @@ describe("a snapshot", () => {
     const two = await right("POST /cube/sandbox/rollback", named);
     const id = String((two["operation"] as Row)["operation_id"]);
     expect((await right(`GET /cube/operation/${id}`))["operation"]).toEqual(two["operation"]);
+    expect(await daemon.job(id)).toMatchObject({ operation: "SNAPSHOT_ROLLBACK" });
     const other = await send("POST /cube/sandbox/sb-2/rollback", named);
     expect([other.code, other.message]).toEqual([
       130_400,
@@ -515,6 +523,36 @@ describe("a snapshot", () => {
     expect(gone).toMatchObject({ requestID: "end-1", operation: operation("DELETE", "end-1") });
     const again = await send(`DELETE /cube/snapshot/${snapshot}`, { request_id: "end-1" });
     expect(again.code).toBe(130_404);
+  });
+
+  it("has each operation counted once, without repeated and refused requests", async () => {
+    const samples = await readSamples("templatecenter_snapshot_operations_total");
+    expect(samples).toEqual({
+      '{operation="CREATE",result="READY"}': 1,
+      '{operation="ROLLBACK",result="READY"}': 2,
+      '{operation="DELETE",result="READY"}': 1,
+    });
+  });
+});
+
+it("a resolution is timed as a whole and by its stages, and as a whole if it fails", async () => {
+  const readCounts = async () => ({
+    ...(await readSamples("templatecenter_resolve_duration_seconds_count")),
+    ...(await readSamples("templatecenter_resolve_stage_duration_seconds_count")),
+  });
+  const resolve = async (template_id: string) =>
+    (await daemon.request("POST", "/v1/resolve", { template_id })).status;
+  const before = await readCounts();
+  expect([await resolve(template), await resolve("tpl-none")]).toEqual([200, 404]);
+  const added = Object.entries(await readCounts()).map(([labels, count]) => [
+    labels,
+    count - (before[labels] ?? 0),
+  ]);
+  expect(Object.fromEntries(added)).toEqual({
+    "": 2,
+    '{stage="request"}': 1,
+    '{stage="locality"}': 1,
+    '{stage="bind"}': 1,
   });
 });
 

@@ -15,10 +15,11 @@ import { renewSnapshot } from "./snapshot-expiry.ts";
 import { idOfSnapshot } from "./snapshot-names.ts";
 import { createSnapshotReads } from "./snapshot-reads.ts";
 import { idOfSandbox } from "../sandboxes/cluster/locate.ts";
-import { createSnapshots } from "./snapshots.ts";
+import { createSnapshots, type SnapshotRequestDeps } from "./snapshots.ts";
 import type { Deletions } from "../templates/deletions.ts";
 
-export interface SnapshotServiceDeps extends CommitDeps {
+export interface SnapshotServiceDeps
+  extends CommitDeps, Pick<SnapshotRequestDeps, "onOperationEnd"> {
   readonly catalog: Catalog;
   readonly deletions: Pick<Deletions, "remove">;
   readonly jobs: Pick<JobService, "get">;

@@ -17,11 +17,13 @@ import {
   isSandboxJob,
   timestampNow,
   projectField,
+  snapshotOperation,
   type DriverSnapshot,
   type Entry,
   type JobPhase,
   type JobRecord,
   type SandboxRequest,
+  type SnapshotOperation,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
@@ -56,6 +58,7 @@ export interface SnapshotWorkDeps
   readonly refs: Pick<RuntimeRefs, "nextGeneration">;
   readonly jobLog: JobLog;
   readonly templatesDir: string;
+  readonly onOperationEnd: (operation: SnapshotOperation) => void;
 }
 
 /** Name of the storage method in snapshots' records. The Go package's is `cubecow`. */
@@ -186,7 +189,15 @@ export class SnapshotsWorker {
       await this.#fail(job, error);
     } finally {
       deadline.cancel();
+      this.#reportEnd(jobId);
     }
+  }
+
+  /** A commit is no operation on a snapshot: the template's leader ends and reports its job. */
+  #reportEnd(jobId: string): void {
+    const job = this.#deps.records.get("job", jobId);
+    const operation = job === undefined || isActiveJob(job) ? undefined : snapshotOperation(job);
+    if (operation !== undefined) this.#deps.onOperationEnd(operation);
   }
 
   async #create(job: JobRecord, signal: AbortSignal): Promise<void> {

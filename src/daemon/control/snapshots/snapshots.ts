@@ -50,6 +50,11 @@ export interface SnapshotDeps extends NodeDeps<
   readonly deletions: Pick<Deletions, "remove">;
 }
 
+export interface SnapshotRequestDeps extends SnapshotDeps {
+  /** Is called for deletions. The worker of the sandbox's node reports the other operations. */
+  readonly onOperationEnd: (operation: SnapshotOperation) => void;
+}
+
 export interface Snapshots {
   /**
    * Resolves when the snapshot is READY on the sandbox's node.
@@ -94,7 +99,7 @@ export const operationId = (requestId: string, caller?: Owned): string =>
 
 /** @param deliver resolves when the node has the snapshot */
 export function createSnapshots(
-  deps: SnapshotDeps,
+  deps: SnapshotRequestDeps,
   deliver: (id: string, nodeId: string, context: CallContext) => Promise<unknown>,
 ): Snapshots {
   const { catalog, records, nodes, clock } = deps;
@@ -155,6 +160,13 @@ export function createSnapshots(
     return operationEnd(deps, written ?? job, context);
   };
 
+  const reportDeletion = (job: JobRecord): SnapshotOperation => {
+    const operation = snapshotOperation(job);
+    if (operation === undefined) throw new AppError("internal", "the deletion has no operation");
+    deps.onOperationEnd(operation);
+    return operation;
+  };
+
   const remove: Snapshots["remove"] = async (id, request, context) => {
     const record = findSnapshot(records, id);
     const job = newJob("SNAPSHOT_DELETE", request, context, {
@@ -176,13 +188,12 @@ export function createSnapshots(
       // After a client error the caller may try again with the same request id.
       if (!isAppError(error) || error.row.status >= 500) {
         const failed = failJob(job, "fail", { message: errorText(error), code }, now());
+        reportDeletion(failed);
         await records.update("job", job.job_id, () => failed);
       }
       throw error;
     }
-    const done = snapshotOperation({ ...job, status: "READY", phase: "READY", progress: 100 });
-    if (done === undefined) throw new AppError("internal", "the deletion has no operation");
-    return done;
+    return reportDeletion({ ...job, status: "READY", phase: "READY", progress: 100 });
   };
 
   return {

@@ -31,6 +31,7 @@ import { type Nodes } from "../records/nodes.ts";
 export interface ResolveDeps extends NodeDeps<"clock" | "catalog" | "records" | "nodes"> {
   readonly templates: Pick<TemplateService, "get">;
   readonly onResolveStage: (stage: string, milliseconds: number) => void;
+  readonly onResolveEnd: (milliseconds: number) => void;
 }
 
 /** Adds to a missing replica that it is on its way. */
@@ -83,11 +84,7 @@ function chooseRecord(
   });
 }
 
-export function resolveTemplate(
-  deps: ResolveDeps,
-  request: SandboxRequest,
-  start?: OwnStart,
-): ResolveResult {
+function runStages(deps: ResolveDeps, request: SandboxRequest, start?: OwnStart): ResolveResult {
   const { catalog, templates, clock } = deps;
   const began = clock.monotonic();
   const wanted = (
@@ -138,4 +135,17 @@ export function resolveTemplate(
   };
   deps.onResolveStage("bind", clock.monotonic() - chosen);
   return result;
+}
+
+export function resolveTemplate(
+  deps: ResolveDeps,
+  request: SandboxRequest,
+  start?: OwnStart,
+): ResolveResult {
+  const began = deps.clock.monotonic();
+  try {
+    return runStages(deps, request, start);
+  } finally {
+    deps.onResolveEnd(deps.clock.monotonic() - began);
+  }
 }

@@ -100,6 +100,8 @@ describe("a snapshot of a running sandbox", () => {
     expect(node.sandboxes.running("sb-1").info.status).toBe("RUNNING");
     setup.fake.after = () => Promise.resolve();
     expect((await create("r2")).status).toBe("READY");
+    await waitFor(() => node.endedOperations.length === 2);
+    expect(node.endedOperations).toEqual(["CREATE FAILED", "CREATE READY"]);
   });
 
   it("is refused on a disk that accepts no new data, with the node and the mode", async () => {
@@ -454,6 +456,19 @@ describe("deleting a snapshot", () => {
     const [first, second] = await Promise.allSettled(both);
     expect(first?.status).toBe("fulfilled");
     expect(second).toMatchObject({ reason: { code: "snapshot_not_found" } });
+  });
+
+  it("is reported as FAILED, and leaves its job, when the records cannot be changed", async () => {
+    const { snapshot_id: id } = await create();
+    vi.spyOn(node.records, "update").mockRejectedValueOnce(new AppError("no_quorum"));
+    const removed = node.snapshots.remove(id, { request_id: "d1" }, CONTEXT);
+    await expect(removed).rejects.toMatchObject({ code: "no_quorum" });
+    expect(node.endedOperations).toContain("DELETE FAILED");
+    expect([...node.records.list("job")].find((job) => job.request_id === "d1")).toMatchObject({
+      operation: "SNAPSHOT_DELETE",
+      status: "FAILED",
+      phase: "DELETING",
+    });
   });
 
   it("refuses a template's id, and a request id that another request has used", async () => {
