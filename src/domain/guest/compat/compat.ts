@@ -12,6 +12,7 @@ import {
 import { findMachineNeed } from "./machine-compat.ts";
 
 export const COMPAT_STATUSES = ["OK", "STALE", "UNKNOWN", "MISSING"] as const;
+/** Nodes make only STRICT replicas, as CubeSandbox does. docs/migrate/parity.md says why. */
 export const COMPAT_POLICIES = ["STRICT", "GUEST_ONLY"] as const;
 export type CompatStatus = (typeof COMPAT_STATUSES)[number];
 export type CompatPolicy = (typeof COMPAT_POLICIES)[number];
