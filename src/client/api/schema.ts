@@ -9082,6 +9082,14 @@ export type Template = {
   };
   origin_sandbox_id: string;
   parent_id: string;
+  /** the node on which the sandbox was saved; absent for a template made from an image */
+  origin_node_id?: string;
+  /** how a snapshot is stored; absent for templates */
+  storage_backend?: string;
+  /** a snapshot outlives its sandbox; absent for templates */
+  retain?: boolean;
+  /** the size of a snapshot's saved memory and disk changes, or of a committed template's root filesystem; absent for a template made from an image */
+  rootfs_size_bytes_at_snapshot?: number;
   created_at: string;
   updated_at: string;
   image_info: string;
