@@ -40,6 +40,7 @@ export * from "./base/keyed-lock.ts";
 export * from "./base/recent-values.ts";
 export * from "./base/labels.ts";
 export * from "./base/limits.ts";
+export * from "./base/list-order.ts";
 export * from "./base/missing-file.ts";
 export * from "./base/nearest.ts";
 export * from "./base/networks.ts";

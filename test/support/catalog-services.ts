@@ -51,7 +51,8 @@ export async function catalogServices(nodes: readonly NodeFact[] = [aNode()]) {
   };
   // The rest of their dependencies is for writes, logs and files.
   const templates = createTemplateReads(deps as never);
-  const all = { ...deps, templates, filterId: templates.filterId } as never;
+  const { filterId, findSortable } = templates;
+  const all = { ...deps, templates, filterId, findSortable } as never;
   const services: Services = withMethods(createFakeService().services, {
     templates,
     tags: createTagService(all),

@@ -649,6 +649,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         memory_total_bytes: 2 ** 27,
       }),
       list: async (filter = {}) => selectSandboxes(service.sandboxes, filter),
+      listSummaries: (filter) => selectSandboxes(service.sandboxes, filter).items,
       get: (id) =>
         byId(
           service.sandboxes,

@@ -141,7 +141,7 @@ export function createControl(
     driver,
     guestNetwork: guestNetworkMode(config),
   });
-  const { filterId } = templates;
+  const { filterId, findSortable } = templates;
   const settled = (id: string) =>
     Promise.all([builds.queue.running(id), snapshotWork.queue.running(id)]).then(() => undefined);
   const cancelJob = createCancelJob({ ...state, settled });
@@ -160,7 +160,14 @@ export function createControl(
     clockWarning: () => clockWarning(state),
   });
   const nodeService = createNodeService(nodes);
-  const jobs = createJobService({ ...state, cancelJob, nodeService, filterId, driver });
+  const jobs = createJobService({
+    ...state,
+    cancelJob,
+    nodeService,
+    filterId,
+    findSortable,
+    driver,
+  });
   /** What the services that write jobs need. */
   const jobDeps = {
     ...state,

@@ -3,6 +3,8 @@ import type { JobLogLine } from "../base/event.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { RuntimeRef } from "./runtime-ref.ts";
 import type { JobInfo } from "./job-schema.ts";
+import type { ListOrder } from "../base/list-order.ts";
+import type { TemplateInfo, TemplateRecord } from "./template-schema.ts";
 
 export interface Page<T> {
   readonly items: readonly T[];
@@ -15,6 +17,45 @@ export interface Page<T> {
 export interface CountRequest {
   /** Also counts the items on later pages, and stops counting at this number. */
   readonly count_up_to?: number;
+}
+
+/** @template Row what the service knows of an item without making its whole view */
+export interface OrderRequest<Row> {
+  /** Replaces the list's own order. Such a page always counts the items on later pages. */
+  readonly order?: ListOrder<Row> | undefined;
+}
+
+export type SortableTemplate = Pick<
+  TemplateInfo,
+  | "template_id"
+  | "project"
+  | "status"
+  | "display_name"
+  | "image_info"
+  | "image_names"
+  | "origin_sandbox_id"
+  | "artifact_data_bytes"
+  | "updated_at"
+>;
+
+export type SortableSnapshot = Pick<
+  TemplateRecord,
+  | "template_id"
+  | "status"
+  | "display_name"
+  | "origin_sandbox_id"
+  | "origin_node_id"
+  | "rootfs_size_bytes_at_snapshot"
+  | "updated_at"
+>;
+
+export interface SortableJob {
+  readonly job: Pick<
+    JobInfo,
+    "status" | "operation" | "resource_id" | "display_name" | "created_at" | "ended_at"
+  >;
+  /** Returns the template or snapshot that the job is about, if it exists. */
+  readonly findSubject: () => SortableTemplate | undefined;
 }
 
 export interface PageRequest {

@@ -20,6 +20,8 @@ export interface SandboxFilter extends CountRequest {
   /** Id of the template or snapshot that they run on. */
   readonly template?: string;
   readonly name?: string;
+  /** Only these. A node of 0.4.0 ignores the field, and the asking node filters its response. */
+  readonly ids?: readonly string[];
   /** Only those of this node, whichever node is asked. */
   readonly node?: string;
   /** Only those that this project owns. */
@@ -33,6 +35,12 @@ export interface SandboxFilter extends CountRequest {
   /** Between nodes: the last position of the list, in the form of `next_token`. */
   readonly until?: string;
 }
+
+/** The inventory lacks deleted sandboxes and long labels, so it can apply only these fields. */
+export type SummaryFilter = Pick<
+  SandboxFilter,
+  "ids" | "name" | "statuses" | "template" | "node" | "project"
+>;
 
 export interface SandboxPage {
   readonly items: readonly SandboxInfo[];
@@ -89,6 +97,7 @@ export function sandboxMatcher(
 ): (one: SandboxSummary & Pick<SandboxInfo, "variant_of">) => boolean {
   const { statuses, labels = [], template, name, project, started_after: after } = filter;
   const hasLabels = labels.map(labelFilter);
+  const ids = filter.ids && new Set(filter.ids);
   const hasOwner = ownerFilter(filter.owner);
   const since = after === undefined ? -Infinity : Date.parse(after);
   const direction = toDirection(filter);
@@ -96,6 +105,7 @@ export function sandboxMatcher(
   const until = filter.until === undefined ? undefined : parsePosition(filter.until);
   return (one) => {
     const fits =
+      (ids === undefined || ids.has(one.sandbox_id)) &&
       (statuses === undefined || statuses.includes(one.status)) &&
       (template === undefined ||
         [one.template_id, one.snapshot_id, one.variant_of].includes(template)) &&

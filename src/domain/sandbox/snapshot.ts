@@ -24,7 +24,7 @@ import { sandboxTimeoutS } from "./sandbox.ts";
 const text = z.string();
 import { copiesSchema } from "./snapshot-copies.ts";
 import { hasText } from "../base/text.ts";
-import type { CountRequest } from "../records/responses.ts";
+import type { CountRequest, OrderRequest, SortableSnapshot } from "../records/responses.ts";
 
 const name = z.string().trim().min(1, "must not be blank").max(256);
 
@@ -127,7 +127,7 @@ export const snapshotOperationSchema = z.object({
 export type SnapshotOperation = z.infer<typeof snapshotOperationSchema>;
 
 /** Filters match the whole value and ignore case. */
-export interface SnapshotFilter extends CountRequest {
+export interface SnapshotFilter extends CountRequest, OrderRequest<SortableSnapshot> {
   /** Matches a part of the id or name. */
   readonly text?: string;
   readonly snapshot_id?: string;

@@ -1,13 +1,21 @@
 /** Jobs and their logs. */
 import type { CallContext } from "../access/call-context.ts";
 import type { JobInfo } from "../records/job-schema.ts";
-import type { CountRequest, JobLogPage, Page, PageRequest } from "../records/responses.ts";
+import type {
+  CountRequest,
+  OrderRequest,
+  SortableJob,
+  JobLogPage,
+  Page,
+  PageRequest,
+} from "../records/responses.ts";
 
 export interface JobService {
   /** Newest first. A template is named by id, tag or name. */
   list(
     filter?: PageRequest &
-      CountRequest & {
+      CountRequest &
+      OrderRequest<SortableJob> & {
         status?: string;
         template_id?: string;
         project?: string;

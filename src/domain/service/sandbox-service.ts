@@ -8,8 +8,9 @@ import type { DriverCapability } from "../guest/driver/capabilities.ts";
 import type { NetworkConfig } from "../guest/egress/network-rules.ts";
 import type { SandboxStats } from "../guest/resources/sandbox-stats.ts";
 import type { ResizeSandboxRequest } from "../sandbox/guest-size.ts";
+import type { SandboxSummary } from "../sandbox/inventory.ts";
 import type { MovedSandbox, MoveRequest } from "../sandbox/move.ts";
-import type { SandboxFilter, SandboxPage } from "../sandbox/sandbox-list.ts";
+import type { SandboxFilter, SandboxPage, SummaryFilter } from "../sandbox/sandbox-list.ts";
 import type {
   ForkSandboxRequest,
   ForkedSandbox,
@@ -48,6 +49,11 @@ export interface SandboxService {
   listLocal(idOrName?: string): readonly SandboxInfo[];
   /** Newest first. @throws AppError invalid_request */
   list(filter?: SandboxFilter): Promise<SandboxPage>;
+  /**
+   * The existing sandboxes of all nodes as this node last heard of them, in no order. Sends no
+   * request, and takes constant time for each of `ids`.
+   */
+  listSummaries(filter: SummaryFilter): readonly SandboxSummary[];
   /**
    * A sandbox of this node by its id or name.
    * @param options.all also one that was deleted within the last day

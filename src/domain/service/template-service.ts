@@ -10,7 +10,13 @@ import type { BuildTemplateRequest } from "../build/build-steps.ts";
 import type { TemplateWhy } from "../maintenance/collection.ts";
 import type { JobInfo } from "../records/job-schema.ts";
 import type { CreateFromImageRequest, SandboxRequest } from "../records/request-schema.ts";
-import type { CountRequest, Page, PageRequest } from "../records/responses.ts";
+import type {
+  CountRequest,
+  OrderRequest,
+  SortableTemplate,
+  Page,
+  PageRequest,
+} from "../records/responses.ts";
 import type { ReplicaStatus, ResolveResult, TemplateInfo } from "../records/template-schema.ts";
 import type {
   ImageInfo,
@@ -31,7 +37,8 @@ export interface TemplateService {
    */
   list(
     filter?: PageRequest &
-      CountRequest & {
+      CountRequest &
+      OrderRequest<SortableTemplate> & {
         status?: string;
         text?: string;
         label?: string;

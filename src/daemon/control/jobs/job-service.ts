@@ -14,6 +14,8 @@ import {
   type JobRecord,
   type JobService,
   type NodeService,
+  type SortableJob,
+  type SortableTemplate,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "./job-cancel.ts";
@@ -21,7 +23,7 @@ import { createJobList } from "./job-list.ts";
 import { readClusterLog, type JobLog } from "./job-log.ts";
 import type { JobRpc } from "./job-rpc.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
-import { keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
+import { keyOfToken, matching, takePage, takeSortedPage, pageSize } from "../records/pages.ts";
 
 export interface JobServiceDeps extends WarningDeps, NodeDeps<"nodeId" | "catalog"> {
   readonly jobLog: JobLog;
@@ -30,6 +32,7 @@ export interface JobServiceDeps extends WarningDeps, NodeDeps<"nodeId" | "catalo
   readonly nodeService: Pick<NodeService, "get">;
   /** Finds the id that a template's id, tag or name means. */
   readonly filterId: (idOrName: string) => string;
+  readonly findSortable: (templateId: string) => SortableTemplate | undefined;
 }
 
 export function createJobService(deps: JobServiceDeps): JobService {
@@ -46,13 +49,17 @@ export function createJobService(deps: JobServiceDeps): JobService {
     if (job !== undefined) return jobInfo(job);
     throw new AppError("job_not_found", `job ${JSON.stringify(id)} not found`);
   };
+  const toSortable = (job: JobRecord): SortableJob => ({
+    job,
+    findSubject: () => deps.findSortable(job.resource_id),
+  });
   return {
     get,
-    list({ limit, next_token, count_up_to, text, ...filter } = {}) {
+    list({ limit, next_token, count_up_to, order, text, ...filter } = {}) {
       const status = knownStatus(filter.status, JOB_STATUSES);
       const id = filter.template_id === undefined ? undefined : filterId(filter.template_id);
       const rows = matching(
-        jobs.from(keyOfToken(next_token)),
+        jobs.from(order ? undefined : keyOfToken(next_token)),
         (job) =>
           (status === undefined || job.status === status) &&
           maySee(filter, job) &&
@@ -66,7 +73,9 @@ export function createJobService(deps: JobServiceDeps): JobService {
               job.request?.display_name ?? job.display_name,
             )),
       );
-      const page = takePage(rows, pageSize(limit), "", count_up_to);
+      const page = order
+        ? takeSortedPage(rows, pageSize(limit), { order, next_token }, toSortable)
+        : takePage(rows, pageSize(limit), "", count_up_to);
       return { ...page, items: page.items.map(jobInfo) };
     },
     async log(id, options = {}) {

@@ -24,7 +24,7 @@ export interface SandboxServiceDeps {
   readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
   readonly requestLog: Pick<RequestLog, "list">;
   readonly sandboxes: Sandboxes;
-  readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list">;
+  readonly sandboxRpc: Pick<SandboxRpc, "claimSandbox" | "list" | "listSummaries">;
   readonly cleanupPlans: Pick<CleanupPlans, "awaitCleanup">;
   /** @throws AppError daemon_draining */
   readonly refuseWhenDraining: () => void;
@@ -70,6 +70,7 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       const ended = filter.all === true ? sandboxes.ended() : [];
       return selectSandboxes([...sandboxes.list(), ...ended], filter);
     },
+    listSummaries: (filter) => sandboxRpc.listSummaries(filter),
     stats: (idOrName) => sandboxes.measure(idOrName),
     async run(request, context) {
       const adapted = await releasedContainers.adaptRequest(request, context);

@@ -2,7 +2,14 @@
  * Pages of lists. The token of a page names its last item by a key that never changes, so that the
  * next one continues there whatever has happened to the items meanwhile.
  */
-import { AppError, LIMITS, type Page, type PageRequest } from "../../../domain/index.ts";
+import {
+  AppError,
+  LIMITS,
+  takeOrderedPage,
+  type ListOrder,
+  type Page,
+  type PageRequest,
+} from "../../../domain/index.ts";
 
 /** An item with its key, in the order of the list. */
 export interface Row<T> {
@@ -56,6 +63,26 @@ export function takePage<T>(
   if (following === 0) return { items };
   const next_token = encodeToken(last, mark);
   return countUpTo === 0 ? { items, next_token } : { items, next_token, following };
+}
+
+/**
+ * Takes one page in another order than the rows have. Reads all rows.
+ * @param toSortable must be cheap, because it is called for each row
+ * @throws AppError invalid_request for a token of another order
+ */
+export function takeSortedPage<T extends { readonly created_at: string }, Sortable>(
+  rows: Iterable<Row<T>>,
+  size: number,
+  { order, next_token }: { order: ListOrder<Sortable>; next_token: string | undefined },
+  toSortable: (item: T) => Sortable,
+): Page<T> {
+  const page = takeOrderedPage(rows, {
+    order: { ...order, getValue: ({ item }) => order.getValue(toSortable(item)) },
+    size,
+    next_token,
+    getKey: ({ key, item }) => `${item.created_at} ${key}`,
+  });
+  return { ...page, items: page.items.map(({ item }) => item) };
 }
 
 /** Reports whether the caller requests a page. Short lists are otherwise returned whole. */

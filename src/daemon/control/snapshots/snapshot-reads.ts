@@ -15,7 +15,14 @@ import {
   type SnapshotService,
   type TemplateRecord,
 } from "../../../domain/index.ts";
-import { BY_AGE, keyOfToken, takePage, pageSize, type Row } from "../records/pages.ts";
+import {
+  BY_AGE,
+  keyOfToken,
+  takePage,
+  takeSortedPage,
+  pageSize,
+  type Row,
+} from "../records/pages.ts";
 import { SortedIndex } from "../records/sort-order.ts";
 import type { Nodes } from "../records/nodes.ts";
 import { listReplicas, type Records } from "../records/records.ts";
@@ -73,18 +80,17 @@ export function createSnapshotReads(
   };
   const newest = createSnapshotList(catalog);
   return {
-    list({ limit, next_token, count_up_to, ...filter } = {}) {
+    list({ limit, next_token, count_up_to, order, ...filter } = {}) {
       const tagged = catalog.get(CLUSTER, "tag", filter.snapshot_id ?? "")?.value?.template_id;
       const isWanted = snapshotFilter(
         tagged === undefined ? filter : { ...filter, snapshot_id: tagged },
       );
-      const after = keyOfToken(next_token === "" ? undefined : next_token, BY_AGE);
-      const page = takePage(
-        newest(after, isWanted),
-        pageSize(limit, SNAPSHOT_PAGE),
-        BY_AGE,
-        count_up_to,
-      );
+      const token = next_token === "" ? undefined : next_token;
+      const rows = newest(order ? undefined : keyOfToken(token, BY_AGE), isWanted);
+      const size = pageSize(limit, SNAPSHOT_PAGE);
+      const page = order
+        ? takeSortedPage(rows, size, { order, next_token: token }, (record) => record)
+        : takePage(rows, size, BY_AGE, count_up_to);
       return { ...page, items: page.items.map((record) => view(record)) };
     },
     get: (id, options) => view(findSnapshot(records, id), options),

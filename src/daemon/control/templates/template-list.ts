@@ -50,6 +50,7 @@ export interface TemplateList {
    * @param imageKey leaves out templates that certainly have another key of an image
    */
   from(key?: string, imageKey?: string): Iterable<Row<ListedTemplate>>;
+  find(templateId: string): ListedTemplate | undefined;
   /** All of them in no order, each with the name that it was made for. */
   builds(): readonly Build[];
   /** Jobs that have worked on the template. */
@@ -138,6 +139,7 @@ export function createTemplateList(deps: TemplateListDeps): TemplateList {
     return { ...info, view: () => info };
   };
   return {
+    find: (id) => listed(id),
     listJobs: builds.of,
     builds: () =>
       (unordered ??= Array.from(all.from(), ({ id }) => listed(id, givenName)).filter(

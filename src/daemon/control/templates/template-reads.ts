@@ -6,6 +6,7 @@ import {
   type GuestNetworkMode,
   type JobRecord,
   type ReplicaStatus,
+  type SortableTemplate,
   type TemplateInfo,
   type TemplateRecord,
   type TemplateService,
@@ -32,7 +33,14 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { nodeWarning, type WarningDeps } from "../records/node-warning.ts";
-import { BY_AGE, keyOfToken, matching, takePage, pageSize } from "../records/pages.ts";
+import {
+  BY_AGE,
+  keyOfToken,
+  matching,
+  takePage,
+  takeSortedPage,
+  pageSize,
+} from "../records/pages.ts";
 import { listReplicas } from "../records/records.ts";
 import { displayName, findTag, taggedId, templateNames } from "./template-names.ts";
 import { findHeldBytes, type SizeStore } from "../artifacts/held-bytes.ts";
@@ -68,6 +76,8 @@ export interface TemplateReads extends Pick<
   readonly filterId: (idOrName: string) => string;
   /** Templates and snapshots, also those whose build has made no record yet, in any order. */
   readonly builds: TemplateList["builds"];
+  /** Finds a template or snapshot by its id, in constant time. A variant gives its template. */
+  readonly findSortable: (id: string) => SortableTemplate | undefined;
   readonly getImageTable: () => ImageTable;
 }
 
@@ -160,16 +170,30 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     if (template !== undefined) return template;
     throw new AppError("template_not_found", `template ${id} has no stored request yet`);
   };
+  const toSortable = (one: ListedTemplate): SortableTemplate => ({
+    template_id: one.template_id,
+    project: one.project,
+    status: one.status,
+    display_name: one.display_name,
+    image_info: one.image_info,
+    image_names: listNames(one.template_id),
+    origin_sandbox_id: one.origin_sandbox_id,
+    artifact_data_bytes: record.artifact(one.artifact_id)?.data_bytes,
+    updated_at: one.updated_at,
+  });
   let revision = 0;
   catalog.subscribe(({ kind }) => {
     if (["template", "replica", "node", "tag"].includes(kind)) revision++;
   });
   deps.nodes.onChange(() => revision++);
   return {
-    list({ limit, next_token, count_up_to, ...filter } = {}) {
-      const listed = templates.from(keyOfToken(next_token, BY_AGE), filter.image_key);
+    list({ limit, next_token, count_up_to, order, ...filter } = {}) {
+      const after = order ? undefined : keyOfToken(next_token, BY_AGE);
+      const listed = templates.from(after, filter.image_key);
       const rows = matching(listed, templateFilter(filter, listNames));
-      const page = takePage(rows, pageSize(limit), BY_AGE, count_up_to);
+      const page = order
+        ? takeSortedPage(rows, pageSize(limit), { order, next_token }, toSortable)
+        : takePage(rows, pageSize(limit), BY_AGE, count_up_to);
       return { ...page, items: page.items.map((one) => one.view()) };
     },
     get: findTemplate,
@@ -205,6 +229,10 @@ export function createTemplateReads(deps: TemplateReadDeps): TemplateReads {
     },
     resolveRevision: () => revision,
     filterId,
+    findSortable(id) {
+      const found = templates.find(record.template(id)?.variant_of ?? id);
+      return found && toSortable(found);
+    },
     getImageTable: () => imageTable,
     builds: () => templates.builds(),
   };

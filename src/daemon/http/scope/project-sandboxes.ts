@@ -27,6 +27,7 @@ export function projectSandboxes(scope: ProjectScope): Partial<SandboxService> {
     listLocal: (idOrName) =>
       sandboxes.listLocal(idOrName).filter((sandbox) => maySee(scope, sandbox)),
     list: (filter) => sandboxes.list({ ...filter, project }),
+    listSummaries: (filter) => sandboxes.listSummaries({ ...filter, project }),
     get: (idOrName, options) => scope.sandbox(idOrName, options),
     stats: async (id) => sandboxes.stats(own(id)),
     run: async (request, ...rest) => sandboxes.run(scopeRun(scope, request), ...rest),

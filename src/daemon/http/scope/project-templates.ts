@@ -62,9 +62,13 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
   const { templates, jobs } = scope.services;
   const own = (idOrName: string): string => scope.ownTemplateId(idOrName);
   return {
-    list(filter) {
+    list({ order: given, ...filter } = {}) {
+      const order: typeof given = given && {
+        ...given,
+        getValue: (one) => given.getValue(templateSeenBy(project, one)),
+      };
       // As a filter, another project's name selects only what that project shares.
-      const page = templates.list({ ...filter, visible_to: project });
+      const page = templates.list({ ...filter, order, visible_to: project });
       return { ...page, items: page.items.map((one) => templateSeenBy(project, one)) };
     },
     get: (id) => scope.template(id),

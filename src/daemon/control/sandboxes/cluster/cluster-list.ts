@@ -21,6 +21,7 @@ import {
   type SandboxInfo,
   type SandboxPage,
   type SandboxSummary,
+  type SummaryFilter,
 } from "../../../../domain/index.ts";
 import type { Members } from "../../../../gossip/index.ts";
 import type { Inventory } from "../../inventory/inventory.ts";
@@ -142,6 +143,23 @@ function listOwnerless(deps: ClusterListDeps, filter: SandboxFilter): SandboxInf
     const isKnown = inventory.findSandboxes(item.sandbox_id).length > 0;
     return isKnown ? [] : toLost(deps, item, "its node is gone");
   });
+}
+
+/** Lists the sandboxes from the inventory alone. */
+export function listSummaries(
+  deps: ClusterListDeps,
+  filter: SummaryFilter,
+): readonly SandboxSummary[] {
+  const { inventory } = deps;
+  const matches = sandboxMatcher(filter);
+  const candidates = filter.ids?.flatMap((id) => inventory.findSandboxes(id)) ?? [
+    ...inventory.inOrder(undefined, false),
+    ...listOwnerless(deps, filter),
+  ];
+  const existing = candidates.filter(({ status }) => status !== "DELETED");
+  return withoutMoved(existing, (one) => one.sandbox_id).filter(
+    (one) => one.node_id === (filter.node ?? one.node_id) && matches(one),
+  );
 }
 
 /** @throws AppError invalid_request, node_not_found */

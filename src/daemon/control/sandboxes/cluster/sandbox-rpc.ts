@@ -11,6 +11,7 @@ import {
   type SandboxInfo,
   type SandboxPage,
   type SandboxSummary,
+  type SummaryFilter,
   type VolumeInfo,
   architectureField,
   firstOfPage,
@@ -42,7 +43,7 @@ import {
   type FoundSandbox,
   type SandboxLocation,
 } from "./cluster-find.ts";
-import { listCluster, ownIdsInRange } from "./cluster-list.ts";
+import { listCluster, listSummaries, ownIdsInRange } from "./cluster-list.ts";
 import type { Sandboxes } from "../sandboxes.ts";
 import type { SignedFile } from "../access/signed-files.ts";
 
@@ -102,6 +103,7 @@ export const sandboxProtocol = defineProtocol({
           owner: z.string().max(512).optional(),
           template: word.optional(),
           name: word.optional(),
+          ids: z.array(word).max(LIMITS.pageMax).optional(),
           started_after: word.optional(),
           oldest_first: z.boolean().optional(),
           limit: z.number().int().positive().optional(),
@@ -133,6 +135,7 @@ export interface SandboxRpc {
   claimVolume<T>(key: string, create: () => Promise<T>, options?: ClaimOptions): Promise<T>;
   /** Lists the sandboxes of all nodes. @throws AppError invalid_request */
   list(filter: SandboxFilter): Promise<SandboxPage>;
+  listSummaries(filter: SummaryFilter): readonly SandboxSummary[];
   /** Finds the sandbox of another node with whose token the request was signed. */
   findSigner(signed: SignedFile): Promise<SandboxLocation | undefined>;
   /** Lists the volumes of another node. @throws AppError peer_unreachable, wire_invalid */
@@ -179,7 +182,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
     // The inventory learns of a sandbox only when its first row is written.
     const ids =
       filter.until === undefined
-        ? undefined
+        ? filter.ids
         : [...new Set([...ownIdsInRange(inventory, filter), ...sandboxes.startingIds()])];
     return selectSandboxes([...sandboxes.list(ids), ...ended], filter);
   };
@@ -279,6 +282,7 @@ export function createSandboxRpc(deps: SandboxRpcDeps): SandboxRpc {
   return {
     find: (reference) => findInCluster({ members, inventory, findOn, wasReported }, reference),
     list: (filter) => listCluster({ members, inventory, whyBound, pageOf }, filter),
+    listSummaries: (filter) => listSummaries({ members, inventory, whyBound, pageOf }, filter),
     claimSandbox: (keys, start, options) =>
       claims.sandboxes.hold({ ...options, keys, send: (to) => claimSandboxOn(to, keys) }, start),
     claimVolume: (key, create, options) =>
