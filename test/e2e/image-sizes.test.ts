@@ -75,7 +75,7 @@ it("storage, images, the page and the metrics show the base once, and what each 
 
   const text = async (path: string) => (await daemon.fetch(daemon.url, path)).text();
   expect(await text("/ui/storage")).toMatch(/Without sharing[^]*72 MiB[^]*tasks:t6[^]*26 MiB/);
-  expect(await text("/ui/templates")).toMatch(/26 MiB\s*<div class="sub">6(\.\d+)? MiB own/);
+  expect(await text("/ui/templates")).toMatch(/26 MiB\s*<span class="sub">6(\.\d+)? MiB own/);
   expect(await text("/metrics")).toContain(
     `templatecenter_image_packs_unshared_bytes ${72 * MIB}\n`,
   );

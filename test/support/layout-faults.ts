@@ -17,12 +17,21 @@ const FIND = String.raw`(() => {
     const edge = Math.min(innerWidth, e.closest(".tbl, .card")?.getBoundingClientRect().right ?? Infinity);
     if (e.getBoundingClientRect().right > edge || e.scrollWidth > e.clientWidth + 1) faults.push("cut: " + e.innerText);
   }
+  for (const cell of innerWidth > 600 ? document.querySelectorAll("td.act") : []) {
+    const [first, ...others] = [...cell.querySelectorAll(".btn")].filter((e) => e.checkVisibility()).map((e) => e.getBoundingClientRect());
+    if (others.some(({ top }) => top >= first.bottom)) faults.push("stacked: " + cell.innerText);
+  }
   const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   const range = document.createRange();
   while (walker.nextNode()) {
     const node = walker.currentNode;
     const parent = node.parentElement;
     if (!parent.checkVisibility({ visibilityProperty: true }) || parent.closest(".vh, .skip, thead, pre, .log, textarea, select, noscript")) continue;
+    for (const { 0: size, index } of parent.closest("td, dd") ? node.data.matchAll(/\d [KMGT]iB/g) : []) {
+      range.setStart(node, index);
+      range.setEnd(node, index + size.length);
+      if (new Set([...range.getClientRects()].map(({ top }) => Math.round(top))).size > 1) faults.push("broken: " + size);
+    }
     for (const { 0: word, index } of node.data.matchAll(/\S+/g)) {
       range.setStart(node, index);
       range.setEnd(node, index + word.length);
@@ -32,7 +41,7 @@ const FIND = String.raw`(() => {
       // A name that is longer than its line has to break.
       const isName = word.includes("-") && parent.closest("td, th, dd, h1, a, code, .lead, .confirm");
       if (lines > 1 && isName && width < Math.min(260, innerWidth - 220)) faults.push("broken: " + word);
-      const edge = [parent, parent.parentElement].find(isCut)?.getBoundingClientRect().right ?? Infinity;
+      const edge = [parent, parent.parentElement, parent.closest(".fit > div") ?? parent].find(isCut)?.getBoundingClientRect().right ?? Infinity;
       for (const part of parts) boxes.push({ word, part, right: Math.min(part.right, edge) });
     }
   }
@@ -53,5 +62,8 @@ const FIND = String.raw`(() => {
   return faults;
 })()`;
 
-/** Lists a cut header, table or button, names that break at a dash, and words on top of each other. */
+/**
+ * Lists a cut header, table or button, stacked buttons of a row, names and sizes that break, and
+ * words on top of each other.
+ */
 export const layoutFaults = (page: Page): Promise<string[]> => page.evaluate(FIND);

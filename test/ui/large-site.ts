@@ -8,6 +8,7 @@ import { afterAll, beforeAll, onTestFinished } from "vitest";
 import {
   type ClusterListDeps,
   listCluster,
+  listSummaries,
 } from "../../src/daemon/control/sandboxes/cluster/cluster-list.ts";
 import {
   CLUSTER,
@@ -69,6 +70,7 @@ function createSandbox(index: number): SandboxInfo {
       secrets: [{ name: nameOf(1) }],
       rules: [{ action: "deny", host: "api.example.com" }],
     },
+    ...(index % 7 === 5 && { forked_from: idOf("sb", 1) }),
     ...(index % 3 === 1 && { end_at: ago(-3_000) }),
     ...(service === undefined
       ? { ...ownerOf(index), labels: { "example.org/pull-request": nameOf(index), team: "web" } }
@@ -166,7 +168,10 @@ function createRequest(index: number): LoggedRequest {
   };
 }
 
-function listSandboxes(all: SandboxInfo[]): Services["sandboxes"]["list"] {
+/** Counts what the nodes have sent for lists. */
+export const sent = { sandboxes: 0 };
+
+function listSandboxes(all: SandboxInfo[]): Pick<Services["sandboxes"], "list" | "listSummaries"> {
   const deps = {
     members: { self: "node-a", nodes: () => ["node-a", NODE] },
     inventory: {
@@ -174,16 +179,21 @@ function listSandboxes(all: SandboxInfo[]): Services["sandboxes"]["list"] {
         selectSandboxes(all, {}).items.filter(
           sandboxMatcher({ next_token: after && formatPosition(after) }),
         ),
+      findSandboxes: (id) => all.filter(({ sandbox_id }) => sandbox_id === id),
       saved: { list: () => [] },
-    } as Pick<ClusterListDeps["inventory"], "inOrder">,
+    } as Pick<ClusterListDeps["inventory"], "inOrder" | "findSandboxes">,
     whyBound: () => undefined,
-    pageOf: async (nodeId: string, filter: SandboxFilter) =>
-      selectSandboxes(
-        all.filter(({ node_id }) => node_id === nodeId),
-        filter,
-      ),
+    async pageOf(nodeId: string, filter: SandboxFilter) {
+      const own = all.filter(({ node_id }) => node_id === nodeId);
+      const page = selectSandboxes(own, filter);
+      sent.sandboxes += page.items.length;
+      return page;
+    },
   } as unknown as ClusterListDeps;
-  return (filter = {}) => listCluster(deps, filter);
+  return {
+    list: (filter = {}) => listCluster(deps, filter),
+    listSummaries: (filter) => listSummaries(deps, filter),
+  };
 }
 
 async function createChange(): Promise<SiteChange> {
@@ -261,7 +271,7 @@ async function createChange(): Promise<SiteChange> {
         }),
       },
       sandboxes: {
-        list: listSandboxes(service.sandboxes),
+        ...listSandboxes(service.sandboxes),
         listRequests: async () => many(createRequest),
       },
       volumes: {

@@ -73,3 +73,41 @@ test("on a phone, a sandbox's buttons take two rows, and its tabs one", async ()
   expect(await page.locator("#sandbox-head .btn").count()).toBeGreaterThanOrEqual(7);
   expect([await countRows("#sandbox-head .btn"), await countRows(".tabs a")]).toEqual([2, 1]);
 });
+
+const LINE_LISTS = ["sandboxes", "templates", "snapshots", "volumes", "networks", "jobs"];
+
+test.each(LINE_LISTS)("at 1280 px, each row of %s takes one line", async (list) => {
+  const page = await open(`/ui/${list}`);
+  await page.locator('main [hx-trigger="load"]').first().waitFor({ state: "detached" });
+  // A running job has a bar below its text.
+  const heights = await page.evaluate<number[]>(
+    `[...document.querySelectorAll("tbody tr:not(:has(progress))")].map((e) => e.offsetHeight)`,
+  );
+  expect(heights.length).toBeGreaterThanOrEqual(20);
+  expect(Math.max(...heights)).toBeLessThan(42);
+});
+
+test.each([...LINE_LISTS, "nodes", "tags", "secrets", "webhooks", "projects", "usage", "audit"])(
+  "at 390 px, the rows of %s come before any field or button that filters or selects",
+  async (list) => {
+    const page = await open(`/ui/${list}`);
+    await page.setViewportSize({ width: 390, height: 844 });
+    const { y: top = NaN } = (await page.locator("tbody tr").first().boundingBox()) ?? {};
+    expect(top).toBeLessThan(844 / 2.5);
+    const above = await page.evaluate(
+      `[...document.querySelectorAll(":is(.filter, #selection) :is(input, select, button)")]
+        .filter((e) => e.checkVisibility() && e.getBoundingClientRect().top < ${top}).length`,
+    );
+    expect(above).toBe(0);
+    await page.locator(".fold summary").click();
+    expect(await page.locator(".filter input").first().isVisible()).toBe(true);
+  },
+);
+
+test("on a phone, the actions for a ticked row come into view", async () => {
+  const page = await open("/ui/sandboxes");
+  await page.setViewportSize({ width: 390, height: 844 });
+  await page.locator(".select").first().check();
+  const button = await page.getByRole("button", { name: "Delete selected" }).boundingBox();
+  expect((button?.y ?? NaN) + (button?.height ?? NaN)).toBeLessThanOrEqual(844);
+});

@@ -74,21 +74,23 @@
     }
   };
 
-  // Browsers break lines at dashes, and no style prevents only that. So names and ids get a box.
+  // Browsers break lines at dashes, and no style prevents only that. So names and ids get a box,
+  // and so do sizes with their units.
+  const WHOLE = /(\S*-\S+|\b[\d.]+ (?:[KMGT]i)?B\b\S*)/;
   const TEXTS = "h1, .lead, .hint, .err, .confirm li, .attention p, th, td, dd, .cmd, .foot code";
   const keepNamesWhole = () => {
     const walker = document.createTreeWalker(body, NodeFilter.SHOW_TEXT);
     const found = [];
     while (walker.nextNode()) {
       const { data, parentElement: parent } = walker.currentNode;
-      if (!/\S-\S/.test(data) || !parent.closest(TEXTS)) continue;
+      if (!/\S-\S|\d (.i)?B\b/.test(data) || !parent.closest(TEXTS)) continue;
       const isOneName = parent.closest("td > code") && !/\s/.test(data);
       if (!isOneName && !parent.closest(".nb, .clip, .name, a, th .sub"))
         found.push(walker.currentNode);
     }
     for (const node of found) {
       const whole = document.createElement("span");
-      for (const [at, textContent] of node.data.split(/(\S*-\S+)/).entries()) {
+      for (const [at, textContent] of node.data.split(WHOLE).entries()) {
         const box = () =>
           Object.assign(document.createElement("span"), { className: "nb", textContent });
         whole.append(at % 2 === 1 ? box() : textContent);

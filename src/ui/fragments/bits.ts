@@ -75,7 +75,7 @@ export const emptyState = (title: string, why: string, next: Html = nothing): Ht
   </div>`;
 
 /** Links to a confirmation page, which opens in a dialog if scripts run. */
-export const confirmLink = (href: string, text: string, kind = ""): Html =>
+export const confirmLink = (href: string, text: Html | string, kind = ""): Html =>
   html`<a
     class="btn ${kind}"
     href="${href}"

@@ -31,6 +31,7 @@ import {
 import { shareBars } from "./swarm-bars.ts";
 import { table } from "./tables.ts";
 import { andMore } from "./lists.ts";
+import type { Names } from "../models/names.ts";
 
 const MAX_LEADERS = 50;
 const MAX_SWARMS = 10;
@@ -168,7 +169,7 @@ export const memberTable = (view: ClusterView, now: number): Html =>
     }
   </div>`;
 
-export const leaderTable = (view: ClusterView, now: number): Html => {
+export const leaderTable = (view: ClusterView, names: Names, now: number): Html => {
   const valid = view.leaders.filter((leader) => leader.valid);
   return html`<div id="leaders">
     ${
@@ -182,7 +183,7 @@ export const leaderTable = (view: ClusterView, now: number): Html => {
                 html`<tr>
                   <th scope="row">
                     <a class="row" href="/ui/templates/${leader.template_id}"
-                      >${leader.template_id}</a
+                      >${names.template(leader.template_id)}</a
                     >
                   </th>
                   <td>${leader.node_id}</td>

@@ -1,11 +1,13 @@
 import type { JobInfo } from "../../domain/index.ts";
 import { isActiveJob, outcomeText } from "../../domain/index.ts";
-import { html, nothing, type Html } from "../frame/html.ts";
+import { shortenImage } from "../../domain/core.ts";
+import { html, type Html } from "../frame/html.ts";
 import { formatDuration, parseTime, shortJob } from "../frame/format.ts";
 import { sentenceCase, status } from "../frame/status.ts";
 import { phaseWord } from "../models/templates.ts";
 import { statusMark, timeAgo } from "./bits.ts";
 import { progressBar } from "./job-progress.ts";
+import { failureNote, fitted, linkCell, notesCell } from "./cells.ts";
 
 /** Returns the name of the job's template or snapshot, blank if it has none. */
 export type JobNameLookup = (job: JobInfo) => string;
@@ -19,20 +21,13 @@ function tookCell(job: JobInfo, now: number): Html {
     : html`${text}`;
 }
 
-function outcome(job: JobInfo): Html {
-  if (isActiveJob(job)) return progressBar(job);
-  return job.status === "READY"
-    ? html`<span class="dim">${sentenceCase(outcomeText(job))}</span>`
-    : html`<span class="clip" title="${job.error_message}"
-        >${phaseWord(job.phase)}: ${job.error_message}</span
-      >`;
-}
-
-/** The template or snapshot that the job is about, with its image. */
-function aboutCell(job: JobInfo, name: string): Html {
-  const { resource_type: kind, resource_id: id, source_image_ref: image = "" } = job;
-  return html`<a href="/ui/${kind}s/${id}">${name || id}</a>
-    ${image === "" ? nothing : html`<span class="sub clip" title="${image}">${image}</span>`}`;
+function outcomeCell(job: JobInfo): Html {
+  if (isActiveJob(job)) return html`<td>${progressBar(job)}</td>`;
+  return notesCell([
+    job.status === "READY"
+      ? sentenceCase(outcomeText(job))
+      : failureNote(`${phaseWord(job.phase)}: ${job.error_message}`),
+  ]);
 }
 
 /** Id: `job-row-JOB`. */
@@ -43,8 +38,9 @@ export const jobRow = (job: JobInfo, name: string, now: number): Html =>
       <a class="row" href="/ui/jobs/${job.job_id}"><code>${shortJob(job.job_id)}</code></a>
       <span class="sub">${sentenceCase(job.operation)}</span>
     </th>
-    <td>${aboutCell(job, name)}</td>
-    <td class="wide">${outcome(job)}</td>
-    <td class="num">${tookCell(job, now)}</td>
-    <td class="num">${timeAgo(job.created_at, now)}</td>
+    ${linkCell(`/ui/${job.resource_type}s/${job.resource_id}`, name || job.resource_id)}
+    <td>${fitted(shortenImage(job.source_image_ref ?? ""))}</td>
+    ${outcomeCell(job)}
+    <td>${tookCell(job, now)}</td>
+    <td>${timeAgo(job.created_at, now)}</td>
   </tr>`;

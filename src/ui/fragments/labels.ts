@@ -2,15 +2,17 @@ import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { type Labels, internalLabels, labelPath, userLabels } from "../models/labels.ts";
 
+const MAX_LABELS = 50;
+
 /** Shows a user's labels, each with a link to all templates or sandboxes that have it. */
-export function labelLinks(list: "templates" | "sandboxes", labels: Labels, shown = 50): Html {
+export function labelLinks(list: "templates" | "sandboxes", labels: Labels): Html {
   const all = Object.entries(userLabels(labels));
   if (all.length === 0) return nothing;
-  const more = all.length - shown;
+  const more = all.length - MAX_LABELS;
   return html`<span class="labels"
     >${join(
       all
-        .slice(0, shown)
+        .slice(0, MAX_LABELS)
         .map(([key, value]) => html`<a href="${labelPath(list, key, value)}">${key}=${value}</a>`),
     )}${more > 0 ? html`<span class="sub">+${more}</span>` : nothing}</span
   >`;

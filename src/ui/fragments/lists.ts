@@ -1,7 +1,9 @@
-/** What all long lists share: the search, the count, the links to other pages, and refreshes. */
+/** What all long lists share: the search, the order, the count, the links to other pages, and refreshes. */
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import type { ListPage, Paging } from "../models/paging.ts";
 import { emptyState } from "./bits.ts";
+import { selectOptions } from "./inputs.ts";
+import { type Sorting, withSorting } from "../models/sorting.ts";
 
 /** The field `text` has the id that the key / focuses. */
 export function searchField(name: string, label: string, value = ""): Html {
@@ -19,25 +21,53 @@ export function searchField(name: string, label: string, value = ""): Html {
     />`;
 }
 
+/** Keeps the order when the filter changes. A phone has no headings, so the field shows there. */
+export const sortField = ({ choices, chosen }: Sorting): Html =>
+  choices.length < 2
+    ? nothing
+    : html`<select name="sort" aria-label="Order">
+        ${selectOptions(choices, chosen)}
+      </select>`;
+
+/** On a phone, a form takes one line until the visitor opens it, so that the rows come first. */
+export const folded = (form: Html, isFiltered: boolean, title = "Filter and sort"): Html =>
+  html`<details class="fold">
+    <summary>${title}${isFiltered ? html` <b>(filtered)</b>` : nothing}</summary>
+    ${form}
+  </details>`;
+
+interface Filter {
+  /** Address of the list without a query. */
+  readonly action: string;
+  /** Id of the element with the rows. */
+  readonly target: string;
+  readonly fields: Html;
+  readonly isFiltered: boolean;
+  readonly sorting: Sorting;
+}
+
 /** Filter form. With script, it filters while the visitor types. */
-export const filterForm = (action: string, target: string, fields: Html, filtered: boolean): Html =>
-  html`<form
-    class="filter"
-    role="search"
-    method="get"
-    action="${action}"
-    hx-get="${action}"
-    hx-trigger="input delay:250ms, submit"
-    hx-push-url="true"
-    hx-target="#${target}"
-    hx-select="#${target}"
-    hx-swap="outerMorph"
-    hx-sync="this:replace"
-  >
-    ${fields}<button type="submit" class="btn">Filter</button>${
-      filtered ? html`<a href="${action}">Clear</a>` : nothing
-    }
-  </form>`;
+export const filterForm = ({ action, target, fields, isFiltered, sorting }: Filter): Html =>
+  folded(
+    html`<form
+      class="filter"
+      role="search"
+      method="get"
+      action="${action}"
+      hx-get="${action}"
+      hx-trigger="input delay:250ms, submit"
+      hx-push-url="true"
+      hx-target="#${target}"
+      hx-select="#${target}"
+      hx-swap="outerMorph"
+      hx-sync="this:replace"
+    >
+      ${fields}${sortField(sorting)}<button type="submit" class="btn">Filter</button>${
+        isFiltered ? html`<a href="${withSorting(action, sorting)}">Clear</a>` : nothing
+      }
+    </form>`,
+    isFiltered,
+  );
 
 /** A part that loads itself again from `path` when the page's stream sends the event. */
 export const block = (id: string, event: string, path: string, content: Html): Html =>
@@ -52,11 +82,11 @@ export const block = (id: string, event: string, path: string, content: Html): H
     ${content}
   </div>`;
 
-export const noMatch = (action: string): Html =>
+export const noMatch = (action: string, sorting: Sorting): Html =>
   emptyState(
     "Nothing matches",
     "No entry matches the whole filter.",
-    html`<p><a href="${action}">Clear the filter</a></p>`,
+    html`<p><a href="${withSorting(action, sorting)}">Clear the filter</a></p>`,
   );
 
 /** Puts the count above the rows, and the links to other pages below them. */
@@ -86,9 +116,12 @@ export function searchableList(
   { id, label, empty, rows, event }: SearchableList,
 ): Html {
   const [action = ""] = list.path.split("?");
-  const isSearch = list.text !== "";
-  const content = list.items.length > 0 ? paged(list, rows) : isSearch ? noMatch(action) : empty;
-  const search = filterForm(action, id, searchField("text", label, list.text), isSearch);
+  const { text, sorting } = list;
+  const isSearch = text !== "";
+  const content =
+    list.items.length > 0 ? paged(list, rows) : isSearch ? noMatch(action, sorting) : empty;
+  const fields = searchField("text", label, text);
+  const search = filterForm({ action, target: id, fields, isFiltered: isSearch, sorting });
   return join([
     list.items.length > 0 || isSearch ? search : nothing,
     event === undefined

@@ -1,52 +1,13 @@
 /** The table of the cluster's sandboxes. */
-import type { NodeFact, SandboxInfo, SandboxPage, SandboxStats } from "../../domain/index.ts";
-import { findObstacle } from "../models/sandbox-obstacles.ts";
-import { endText, groupBy } from "../../domain/index.ts";
+import { type SandboxInfo, type SandboxPage, groupBy } from "../../domain/index.ts";
+import { count } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { sandboxStatus } from "../frame/status.ts";
-import {
-  cpuText,
-  endVerb,
-  endsIn,
-  listedStatus,
-  memoryText,
-  portLinks,
-  sandboxName,
-  sandboxPath,
-  type Visit,
-} from "../models/sandboxes.ts";
-import { confirmLink, projectNote, selectBox, statusMark, timeAgo } from "./bits.ts";
-import { andMore } from "./lists.ts";
-import { labelLinks } from "./labels.ts";
 import { type ComposeMember, readCompose } from "../models/labels.ts";
 import { pagingByToken } from "../models/paging.ts";
-import { count } from "../frame/format.ts";
+import type { Sorting } from "../models/sorting.ts";
+import { type RowContext, SANDBOX_HEADS, sandboxRow } from "./sandbox-row.ts";
 import { selectionBar } from "./selection-bar.ts";
-import { actionsHead, table } from "./tables.ts";
-
-const MAX_PORTS = 3;
-
-/** @param isShort for lists, where the addresses would be too wide */
-export const portList = (box: SandboxInfo, visit: Visit, isShort = false): Html =>
-  join(
-    portLinks(box, visit)
-      .slice(0, isShort ? MAX_PORTS : undefined)
-      .map(({ port, text, href }) => {
-        const shown = isShort ? port : text;
-        return html`<span class="port">
-          ${isShort ? nothing : port}
-          ${href === undefined ? html`<span title="${text}">${shown}</span>` : html`<a href="${href}" title="${text}" rel="noreferrer">${shown}</a>`}
-        </span>`;
-      }),
-  );
-
-/** Such as `deleted in 12 min`. The page's script counts the time down. */
-export const timeLeft = (box: SandboxInfo, now: number): Html =>
-  // Each use moves the end by an idle timeout, so a countdown would be wrong.
-  box.end_at === undefined || box.idle_end_at !== undefined
-    ? html`${endVerb(box)} ${endsIn(box, now)}`
-    : html`${endVerb(box)}
-        <span data-until="${box.end_at}" title="${box.end_at}">${endsIn(box, now)}</span>`;
+import { table } from "./tables.ts";
 
 export const silentNodes = ({ unanswered = [] }: SandboxPage): Html =>
   join(
@@ -58,97 +19,11 @@ export const silentNodes = ({ unanswered = [] }: SandboxPage): Html =>
     ),
   );
 
-export interface SandboxRows {
+export interface SandboxRows extends RowContext {
   readonly boxes: readonly SandboxInfo[];
-  readonly getName: (templateId: string) => string;
-  /** Measurements by id; empty at first. */
-  readonly use: ReadonlyMap<string, SandboxStats>;
-  readonly visit: Visit;
-  readonly nodes: readonly NodeFact[];
-  readonly now: number;
   /** Other pages may have further containers of a compose project. */
   readonly isPartial?: boolean;
-}
-
-const HEADS = [
-  "Status",
-  "Sandbox",
-  "Template and node",
-  "Ports",
-  "Load and memory",
-  "Started",
-  actionsHead,
-];
-
-const sandboxNote = ({ end, note, warning }: SandboxInfo): Html => {
-  const text = end === undefined ? note : endText(end);
-  return html`${text === undefined ? nothing : html`<div class="sub">${text}</div>`}${
-    warning === undefined ? nothing : html`<div class="sub">Warning: ${warning}</div>`
-  }`;
-};
-
-/** The action that ends or continues the sandbox without a loss, by its status. */
-const SWITCHES: Readonly<Partial<Record<SandboxInfo["status"], readonly [string, string]>>> = {
-  RUNNING: ["pause", "Pause"],
-  PAUSED: ["resume", "Resume"],
-  STOPPED: ["start", "Start"],
-};
-
-function rowActions(box: SandboxInfo, nodes: readonly NodeFact[]): Html {
-  const { sandbox_id: id, status } = box;
-  const [action, text = ""] = SWITCHES[status] ?? [];
-  const isOffered =
-    action !== undefined &&
-    box.unreachable !== true &&
-    findObstacle(action, box, nodes) === undefined;
-  return html`${isOffered ? confirmLink(sandboxPath(id, `/${action}`), text, "small") : recoverLink(box)}
-  ${confirmLink(sandboxPath(id, "/delete"), "Delete", "danger small")}`;
-}
-
-const recoverLink = ({ sandbox_id, unreachable, checkpoint }: SandboxInfo): Html =>
-  unreachable === true && checkpoint !== undefined
-    ? confirmLink(sandboxPath(sandbox_id, "/recover"), "Recover", "small")
-    : nothing;
-
-/** Id: `sandbox-SANDBOX`. */
-function row(box: SandboxInfo, { getName, use, visit, nodes, now }: SandboxRows): Html {
-  const id = box.sandbox_id;
-  const used = use.get(id);
-  const template = getName(box.template_id) || box.template_id;
-  const isPresent = box.status !== "DELETED";
-  const compose = readCompose(box);
-  const subtitle = compose?.service === undefined ? box.name && id : `service ${compose.service}`;
-  return html`<tr id="sandbox-${id}" ${compose && html`class="member"`}>
-    <td class="why">${statusMark(sandboxStatus(listedStatus(box)))}${sandboxNote(box)}</td>
-    <th scope="row">
-      ${isPresent ? selectBox(id, sandboxName(box)) : nothing}<a
-        class="row"
-        href="${sandboxPath(id)}"
-        title="${sandboxName(box)}"
-        >${sandboxName(box)}</a
-      >
-      ${subtitle && html`<span class="sub">${subtitle}</span>`}${compose ? nothing : projectNote(box)}${labelLinks("sandboxes", box.labels, 3)}
-    </th>
-    <td>
-      <div><a href="/ui/templates/${box.template_id}" title="${template}">${template}</a></div>
-      <a class="sub" href="/ui/nodes/${box.node_id}">${box.node_id}</a>
-      ${box.durable === true || box.checkpoint ? html`<div class="sub">durable</div>` : nothing}
-    </td>
-    <td>${portList(box, visit, true)}${andMore(Object.keys(box.ports).length, MAX_PORTS)}</td>
-    <td class="sub">
-      ${
-        used === undefined
-          ? nothing
-          : html`<div>${cpuText(used)}</div>
-              <div>${memoryText(used)}</div>`
-      }
-    </td>
-    <td>
-      ${timeAgo(box.created_at, now)}
-      <div class="sub">${timeLeft(box, now)}</div>
-    </td>
-    <td class="act">${isPresent ? rowActions(box, nodes) : nothing}</td>
-  </tr>`;
+  readonly sorting?: Sorting;
 }
 
 function composeHead(
@@ -158,7 +33,7 @@ function composeHead(
 ): Html {
   const owner = boxes[0]?.project;
   return html`<tr class="group">
-    <td colspan="${HEADS.length}">
+    <td colspan="${SANDBOX_HEADS.length}">
       Compose project <a href="${href}" title="Show all its containers">${project}</a>
       <span class="sub"
         >${count(boxes.length, "container")}${isPartial ? " on this page" : ""}${owner && `, project ${owner}`}</span
@@ -168,16 +43,22 @@ function composeHead(
 }
 
 /** The containers of a compose project stand together, at the place of the newest one. */
-function sandboxTable(rows: SandboxRows): Html {
+function groupedRows(rows: SandboxRows): Html[] {
   const groups = groupBy(rows.boxes, (box) => readCompose(box)?.href ?? box);
-  const lines = [...groups.values()].flatMap((boxes) => {
+  return [...groups.values()].flatMap((boxes) => {
     const compose = boxes[0] && readCompose(boxes[0]);
-    const members = boxes.map((box) => row(box, rows));
+    const members = boxes.map((box) => sandboxRow(box, rows, compose !== undefined));
     return compose === undefined
       ? members
       : [composeHead(compose, boxes, rows.isPartial), ...members];
   });
-  return table("Sandboxes", HEADS, lines);
+}
+
+function sandboxTable(rows: SandboxRows): Html {
+  const { boxes, sorting } = rows;
+  // Groups would break the order that the visitor has chosen.
+  const lines = sorting?.chosen ? boxes.map((box) => sandboxRow(box, rows)) : groupedRows(rows);
+  return table("Sandboxes", SANDBOX_HEADS, lines, { sorting, hasLines: true });
 }
 
 export const sandboxRows = (rows: SandboxRows): Html =>
@@ -188,7 +69,7 @@ export const NEWEST_PATH = "/ui/newest-sandboxes";
 /** The overview's part. It also polls, because the measurements change without an event. */
 export function newestSandboxes(
   page: SandboxPage,
-  rows: Omit<SandboxRows, "boxes">,
+  rows: RowContext,
   needsMeasuring: boolean,
 ): Html {
   const isPartial = page.next_token !== undefined;

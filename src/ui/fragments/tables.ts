@@ -1,31 +1,55 @@
 /** Tables of rows. The rows have the ids. */
 import type { JobInfo, TemplateInfo } from "../../domain/index.ts";
-import { html, join, type Html } from "../frame/html.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
+import type { Sorting } from "../models/sorting.ts";
 import { jobRow, type JobNameLookup } from "./job-row.ts";
 import { templateRow } from "./template-row.ts";
 
-const heads = (names: readonly (string | Html)[]): Html =>
-  html`<thead>
-    <tr>
-      ${join(names.map((name) => html`<th scope="col">${name}</th>`))}
-    </tr>
-  </thead>`;
+/** The link replaces all of `<main>`, because the filter and the live parts hold the order too. */
+function heading(name: string | Html, sorting: Sorting | undefined): Html {
+  const link = typeof name === "string" ? sorting?.links.get(name) : undefined;
+  if (link === undefined) return html`<th scope="col">${name}</th>`;
+  const { href, direction } = link;
+  return html`<th scope="col" ${direction && html`aria-sort="${direction}"`}>
+    <a
+      class="sort"
+      href="${href}"
+      hx-get="${href}"
+      hx-push-url="true"
+      hx-select="#main"
+      hx-target="#main"
+      hx-swap="outerMorph"
+      >${name}</a
+    >
+  </th>`;
+}
 
 /** Heads a column of buttons. */
 export const actionsHead: Html = html`<span class="vh">Actions</span>`;
+
+interface TableOptions {
+  readonly sorting?: Sorting | undefined;
+  /** Each row takes one line, and is a small card on a phone. Its cells come from `cells.ts`. */
+  readonly hasLines?: boolean;
+}
 
 /** A table that scrolls separately if it is too wide. */
 export const table = (
   caption: string,
   names: readonly (string | Html)[],
   rows: readonly Html[],
+  { sorting, hasLines = false }: TableOptions = {},
 ): Html =>
   html`<div class="tbl" tabindex="0" role="group" aria-label="${caption}">
-    <table class="rows">
+    <table class="rows${hasLines ? " lines" : nothing}">
       <caption class="vh">
         ${caption}
       </caption>
-      ${heads(names)}
+      <thead>
+        <tr>
+          ${join(names.map((name) => heading(name, sorting)))}
+        </tr>
+      </thead>
       <tbody>
         ${join(rows)}
       </tbody>
@@ -36,28 +60,24 @@ export const templateTable = (
   templates: readonly TemplateInfo[],
   findTemplateJob: (template: TemplateInfo) => JobInfo | undefined,
   now: number,
+  sorting?: Sorting,
 ): Html =>
-  html`<div class="tbl">
-    <table class="rows">
-      <caption class="vh">
-        Templates
-      </caption>
-      ${heads(["Status", "Template", "Image", "Replicas", "Size", "Changed"])}
-      <tbody>
-        ${join(templates.map((template) => templateRow(template, findTemplateJob(template), now)))}
-      </tbody>
-    </table>
-  </div>`;
+  table(
+    "Templates",
+    ["Status", "Template", "Image", "Notes", "Replicas", "Size", "Changed"],
+    templates.map((template) => templateRow(template, findTemplateJob(template), now)),
+    { sorting, hasLines: true },
+  );
 
-export const jobTable = (jobs: readonly JobInfo[], getName: JobNameLookup, now: number): Html =>
-  html`<div class="tbl">
-    <table class="rows">
-      <caption class="vh">
-        Jobs
-      </caption>
-      ${heads(["Status", "Job", "About", "Outcome", "Took", "Started"])}
-      <tbody>
-        ${join(jobs.map((job) => jobRow(job, getName(job), now)))}
-      </tbody>
-    </table>
-  </div>`;
+export const jobTable = (
+  jobs: readonly JobInfo[],
+  getName: JobNameLookup,
+  now: number,
+  sorting?: Sorting,
+): Html =>
+  table(
+    "Jobs",
+    ["Status", "Job", "About", "Image", "Outcome", "Took", "Started"],
+    jobs.map((job) => jobRow(job, getName(job), now)),
+    { sorting, hasLines: true },
+  );

@@ -7,6 +7,8 @@ import { confirmLink, statusMark, timeAgo } from "./bits.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";
+import { templateName } from "../models/templates.ts";
+import { type SortColumns, type Sorting, byText, byTime } from "../models/sorting.ts";
 
 export const tagPath = (name: string): string => `/ui/tags/${encodeURIComponent(name)}`;
 
@@ -15,9 +17,10 @@ const templateLink = (id: string, find: FindTemplate): Html => {
   if (template === undefined)
     return html`<code class="dim">${id}</code> <span class="sub">gone</span>`;
   const path = `/ui/templates/${id}`;
-  return template.display_name === ""
+  const name = templateName(template);
+  return name === id
     ? html`<a href="${path}"><code>${id}</code></a>`
-    : html`<a href="${path}">${template.display_name}</a> <span class="sub id">${id}</span>`;
+    : html`<a href="${path}">${name}</a> <span class="sub id">${id}</span>`;
 };
 
 export const actorLink = (actor: string): Html =>
@@ -75,8 +78,17 @@ export function templateTags(
   </div>`;
 }
 
-/** All tags by name. */
-export const tagTable = (tags: readonly TagRecord[], find: FindTemplate, now: number): Html =>
+export const TAG_COLUMNS: SortColumns<TagRecord> = {
+  Tag: byText((tag) => tag.name),
+  Moved: byTime((tag) => tag.updated_at),
+};
+
+export const tagTable = (
+  tags: readonly TagRecord[],
+  find: FindTemplate,
+  now: number,
+  sorting: Sorting,
+): Html =>
   table(
     "Tags",
     ["Tag", "Points to", "Status", "Before that", "Moved"],
@@ -97,6 +109,7 @@ export const tagTable = (tags: readonly TagRecord[], find: FindTemplate, now: nu
         </td>
       </tr>`;
     }),
+    { sorting },
   );
 
 /** Previous templates of the tag, newest first. */

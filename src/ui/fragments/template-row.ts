@@ -4,9 +4,15 @@ import { html, join, nothing, type Html } from "../frame/html.ts";
 import { icon } from "../frame/icons.ts";
 import { formatSize } from "../frame/format.ts";
 import { status } from "../frame/status.ts";
-import { contentBytes, replicaCounts, replicaViews, templateName } from "../models/templates.ts";
-import { projectNote, selectBox, statusMark, timeAgo } from "./bits.ts";
-import { labelLinks } from "./labels.ts";
+import {
+  contentBytes,
+  imageText,
+  replicaCounts,
+  replicaViews,
+  templateName,
+} from "../models/templates.ts";
+import { statusMark, timeAgo } from "./bits.ts";
+import { failureNote, fitted, labelNotes, nameCell, notesCell, ownerNote } from "./cells.ts";
 import { progressBar } from "./job-progress.ts";
 
 /** Shows for example `7/8`, with one shape per node for up to eight nodes. */
@@ -31,33 +37,28 @@ function sizeCell(template: TemplateInfo): Html {
       : held === undefined || held === bytes
         ? ""
         : `${formatSize(held)} on disk`;
-  return html`${formatSize(bytes)}${detail === "" ? nothing : html`<div class="sub">${detail}</div>`}`;
+  return html`${formatSize(bytes)}${detail === "" ? nothing : html` <span class="sub">${detail}</span>`}`;
 }
 
 /** Id: `template-row-TEMPLATE`. */
-export const templateRow = (template: TemplateInfo, job: JobInfo | undefined, now: number): Html =>
-  html`<tr id="template-row-${template.template_id}">
+export function templateRow(template: TemplateInfo, job: JobInfo | undefined, now: number): Html {
+  const { template_id: id } = template;
+  const name = templateName(template);
+  const notes = [
+    failureNote(template.status === "FAILED" ? template.last_error : ""),
+    ownerNote(template),
+    template.on_demand === true ? (template.image_state ?? "on demand") : undefined,
+    ...labelNotes("templates", template.labels),
+  ];
+  return html`<tr id="template-row-${id}">
     <td>${statusMark(status(template.status))}</td>
-    <th scope="row">
-      ${selectBox(template.template_id, templateName(template))}<a
-        class="row"
-        href="/ui/templates/${template.template_id}"
-        title="${templateName(template)}"
-        >${templateName(template)}</a
-      >
-      ${templateName(template) === template.template_id ? nothing : html`<span class="sub">${template.template_id}</span>`}
-      ${projectNote(template)} ${labelLinks("templates", template.labels, 3)}
-    </th>
+    ${nameCell({ href: `/ui/templates/${id}`, name, id, selectionId: id })}
     <td>
-      ${
-        job !== undefined && isActiveJob(job)
-          ? progressBar(job)
-          : html`<span class="clip" title="${template.image_info}">${template.image_info}</span>`
-      }
+      ${job !== undefined && isActiveJob(job) ? progressBar(job) : fitted(imageText(template))}
     </td>
-    <td class="num">
-      ${replicaStrip(template)}${template.on_demand === true ? html`<div class="sub">${template.image_state ?? "on demand"}</div>` : nothing}
-    </td>
-    <td class="num">${sizeCell(template)}</td>
-    <td class="num">${timeAgo(template.updated_at, now)}</td>
+    ${notesCell(notes)}
+    <td>${replicaStrip(template)}</td>
+    <td>${sizeCell(template)}</td>
+    <td>${timeAgo(template.updated_at, now)}</td>
   </tr>`;
+}

@@ -11,6 +11,7 @@ import { statusMark, timeAgo } from "./bits.ts";
 import { shortList } from "../models/redo.ts";
 import { andMore } from "./lists.ts";
 import { table } from "./tables.ts";
+import type { Names } from "../models/names.ts";
 
 const loadLink = (id: string, path: string, text: string): Html =>
   html`<a href="${path}" hx-get="${path}" hx-select="#${id}" hx-target="#${id}" hx-swap="outerHTML"
@@ -61,7 +62,7 @@ const resourcePath = (kind: "template" | "snapshot" | "job", id: string): string
 const MAX_LISTED = { rows: 100, ids: 20 };
 
 /** Explains why an artifact is kept: its references, and the nodes that have it. */
-export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =>
+export const artifactWhy = (why: ArtifactWhy, path: string, names: Names, now: number): Html =>
   report(
     `why-${why.artifact_id}`,
     path,
@@ -74,12 +75,16 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
           ? nothing
           : table(
               "References",
-              ["What", "Id", "Status", "Why"],
+              ["What", "Name", "Status", "Why"],
               why.references.slice(0, MAX_LISTED.rows).map(
                 (one) =>
                   html`<tr>
                     <td>${one.kind}</td>
-                    <th scope="row"><a href="${resourcePath(one.kind, one.id)}">${one.id}</a></th>
+                    <th scope="row">
+                      <a href="${resourcePath(one.kind, one.id)}"
+                        >${one.kind === "job" ? one.id : names.template(one.id)}</a
+                      >
+                    </th>
                     <td>${statusMark(status(one.status))}</td>
                     <td>${one.why}</td>
                   </tr>`,
@@ -102,12 +107,12 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
                       ${node.healthy ? nothing : statusMark(status("UNHEALTHY"))}
                     </th>
                     <td>${node.holding}${node.is_removing ? ", being removed" : ""}</td>
-                    <td>${links(node.replicas)}</td>
+                    <td>${links(node.replicas, names)}</td>
                     <td>
                       ${
                         node.runtime_ref_count === 0
                           ? "–"
-                          : `${node.runtime_ref_count}: ${node.sandboxes.slice(0, MAX_LISTED.ids).join(", ")}`
+                          : `${node.runtime_ref_count}: ${node.sandboxes.slice(0, MAX_LISTED.ids).map(names.sandbox).join(", ")}`
                       }
                     </td>
                   </tr>`,
@@ -116,20 +121,20 @@ export const artifactWhy = (why: ArtifactWhy, path: string, now: number): Html =
       }`,
   );
 
-const links = (ids: readonly string[]): Html =>
+const links = (ids: readonly string[], names: Names): Html =>
   ids.length === 0
     ? html`–`
     : join([
         ...ids
           .slice(0, MAX_LISTED.ids)
-          .map((id) => html`<div><a href="/ui/templates/${id}">${id}</a></div>`),
+          .map((id) => html`<div><a href="/ui/templates/${id}">${names.template(id)}</a></div>`),
         andMore(ids.length, MAX_LISTED.ids),
       ]);
 
 /**
  * Explains why a template or snapshot is not ready on some nodes, and what prevents its deletion.
  */
-export const templateWhy = (why: TemplateWhy, path: string): Html =>
+export const templateWhy = (why: TemplateWhy, path: string, names: Names): Html =>
   report(
     `why-${why.template_id}`,
     path,
@@ -181,7 +186,7 @@ export const templateWhy = (why: TemplateWhy, path: string): Html =>
               ${shortList(
                 why.references.map(
                   ({ kind, id, node_id }) =>
-                    `${kind} ${id}${node_id === "" ? "" : ` on ${node_id}`}`,
+                    `${kind} ${kind === "sandbox" ? names.sandbox(id) : id}${node_id === "" ? "" : ` on ${node_id}`}`,
                 ),
               )}.
             </p>`
@@ -191,7 +196,13 @@ export const templateWhy = (why: TemplateWhy, path: string): Html =>
 const SOURCES = { driver: "this daemon", runtime: "another runtime" } as const;
 
 /** Sandboxes that use a template or snapshot, with node, state and generation. */
-export const refTable = (id: string, list: RuntimeRefList, path: string, now: number): Html =>
+export const refTable = (
+  id: string,
+  list: RuntimeRefList,
+  path: string,
+  names: Names,
+  now: number,
+): Html =>
   report(
     `refs-${id}`,
     path,
@@ -213,7 +224,11 @@ export const refTable = (id: string, list: RuntimeRefList, path: string, now: nu
             list.items.slice(0, MAX_LISTED.rows).map(
               (ref) =>
                 html`<tr>
-                  <th scope="row"><code>${ref.sandbox_id}</code></th>
+                  <th scope="row">
+                    <span class="name" title="${ref.sandbox_id}"
+                      >${names.sandbox(ref.sandbox_id)}</span
+                    >
+                  </th>
                   <td><a href="/ui/nodes/${ref.node_id}">${ref.node_id}</a></td>
                   <td>
                     ${statusMark(status(ref.status))}

@@ -20,6 +20,7 @@ export interface Asset {
 const SHEETS = [
   "shell.css",
   "parts.css",
+  "lines.css",
   "work.css",
   "forms.css",
   "sandboxes.css",
@@ -31,8 +32,11 @@ const require = createRequire(import.meta.url);
 const own = (name: string): string =>
   readFileSync(new URL(`../assets/${name}`, import.meta.url), "utf8");
 
-const withoutComments = (sheet: string): string =>
-  sheet.replaceAll(/\/\*[^]*?\*\/|^ +|(?<=[{};,])\n/gm, "");
+/** Removes comments, and spaces that mean nothing. It would also change `, ` in a quoted text. */
+const minifySheet = (sheet: string): string =>
+  sheet
+    .replaceAll(/\/\*[^]*?\*\/|^ +|(?<=[{};,])\n|(?<=[:,>]) | (?=[{>])/gm, "")
+    .replaceAll(";}", "}");
 const withoutCommentLines = (script: string): string => script.replaceAll(/^ *(\/\/.*\n)?/gm, "");
 
 function asset(stem: string, extension: string, type: string, body: string): Asset {
@@ -79,7 +83,7 @@ export function loadAssets(roleSheet: string): Assets {
       library("htmx.org/dist/ext/hx-sse.min.js"),
       withoutCommentLines(own("app.js")),
     ]),
-    style: styleAsset("app", [...SHEETS.map(own).map(withoutComments), roleSheet]),
+    style: styleAsset("app", [...SHEETS.map(own).map(minifySheet), roleSheet]),
     sandboxScript: scriptAsset("sandbox", [own("sandbox.js")]),
     graphScript: scriptAsset("graphs", [library("chartist/dist/index.umd.js"), own("graphs.js")]),
     terminalScript: scriptAsset("terminal", [

@@ -9,7 +9,11 @@ import type { Shape, Tone } from "./status.ts";
 const ring = `<circle cx="8" cy="8" r="5.5" fill="none" stroke="currentColor" stroke-width="2"/>`;
 const stroke = `fill="none" stroke="currentColor" stroke-width="2" stroke-linecap="round"`;
 
-const SYMBOLS: Readonly<Record<Shape | "copy" | "mark" | "lock", string>> = {
+const thin = `fill="none" stroke="currentColor" stroke-width="1.6" stroke-linecap="round" stroke-linejoin="round"`;
+
+type Action = "terminal" | "log" | "pause" | "play" | "delete";
+
+const SYMBOLS: Readonly<Record<Shape | Action | "copy" | "mark" | "lock", string>> = {
   ready: `<circle cx="8" cy="8" r="6" fill="currentColor"/>`,
   building: `${ring}<path d="M8 2.5a5.5 5.5 0 0 1 0 11z" fill="currentColor"/>`,
   waiting: ring,
@@ -21,6 +25,11 @@ const SYMBOLS: Readonly<Record<Shape | "copy" | "mark" | "lock", string>> = {
   copy: `<rect x="5.5" y="5.5" width="8" height="8" rx="1.5" ${stroke} stroke-width="1.4"/><path d="M10.5 3.2a.8.8 0 0 0-.7-.7H3.3a.8.8 0 0 0-.8.8v6.5c0 .4.3.7.7.7" ${stroke} stroke-width="1.4"/>`,
   mark: `<path d="M8 1 14 4.5v7L8 15 2 11.5v-7z" ${stroke} stroke-width="1.6" stroke-linejoin="round"/><circle cx="8" cy="8" r="2" fill="currentColor"/>`,
   lock: `<path d="M4 7.5h8v6H4zM5.5 7.5V5a2.5 2.5 0 0 1 5 0v2.5" ${stroke} stroke-width="1.6" stroke-linejoin="round"/>`,
+  terminal: `<path d="m2.5 4 4 4-4 4M8.5 12.5h5" ${thin}/>`,
+  log: `<path d="M2.5 3.5h11M2.5 8h11M2.5 12.5h7" ${thin}/>`,
+  pause: `<path d="M5.5 3.5v9M10.5 3.5v9" ${stroke}/>`,
+  play: `<path d="M4.5 2.5 13 8l-8.5 5.5z" fill="currentColor"/>`,
+  delete: `<path d="M2.5 4.5h11M6 4V2h4v2M4 5l.5 9h7l.5-9" ${thin}/>`,
 };
 export type IconName = keyof typeof SYMBOLS;
 

@@ -38,23 +38,14 @@ import { templateTags } from "../fragments/tag-parts.ts";
 import { tagBody } from "../pages/tags.ts";
 import type { Region, Topic } from "./topic.ts";
 import { templateFacts, templateHead } from "../fragments/template-head.ts";
-import { jobSentence, templateName, templateSentence } from "../models/templates.ts";
+import { jobSentence, templateSentence } from "../models/templates.ts";
+import { createNames, findTemplate, nameOfTemplate } from "./names.ts";
 
 /** Returns the job, or undefined if it does not exist. */
 export function findJob(services: Services, id: string): JobInfo | undefined {
   if (id === "") return undefined;
   try {
     return services.jobs.get(id);
-  } catch (error) {
-    if (isAppError(error)) return undefined;
-    throw error;
-  }
-}
-
-/** Returns the template, or undefined if it does not exist. */
-export function findTemplate(services: Services, id: string): TemplateInfo | undefined {
-  try {
-    return services.templates.get(id);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;
@@ -70,16 +61,6 @@ export function findVisibleLeader(services: Services, template: TemplateInfo) {
     throw error;
   }
 }
-
-/** Returns the name of a template or snapshot, blank if it has none or is gone. */
-export const nameOfTemplate =
-  (services: Services) =>
-  (id: string): string => {
-    const found = findTemplate(services, id);
-    const template =
-      found?.variant_of === undefined ? found : findTemplate(services, found.variant_of);
-    return template === undefined || templateName(template) === id ? "" : templateName(template);
-  };
 
 /** Returns the current name of the job's template or snapshot, blank if it has none. */
 export const nameOfJob =
@@ -336,7 +317,7 @@ function nodesTopic(services: Services): Topic {
             emulationRegion(services),
           ]
         : [],
-    refetch: () => undefined,
+    refetch: ({ type }) => (type === "node" ? "nodes-changed" : undefined),
     logJob: undefined,
     sentence: () => "",
   };
@@ -346,7 +327,10 @@ function clusterTopic(services: Services): Topic {
   const parts: readonly Region[] = [
     { id: "quorum", render: () => quorumCard(services.cluster.view()) },
     { id: "members", render: (now) => memberTable(services.cluster.view(), now) },
-    { id: "leaders", render: (now) => leaderTable(services.cluster.view(), now) },
+    {
+      id: "leaders",
+      render: (now) => leaderTable(services.cluster.view(), createNames(services), now),
+    },
     { id: "divergence", render: (now) => divergenceList(services.cluster.view(), now) },
     { id: "tokens", render: (now) => tokenTable(services.cluster.view(), now) },
     { id: "sessions", render: () => sessionTable(services.cluster.view()) },

@@ -5,6 +5,7 @@ import type { Html } from "../frame/html.ts";
 import { snapshotHead, snapshotReplicas } from "../pages/snapshots.ts";
 import type { Region, Topic } from "./topic.ts";
 import { snapshotSentence } from "../models/snapshots.ts";
+import { createNames } from "./names.ts";
 
 export const snapshotsTopic = (): Topic => ({
   touched: () => [],
@@ -29,7 +30,10 @@ export function snapshotTopic(services: Services, id: string): Topic {
       return snapshot === undefined ? undefined : render(snapshot);
     },
   });
-  const parts = [of("snapshot-head", snapshotHead), of("replicas", snapshotReplicas)];
+  const parts = [
+    of("snapshot-head", (snapshot) => snapshotHead(snapshot, createNames(services))),
+    of("replicas", snapshotReplicas),
+  ];
   return {
     touched: ({ type, subject }) =>
       (type === "template" || type === "replica") && subject === id ? parts : [],
@@ -37,7 +41,7 @@ export function snapshotTopic(services: Services, id: string): Topic {
     logJob: undefined,
     sentence: () => {
       const snapshot = find();
-      return snapshot === undefined ? "" : snapshotSentence(snapshot);
+      return snapshot === undefined ? "" : snapshotSentence(snapshot, createNames(services));
     },
   };
 }

@@ -1,5 +1,7 @@
 /** Divides lists into pages, and says where the visitor is. The address holds the position. Pure. */
-import { type Page, hasText } from "../../domain/index.ts";
+import { type Page, hasText, sortByOrder } from "../../domain/index.ts";
+import { readParameters, withParameters } from "./parameters.ts";
+import { type SortColumns, type Sorting, readSorting } from "./sorting.ts";
 
 export const PAGE_ROWS = 50;
 /** Counting stops here, so that an open page costs little in a large catalog. */
@@ -18,18 +20,10 @@ export interface ListPage<T> extends Paging {
   readonly path: string;
   /** What the visitor searches for. */
   readonly text: string;
+  readonly sorting: Sorting;
 }
 
 const formatNumber = (value: number): string => value.toLocaleString("en-US");
-const readQuery = (path: string) => new URL(path, "http://page").searchParams;
-
-/** Sets one parameter of an address, or removes it. */
-export function withParameter(path: string, name: string, value?: string): string {
-  const url = new URL(path, "http://page");
-  if (value === undefined) url.searchParams.delete(name);
-  else url.searchParams.set(name, value);
-  return url.pathname + url.search;
-}
 
 function describeRest({ items, next_token, following = 0 }: Page<unknown>, isFirst: boolean) {
   const shown = `Showing ${items.length}`;
@@ -43,9 +37,9 @@ function describeRest({ items, next_token, following = 0 }: Page<unknown>, isFir
 
 /** Describes a page that a service has returned. Its token leads only forwards. */
 export function pagingByToken(page: Page<unknown>, path: string): Paging {
-  const isFirst = !readQuery(path).has("next_token");
+  const isFirst = !readParameters(path).has("next_token");
   const link = (text: string, token?: string) => [
-    { text, href: withParameter(path, "next_token", token) },
+    { text, href: withParameters(path, { next_token: token }) },
   ];
   return {
     summary: describeRest(page, isFirst),
@@ -56,33 +50,43 @@ export function pagingByToken(page: Page<unknown>, path: string): Paging {
   };
 }
 
+interface ListOptions<T> {
+  readonly columns?: SortColumns<T>;
+  /** The value of `sort` that equals the order of the given items. */
+  readonly own?: string;
+  readonly rows?: number;
+}
+
 /**
- * Applies the parameters `text` and `page` of the address to a whole list. A page beyond the end,
- * as after a deletion, is the last one.
+ * Applies the parameters `text`, `sort` and `page` of the address to a whole list. A page beyond
+ * the end, as after a deletion, is the last one.
  * @param searchedIn returns the fields of an item that the search reads
  */
 export function takeListPage<T>(
   all: readonly T[],
   path: string,
   searchedIn: (item: T) => readonly (string | undefined)[],
-  rows = PAGE_ROWS,
+  { columns = {}, own, rows = PAGE_ROWS }: ListOptions<T> = {},
 ): ListPage<T> {
-  const query = readQuery(path);
+  const query = readParameters(path);
   const text = (query.get("text") ?? "").trim().slice(0, 256);
   const found = text === "" ? all : all.filter((item) => hasText(text, ...searchedIn(item)));
   const last = Math.max(1, Math.ceil(found.length / rows));
   const page = Math.min(Math.max(1, Math.floor(Number(query.get("page"))) || 1), last);
   const start = (page - 1) * rows;
-  const items = found.slice(start, start + rows);
+  const sorting = readSorting(path, columns, own);
+  const sorted = sorting.order === undefined ? found : sortByOrder(found, sorting.order);
+  const items = sorted.slice(start, start + rows);
   const link = (name: string, to: number) => ({
     text: `${name} page`,
-    href: withParameter(path, "page", String(to)),
+    href: withParameters(path, { page: String(to) }),
   });
   const range = `${formatNumber(start + 1)}–${formatNumber(start + items.length)}`;
   return {
     items,
     path,
     text,
+    sorting,
     summary: last === 1 ? "" : `Showing ${range} of ${formatNumber(found.length)}`,
     links: [
       ...(page > 1 ? [link("First", 1), link("Previous", page - 1)] : []),

@@ -1,6 +1,8 @@
 /** Classifies and filters the logged requests of a sandbox. Pure. */
 import type { LoggedRequest } from "../../domain/index.ts";
 import { type ListPage, takeListPage } from "./paging.ts";
+import { readParameters } from "./parameters.ts";
+import { type SortColumns, byNumber, byText, byTime } from "./sorting.ts";
 
 export const OUTCOMES = ["denied", "failed", "answered"] as const;
 export type Outcome = (typeof OUTCOMES)[number];
@@ -28,19 +30,28 @@ export interface RequestList extends ListPage<LoggedRequest> {
   readonly counts: Readonly<Record<Outcome, number>>;
 }
 
-/** Applies the filter of the address, and puts the newest request first. */
+/** Above every HTTP status, so that requests without an answer come first. */
+const FAILURE_RANK = 1_000;
+
+const COLUMNS: SortColumns<LoggedRequest> = {
+  Request: byText(requestUrl),
+  Result: byNumber((one) => (findOutcome(one) === "answered" ? one.status : FAILURE_RANK)),
+  Bytes: byNumber((one) => one.sent_bytes + one.received_bytes),
+  Sent: byTime((one) => one.time),
+};
+
+/** Applies the filter of the address, by default with the newest request first. */
 export function listRequests(log: readonly LoggedRequest[], path: string): RequestList {
-  const wanted = new URL(path, "http://page").searchParams.get("outcome");
+  const wanted = readParameters(path).get("outcome");
   const outcome = OUTCOMES.find((one) => one === wanted);
   const counts = { denied: 0, failed: 0, answered: 0 };
   for (const request of log) counts[findOutcome(request)]++;
   const found = log.filter((one) => outcome === undefined || findOutcome(one) === outcome);
-  const page = takeListPage(found.reverse(), path, (one) => [
-    one.method,
-    requestUrl(one),
-    String(one.status),
-    one.rule_text,
-    ...one.secrets,
-  ]);
+  const page = takeListPage(
+    found.reverse(),
+    path,
+    (one) => [one.method, requestUrl(one), String(one.status), one.rule_text, ...one.secrets],
+    { columns: COLUMNS, own: "-sent" },
+  );
   return { ...page, outcome, counts };
 }

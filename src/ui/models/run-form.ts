@@ -6,6 +6,7 @@ import {
   type TemplateInfo,
 } from "../../domain/index.ts";
 import { FORMATS, type Input } from "./inputs.ts";
+import { imageText } from "./templates.ts";
 
 export const nodeChoices = (nodes: readonly NodeFact[]): [string, string][] =>
   nodes
@@ -22,7 +23,7 @@ export const runInputs = (
     label: "Image or template",
     hint: "An image such as debian:13, or the name, tag or id of a template or snapshot",
     required: true,
-    options: templates.map(([name, { image_info }]) => [name, image_info]),
+    options: templates.map(([name, template]) => [name, imageText(template)]),
     flag: "",
   },
   {

@@ -17,10 +17,6 @@ export const sandboxName = ({ name, sandbox_id }: SandboxInfo): string => name ?
 export const sandboxPath = (idOrName: string, more = ""): string =>
   `/ui/sandboxes/${encodeURIComponent(idOrName)}${more}`;
 
-/** The status for people. The last known one of an unreachable sandbox would mislead. */
-export const listedStatus = ({ status, unreachable, asleep_since }: SandboxInfo): string =>
-  unreachable === true ? "UNREACHABLE" : asleep_since === undefined ? status : "ASLEEP";
-
 export const hasEnded = ({ status }: Pick<SandboxInfo, "status">): boolean =>
   status === "STOPPED" || status === "DELETED";
 

@@ -12,6 +12,8 @@ import type {
 import { count, formatSize } from "../frame/format.ts";
 import { nodeChoices, shortList } from "./redo.ts";
 import { sentence } from "./templates.ts";
+import type { Names } from "./names.ts";
+import { sandboxName } from "./sandboxes.ts";
 
 export const snapshotName = (snapshot: Pick<SnapshotInfo, "snapshot_id" | "display_name">) =>
   snapshot.display_name === "" ? snapshot.snapshot_id : snapshot.display_name;
@@ -20,8 +22,11 @@ const usersText = (number: number): string =>
   number === 0 ? "No sandbox uses it." : `${count(number, "sandbox uses", "sandboxes use")} it.`;
 
 /** Summarises the snapshot's state. */
-export function snapshotSentence(snapshot: SnapshotInfo): string {
-  const of = snapshot.origin_sandbox_id === "" ? "" : ` of sandbox ${snapshot.origin_sandbox_id}`;
+export function snapshotSentence(snapshot: SnapshotInfo, names: Names): string {
+  const of =
+    snapshot.origin_sandbox_id === ""
+      ? ""
+      : ` of sandbox ${names.sandbox(snapshot.origin_sandbox_id)}`;
   switch (snapshot.status) {
     case "READY":
       return `Memory and disk${of}. ${usersText(snapshot.runtime_ref_count)}`;
@@ -85,16 +90,22 @@ export function buildTrees(entries: readonly LineageEntry[]): TreeNode[] {
 
 /** Lists the effects of taking a snapshot. */
 export const createEffects = (box: SandboxInfo): string[] => [
-  `Sandbox ${box.sandbox_id} on ${box.node_id} is paused briefly while its memory is saved.`,
+  `Sandbox ${sandboxName(box)} on ${box.node_id} is paused briefly while its memory is saved.`,
   "New sandboxes can be started from the snapshot, and this one can be rolled back to it.",
   "The snapshot stays when the sandbox is deleted.",
 ];
 
 /** Lists the effects of a rollback, and the reason if it is impossible. */
-export function rollbackPlan(snapshot: SnapshotInfo, box: SandboxInfo | undefined, here: string) {
-  const { origin_sandbox_id: id, origin_node_id: node } = snapshot;
+export function rollbackPlan(
+  snapshot: SnapshotInfo,
+  box: SandboxInfo | undefined,
+  here: string,
+  names: Names,
+) {
+  const { origin_sandbox_id, origin_node_id: node } = snapshot;
+  const name = names.sandbox(origin_sandbox_id);
   const effects = [
-    `Sandbox ${id} on ${node} is rolled back to ${snapshotName(snapshot)}, taken at ${snapshot.created_at}.`,
+    `Sandbox ${name} on ${node} is rolled back to ${snapshotName(snapshot)}, taken at ${snapshot.created_at}.`,
     "Everything since then is lost: memory, files, connections. This cannot be undone.",
     "If the rollback fails, the sandbox continues as it is.",
   ];
@@ -103,7 +114,7 @@ export function rollbackPlan(snapshot: SnapshotInfo, box: SandboxInfo | undefine
     snapshot.status !== "READY"
       ? `The snapshot is ${snapshot.status.toLowerCase()}, not ready.`
       : isGone
-        ? `Sandbox ${id} is no longer running. Run a new one from the snapshot instead.`
+        ? `Sandbox ${name} is no longer running. Run a new one from the snapshot instead.`
         : undefined;
   return { effects, blocked };
 }
@@ -154,6 +165,7 @@ export function deletionPlan(
   snapshot: SnapshotInfo,
   refs: RuntimeRefList,
   children: readonly LineageEntry[],
+  names: Names,
 ) {
   const nodes = snapshot.replicas.map((replica) => replica.node_id);
   const size = formatSize(snapshot.rootfs_size_bytes_at_snapshot);
@@ -167,7 +179,7 @@ export function deletionPlan(
       ({ node_id }) => `No response from ${node_id}. The deletion is refused until it responds.`,
     ),
   ];
-  const users = refs.items.map((ref) => ref.sandbox_id);
+  const users = refs.items.map((ref) => names.sandbox(ref.sandbox_id));
   const blocked =
     refs.count === 0
       ? undefined

@@ -12,7 +12,8 @@ export type FindTemplate = (id: string) => TemplateInfo | undefined;
 export function pointsAt(id: string, find: FindTemplate): string {
   const template = find(id);
   if (template === undefined) return `${id}, which was deleted`;
-  return template.display_name === "" ? id : `${template.display_name} (${id})`;
+  const name = templateName(template);
+  return name === id ? id : `${name} (${id})`;
 }
 
 const ACTORS: readonly (readonly [RegExp, (name: string) => string])[] = [

@@ -2,7 +2,7 @@
  * Texts of the status page. Pure functions from the views of `domain/schema.ts` to values that
  * pages print. `now` is always a parameter, in milliseconds since the epoch.
  */
-import { toImageTitle } from "../../domain/core.ts";
+import { shortenImage, toImageTitle } from "../../domain/core.ts";
 import {
   IMAGE_JOB_PHASES,
   LOCAL_IMAGE_FORMS,
@@ -58,6 +58,13 @@ export const templateName = (
   ((!template.origin_sandbox_id || template.image_names?.length) &&
     toImageTitle(template).replace(/@.*/, "")) ||
   template.template_id;
+
+/** Returns the names of the template's image, or else its source. */
+export const imageText = ({
+  image_names = [],
+  image_info,
+}: Pick<TemplateInfo, "image_info" | "image_names">): string =>
+  (image_names.length === 0 ? [image_info] : image_names).map(shortenImage).join(", ");
 
 /**
  * The size of a template's files. `artifact_size_bytes` also has the free space that its sandboxes

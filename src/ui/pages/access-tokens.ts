@@ -17,6 +17,7 @@ import { accessLines, accessTokenStatus } from "../models/access.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
 import { shortList } from "../models/redo.ts";
+import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 
 const DAY = 86_400;
 /** Selectable lifetimes in seconds; blank for none. */
@@ -71,6 +72,14 @@ const row = (token: AccessTokenView, now: number): Html => {
   </tr>`;
 };
 
+export const listTokenColumns = (now: number): SortColumns<AccessTokenView> => ({
+  Status: byStatus((token) => accessTokenStatus(token, now).state),
+  Token: byText((token) => token.name),
+  Role: byNumber((token) => ROLES.indexOf(token.role)),
+  Expires: byTime((token) => token.expires_at),
+  Made: byTime((token) => token.created_at),
+});
+
 export const accessTokensPage = (
   list: ListPage<AccessTokenView>,
   required: boolean,
@@ -91,6 +100,7 @@ export const accessTokensPage = (
       "Access tokens",
       ["Status", "Token", "Role", "Templates", "Expires", "Made", actionsHead],
       list.items.map((token) => row(token, now)),
+      { sorting: list.sorting },
     ),
   })}`;
 

@@ -3,7 +3,7 @@ import type { AuditEntry, AuditPage, AuditRequest } from "../../domain/index.ts"
 import { timeAgo } from "../fragments/bits.ts";
 import { table } from "../fragments/tables.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { paged } from "../fragments/lists.ts";
+import { folded, paged } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 
 const text = (value: unknown): string => (typeof value === "string" ? value : "");
@@ -39,6 +39,27 @@ const FIELDS = [
   ["node", "Node", "a name"],
 ] as const;
 
+const searchForm = (request: AuditRequest): Html =>
+  html`<form class="filter" role="search" method="get" action="/ui/audit">
+    ${join(
+      FIELDS.map(
+        ([name, label, hint]) =>
+          html`<div class="field">
+            <label for="audit-${name}">${label}</label
+            ><input
+              id="audit-${name}"
+              name="${name}"
+              value="${request[name] ?? ""}"
+              placeholder="${hint}"
+              maxlength="256"
+              spellcheck="false"
+            />
+          </div>`,
+      ),
+    )}
+    <button type="submit" class="btn">Search</button>
+  </form>`;
+
 export const auditPage = (
   page: AuditPage,
   request: AuditRequest,
@@ -52,25 +73,11 @@ export const auditPage = (
         <p class="lead">Changes, refused requests, sign-ins and sandbox access, on all nodes.</p>
       </div>
     </div>
-    <form class="filter" role="search" method="get" action="/ui/audit">
-      ${join(
-        FIELDS.map(
-          ([name, label, hint]) =>
-            html`<div class="field">
-              <label for="audit-${name}">${label}</label
-              ><input
-                id="audit-${name}"
-                name="${name}"
-                value="${request[name] ?? ""}"
-                placeholder="${hint}"
-                maxlength="256"
-                spellcheck="false"
-              />
-            </div>`,
-        ),
-      )}
-      <button type="submit" class="btn">Search</button>
-    </form>
+    ${folded(
+      searchForm(request),
+      FIELDS.some(([name]) => request[name] !== undefined),
+      "Filter",
+    )}
     ${problem === "" ? nothing : html`<p class="err" role="alert">${problem}</p>`}
     ${join(
       page.unanswered.map(

@@ -11,8 +11,14 @@ import {
 } from "../fragments/cluster-parts.ts";
 import { tokenTable } from "../fragments/token-table.ts";
 import { html, nothing, type Html } from "../frame/html.ts";
+import type { Names } from "../models/names.ts";
 
-export const clusterPage = (view: ClusterView, swarms: readonly SwarmView[], now: number): Html =>
+export const clusterPage = (
+  view: ClusterView,
+  swarms: readonly SwarmView[],
+  names: Names,
+  now: number,
+): Html =>
   html`<div class="head">
       <div>
         <h1>Cluster</h1>
@@ -26,9 +32,14 @@ export const clusterPage = (view: ClusterView, swarms: readonly SwarmView[], now
         }
       </div>
     </div>
-    ${view.clustered ? clusterSections(view, swarms, now) : memberTable(view, now)}`;
+    ${view.clustered ? clusterSections(view, swarms, names, now) : memberTable(view, now)}`;
 
-const clusterSections = (view: ClusterView, swarms: readonly SwarmView[], now: number): Html =>
+const clusterSections = (
+  view: ClusterView,
+  swarms: readonly SwarmView[],
+  names: Names,
+  now: number,
+): Html =>
   html`${quorumCard(view)}
     <section>
       <h2>Members</h2>
@@ -46,7 +57,7 @@ const clusterSections = (view: ClusterView, swarms: readonly SwarmView[], now: n
       <summary>Details of the protocol</summary>
       <section>
         <h2>Leaders</h2>
-        ${leaderTable(view, now)}
+        ${leaderTable(view, names, now)}
       </section>
       <section>
         <h2>Disagreement</h2>

@@ -3,7 +3,13 @@
  * so.
  */
 import { JOB_STATUSES, TEMPLATE_STATUSES } from "../../domain/index.ts";
-import type { JobInfo, Page, TemplateInfo } from "../../domain/index.ts";
+import type {
+  JobInfo,
+  Page,
+  SortableJob,
+  SortableTemplate,
+  TemplateInfo,
+} from "../../domain/index.ts";
 import { html, join, type Html } from "../frame/html.ts";
 import { status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
@@ -14,6 +20,16 @@ import type { JobNameLookup } from "../fragments/job-row.ts";
 import { noTemplates } from "../fragments/overview-parts.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
 import { jobTable, templateTable } from "../fragments/tables.ts";
+import {
+  type SortColumns,
+  type Sorting,
+  byNumber,
+  byStatus,
+  byText,
+  byTime,
+} from "../models/sorting.ts";
+import { imageText, templateName } from "../models/templates.ts";
+import { parseTime } from "../frame/format.ts";
 
 export interface ListFilter {
   readonly text: string;
@@ -22,7 +38,31 @@ export interface ListFilter {
   readonly label: string;
   /** Address of the page with its query. */
   readonly path: string;
+  readonly sorting: Sorting;
 }
+
+export const TEMPLATE_COLUMNS: SortColumns<SortableTemplate> = {
+  Status: byStatus((template) => status(template.status)),
+  Template: byText(templateName),
+  Image: byText(imageText),
+  Size: byNumber((template) => template.artifact_data_bytes),
+  Changed: byTime((template) => template.updated_at),
+};
+
+function subjectName({ job, findSubject }: SortableJob): string {
+  const subject = findSubject();
+  return subject === undefined ? job.display_name || job.resource_id : templateName(subject);
+}
+
+export const listJobColumns = (now: number): SortColumns<SortableJob> => ({
+  Status: byStatus(({ job }) => status(job.status)),
+  Job: byText(({ job }) => job.operation),
+  About: byText(subjectName),
+  Took: byNumber(
+    ({ job }) => (parseTime(job.ended_at) ?? now) - (parseTime(job.created_at) ?? now),
+  ),
+  Started: byTime(({ job }) => job.created_at),
+});
 
 export const options = (states: readonly string[], chosen: string): Html =>
   join(
@@ -39,15 +79,19 @@ export function templatesPage(
   filter: ListFilter,
   now: number,
 ): Html {
+  const { sorting } = filter;
   const filtered = filter.text !== "" || filter.status !== "" || filter.label !== "";
   const content =
     page.items.length > 0
       ? paged(
           pagingByToken(page, filter.path),
-          join([selectionBar("templates"), templateTable(page.items, findTemplateJob, now)]),
+          join([
+            selectionBar("templates"),
+            templateTable(page.items, findTemplateJob, now, sorting),
+          ]),
         )
       : filtered
-        ? noMatch("/ui/templates")
+        ? noMatch("/ui/templates", sorting)
         : noTemplates();
   const states = html`<label for="state" class="vh">Status</label
     ><select id="state" name="status">
@@ -61,16 +105,17 @@ export function templatesPage(
         ><a class="btn" href="/ui/import">Import</a><a class="btn" href="/ui/tags">Tags</a>
       </div>
     </div>
-    ${filterForm(
-      "/ui/templates",
-      "templates",
-      join([
+    ${filterForm({
+      action: "/ui/templates",
+      target: "templates",
+      fields: join([
         searchField("text", "Name, id or image", filter.text),
         searchField("label", "Label: key or key=value", filter.label),
         states,
       ]),
-      filtered,
-    )}
+      isFiltered: filtered,
+      sorting,
+    })}
     ${block("templates", "templates-changed", filter.path, content)}`;
 }
 
@@ -80,9 +125,10 @@ export function jobsPage(
   filter: ListFilter,
   now: number,
 ): Html {
+  const { sorting } = filter;
   const filtered = filter.status !== "" || filter.text !== "";
   const empty = filtered
-    ? noMatch("/ui/jobs")
+    ? noMatch("/ui/jobs", sorting)
     : emptyState(
         "No jobs yet",
         "A job makes a template or a snapshot. Ended jobs stay here for a while.",
@@ -91,7 +137,7 @@ export function jobsPage(
   const content =
     page.items.length === 0
       ? empty
-      : paged(pagingByToken(page, filter.path), jobTable(page.items, getName, now));
+      : paged(pagingByToken(page, filter.path), jobTable(page.items, getName, now, sorting));
   const states = html`<label for="state" class="vh">Status</label
     ><select id="state" name="status">
       <option value="">Any status</option>
@@ -100,6 +146,12 @@ export function jobsPage(
   return html`<div class="head">
       <div><h1>Jobs</h1></div>
     </div>
-    ${filterForm("/ui/jobs", "jobs", join([searchField("text", "Id, template or image", filter.text), states]), filtered)}
+    ${filterForm({
+      action: "/ui/jobs",
+      target: "jobs",
+      fields: join([searchField("text", "Id, template or image", filter.text), states]),
+      isFiltered: filtered,
+      sorting,
+    })}
     ${block("jobs", "jobs-changed", filter.path, content)}`;
 }

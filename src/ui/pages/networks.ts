@@ -1,21 +1,27 @@
 /** The list of private networks, and one network with its sandboxes. */
-import { type NetworkMember, type NetworkRecord, networkKey } from "../../domain/index.ts";
+import {
+  type NetworkMember,
+  type NetworkRecord,
+  networkKey,
+  qualifiedName,
+} from "../../domain/index.ts";
 import {
   commandBox,
   confirmLink,
   emptyState,
   facts,
   pageHead,
-  projectNote,
   timeAgo,
 } from "../fragments/bits.ts";
 import { describeLookups } from "../fragments/guest-facts.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
-import { type Html, html, join, nothing } from "../frame/html.ts";
+import { type Html, html, join } from "../frame/html.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
-import { andMore, searchableList } from "../fragments/lists.ts";
+import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import { type Note, forkNote, nameCell, notesCell, ownerNote } from "../fragments/cells.ts";
+import { type SortColumns, byNumber, byText, byTime } from "../models/sorting.ts";
 
 export const networkPath = (network: NetworkRecord, action?: string): string =>
   `/ui/networks/${encodeURIComponent(networkKey(network))}${action === undefined ? "" : `/${action}`}`;
@@ -23,27 +29,30 @@ export const networkPath = (network: NetworkRecord, action?: string): string =>
 /** Sandboxes that the list names for each network. */
 const MAX_MEMBERS = 4;
 
-function memberLine(member: NetworkMember): Html {
+function memberNote(member: NetworkMember): Note {
   const { sandbox_id, name = sandbox_id, address, aliases, node_id } = member;
   const lookups = describeLookups(member);
-  return html`<div>
-    <a href="${sandboxPath(sandbox_id)}">${name}</a>
-    <span class="sub"
-      >${[address, ...aliases].join(", ")} on ${node_id}${lookups && `; ${lookups}`}</span
-    >
-  </div>`;
+  return {
+    text: `${name}: ${[address, ...aliases].join(", ")} on ${node_id}${lookups ? `; ${lookups}` : ""}`,
+    content: html`<a href="${sandboxPath(sandbox_id)}">${name}</a>`,
+  };
 }
 
-const optionLines = ({ internal, ip_range, gateway, reserved, mtu }: NetworkRecord): Html =>
-  join(
-    [
-      internal && "internal",
-      ip_range && `range ${ip_range}`,
-      gateway && `gateway ${gateway}`,
-      reserved && `reserved ${Object.values(reserved).join(", ")}`,
-      mtu && `MTU ${mtu}`,
-    ].map((text) => (text ? html`<div class="sub">${text}</div>` : nothing)),
-  );
+const listOptions = ({ internal, ip_range, gateway, reserved, mtu }: NetworkRecord): string[] =>
+  [
+    internal && "internal",
+    ip_range && `range ${ip_range}`,
+    gateway && `gateway ${gateway}`,
+    reserved && `reserved ${Object.values(reserved).join(", ")}`,
+    mtu && `MTU ${mtu}`,
+  ].flatMap((text) => text || []);
+
+const optionLines = (network: NetworkRecord): Html =>
+  join(listOptions(network).map((text) => html`<div class="sub">${text}</div>`));
+
+/** Links to a search, because the original may be gone. */
+const originPath = (project: string | undefined, origin: string): string =>
+  `/ui/networks?text=${encodeURIComponent(qualifiedName(project, origin))}`;
 
 const actions = (network: NetworkRecord, size = ""): Html =>
   network.members.length === 0
@@ -54,18 +63,31 @@ const actions = (network: NetworkRecord, size = ""): Html =>
         ),
       );
 
-const row = (network: NetworkRecord, now: number): Html =>
-  html`<tr>
-    <th scope="row">
-      <a class="row" href="${networkPath(network)}">${network.name}</a>${projectNote(network)}
-    </th>
-    <td>${network.subnet}${optionLines(network)}</td>
-    <td>
-      ${join(network.members.slice(0, MAX_MEMBERS).map(memberLine))}${andMore(network.members.length, MAX_MEMBERS, networkPath(network))}
-    </td>
-    <td class="num">${timeAgo(network.created_at, now)}</td>
+function row(network: NetworkRecord, now: number): Html {
+  const { name, project, members, forked_from: origin } = network;
+  const more = members.length > MAX_MEMBERS ? `+${members.length - MAX_MEMBERS}` : undefined;
+  return html`<tr>
+    ${nameCell({ href: networkPath(network), name })}
+    <td>${network.subnet}</td>
+    ${notesCell([origin && forkNote(originPath(project, origin), origin), ownerNote(network), ...listOptions(network)])}
+    ${notesCell([...members.slice(0, MAX_MEMBERS).map(memberNote), more])}
+    <td>${timeAgo(network.created_at, now)}</td>
     <td class="act">${actions(network, "small")}</td>
   </tr>`;
+}
+
+export const NETWORK_COLUMNS: SortColumns<NetworkRecord> = {
+  Network: byText((network) => network.name),
+  Addresses: byText((network) => network.subnet),
+  Sandboxes: byNumber((network) => network.members.length),
+  Created: byTime((network) => network.created_at),
+};
+
+export const MEMBER_COLUMNS: SortColumns<NetworkMember> = {
+  Sandbox: byText((member) => member.name ?? member.sandbox_id),
+  Address: byText((member) => member.address),
+  Node: byText((member) => member.node_id),
+};
 
 export const networksPage = (list: ListPage<NetworkRecord>, now: number): Html =>
   html`${pageHead({ title: "Networks", lead: "The sandboxes of a network reach each other by name, on any node.", actions: html`<a class="btn primary" href="/ui/new-network">New network</a>` })}
@@ -79,8 +101,9 @@ export const networksPage = (list: ListPage<NetworkRecord>, now: number): Html =
     ),
     rows: table(
       "Networks",
-      ["Network", "Addresses", "Sandboxes", "Created", actionsHead],
+      ["Network", "Addresses", "Notes", "Sandboxes", "Created", actionsHead],
       list.items.map((network) => row(network, now)),
+      { sorting: list.sorting, hasLines: true },
     ),
   })}`;
 
@@ -108,6 +131,7 @@ export const networkPage = (
     <section class="card">
       ${facts([
         ["Addresses", html`${network.subnet}${optionLines(network)}`],
+        ["Fork of", network.forked_from],
         ["Created", html`${timeAgo(network.created_at, now)} by ${network.created_by}`],
       ])}
     </section>
@@ -121,6 +145,7 @@ export const networkPage = (
           "Sandboxes",
           ["Sandbox", "Address", "Other names", "Node"],
           members.items.map(memberRow),
+          { sorting: members.sorting },
         ),
       })}
     </section>`;

@@ -1,18 +1,18 @@
-import type { NodeContents, NodeFact, SandboxPage } from "../../domain/index.ts";
-import { html, join, nothing, type Html } from "../frame/html.ts";
+import { type NodeContents, type NodeFact, describeAccelerator } from "../../domain/index.ts";
+import { html, nothing, type Html } from "../frame/html.ts";
 import { count } from "../frame/format.ts";
+import { nodeStatus } from "../frame/status.ts";
 import { nodeCard, nodeFacts } from "../fragments/node-facts.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
-import {
-  loadMeasured,
-  sandboxRows,
-  silentNodes,
-  type SandboxRows,
-} from "../fragments/sandbox-list.ts";
+import { searchableList } from "../fragments/lists.ts";
+import { table } from "../fragments/tables.ts";
 import { commandLines } from "../models/command-lines.ts";
+import type { ListPage } from "../models/paging.ts";
+import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 import { drainProgress } from "./move.ts";
+import { type SandboxListModel, sandboxList } from "./sandboxes.ts";
 
 const HEADS = [
   "Status",
@@ -25,7 +25,22 @@ const HEADS = [
   "Started",
 ];
 
-export const nodesPage = (nodes: readonly NodeFact[], now: number): Html =>
+export const NODE_COLUMNS: SortColumns<NodeFact> = {
+  Status: byStatus(nodeStatus),
+  Node: byText((node) => node.node_id),
+  Driver: byText((node) => node.driver),
+  Accelerator: byText(describeAccelerator),
+  Disk: byNumber((node) => node.storage.usage_pct),
+  "Guest image": byText((node) => node.guest_image_version),
+  Daemon: byText((node) => node.version),
+  Started: byTime((node) => node.started_at),
+};
+
+export const nodesPage = (
+  nodes: readonly NodeFact[],
+  list: ListPage<NodeFact>,
+  now: number,
+): Html =>
   html`<div class="head">
       <div>
         <h1>Nodes</h1>
@@ -35,65 +50,40 @@ export const nodesPage = (nodes: readonly NodeFact[], now: number): Html =>
       </div>
     </div>
     ${emulationNotice(nodes)}
-    <div class="tbl">
-      <table class="rows">
-        <caption class="vh">
-          Nodes
-        </caption>
-        <thead>
-          <tr>
-            ${join(HEADS.map((name) => html`<th scope="col">${name}</th>`))}
-          </tr>
-        </thead>
-        <tbody>
-          ${join(nodes.map((node) => nodeCard(node, now)))}
-        </tbody>
-      </table>
-    </div>`;
-
-const moreLink = (nodeId: string, { next_token }: SandboxPage): Html =>
-  next_token === undefined
-    ? nothing
-    : html`<p>
-        <a href="/ui/sandboxes?${new URLSearchParams({ node: nodeId, next_token }).toString()}"
-          >Older sandboxes</a
-        >
-      </p>`;
+    ${searchableList(list, {
+      id: "nodes",
+      label: "Name, driver or version",
+      event: "nodes-changed",
+      empty: nothing,
+      rows: table(
+        "Nodes",
+        HEADS,
+        list.items.map((node) => nodeCard(node, now)),
+        { sorting: list.sorting },
+      ),
+    })}`;
 
 /** @param options.isOperator a project's visitors do not see the host's use */
 export function nodePage(
   node: NodeFact,
-  page: SandboxPage,
-  rows: Omit<SandboxRows, "boxes">,
+  list: SandboxListModel,
   {
     isOperator,
-    needsMeasuring,
     drain,
   }: {
     /** What remains on the node, if it is drained. */
     readonly drain: NodeContents | undefined;
     readonly isOperator: boolean;
-    readonly needsMeasuring: boolean;
   },
 ): Html {
-  const measured = `/ui/nodes/${node.node_id}?use=yes`;
   const empty = emptyState(
     "No sandboxes on this node",
     "Open a ready template and start a sandbox from it.",
     commandBox(commandLines.runSandbox("TEMPLATE"), "Or"),
   );
-  return html`${nodeFacts(node, rows.now)}${drain && drainProgress(drain)}${isOperator ? graphsPlaceholder({ node: node.node_id }) : nothing}
-    <section
-      id="node-sandboxes"
-      hx-get="${measured}"
-      hx-trigger="sandboxes-changed from:body"
-      hx-select="#node-sandboxes"
-      hx-target="#node-sandboxes"
-      hx-swap="outerMorph"
-    >
+  return html`${nodeFacts(node, list.rows.now)}${drain && drainProgress(drain)}${isOperator ? graphsPlaceholder({ node: node.node_id }) : nothing}
+    <section>
       <h2>Sandboxes</h2>
-      ${silentNodes(page)}
-      ${page.items.length > 0 ? sandboxRows({ ...rows, boxes: page.items, isPartial: page.next_token !== undefined }) : page.unanswered === undefined ? empty : nothing}
-      ${moreLink(node.node_id, page)}${needsMeasuring ? loadMeasured("node-sandboxes", measured) : nothing}
+      ${sandboxList("node-sandboxes", list, list.page.unanswered === undefined ? empty : nothing)}
     </section>`;
 }

@@ -84,7 +84,9 @@ export const projectsPage = (list: ListPage<ProjectRow>): Html =>
       "Create one for each customer or team, with its own limits.",
       commandBox(commandLines.of("project", "create", "NAME"), "Or"),
     ),
-    rows: table("Projects", ["Project", ...COLUMNS.map(([label]) => label)], list.items.map(row)),
+    rows: table("Projects", ["Project", ...COLUMNS.map(([label]) => label)], list.items.map(row), {
+      sorting: list.sorting,
+    }),
   })}`;
 
 export function projectPage(

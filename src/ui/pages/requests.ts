@@ -69,7 +69,7 @@ export function requestsPage(box: SandboxInfo, list: RequestList, now: number): 
   const action = sandboxPath(box.sandbox_id, "/requests");
   const head = pageHead({
     title: `Requests of ${sandboxName(box)}`,
-    lead: "Its latest requests to hosts with a secret or an HTTP rule, newest first.",
+    lead: "Its latest requests to hosts with a secret or an HTTP rule.",
     crumb: { href: sandboxPath(box.sandbox_id), text: sandboxName(box) },
   });
   if (OUTCOMES.every((one) => list.counts[one] === 0))
@@ -81,11 +81,16 @@ export function requestsPage(box: SandboxInfo, list: RequestList, now: number): 
     searchField("text", "Address, status, rule or secret", list.text),
     outcomeField(list),
   ]);
+  const { sorting } = list;
   const rows = table(
     "Requests",
     HEADS,
     list.items.map((request) => row(request, now)),
+    { sorting },
   );
-  return html`${head}${filterForm(action, "requests", fields, list.text !== "" || list.outcome !== undefined)}
-    <div id="requests">${list.items.length === 0 ? noMatch(action) : paged(list, rows)}</div>`;
+  const isFiltered = list.text !== "" || list.outcome !== undefined;
+  return html`${head}${filterForm({ action, target: "requests", fields, isFiltered, sorting })}
+    <div id="requests">
+      ${list.items.length === 0 ? noMatch(action, sorting) : paged(list, rows)}
+    </div>`;
 }

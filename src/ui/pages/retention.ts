@@ -16,8 +16,10 @@ import {
   type RetentionForm,
 } from "../models/retention.ts";
 import { status } from "../frame/status.ts";
+import type { Names } from "../models/names.ts";
 
 export interface RetentionModel {
+  readonly names: Names;
   readonly nodes: readonly Pick<NodeFact, "node_id" | "retention">[];
   /** Rule in force, without the visitor's own numbers. */
   readonly inForce: RetentionPolicy;
@@ -60,14 +62,18 @@ const listedItems = ({ items: all }: RetentionReport): RetentionReport["items"] 
         ...all.filter(({ kept_by }) => kept_by !== ""),
       ].slice(0, MAX_ITEMS);
 
-const items = ({ report, now }: RetentionModel): Html =>
+const items = ({ report, names, now }: RetentionModel): Html =>
   table(
     "Templates that the rule applies to",
     ["Template", "Action", "Why", "Line", "Status", "Made", "Last used"],
     listedItems(report).map(
       (one) =>
         html`<tr>
-          <th scope="row"><a href="/ui/templates/${one.template_id}">${one.template_id}</a></th>
+          <th scope="row">
+            <a href="/ui/templates/${one.template_id}" title="${one.template_id}"
+              >${names.template(one.template_id)}</a
+            >
+          </th>
           <td>${one.kept_by === "" ? html`<b>${fateText(one)}</b>` : fateText(one)}</td>
           <td>${reasonText(one, now)}</td>
           <td>${one.line || "–"}</td>

@@ -5,9 +5,11 @@ import { formFields, submitButton, type PageContext } from "../frame/layout.ts";
 import { commandBox, confirmLink, emptyState, timeAgo } from "../fragments/bits.ts";
 import { actionsHead, table } from "../fragments/tables.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { modeText, parentPath, sandboxPath, within } from "../models/sandboxes.ts";
-import { noMatch, paged, searchField } from "../fragments/lists.ts";
+import { modeText, parentPath, sandboxName, sandboxPath, within } from "../models/sandboxes.ts";
+import { folded, noMatch, paged, searchField, sortField } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import { type SortColumns, byNumber, byText, byTime } from "../models/sorting.ts";
+import { type SandboxHead, sandboxHead } from "./sandbox-head.ts";
 
 /** A file as the API describes it. */
 export interface SandboxFile {
@@ -39,16 +41,14 @@ const crumbs = (id: string, path: string): Html => {
   </p>`;
 };
 
-const head = (id: string, path: string, title: string): Html =>
-  html`<div class="head">
-    <div>
-      <p class="crumb">
-        <a href="/ui/sandboxes">Sandboxes</a> / <a href="${sandboxPath(id)}">${id}</a>
-      </p>
-      <h1>${title}</h1>
+export const filesTitle = ({ box }: SandboxHead): string => `Files of ${sandboxName(box)}`;
+
+const head = (sandbox: SandboxHead, id: string, path: string, actions: Html): Html =>
+  html`<div id="sandbox-head">${sandboxHead(sandbox, filesTitle(sandbox))}</div>
+    <div class="place">
       ${crumbs(id, path)}
-    </div>
-  </div>`;
+      <p class="acts">${actions}</p>
+    </div>`;
 
 const row = (
   id: string,
@@ -87,6 +87,12 @@ const row = (
 
 const HEADS = ["Name", "Size", "Rights", "Changed", actionsHead];
 
+export const FILE_COLUMNS: SortColumns<SandboxFile> = {
+  Name: byText((file) => file.name),
+  Size: byNumber((file) => (file.type === "file" ? file.size_bytes : undefined)),
+  Changed: byTime((file) => file.modified_at),
+};
+
 /** The files are the last field, so that all others are known when the first file arrives. */
 const uploadForm = (page: PageContext, id: string, path: string): Html =>
   html`<form
@@ -111,49 +117,61 @@ const uploadForm = (page: PageContext, id: string, path: string): Html =>
 
 export interface FolderModel {
   readonly page: PageContext;
+  readonly sandbox: SandboxHead;
   /** Name or id of the sandbox. */
   readonly id: string;
   readonly path: string;
   readonly files: ListPage<SandboxFile>;
-  /** The disk of a stopped sandbox can only be read. */
-  readonly isStopped: boolean;
 }
 
-export function folderPage({ page, id, path, files, isStopped }: FolderModel): Html {
+export function folderPage({ page, sandbox, id, path, files }: FolderModel): Html {
+  // The disk of a stopped sandbox can only be read.
+  const isStopped = sandbox.box.status === "STOPPED";
+  const { sorting } = files;
   const up = parentPath(path);
   const rows = files.items.map((file) => row(id, path, file, page.now, isStopped));
-  return html`${head(id, path, "Files")}
-    <form class="filter" method="get" action="${sandboxPath(id, "/files")}">
-      <label for="folder" class="vh">Folder</label
-      ><input
-        id="folder"
-        name="path"
-        value="${path}"
-        maxlength="4096"
-        autocomplete="off"
-        autocapitalize="off"
-        spellcheck="false"
-      />${searchField("text", "Name", files.text)}<button type="submit" class="btn">Go</button>${
-        up === undefined ? nothing : html`<a class="btn" href="${filesPath(id, up)}">Up</a>`
-      }<a class="btn" href="${filesPath(id, path, "/download")}" download>Download all</a>
-    </form>
-    ${
-      rows.length === 0
-        ? files.text !== ""
-          ? noMatch(filesPath(id, path))
-          : emptyState("This folder is empty", isStopped ? "" : "Upload files to it below.")
-        : paged(files, html`<div class="files">${table("Files", HEADS, rows)}</div>`)
-    }
-    ${
-      isStopped
-        ? html`<p class="sub">The sandbox is stopped. Start it to change its files.</p>`
-        : html`<section>${uploadForm(page, id, path)}</section>`
-    }
-    ${commandBox(commandLines.copyFrom(id, path), "Download")}
-    ${isStopped ? nothing : commandBox(commandLines.copyTo(id, path), "Upload")}`;
+  const actions = html`${up === undefined ? nothing : html`<a class="btn small" href="${filesPath(id, up)}">Up</a>`}<a
+      class="btn small"
+      href="${filesPath(id, path, "/download")}"
+      download
+      >Download all</a
+    >`;
+  const form = html`<form class="filter" method="get" action="${sandboxPath(id, "/files")}">
+    <label for="folder" class="vh">Folder</label
+    ><input
+      id="folder"
+      name="path"
+      value="${path}"
+      maxlength="4096"
+      autocomplete="off"
+      autocapitalize="off"
+      spellcheck="false"
+    />${searchField("text", "Name", files.text)}${sortField(sorting)}<button
+      type="submit"
+      class="btn"
+    >
+      Go
+    </button>
+  </form>`;
+  return html`${head(sandbox, id, path, actions)}${folded(form, files.text !== "")}
+  ${
+    rows.length === 0
+      ? files.text !== ""
+        ? noMatch(filesPath(id, path), sorting)
+        : emptyState("This folder is empty", isStopped ? "" : "Upload files to it below.")
+      : paged(files, html`<div class="files">${table("Files", HEADS, rows, { sorting })}</div>`)
+  }
+  ${
+    isStopped
+      ? html`<p class="sub">The sandbox is stopped. Start it to change its files.</p>`
+      : html`<section>${uploadForm(page, id, path)}</section>`
+  }
+  ${commandBox(commandLines.copyFrom(id, path), "Download")}
+  ${isStopped ? nothing : commandBox(commandLines.copyTo(id, path), "Upload")}`;
 }
 
 export interface FileModel {
+  readonly sandbox: SandboxHead;
   readonly id: string;
   readonly path: string;
   /** Undefined if it is not text. */
@@ -162,13 +180,13 @@ export interface FileModel {
   readonly isCut: boolean;
 }
 
-export const filePage = ({ id, path, text, isCut }: FileModel): Html =>
-  html`${head(id, path, path.slice(path.lastIndexOf("/") + 1))}
-    <p class="acts">
-      <a class="btn primary" href="${filesPath(id, path, "/download")}" download>Download</a
-      ><a class="btn" href="${filesPath(id, parentPath(path) ?? "/")}">Its folder</a
-      >${confirmLink(filesPath(id, path, "/remove"), "Remove", "danger")}
-    </p>
+const fileActions = (id: string, path: string): Html =>
+  html`<a class="btn primary" href="${filesPath(id, path, "/download")}" download>Download</a
+    ><a class="btn" href="${filesPath(id, parentPath(path) ?? "/")}">Its folder</a
+    >${confirmLink(filesPath(id, path, "/remove"), "Remove", "danger")}`;
+
+export const filePage = ({ sandbox, id, path, text, isCut }: FileModel): Html =>
+  html`${head(sandbox, id, path, fileActions(id, path))}
     <section>
       ${
         text === undefined

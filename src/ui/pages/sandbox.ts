@@ -1,6 +1,5 @@
 /** The page of one sandbox: its state, a terminal, its log, and links to its files. */
 import {
-  type NodeFact,
   type SandboxConfig,
   type SandboxInfo,
   type SandboxStats,
@@ -16,56 +15,36 @@ import {
 } from "../../domain/index.ts";
 import { formatDuration, formatSize } from "../frame/format.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
-import { sandboxStatus } from "../frame/status.ts";
-import {
-  commandBox,
-  confirmLink,
-  copyable,
-  facts,
-  statusMark,
-  timeAgo,
-  warningText,
-} from "../fragments/bits.ts";
+import { commandBox, copyable, facts, timeAgo } from "../fragments/bits.ts";
 import { checkpointText } from "../fragments/copies.ts";
 import { graphsPlaceholder } from "../fragments/graphs.ts";
 import { listGuestFacts } from "../fragments/guest-facts.ts";
-import { portList, timeLeft } from "../fragments/sandbox-list.ts";
+import { timeLeft } from "../fragments/sandbox-row.ts";
 import { commandLines } from "../models/command-lines.ts";
 import {
   cpuText,
   deletionText,
   endVerb,
   hasEnded,
-  listedStatus,
   memoryText,
   portCommand,
-  sandboxName,
+  portLinks,
   sandboxPath,
-  sandboxSentence,
   type Visit,
 } from "../models/sandboxes.ts";
-import { findObstacle } from "../models/sandbox-obstacles.ts";
-import { SANDBOX_ACTIONS } from "./sandbox-actions.ts";
+import { type SandboxHead, sandboxHead } from "./sandbox-head.ts";
+import type { Names } from "../models/names.ts";
 import { sandboxLabels } from "../fragments/labels.ts";
 import { readCompose } from "../models/labels.ts";
 import { secretPath } from "./secrets.ts";
 
-export interface SandboxModel {
-  readonly box: SandboxInfo;
+export interface SandboxModel extends SandboxHead {
   /** Absent if the visitor may not read it, or its node does not respond. */
   readonly config: SandboxConfig | undefined;
-  readonly templateName: string;
-  readonly nodes: readonly NodeFact[];
+  readonly names: Names;
   readonly visit: Visit;
-  /** Absent if the visitor may work in it; otherwise the reason. */
-  readonly denial: Html | undefined;
-  /** False for a token that may not work in it. Others are led to the sign-in. */
-  readonly mayChange: boolean;
   readonly now: number;
 }
-
-export const sandboxTitle = (box: SandboxInfo): string =>
-  `${sandboxStatus(listedStatus(box)).word}: ${sandboxName(box)}`;
 
 /** A part that loads itself again when the sandbox changes. */
 const live = (id: string, { box, visit }: SandboxModel, content: Html): Html =>
@@ -80,57 +59,8 @@ const live = (id: string, { box, visit }: SandboxModel, content: Html): Html =>
     ${content}
   </div>`;
 
-function actions({ box, nodes, mayChange }: SandboxModel): Html {
-  const link = (action: string, text: string, kind = ""): Html =>
-    findObstacle(action, box, nodes) === undefined
-      ? confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind)
-      : nothing;
-  if (box.status === "DELETED" || !mayChange) return nothing;
-  const links = SANDBOX_ACTIONS.map((action) => {
-    const offer = action.link(box);
-    return offer === undefined ? nothing : link(action.name, offer.text, offer.kind);
-  });
-  return join([box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing, ...links]);
-}
-
-/**
- * The style sheet shows the part that the address names, so a terminal outlasts a change of tabs.
- */
-function tabs({ box, nodes, denial }: SandboxModel): Html {
-  const tab = (name: string, text: string, href = `#${name}`) =>
-    findObstacle(name, box, nodes) === undefined ? html`<a href="${href}">${text}</a>` : nothing;
-  return html`<nav class="tabs" aria-label="Parts of the sandbox">
-    ${join([
-      tab("summary", "Summary"),
-      tab("shell", "Terminal"),
-      tab("output", "Log"),
-      tab("history", "History"),
-      denial === undefined ? tab("files", "Files", sandboxPath(box.sandbox_id, "/files")) : nothing,
-    ])}
-  </nav>`;
-}
-
 const panel = (name: string, content: Html): Html =>
   html`<div class="panel" id="${name}">${content}</div>`;
-
-const head = (model: SandboxModel): Html => {
-  const { box } = model;
-  const mark = sandboxStatus(listedStatus(box));
-  return live(
-    "sandbox-head",
-    model,
-    html`<div class="head" data-title="${sandboxTitle(box)}" data-tone="${mark.tone}">
-        <div>
-          <p class="crumb"><a href="/ui/sandboxes">Sandboxes</a></p>
-          <h1>${sandboxName(box)} ${statusMark(mark)}</h1>
-          <p class="lead">${sandboxSentence(box)}</p>
-        </div>
-        <div class="acts">${actions(model)}</div>
-      </div>
-      ${box.note === undefined ? nothing : html`<p class="attention">${box.note}</p>`}
-      ${warningText(box)}${tabs(model)}`,
-  );
-};
 
 const KEYS = [
   ["Esc", "escape"],
@@ -226,8 +156,19 @@ const ruleLines = ({ egress }: SandboxInfo): Html | undefined =>
       </ol>`
     : undefined;
 
+const portList = (box: SandboxInfo, visit: Visit): Html =>
+  join(
+    portLinks(box, visit).map(
+      ({ port, text, href }) =>
+        html`<span class="port">
+          ${port}
+          ${href === undefined ? html`<span>${text}</span>` : html`<a href="${href}" rel="noreferrer">${text}</a>`}
+        </span>`,
+    ),
+  );
+
 const sandboxFacts = (model: SandboxModel): Html => {
-  const { box, templateName, visit, now } = model;
+  const { box, names, visit, now } = model;
   const compose = readCompose(box);
   const startMs = box.timings["total_ms"] ?? box.timings["running_ms"];
   // A running sandbox shows its memory among its measurements.
@@ -238,15 +179,19 @@ const sandboxFacts = (model: SandboxModel): Html => {
     html`<div class="card">
       <h2>Facts</h2>
       ${facts([
-        ["Template", html`<a href="/ui/templates/${box.template_id}">${templateName}</a>`],
+        [
+          "Template",
+          html`<a href="/ui/templates/${box.template_id}">${names.template(box.template_id)}</a>`,
+        ],
         [
           "Snapshot",
           box.snapshot_id &&
-            html`<a href="/ui/snapshots/${box.snapshot_id}">${box.snapshot_id}</a>`,
+            html`<a href="/ui/snapshots/${box.snapshot_id}">${names.template(box.snapshot_id)}</a>`,
         ],
         [
-          "Copy of",
-          box.forked_from && html`<a href="${sandboxPath(box.forked_from)}">${box.forked_from}</a>`,
+          "Fork of",
+          box.forked_from &&
+            html`<a href="${sandboxPath(box.forked_from)}">${names.sandbox(box.forked_from)}</a>`,
         ],
         ["Project", box.project && html`<a href="/ui/projects/${box.project}">${box.project}</a>`],
         ["Compose project", compose && html`<a href="${compose.href}">${compose.project}</a>`],
@@ -285,6 +230,7 @@ const sandboxFacts = (model: SandboxModel): Html => {
         ],
         ["Fell asleep", box.asleep_since && timeAgo(box.asleep_since, now)],
         ["Command", box.main?.pending === true ? "not started yet" : undefined],
+        ["Could not start", box.main?.error?.detail],
         ["Health", isMainRunning(box) ? box.main?.health : undefined],
         ["Restarts", restartText(box)],
         ["Paused because", box.pause_reason],
@@ -386,7 +332,7 @@ export const sandboxPage = (model: SandboxModel): Html => {
     </div>
   </section>`;
   return join([
-    head(model),
+    live("sandbox-head", model, sandboxHead(model)),
     panel("summary", summary),
     panel("shell", terminal(model)),
     panel("output", log(model)),

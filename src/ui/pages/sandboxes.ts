@@ -3,16 +3,14 @@ import { SANDBOX_STATUSES, type SandboxPage } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { sandboxStatus } from "../frame/status.ts";
 import { commandBox, emptyState } from "../fragments/bits.ts";
-import {
-  loadMeasured,
-  sandboxRows,
-  silentNodes,
-  type SandboxRows,
-} from "../fragments/sandbox-list.ts";
+import { loadMeasured, sandboxRows, silentNodes } from "../fragments/sandbox-list.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { SandboxQuery } from "../models/sandboxes.ts";
-import { filterForm, paged, searchField } from "../fragments/lists.ts";
-import { pagingByToken, withParameter } from "../models/paging.ts";
+import { filterForm, noMatch, paged, searchField } from "../fragments/lists.ts";
+import { pagingByToken } from "../models/paging.ts";
+import { withParameters } from "../models/parameters.ts";
+import { type Sorting } from "../models/sorting.ts";
+import type { RowContext } from "../fragments/sandbox-row.ts";
 
 const filterFields = ({ text, status, label, template, node, project, all }: SandboxQuery): Html =>
   join([
@@ -46,53 +44,65 @@ const filterFields = ({ text, status, label, template, node, project, all }: San
 
 export interface SandboxListModel {
   readonly page: SandboxPage;
+  /** The search has ended early, so that older sandboxes are missing from the sorted list. */
+  readonly lacksOlder?: boolean | undefined;
   readonly query: SandboxQuery;
-  readonly rows: Omit<SandboxRows, "boxes">;
+  readonly sorting: Sorting;
+  readonly rows: RowContext;
   /** Address of the page with its query. */
   readonly path: string;
-  /** Address of the list with measurements. Absent if it has them, or there are none. */
-  readonly measured?: string;
-  /**
-   * Other nodes report only changes of status, so the page also polls.
-   */
-  readonly hasOthers: boolean;
+  /** The list has running sandboxes, but not yet their measurements. */
+  readonly needsMeasuring: boolean;
 }
 
 const POLL_TRIGGER = ", every 10s";
 
-export function sandboxesPage(model: SandboxListModel): Html {
-  const { page, query, rows, path, measured, hasOthers } = model;
+const OLDER_NOTE = html`<p class="notice warn">
+  Only the newest sandboxes were searched and sorted. Filter by status, template, node or project to
+  include older ones.
+</p>`;
+
+/** A page of sandboxes that loads itself again when they change. */
+export function sandboxList(id: string, model: SandboxListModel, empty: Html): Html {
+  const { page, sorting, rows, path } = model;
   const paging = pagingByToken(page, path);
   const isPartial = paging.links.length > 0;
   const content =
     page.items.length > 0 || isPartial
-      ? paged(paging, sandboxRows({ ...rows, boxes: page.items, isPartial }))
-      : query.isFiltered
-        ? emptyState(
-            "Nothing matches",
-            "No sandbox matches the whole filter.",
-            html`<p><a href="/ui/sandboxes">Clear the filter</a></p>`,
-          )
-        : emptyState(
-            "No sandboxes are running",
-            "A sandbox starts from an image or a template.",
-            html`<p><a class="btn" href="/ui/templates?status=READY">Ready templates</a></p>
-              ${commandBox(commandLines.runSandbox("TEMPLATE"), "Or")}`,
-          );
+      ? paged(paging, sandboxRows({ ...rows, boxes: page.items, isPartial, sorting }))
+      : empty;
+  const measured = withParameters(path, { use: "yes" });
+  // Other nodes report only changes of status, so the page also polls.
+  const hasOthers = rows.nodes.length > 1;
+  return html`<div
+    id="${id}"
+    hx-get="${measured}"
+    hx-trigger="sandboxes-changed from:body${hasOthers ? POLL_TRIGGER : ""}"
+    hx-select="#${id}"
+    hx-target="#${id}"
+    hx-swap="outerMorph"
+  >
+    ${silentNodes(page)}${model.lacksOlder === true ? OLDER_NOTE : nothing}${content}
+    ${model.needsMeasuring ? loadMeasured(id, measured) : nothing}
+  </div>`;
+}
+
+export function sandboxesPage(model: SandboxListModel): Html {
+  const { query, sorting } = model;
+  const { isFiltered } = query;
+  const action = "/ui/sandboxes";
+  const empty = isFiltered
+    ? noMatch(action, sorting)
+    : emptyState(
+        "No sandboxes are running",
+        "A sandbox starts from an image or a template.",
+        html`<p><a class="btn" href="/ui/templates?status=READY">Ready templates</a></p>
+          ${commandBox(commandLines.runSandbox("TEMPLATE"), "Or")}`,
+      );
   return html`<div class="head">
       <div><h1>Sandboxes</h1></div>
       <div class="acts"><a class="btn primary" href="/ui/run">New sandbox</a></div>
     </div>
-    ${filterForm("/ui/sandboxes", "sandboxes", filterFields(query), query.isFiltered)}
-    <div
-      id="sandboxes"
-      hx-get="${withParameter(path, "use", "yes")}"
-      hx-trigger="sandboxes-changed from:body${hasOthers ? POLL_TRIGGER : ""}"
-      hx-select="#sandboxes"
-      hx-target="#sandboxes"
-      hx-swap="outerMorph"
-    >
-      ${silentNodes(page)}${content}
-      ${measured === undefined ? nothing : loadMeasured("sandboxes", measured)}
-    </div>`;
+    ${filterForm({ action, target: "sandboxes", fields: filterFields(query), isFiltered, sorting })}
+    ${sandboxList("sandboxes", model, empty)}`;
 }

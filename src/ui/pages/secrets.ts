@@ -23,6 +23,7 @@ import { commandLines } from "../models/command-lines.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { andMore, searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import { type SortColumns, byStatus, byText, byTime } from "../models/sorting.ts";
 
 export const secretPath = (
   { project, name }: Pick<SecretInfo, "project" | "name">,
@@ -58,6 +59,12 @@ const secretRow = (secret: SecretInfo, now: number): Html =>
     </td>
   </tr>`;
 
+export const SECRET_COLUMNS: SortColumns<SecretInfo> = {
+  Secret: byText((secret) => secret.name),
+  Hosts: byText((secret) => secret.hosts[0]),
+  Changed: byTime((secret) => secret.updated_at),
+};
+
 export const secretsPage = (list: ListPage<SecretInfo>, now: number): Html =>
   html`${pageHead({ title: "Secrets", lead: "A sandbox gets a placeholder, which becomes the value in its HTTPS requests to the secret's hosts.", actions: html`<a class="btn primary" href="/ui/new-secret">New secret</a>` })}
   ${searchableList(list, {
@@ -72,10 +79,17 @@ export const secretsPage = (list: ListPage<SecretInfo>, now: number): Html =>
       "Secrets",
       ["Secret", "Hosts", "HTTP rules", "Changed", actionsHead],
       list.items.map((secret) => secretRow(secret, now)),
+      { sorting: list.sorting },
     ),
   })}`;
 
 type SecretUser = SecretUsers["items"][number];
+
+export const USER_COLUMNS: SortColumns<SecretUser> = {
+  Sandbox: byText((user) => user.name ?? user.sandbox_id),
+  Node: byText((user) => user.node_id),
+  Status: byStatus((user) => sandboxStatus(user.status)),
+};
 
 function userRow(user: SecretUser): Html {
   const { sandbox_id, name = sandbox_id, node_id, status, variables, in_header } = user;
@@ -121,6 +135,7 @@ export function secretPage(
           "Sandboxes that use it",
           ["Sandbox", "Node", "Status", "Used in"],
           users.items.map(userRow),
+          { sorting: users.sorting },
         ),
       })}
     </section>`;

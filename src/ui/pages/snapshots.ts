@@ -2,18 +2,11 @@
  * Pages about snapshots of running sandboxes: the list with its filters, and a single snapshot.
  */
 import { TEMPLATE_STATUSES, durationText } from "../../domain/index.ts";
-import type { LineageEntry, Page, SnapshotInfo } from "../../domain/index.ts";
+import type { LineageEntry, Page, SnapshotInfo, SortableSnapshot } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { formatSize } from "../frame/format.ts";
-import {
-  commandBox,
-  confirmLink,
-  copyable,
-  emptyState,
-  facts,
-  projectNote,
-} from "../fragments/bits.ts";
-import { protectedMark, selectBox, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
+import { commandBox, confirmLink, copyable, emptyState, facts } from "../fragments/bits.ts";
+import { protectedMark, statusMark, timeAgo, unusualType } from "../fragments/bits.ts";
 import { lineageTree } from "../fragments/lineage-tree.ts";
 import { replicaTable } from "../fragments/replica-table.ts";
 import { selectionBar } from "../fragments/selection-bar.ts";
@@ -26,6 +19,17 @@ import { status } from "../frame/status.ts";
 import { block, filterForm, paged, searchField } from "../fragments/lists.ts";
 import { pagingByToken } from "../models/paging.ts";
 import { options } from "./list.ts";
+import type { Names } from "../models/names.ts";
+import { failureNote, fitted, nameCell, notesCell, ownerNote } from "../fragments/cells.ts";
+import {
+  type SortColumns,
+  type Sorting,
+  byNumber,
+  byStatus,
+  byText,
+  byTime,
+  withSorting,
+} from "../models/sorting.ts";
 
 /** `1`, or `1 of 2` with a number of copies. */
 function copiesText({ replicas, copies }: SnapshotInfo): string {
@@ -34,30 +38,25 @@ function copiesText({ replicas, copies }: SnapshotInfo): string {
 }
 
 /** Id: `snapshot-row-SNAPSHOT`. */
-const snapshotRow = (one: SnapshotInfo, now: number): Html =>
-  html`<tr id="snapshot-row-${one.snapshot_id}">
+function snapshotRow(one: SnapshotInfo, names: Names, now: number): Html {
+  const { snapshot_id: id } = one;
+  return html`<tr id="snapshot-row-${id}">
     <td>${statusMark(status(one.status))}</td>
-    <th scope="row">
-      ${selectBox(one.snapshot_id, snapshotName(one))}<a
-        class="row"
-        href="/ui/snapshots/${one.snapshot_id}"
-        >${snapshotName(one)}</a
-      >
-      ${one.display_name === "" ? nothing : html`<span class="sub">${one.snapshot_id}</span>`}
-      ${projectNote(one)}
-    </th>
-    <td><code>${one.origin_sandbox_id || "–"}</code></td>
-    <td><span class="name">${one.origin_node_id || "–"}</span></td>
-    <td class="num">${copiesText(one)}</td>
-    <td class="num">${one.runtime_ref_count}</td>
-    <td class="num">${formatSize(one.rootfs_size_bytes_at_snapshot)}</td>
-    <td class="num">${timeAgo(one.updated_at, now)}</td>
+    ${nameCell({ href: `/ui/snapshots/${id}`, name: snapshotName(one), id, selectionId: id })}
+    <td>${fitted(names.sandbox(one.origin_sandbox_id))}</td>
+    <td>${fitted(one.origin_node_id)}</td>
+    ${notesCell([failureNote(one.status === "FAILED" ? one.last_error : ""), ownerNote(one)])}
+    <td>${copiesText(one)}</td>
+    <td>${one.runtime_ref_count}</td>
+    <td>${formatSize(one.rootfs_size_bytes_at_snapshot)}</td>
+    <td>${timeAgo(one.updated_at, now)}</td>
   </tr>`;
+}
 
 const filterFields = ({ filter }: SnapshotQuery): Html =>
   join([
     searchField("text", "Name or id", filter.text),
-    searchField("sandbox_id", "Sandbox id", filter.sandbox_id),
+    searchField("sandbox_id", "Sandbox id or name", filter.sandbox_id),
     html`<label for="s-status" class="vh">Status</label
       ><select id="s-status" name="status">
         <option value="">Any status</option>
@@ -81,18 +80,35 @@ const HEADS = [
   "Snapshot",
   "Of sandbox",
   "On node",
+  "Notes",
   "Copies",
   "In use by",
   "On disk",
   "Changed",
 ];
 
-export function snapshotsPage(
-  page: Page<SnapshotInfo>,
-  query: SnapshotQuery,
-  path: string,
-  now: number,
-): Html {
+export const listSnapshotColumns = (names: Names): SortColumns<SortableSnapshot> => ({
+  Status: byStatus((one) => status(one.status)),
+  Snapshot: byText((one) => one.display_name || one.template_id),
+  "Of sandbox": byText((one) => names.sandbox(one.origin_sandbox_id ?? "")),
+  "On node": byText((one) => one.origin_node_id),
+  "On disk": byNumber((one) => one.rootfs_size_bytes_at_snapshot),
+  Changed: byTime((one) => one.updated_at),
+});
+
+interface SnapshotListModel {
+  readonly page: Page<SnapshotInfo>;
+  readonly query: SnapshotQuery;
+  readonly sorting: Sorting;
+  /** Address of the page with its query. */
+  readonly path: string;
+  readonly names: Names;
+  readonly now: number;
+}
+
+export function snapshotsPage({ page, query, sorting, path, names, now }: SnapshotListModel): Html {
+  const { isFiltered } = query;
+  const action = "/ui/snapshots";
   const content =
     page.items.length > 0
       ? paged(
@@ -102,15 +118,16 @@ export function snapshotsPage(
             table(
               "Snapshots",
               HEADS,
-              page.items.map((one) => snapshotRow(one, now)),
+              page.items.map((one) => snapshotRow(one, names, now)),
+              { sorting, hasLines: true },
             ),
           ]),
         )
-      : query.isFiltered
+      : isFiltered
         ? emptyState(
             "Nothing matches",
             "No snapshot has this id, name, sandbox and status.",
-            html`<p><a href="/ui/snapshots">Clear the filter</a></p>`,
+            html`<p><a href="${withSorting(action, sorting)}">Clear the filter</a></p>`,
           )
         : emptyState(
             "No snapshots yet",
@@ -123,7 +140,7 @@ export function snapshotsPage(
         <p class="lead">Memory and disk of running sandboxes. Take one on a sandbox's page.</p>
       </div>
     </div>
-    ${filterForm("/ui/snapshots", "snapshots", filterFields(query), query.isFiltered)}
+    ${filterForm({ action, target: "snapshots", fields: filterFields(query), isFiltered, sorting })}
     ${block("snapshots", "snapshots-changed", path, content)}`;
 }
 
@@ -148,7 +165,7 @@ export const snapshotTitle = (snapshot: SnapshotInfo): string =>
   `${status(snapshot.status).word}: ${snapshotName(snapshot)}`;
 
 /** Id: `snapshot-head-SNAPSHOT`. */
-export const snapshotHead = (snapshot: SnapshotInfo): Html =>
+export const snapshotHead = (snapshot: SnapshotInfo, names: Names): Html =>
   html`<div
     class="head"
     id="snapshot-head-${snapshot.snapshot_id}"
@@ -160,7 +177,7 @@ export const snapshotHead = (snapshot: SnapshotInfo): Html =>
       <h1>
         ${snapshotName(snapshot)} ${statusMark(status(snapshot.status))} ${protectedMark(snapshot)}
       </h1>
-      <p class="lead">${snapshotSentence(snapshot)}</p>
+      <p class="lead">${snapshotSentence(snapshot, names)}</p>
     </div>
     <div class="acts">${actions(snapshot)}</div>
   </div>`;
@@ -184,14 +201,15 @@ export function snapshotReplicas(snapshot: SnapshotInfo): Html {
 export interface SnapshotModel {
   readonly snapshot: SnapshotInfo;
   readonly lineage: readonly LineageEntry[];
+  readonly names: Names;
   readonly now: number;
 }
 
-export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html => {
+export const snapshotPage = ({ snapshot, lineage, names, now }: SnapshotModel): Html => {
   const id = snapshot.snapshot_id;
   const parent = lineage.find((entry) => entry.id === snapshot.parent_id);
   const source = parent?.kind === "snapshot" ? "snapshots" : "templates";
-  return html`${snapshotHead(snapshot)}
+  return html`${snapshotHead(snapshot, names)}
     <section>
       <h2>Replicas</h2>
       ${snapshotReplicas(snapshot)}
@@ -200,7 +218,7 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
       <h2>Who uses it</h2>
       ${lazy(`refs-${id}`, `/ui/snapshots/${id}/refs`, "Show its users")}
     </section>
-    ${lineageTree(id, lineage, now)}
+    ${lineageTree(id, lineage, names, now)}
     <section class="split">
       <div class="card">
         <h2>Facts</h2>
@@ -208,7 +226,11 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
           ["Snapshot", copyable(id)],
           ...editFacts(id, snapshot),
           ["Project", snapshot.project],
-          ["Of sandbox", snapshot.origin_sandbox_id && copyable(snapshot.origin_sandbox_id)],
+          [
+            "Of sandbox",
+            snapshot.origin_sandbox_id &&
+              copyable(snapshot.origin_sandbox_id, names.sandbox(snapshot.origin_sandbox_id)),
+          ],
           [
             "On node",
             snapshot.origin_node_id &&
@@ -220,7 +242,9 @@ export const snapshotPage = ({ snapshot, lineage, now }: SnapshotModel): Html =>
               ? undefined
               : parent === undefined || parent.kind === "gone"
                 ? `${snapshot.parent_id}, deleted`
-                : html`<a href="/ui/${source}/${snapshot.parent_id}">${snapshot.parent_id}</a>`,
+                : html`<a href="/ui/${source}/${snapshot.parent_id}"
+                    >${names.template(snapshot.parent_id)}</a
+                  >`,
           ],
           [
             "On disk",

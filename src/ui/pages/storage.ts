@@ -2,7 +2,9 @@
 import {
   consumersText,
   largestObjectsText,
+  type DiskUser,
   type GcReport,
+  type LargestUsers,
   type StorageList,
   type Unusable,
 } from "../../domain/index.ts";
@@ -10,6 +12,7 @@ import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
 import { storageMeaning } from "../models/templates.ts";
+import type { Names } from "../models/names.ts";
 
 export const storageTable = (
   caption: string,
@@ -32,7 +35,18 @@ export const storageTable = (
     </table>
   </div>`;
 
-const disks = ({ items }: StorageList, now: number): Html =>
+function withNames(largest: LargestUsers | undefined, names: Names): LargestUsers | undefined {
+  const toName = ({ kind, id }: DiskUser) => {
+    if (id === undefined) return undefined;
+    if (kind === "snapshot") return names.template(id);
+    return kind === "sandbox" || kind === "checkpoint" ? names.sandbox(id) : id;
+  };
+  return (
+    largest && { ...largest, objects: largest.objects.map((one) => ({ ...one, id: toName(one) })) }
+  );
+}
+
+const disks = ({ items }: StorageList, names: Names, now: number): Html =>
   storageTable(
     "Storage of the nodes",
     ["Node", "Mode", "In use", "Free", "Sandboxes and volumes", "Largest", "Checked"],
@@ -54,7 +68,7 @@ const disks = ({ items }: StorageList, now: number): Html =>
           <td>${formatSize(one.free_bytes)} of ${formatSize(one.total_bytes)}</td>
           <td>${consumersText(one.held_by) || (one.held_by === undefined ? "unknown" : "none")}</td>
           <td>
-            ${largestObjectsText(one.largest, 3) || (one.largest === undefined ? "unknown" : "none")}
+            ${largestObjectsText(withNames(one.largest, names), 3) || (one.largest === undefined ? "unknown" : "none")}
           </td>
           <td>${timeAgo(new Date(one.last_updated_at * 1_000).toISOString(), now)}</td>
         </tr>`,
@@ -196,7 +210,7 @@ const planSection = (title: string, number: number, content: () => Html): Html =
       html`${content()}${number <= LISTED ? nothing : html`<p class="sub more">And ${number - LISTED} more: <code>templatecenter gc --dry-run</code> lists all.</p>`}`,
   );
 
-export const storagePage = (list: StorageList, plan: GcReport, now: number): Html =>
+export const storagePage = (list: StorageList, plan: GcReport, names: Names, now: number): Html =>
   html`<div class="head">
       <div>
         <h1>Storage</h1>
@@ -220,7 +234,7 @@ export const storagePage = (list: StorageList, plan: GcReport, now: number): Htm
         ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`,
       ),
     )}
-    ${disks(list, now)} ${imageSections(list)}
+    ${disks(list, names, now)} ${imageSections(list)}
     ${planSection("Artifacts to be removed", plan.items.length, () => artifacts(plan, now))}
     ${planSection("Copies to be removed for disk space", plan.evictions.length, () => evictions(plan))}
     ${planSection("Orphan files", plan.orphans.length, () => orphans(plan, now))}

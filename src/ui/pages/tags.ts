@@ -28,7 +28,7 @@ export const tagsPage = (list: ListPage<TagRecord>, find: FindTemplate, now: num
         "A template's name is a tag. Promote a template to create other tags.",
         commandBox(commandLines.promote("NAME", "TEMPLATE"), "Make one"),
       ),
-      rows: tagTable(list.items, find, now),
+      rows: tagTable(list.items, find, now, list.sorting),
     })}`;
 
 /** Id: `tag-NAME`. */

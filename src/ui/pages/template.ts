@@ -19,6 +19,7 @@ import { templateTags } from "../fragments/tag-parts.ts";
 import { templateSwarm } from "../fragments/swarm-bars.ts";
 import { templateFacts, templateHead } from "../fragments/template-head.ts";
 import type { FindTemplate } from "../models/tags.ts";
+import type { Names } from "../models/names.ts";
 
 export interface TemplateModel {
   readonly template: TemplateInfo;
@@ -30,6 +31,7 @@ export interface TemplateModel {
   readonly leader: LeaderView | undefined;
   readonly tags: readonly TagRecord[];
   readonly find: FindTemplate;
+  readonly names: Names;
   readonly swarms: readonly SwarmView[];
   /** Ancestry of the template. */
   readonly lineage: readonly LineageEntry[];
@@ -65,7 +67,7 @@ export const templatePage = (model: TemplateModel): Html => {
       <h2>Tags</h2>
       ${templateTags(template, model.tags, model.find, now)}
     </section>
-    ${lineageTree(template.template_id, lineage, now)}
+    ${lineageTree(template.template_id, lineage, model.names, now)}
     <section class="split">
       <div class="card">
         <h2>Facts</h2>

@@ -11,8 +11,10 @@ import { missingNodes, useMeter } from "../fragments/bits.ts";
 import { formatSize } from "../frame/format.ts";
 import { join, html, nothing, type Html } from "../frame/html.ts";
 import { storageTable } from "./storage.ts";
-import { paged, searchField } from "../fragments/lists.ts";
+import { folded, paged, searchField, sortField } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import { table } from "../fragments/tables.ts";
+import { type SortColumns, type Sorting, byNumber, byText, byTime } from "../models/sorting.ts";
 
 const MIB = 1024 ** 2;
 const hours = (seconds: number): string => (seconds / 3_600).toFixed(2);
@@ -53,11 +55,22 @@ const projectLink = ({ project }: UsageRow): Html =>
     ? html`no project`
     : html`<a href="/ui/usage?project=${encodeURIComponent(project)}">${project}</a>`;
 
-export const usageTable = ({
-  items,
-  period,
-}: { readonly items: readonly UsageRow[] } & Pick<UsageReport, "period">): Html =>
-  storageTable(
+export const USAGE_COLUMNS: SortColumns<UsageRow> = {
+  Project: byText((row) => row.project),
+  "From (UTC)": byTime((row) => row.period_start),
+  "Sandbox hours": byNumber((row) => row.sandbox_seconds),
+  "Processor hours": byNumber((row) => row.cpu_seconds),
+  "Memory GiB-hours": byNumber((row) => row.memory_mib_seconds),
+  "Disk GiB-hours": byNumber((row) => row.disk_mib_seconds),
+  "Traffic in": byNumber((row) => row.network_in_bytes + row.api_in_bytes),
+  "Traffic out": byNumber((row) => row.network_out_bytes + row.api_out_bytes),
+};
+
+export const usageTable = (
+  { items, period }: { readonly items: readonly UsageRow[] } & Pick<UsageReport, "period">,
+  sorting?: Sorting,
+): Html =>
+  table(
     "Usage",
     [
       "Project",
@@ -84,6 +97,7 @@ export const usageTable = ({
           <td>${formatSize(row.network_out_bytes + row.api_out_bytes)}</td>
         </tr>`,
     ),
+    { sorting },
   );
 
 interface UsageChoice {
@@ -91,7 +105,11 @@ interface UsageChoice {
   readonly to?: string | undefined;
 }
 
-const periodForm = ({ since, period }: UsageReport, { project = "", to = "" }: UsageChoice): Html =>
+const periodForm = (
+  { since, period }: UsageReport,
+  { project = "", to = "" }: UsageChoice,
+  sorting: Sorting,
+): Html =>
   html`<form class="filter" method="get" action="/ui/usage">
     ${searchField("project", "Project", project)}
     <label for="from">From</label
@@ -101,6 +119,7 @@ const periodForm = ({ since, period }: UsageReport, { project = "", to = "" }: U
     ><select id="period" name="period">
       ${join(USAGE_PERIODS.map((one) => html`<option value="${one}" ${one === period ? html` selected` : nothing}>${one === "total" ? "Totals" : `By ${one}`}</option>`))}
     </select>
+    ${sortField(sorting)}
     <button class="btn">Show</button
     ><button class="btn" name="format" value="csv">Download CSV</button>
   </form>`;
@@ -122,6 +141,6 @@ export const usagePage = (
         </p>
       </div>
     </div>
-    ${periodForm(report, choice)}${missingNodes(report.unanswered)}
+    ${folded(periodForm(report, choice, rows.sorting), false, "Period, order and download")}${missingNodes(report.unanswered)}
     ${quota === undefined ? nothing : limitsTable(quota)}
-    ${report.items.length === 0 ? nothing : html`<section>${paged(rows, usageTable({ ...report, items: rows.items }))}</section>`}`;
+    ${report.items.length === 0 ? nothing : html`<section>${paged(rows, usageTable({ ...report, items: rows.items }, rows.sorting))}</section>`}`;

@@ -21,6 +21,7 @@ import {
   volumeUsers,
 } from "./volumes.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
+import type { Names } from "../models/names.ts";
 
 export const volumeSnapshotPath = (volume: VolumeInfo, name: string, action: string): string =>
   `/ui/volume-snapshots/${encodeURIComponent(`${volumeKey(volume)}:${name}`)}/${action}`;
@@ -39,7 +40,12 @@ function snapshotRow(volume: VolumeInfo, snapshot: VolumeSnapshot, now: number):
 }
 
 /** @param hasOthers whether the cluster has a node to which the volume could move */
-export function volumePage(volume: VolumeInfo, now: number, hasOthers: boolean): Html {
+export function volumePage(
+  volume: VolumeInfo,
+  names: Names,
+  now: number,
+  hasOthers: boolean,
+): Html {
   const { name, node_id, project, snapshots = [], unreachable } = volume;
   const remove = confirmLink(volumePath(volume, "/delete"), "Delete", "danger");
   const actions = html`<a class="btn primary" href="${volumePath(volume, "/snapshot")}"
@@ -59,7 +65,7 @@ export function volumePage(volume: VolumeInfo, now: number, hasOthers: boolean):
         ["Node", html`<a href="/ui/nodes/${node_id}">${node_id}</a>`],
         ["Project", project],
         ["Used", volumeSize(volume)],
-        ["Sandboxes", volumeUsers(volume, PAGE_ROWS)],
+        ["Sandboxes", volumeUsers(volume, names, PAGE_ROWS)],
         [
           "Copies",
           volume.copies === undefined

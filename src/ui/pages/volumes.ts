@@ -12,8 +12,6 @@ import {
   emptyState,
   missingNodes,
   pageHead,
-  projectNote,
-  selectBox,
   statusMark,
   timeAgo,
   useMeter,
@@ -29,6 +27,16 @@ import { shortList } from "../models/redo.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { andMore, searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import type { Names } from "../models/names.ts";
+import {
+  type Notes,
+  iconLabel,
+  linkCell,
+  nameCell,
+  notesCell,
+  ownerNote,
+} from "../fragments/cells.ts";
+import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 
 export const volumeKey = ({ project, name }: VolumeInfo): string => qualifiedName(project, name);
 export const volumePath = (volume: VolumeInfo, more: string): string =>
@@ -41,14 +49,18 @@ const listHolders = ({ used_by, needed_by }: VolumeInfo) =>
   );
 
 /** @param loss absent for a move, which only the sandbox with the disk prevents */
-export function unlessUsed(volume: VolumeInfo, loss?: VolumeLoss): { blocked?: string } {
+export function unlessUsed(
+  volume: VolumeInfo,
+  names: Names,
+  loss?: VolumeLoss,
+): { blocked?: string } {
   const needs = (volume.needed_by ?? []).filter((need) => loss && findBlockingNeed([need], loss));
   const users = [
     ...new Set([...listHolders(volume), ...needs].map(({ sandbox_id }) => sandbox_id)),
   ];
   if (users.length === 0) return {};
   return {
-    blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users)}.`,
+    blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users.map(names.sandbox))}.`,
   };
 }
 
@@ -63,19 +75,26 @@ export function volumeStatus({
   return { word: use_unknown_on ? "Use unknown" : "Free", shape: "waiting", tone: "idle" };
 }
 
-/** Returns undefined for a volume that no sandbox needs. */
-export function volumeUsers(volume: VolumeInfo, shown: number): Html | undefined {
+/** Says how each sandbox uses the volume, by the sandbox's id. */
+function describeUses(volume: VolumeInfo): ReadonlyMap<string, string> {
   const uses = new Map<string, string>();
   for (const { sandbox_id, status: word, node_id, unreachable } of volume.needed_by ?? [])
     uses.set(sandbox_id, `${unreachable ? "unreachable" : word.toLowerCase()} on ${node_id}`);
   for (const { sandbox_id, read_only } of listHolders(volume))
     uses.set(sandbox_id, read_only ? "reads" : "writes");
+  return uses;
+}
+
+/** Returns undefined for a volume that no sandbox needs. */
+export function volumeUsers(volume: VolumeInfo, names: Names, shown: number): Html | undefined {
+  const uses = describeUses(volume);
   if (uses.size === 0) return undefined;
   const lines = [...uses]
     .slice(0, shown)
     .map(
       ([id, use]) =>
-        html`<a href="${sandboxPath(id)}">${id}</a> <span class="sub">${use}</span><br />`,
+        html`<a href="${sandboxPath(id)}">${names.sandbox(id)}</a> <span class="sub">${use}</span
+          ><br />`,
     );
   return join([...lines, andMore(uses.size, shown)]);
 }
@@ -91,34 +110,56 @@ export const recoverLink = (volume: VolumeInfo, kind = ""): Html =>
     ? nothing
     : confirmLink(volumePath(volume, "/recover"), "Recover", kind);
 
-const row = (volume: VolumeInfo, now: number, hasOthers: boolean): Html =>
-  html`<tr>
+/** Sandboxes that the list names for each volume. */
+const MAX_USERS = 3;
+
+function userNotes(volume: VolumeInfo, names: Names): Notes {
+  const uses = describeUses(volume);
+  const notes = [...uses].slice(0, MAX_USERS).map(([id, use]) => ({
+    text: `${names.sandbox(id)} ${use}`,
+    content: html`<a href="${sandboxPath(id)}">${names.sandbox(id)}</a> ${use}`,
+  }));
+  return uses.size > MAX_USERS ? [...notes, `+${uses.size - MAX_USERS}`] : notes;
+}
+
+function row(volume: VolumeInfo, names: Names, now: number, hasOthers: boolean): Html {
+  const { name, node_id, copies, snapshots = [] } = volume;
+  const notes = [
+    ownerNote(volume),
+    snapshots.length > 0 ? count(snapshots.length, "snapshot") : undefined,
+    copies === undefined
+      ? undefined
+      : { text: `copies on ${count(copies, "node")}`, content: checkpointText(volume, now) },
+  ];
+  return html`<tr>
     <td>${statusMark(volumeStatus(volume))}</td>
-    <th scope="row">
-      ${selectBox(volumeKey(volume), volume.name)}<a class="name" href="${volumePath(volume, "")}"
-        >${volume.name}</a
-      >${projectNote(volume)}<span class="sub">created ${timeAgo(volume.created_at, now)}</span>
-    </th>
-    <td>
-      <a href="/ui/nodes/${volume.node_id}">${volume.node_id}</a
-      >${volume.copies === undefined ? nothing : html`<div class="sub">${checkpointText(volume, now)}</div>`}
-    </td>
-    <td class="num">
-      ${volumeSize(volume)}${volume.snapshots?.length ? html`<div class="sub">${count(volume.snapshots.length, "snapshot")}</div>` : nothing}
-    </td>
-    <td>${volumeUsers(volume, 3) ?? nothing}</td>
+    ${nameCell({ href: volumePath(volume, ""), name, selectionId: volumeKey(volume) })}
+    ${linkCell(`/ui/nodes/${node_id}`, node_id)}
+    <td>${volumeSize(volume)}</td>
+    ${notesCell(userNotes(volume, names))}${notesCell(notes)}
+    <td>${timeAgo(volume.created_at, now)}</td>
     <td class="act">
-      ${volume.unreachable === true ? recoverLink(volume, "small") : hasOthers ? confirmLink(volumePath(volume, "/move"), "Move", "small") : nothing}
-      ${confirmLink(volumePath(volume, "/delete"), "Delete", "danger small")}
+      ${volume.unreachable === true ? recoverLink(volume, "small") : hasOthers ? confirmLink(volumePath(volume, "/move"), "Move", "small") : nothing}${confirmLink(volumePath(volume, "/delete"), iconLabel("delete", "Delete"), "danger small")}
     </td>
   </tr>`;
+}
 
-const HEADS = ["Status", "Volume", "Node", "Used", "Sandboxes", actionsHead];
+const HEADS = ["Status", "Volume", "Node", "Used", "Sandboxes", "Notes", "Created", actionsHead];
+
+export const VOLUME_COLUMNS: SortColumns<VolumeInfo> = {
+  Status: byStatus(volumeStatus),
+  Volume: byText((volume) => volume.name),
+  Node: byText((volume) => volume.node_id),
+  Used: byNumber((volume) => (volume.unreachable === true ? undefined : volume.used_bytes)),
+  Sandboxes: byNumber((volume) => describeUses(volume).size),
+  Created: byTime((volume) => volume.created_at),
+};
 
 /** @param hasOthers whether the cluster has a node to which a volume could move */
 export const volumesPage = (
   list: ListPage<VolumeInfo>,
   unanswered: VolumeList["unanswered"],
+  names: Names,
   now: number,
   hasOthers: boolean,
 ): Html =>
@@ -141,7 +182,8 @@ export const volumesPage = (
       table(
         "Volumes",
         HEADS,
-        list.items.map((volume) => row(volume, now, hasOthers)),
+        list.items.map((volume) => row(volume, names, now, hasOthers)),
+        { sorting: list.sorting, hasLines: true },
       ),
     ]),
   })}`;

@@ -23,6 +23,7 @@ import { status, type Status } from "../frame/status.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { searchableList } from "../fragments/lists.ts";
 import type { ListPage } from "../models/paging.ts";
+import { type SortColumns, byNumber, byStatus, byText, byTime } from "../models/sorting.ts";
 
 export const WEBHOOKS = { href: "/ui/webhooks", text: "Webhooks" } as const;
 export const webhookPath = (name: string, more = ""): string =>
@@ -49,6 +50,15 @@ const row = (hook: WebhookList["items"][number], now: number): Html =>
 
 const HEADS = ["Status", "Webhook", "Receiver", "Events", "Waiting", "Dropped", "Last delivery"];
 
+export const WEBHOOK_COLUMNS: SortColumns<WebhookList["items"][number]> = {
+  Status: byStatus(webhookStatus),
+  Webhook: byText((hook) => hook.name),
+  Receiver: byText((hook) => hook.origin),
+  Waiting: byNumber((hook) => hook.pending),
+  Dropped: byNumber((hook) => hook.dropped),
+  "Last delivery": byTime((hook) => hook.last_delivered_at),
+};
+
 export const webhooksPage = (
   list: ListPage<WebhookList["items"][number]>,
   unanswered: WebhookList["unanswered"],
@@ -72,6 +82,7 @@ export const webhooksPage = (
       "Webhooks",
       HEADS,
       list.items.map((hook) => row(hook, now)),
+      { sorting: list.sorting },
     ),
   })}`;
 

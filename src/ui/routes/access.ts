@@ -13,6 +13,7 @@ import { auditPage } from "../pages/audit.ts";
 import {
   accessTokenMadePage,
   accessTokensPage,
+  listTokenColumns,
   newAccessTokenPage,
   type AccessTokenForm,
 } from "../pages/access-tokens.ts";
@@ -37,13 +38,12 @@ export function registerAccess(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   app.get("/tokens", (c) => {
     const { items, required } = services.accessTokens.list();
-    const list = takeListPage(items, pagePath(c), (one) => [
-      one.name,
-      one.token_id,
-      one.role,
-      one.project,
-      one.state,
-    ]);
+    const list = takeListPage(
+      items,
+      pagePath(c),
+      (one) => [one.name, one.token_id, one.role, one.project, one.state],
+      { columns: listTokenColumns(clock.now()) },
+    );
     return (
       redirectToJson(c, "/v1/tokens") ??
       ui.show(c, {

@@ -29,6 +29,7 @@ import {
   templateName,
   type NoticeCode,
 } from "../models/templates.ts";
+import { sandboxName } from "../models/sandboxes.ts";
 
 export type FormBody = Readonly<Record<string, string>>;
 
@@ -184,7 +185,7 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
     const template = services.templates.get(c.req.param("id"));
     const page = await services.sandboxes.list({ cluster: true, template: template.template_id });
     const plan = deletePlan(template, page.items);
-    const users = shortList(plan.users.map((box) => box.sandbox_id));
+    const users = shortList(plan.users.map(sandboxName));
     const guard = guardText(template);
     return showConfirmation(ui, c, "templates", {
       title: `Delete ${templateName(template)}?`,

@@ -24,7 +24,7 @@ import { loadAssets, type Asset, type Assets } from "../frame/assets.ts";
 import { registerBundles } from "./bundles.ts";
 import { registerClusterActions } from "./cluster.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { MAX_COUNTED, PAGE_ROWS } from "../models/paging.ts";
+import { MAX_COUNTED, PAGE_ROWS, takeListPage } from "../models/paging.ts";
 import { registerCompat } from "./compat.ts";
 import { registerEdits } from "./edits.ts";
 import { templateTitle } from "../fragments/template-head.ts";
@@ -34,29 +34,23 @@ import type { Ui, UiContext, UiDependencies, UiEnv } from "./context.ts";
 import { layout, type PageContext } from "../frame/layout.ts";
 import { helpPage } from "../pages/help.ts";
 import { jobPage } from "../pages/job.ts";
-import { jobsPage, templatesPage, type ListFilter } from "../pages/list.ts";
+import { TEMPLATE_COLUMNS, jobsPage, listJobColumns, templatesPage } from "../pages/list.ts";
 import { clusterPage } from "../pages/cluster.ts";
-import { nodePage, nodesPage } from "../pages/nodes.ts";
+import { NODE_COLUMNS, nodePage, nodesPage } from "../pages/nodes.ts";
 import { overviewPage } from "../pages/overview.ts";
 import { problemPage } from "../pages/problem.ts";
 import { templatePage } from "../pages/template.ts";
 import { registerNewestSandboxes, renderNewestSandboxes } from "./newest-sandboxes.ts";
 import { showProjectOverview } from "./project-overview.ts";
 import { registerRedo } from "./redo.ts";
-import {
-  allTags,
-  findJob,
-  findTemplate,
-  findVisibleLeader,
-  nameOfJob,
-  nameOfTemplate,
-} from "../live/regions.ts";
+import { allTags, findJob, findVisibleLeader, nameOfJob } from "../live/regions.ts";
+import { createNames, findTemplate } from "../live/names.ts";
 import { registerRetention } from "./retention.ts";
 import { openSession } from "../frame/session.ts";
 import { assertMayChange, findAccess, findVisitor, registerSignIn, turnAway } from "./sign-in.ts";
 import { registerSandboxActions } from "./sandbox-actions.ts";
 import { registerSandboxFiles } from "./sandbox-files.ts";
-import { isMeasurable, measure, readVisit, registerSandboxes } from "./sandboxes.ts";
+import { loadSandboxList, registerSandboxes } from "./sandboxes.ts";
 import { registerSnapshotActions } from "./snapshot-actions.ts";
 import { findLineage, registerSnapshots } from "./snapshots.ts";
 import { nodeStatus, status } from "../frame/status.ts";
@@ -80,6 +74,7 @@ import { registerSelection } from "./selection.ts";
 import { emulationNotice } from "../fragments/accelerators.ts";
 import { nodeUse } from "../fragments/node-use.ts";
 import { registerWhy } from "./why.ts";
+import { type SortRequest, readSorting } from "../models/sorting.ts";
 
 const POLICY = {
   defaultSrc: ["'none'"],
@@ -265,7 +260,7 @@ async function overview(ui: Ui, c: UiContext): Promise<Response> {
   });
 }
 
-function readFilter(c: UiContext): ListFilter & { request: Record<string, string | number> } {
+function readFilter<Row>(c: UiContext, sorting: SortRequest<Row>) {
   const text = (c.req.query("text") ?? "").slice(0, 200);
   const state = (c.req.query("status") ?? "").slice(0, 40);
   const label = (c.req.query("label") ?? "").slice(0, 4_400);
@@ -274,22 +269,26 @@ function readFilter(c: UiContext): ListFilter & { request: Record<string, string
   const request = {
     limit: Number.isInteger(limit) && limit > 0 ? Math.min(limit, 200) : PAGE_ROWS,
     count_up_to: MAX_COUNTED,
+    order: sorting.order,
     ...(text === "" ? {} : { text }),
     ...(state === "" ? {} : { status: state }),
     ...(label === "" ? {} : { label }),
     ...(token === undefined ? {} : { next_token: token }),
   };
-  return { text, status: state, label, path: pagePath(c), request };
+  return { text, status: state, label, path: pagePath(c), sorting, request };
 }
 
 function registerPages(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
   app.get("/", (c) => overview(ui, c));
   app.get("/templates", async (c) => {
-    const filter = readFilter(c);
+    const filter = readFilter(c, readSorting(pagePath(c), TEMPLATE_COLUMNS));
     const stream = streamUrl(ui, "templates");
     const json = new URL(c.req.url);
     json.searchParams.set("kind", "template");
+    // The API has one order, and refuses the tokens of others.
+    json.searchParams.delete("sort");
+    if (filter.sorting.order !== undefined) json.searchParams.delete("next_token");
     return (
       redirectToJson(c, `/v1/templates${json.search}`) ??
       ui.show(c, {
@@ -310,7 +309,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
     );
   });
   app.get("/jobs", async (c) => {
-    const filter = readFilter(c);
+    const filter = readFilter(c, readSorting(pagePath(c), listJobColumns(clock.now()), "-started"));
     return (
       redirectToJson(c, "/v1/jobs") ??
       ui.show(c, {
@@ -331,17 +330,24 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
     );
   });
   app.get("/nodes", async (c) => {
+    const nodes = services.nodes.list();
+    const list = takeListPage(
+      nodes,
+      pagePath(c),
+      (node) => [node.node_id, node.driver, node.version],
+      { columns: NODE_COLUMNS },
+    );
     return (
       redirectToJson(c, "/v1/nodes") ??
       ui.show(c, {
         title: "Nodes",
         tone: "idle",
         section: "nodes",
-        path: "/ui/nodes",
+        path: list.path,
         jsonUrl: "/v1/nodes",
         command: commandLines.nodes(),
         streamUrl: streamUrl(ui, "nodes"),
-        body: nodesPage(services.nodes.list(), clock.now()),
+        body: nodesPage(nodes, list, clock.now()),
       })
     );
   });
@@ -359,7 +365,7 @@ function registerPages(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/cluster",
         command: commandLines.cluster(),
         streamUrl: streamUrl(ui, "cluster"),
-        body: clusterPage(view, services.artifacts.swarms(), clock.now()),
+        body: clusterPage(view, services.artifacts.swarms(), createNames(services), clock.now()),
       })
     );
   });
@@ -412,6 +418,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         lineage: findLineage(services, template.template_id),
         tags: allTags(services),
         find: (id) => findTemplate(services, id),
+        names: createNames(services),
         swarms: services.artifacts.swarms(),
         isOwn: maySee(c.get("access").caller, template),
         isStandalone: services.nodes.list().length < 2,
@@ -444,30 +451,21 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
     const streamAddress = streamUrl(ui, `node:${node.node_id}`);
     const json = redirectToJson(c, `/v1/nodes/${name}`);
     if (json !== undefined) return json;
-    const page = await services.sandboxes.list({ node: node.node_id, limit: PAGE_ROWS });
+    const list = await loadSandboxList(ui, c, node.node_id);
     const isOperator = !isOfProject(c.get("access"));
-    const isMeasured = c.req.query("use") !== undefined;
-    const rows = {
-      getName: nameOfTemplate(services),
-      use: await measure(ui, c, isMeasured ? page.items : []),
-      visit: readVisit(ui, c),
-      nodes: [node],
-      now: clock.now(),
-    };
     return ui.show(c, {
       title: `${nodeStatus(node).word}: node ${node.node_id}`,
       tone: nodeStatus(node).tone,
       section: "nodes",
-      path: `/ui/nodes/${node.node_id}`,
+      path: list.path,
       jsonUrl: `/v1/nodes/${name}`,
       command: commandLines.sandboxes(node.node_id),
       streamUrl: streamAddress,
       extras: ["graphScript"],
-      body: nodePage(node, page, rows, {
+      body: nodePage(node, list, {
         isOperator,
         drain:
           isOperator && node.drained ? await services.cluster.contents(node.node_id) : undefined,
-        needsMeasuring: !isMeasured && page.items.some(isMeasurable),
       }),
     });
   });

@@ -2,7 +2,13 @@
 import type { Hono } from "hono";
 import { type NetworkMember, createNetworkSchema, networkKey } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { networkPage, networkPath, networksPage } from "../pages/networks.ts";
+import {
+  MEMBER_COLUMNS,
+  NETWORK_COLUMNS,
+  networkPage,
+  networkPath,
+  networksPage,
+} from "../pages/networks.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
 import { pagePath, redirectToJson } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
@@ -58,11 +64,12 @@ export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/networks",
         command: commandLines.of("network", "list"),
         body: networksPage(
-          takeListPage(services.networks.list(), pagePath(c), (one) => [
-            networkKey(one),
-            one.subnet,
-            ...one.members.flatMap(memberFields),
-          ]),
+          takeListPage(
+            services.networks.list(),
+            pagePath(c),
+            (one) => [networkKey(one), one.subnet, ...one.members.flatMap(memberFields)],
+            { columns: NETWORK_COLUMNS },
+          ),
           clock.now(),
         ),
       }),
@@ -83,7 +90,7 @@ export function registerNetworks(app: Hono<UiEnv>, ui: Ui): void {
         command: commandLines.of("network", "info", key),
         body: networkPage(
           network,
-          takeListPage(network.members, pagePath(c), memberFields),
+          takeListPage(network.members, pagePath(c), memberFields, { columns: MEMBER_COLUMNS }),
           clock.now(),
         ),
       })

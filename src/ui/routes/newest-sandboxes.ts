@@ -3,28 +3,20 @@ import type { Hono } from "hono";
 import { pageHead } from "../fragments/bits.ts";
 import { NEWEST_PATH, newestSandboxes } from "../fragments/sandbox-list.ts";
 import { html, type Html } from "../frame/html.ts";
-import { nameOfTemplate } from "../live/regions.ts";
 import { MAX_COUNTED } from "../models/paging.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { isMeasurable, measure, readVisit } from "./sandboxes.ts";
+import { isMeasurable, readRowContext } from "./sandboxes.ts";
 
 const MAX_SANDBOXES = 6;
 
 /** @param measures false for the first rendering, which must not wait for guests */
 export async function renderNewestSandboxes(ui: Ui, c: UiContext, measures = false): Promise<Html> {
-  const { services, clock } = ui;
-  const page = await services.sandboxes.list({
+  const page = await ui.services.sandboxes.list({
     cluster: true,
     limit: MAX_SANDBOXES,
     count_up_to: MAX_COUNTED,
   });
-  const rows = {
-    getName: nameOfTemplate(services),
-    use: await measure(ui, c, measures ? page.items : []),
-    visit: readVisit(ui, c),
-    nodes: services.nodes.list(),
-    now: clock.now(),
-  };
+  const rows = await readRowContext(ui, c, measures ? page.items : []);
   return newestSandboxes(page, rows, !measures && page.items.some(isMeasurable));
 }
 

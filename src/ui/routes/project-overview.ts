@@ -1,9 +1,8 @@
 /** The first page of a visitor whose token belongs to a project. */
-import { nameOfTemplate } from "../live/regions.ts";
 import { projectOverviewPage } from "../pages/project-overview.ts";
 import { streamUrl } from "./addresses.ts";
 import type { Ui, UiContext } from "./context.ts";
-import { readVisit } from "./sandboxes.ts";
+import { readRowContext } from "./sandboxes.ts";
 
 const MAX_SANDBOXES = 8;
 
@@ -12,7 +11,7 @@ export async function showProjectOverview(
   c: UiContext,
   project: string,
 ): Promise<Response> {
-  const { services, clock } = ui;
+  const { services } = ui;
   const stream = streamUrl(ui, "sandboxes");
   const [quota, usage, page] = await Promise.all([
     services.usage.quota(project),
@@ -22,11 +21,7 @@ export async function showProjectOverview(
   const rows = {
     boxes: page.items,
     isPartial: page.next_token !== undefined,
-    getName: nameOfTemplate(services),
-    use: new Map(),
-    visit: readVisit(ui, c),
-    nodes: services.nodes.list(),
-    now: clock.now(),
+    ...(await readRowContext(ui, c, [])),
   };
   return ui.show(c, {
     title: `Project ${project}`,

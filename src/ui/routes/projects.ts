@@ -11,9 +11,13 @@ import { registerForm } from "./forms.ts";
 import { createSubmissions } from "./submissions.ts";
 import { takeListPage } from "../models/paging.ts";
 import { registerSuspensions } from "./project-suspensions.ts";
+import { type SortColumns, byText } from "../models/sorting.ts";
+import type { Project } from "../../domain/index.ts";
 
 /** Each row takes a request to every node. */
 const ROWS = 25;
+/** Sorting by use would take those requests for all projects. */
+const COLUMNS: SortColumns<Project> = { Project: byText(({ name }) => name) };
 const POLICY = "Network rules and rate ceilings of each guest";
 const PERMISSIONS = "Access to the hosts and their network";
 
@@ -23,7 +27,10 @@ export function registerProjects(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/projects", async (c) => {
     const json = redirectToJson(c, "/v1/projects");
     if (json !== undefined) return json;
-    const list = takeListPage(services.projects.list(), pagePath(c), ({ name }) => [name], ROWS);
+    const list = takeListPage(services.projects.list(), pagePath(c), ({ name }) => [name], {
+      columns: COLUMNS,
+      rows: ROWS,
+    });
     const items = await Promise.all(
       list.items.map(async ({ name, suspended }) => ({
         ...(await services.usage.quota(name)),

@@ -14,6 +14,7 @@ import {
   type RetentionForm,
 } from "../models/retention.ts";
 import { createSubmissions } from "./submissions.ts";
+import { createNames } from "../live/names.ts";
 
 export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
@@ -34,6 +35,7 @@ export function registerRetention(app: Hono<UiEnv>, ui: Ui): void {
       path: "/ui/storage/retention",
       command: commandLines.retentionPreview(),
       body: retentionPage({
+        names: createNames(ui.services),
         nodes: services.nodes.list(),
         inForce: policyInForce(services.nodes.list()),
         report,

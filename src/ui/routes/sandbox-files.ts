@@ -3,13 +3,21 @@ import type { Hono } from "hono";
 import { AppError, attachment } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { cleanPath, parentPath, decodeText, within } from "../models/sandboxes.ts";
-import { filePage, filesPath, folderPage, type SandboxFile } from "../pages/sandbox-files.ts";
+import {
+  FILE_COLUMNS,
+  filePage,
+  filesPath,
+  filesTitle,
+  folderPage,
+  type SandboxFile,
+} from "../pages/sandbox-files.ts";
 import { act, showConfirmation, assertToken } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { callApi, fetchSandbox } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
 import { takeListPage } from "../models/paging.ts";
 import { pagePath } from "./addresses.ts";
+import { readHead } from "./sandboxes.ts";
 
 /** Size of the part of a file that a page shows. */
 const VIEW_BYTES = 256 * 1024;
@@ -49,13 +57,14 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
     const response = await callApi(ui, c, id, { path: `/files${query(path)}` });
     const bytes = await beginning(response.body);
     const text = decodeText(bytes.subarray(0, VIEW_BYTES));
+    const sandbox = readHead(ui, c, await fetchSandbox(ui, c));
     return ui.show(c, {
-      title: path,
+      title: filesTitle(sandbox),
       tone: "idle",
       section: "sandboxes",
       path: filesPath(id, path, "/view"),
       command: commandLines.copyFrom(id, path),
-      body: filePage({ id, path, text, isCut: bytes.length > VIEW_BYTES }),
+      body: filePage({ sandbox, id, path, text, isCut: bytes.length > VIEW_BYTES }),
     });
   });
   app.get("/sandboxes/:id/files/download", async (c) => {
@@ -84,15 +93,18 @@ async function showFolder(ui: Ui, c: UiContext): Promise<Response> {
   const [id, path] = [sandboxIdParam(c), pathIn(c)];
   const response = await callApi(ui, c, id, { path: `/files/list${query(path)}` });
   const { items } = (await response.json()) as { items: readonly SandboxFile[] };
-  const files = takeListPage(items, pagePath(c), ({ name }) => [name], FILE_ROWS);
-  const isStopped = (await fetchSandbox(ui, c)).status === "STOPPED";
+  const files = takeListPage(items, pagePath(c), ({ name }) => [name], {
+    columns: FILE_COLUMNS,
+    rows: FILE_ROWS,
+  });
+  const sandbox = readHead(ui, c, await fetchSandbox(ui, c));
   return ui.show(c, {
-    title: `Files of ${id}`,
+    title: filesTitle(sandbox),
     tone: "idle",
     section: "sandboxes",
     path: files.path,
     extras: ["sandboxScript"],
-    body: folderPage({ page: ui.pageContext(c), id, path, files, isStopped }),
+    body: folderPage({ page: ui.pageContext(c), sandbox, id, path, files }),
   });
 }
 

@@ -1,33 +1,54 @@
-/** Finds sandboxes by a part of their name, id, labels, template or image. */
+/** Reads a page of the cluster's sandboxes, with the search and in the order that a visitor chose. */
 import {
   LIMITS,
+  type ListOrder,
+  type SandboxFilter,
   type SandboxInfo,
   type SandboxPage,
+  type SandboxSummary,
   type Services,
   firstOfPage,
   hasText,
+  takeOrderedPage,
 } from "../../domain/index.ts";
-import { findTemplate } from "../live/regions.ts";
+import { findTemplate } from "../live/names.ts";
+import type { Names } from "../models/names.ts";
 import { PAGE_ROWS } from "../models/paging.ts";
+import { shownStatus } from "../models/sandbox-failures.ts";
 import type { SandboxQuery } from "../models/sandboxes.ts";
+import { type SortRequest, byStatus, byText, byTime, readSorting } from "../models/sorting.ts";
 
-/** Pages of the cluster's list that one request searches. The next request continues there. */
+/** Pages of the cluster's list that one request searches. */
 const MAX_PAGES = 10;
 
-export async function searchSandboxes(
+export function readSandboxSorting(
   services: Services,
-  { text, filter }: SandboxQuery,
-): Promise<SandboxPage> {
-  if (text === "") return services.sandboxes.list(filter);
+  names: Names,
+  path: string,
+): SortRequest<SandboxSummary> {
+  // A summary does not say that its node is down.
+  const down = new Set(services.nodes.list().flatMap((node) => (node.healthy ? [] : node.node_id)));
+  return readSorting<SandboxSummary>(
+    path,
+    {
+      Status: byStatus(({ status, end, main, node_id }) =>
+        shownStatus({ status, end, main, unreachable: down.has(node_id) }),
+      ),
+      Sandbox: byText((one) => one.name ?? one.sandbox_id),
+      Template: byText((one) => names.template(one.template_id)),
+      Node: byText((one) => one.node_id),
+      Started: byTime((one) => one.created_at),
+    },
+    "-started",
+  );
+}
+
+/** Makes the test for a part of a sandbox's name, id, labels, template or image. */
+function createTextMatcher(services: Services, text: string): (box: SandboxInfo) => boolean {
+  if (text === "") return () => true;
   const has = (...fields: (string | undefined)[]) => hasText(text, ...fields);
   const templates = new Map<string, boolean>();
-  const matches = ({
-    name,
-    sandbox_id,
-    labels,
-    template_id,
-    variant_of: id = template_id,
-  }: SandboxInfo) => {
+  return ({ name, sandbox_id, labels, template_id, variant_of: id = template_id }) => {
     if (!templates.has(id)) {
       const template = findTemplate(services, id);
       templates.set(
@@ -44,6 +65,15 @@ export async function searchSandboxes(
       has(name, sandbox_id, ...Object.entries(labels).map((pair) => pair.join("=")))
     );
   };
+}
+
+/** Reads matches from the nodes, newest first, until it has more than `wanted`. */
+async function readMatches(
+  services: Services,
+  { text, filter }: Pick<SandboxQuery, "text" | "filter">,
+  wanted: number,
+): Promise<SandboxPage> {
+  const matches = createTextMatcher(services, text);
   const items: SandboxInfo[] = [];
   for (let pages = 1, { next_token } = filter; ; pages++) {
     const page = await services.sandboxes.list({
@@ -54,10 +84,55 @@ export async function searchSandboxes(
     });
     items.push(...page.items.filter(matches));
     ({ next_token } = page);
-    if (items.length > PAGE_ROWS) {
-      const following = next_token === undefined ? items.length - PAGE_ROWS : undefined;
-      return { ...page, ...firstOfPage({ items }, PAGE_ROWS), following };
-    }
-    if (next_token === undefined || pages === MAX_PAGES) return { ...page, items };
+    if (items.length > wanted || next_token === undefined || pages === MAX_PAGES)
+      return { ...page, items };
   }
+}
+
+async function searchNewest(services: Services, query: SandboxQuery): Promise<SandboxPage> {
+  const found = await readMatches(services, query, PAGE_ROWS);
+  const { items, next_token } = found;
+  if (items.length <= PAGE_ROWS) return found;
+  const following = next_token === undefined ? items.length - PAGE_ROWS : undefined;
+  return { ...found, ...firstOfPage({ items }, PAGE_ROWS), following };
+}
+
+export interface SandboxResults extends SandboxPage {
+  /** The search has ended early, so that older sandboxes are missing from the sorted list. */
+  readonly lacksOlder?: boolean;
+}
+
+/** Only the nodes know deleted sandboxes and long labels, which a search includes. */
+const needsNodes = (text: string, { all, labels }: SandboxFilter): boolean =>
+  text !== "" || all === true || labels !== undefined;
+
+async function listSorted(
+  services: Services,
+  { text, filter: { next_token, ...filter } }: SandboxQuery,
+  order: ListOrder<SandboxSummary>,
+): Promise<SandboxResults> {
+  const getKey = (one: SandboxSummary) => `${one.created_at} ${one.sandbox_id}`;
+  const request = { order, size: PAGE_ROWS, next_token, getKey };
+  if (needsNodes(text, filter)) {
+    const found = await readMatches(services, { text, filter }, Infinity);
+    const { unanswered, next_token: rest } = found;
+    const page = takeOrderedPage<SandboxInfo>(found.items, request);
+    return { ...page, unanswered, lacksOlder: rest !== undefined };
+  }
+  // The inventory gives the order, so that the nodes send only the page's sandboxes.
+  const page = takeOrderedPage(services.sandboxes.listSummaries(filter), request);
+  const ids = page.items.map(({ sandbox_id }) => sandbox_id);
+  const { items, unanswered } = await services.sandboxes.list({ ...filter, ids, limit: undefined });
+  const byId = new Map(items.map((box) => [box.sandbox_id, box]));
+  return { ...page, items: ids.flatMap((id) => byId.get(id) ?? []), unanswered };
+}
+
+/** @throws AppError invalid_request, node_not_found */
+export function searchSandboxes(
+  services: Services,
+  query: SandboxQuery,
+  order: ListOrder<SandboxSummary> | undefined,
+): Promise<SandboxResults> {
+  if (order !== undefined) return listSorted(services, query, order);
+  return query.text === "" ? services.sandboxes.list(query.filter) : searchNewest(services, query);
 }

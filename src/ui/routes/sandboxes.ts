@@ -7,28 +7,25 @@ import {
   isAppError,
   terminalSchema,
 } from "../../domain/index.ts";
-import type { SandboxConfig, SandboxInfo, SandboxPage, SandboxStats } from "../../domain/index.ts";
-import { sandboxStatus } from "../frame/status.ts";
-import { nameOfTemplate } from "../live/regions.ts";
+import type { SandboxConfig, SandboxInfo, SandboxStats } from "../../domain/index.ts";
+import { createNames, findTemplate } from "../live/names.ts";
 import { commandLines } from "../models/command-lines.ts";
-import {
-  listedStatus,
-  readSandboxQuery,
-  sandboxName,
-  sandboxPath,
-  type Visit,
-} from "../models/sandboxes.ts";
-import { sandboxPage, sandboxTitle, sandboxUse } from "../pages/sandbox.ts";
-import { sandboxesPage } from "../pages/sandboxes.ts";
+import { readSandboxQuery, sandboxName, sandboxPath, type Visit } from "../models/sandboxes.ts";
+import { sandboxPage, sandboxUse } from "../pages/sandbox.ts";
+import { type SandboxHead, sandboxTitle } from "../pages/sandbox-head.ts";
+import { type SandboxListModel, sandboxesPage } from "../pages/sandboxes.ts";
 import { listRequests } from "../models/requests.ts";
 import { requestsPage } from "../pages/requests.ts";
 import { assertToken } from "./actions.ts";
 import { pagePath, streamUrl, redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { fetchSandbox, callApi, describeDenial, identifyVisitor } from "./sandbox-calls.ts";
-import { searchSandboxes } from "./sandbox-search.ts";
+import { type SandboxResults, readSandboxSorting, searchSandboxes } from "./sandbox-search.ts";
+import { withParameters } from "../models/parameters.ts";
+import { shownStatus } from "../models/sandbox-failures.ts";
+import type { RowContext } from "../fragments/sandbox-row.ts";
 
-export const readVisit = (ui: Ui, c: UiContext): Visit => ({
+const readVisit = (ui: Ui, c: UiContext): Visit => ({
   url: c.req.url,
   needsToken: c.get("access").required,
   nodeId: ui.services.nodeId,
@@ -37,10 +34,11 @@ export const readVisit = (ui: Ui, c: UiContext): Visit => ({
 /** A guest is given 3 s to report its own use. */
 const MEASURE_TIMEOUT_MS = 5_000;
 
-export const isMeasurable = (box: SandboxInfo): boolean => listedStatus(box) === "RUNNING";
+export const isMeasurable = (box: SandboxInfo): boolean =>
+  box.status === "RUNNING" && box.unreachable !== true && box.asleep_since === undefined;
 
 /** Measures sandboxes at their nodes. A sandbox that does not respond is left out. */
-export async function measure(
+async function measure(
   ui: Ui,
   c: UiContext,
   boxes: readonly SandboxInfo[],
@@ -67,56 +65,85 @@ async function fetchConfig(ui: Ui, c: UiContext, box: SandboxInfo) {
     .catch(() => undefined);
 }
 
-function registerList(app: Hono<UiEnv>, ui: Ui): void {
-  const { services, clock } = ui;
-  const findTemplateId = (template: string): string => {
-    try {
-      return services.templates.get(template).template_id;
-    } catch (error) {
-      if (isAppError(error)) return template;
-      throw error;
-    }
-  };
-  app.get("/sandboxes", async (c) => {
-    const url = new URL(pagePath(c), "http://page");
-    const isMeasured = url.searchParams.has("use");
-    url.searchParams.delete("use");
-    const path = url.pathname + url.search;
-    const query = readSandboxQuery((name) => c.req.query(name), findTemplateId);
-    const jsonUrl = `/v1/sandboxes?cluster=true${query.all ? "&all=true" : ""}`;
-    const json = redirectToJson(c, jsonUrl);
-    if (json !== undefined) return json;
-    const stream = streamUrl(ui, "sandboxes");
-    const page = await searchSandboxes(services, query).catch((error: unknown): SandboxPage => {
+/** A visitor who is not signed in gets the links too, and is led to the sign-in. */
+const mayEnter = (c: UiContext, box: SandboxInfo): boolean =>
+  c.get("access").name === undefined || describeDenial(c, box) === undefined;
+
+export const readHead = (ui: Ui, c: UiContext, box: SandboxInfo): SandboxHead => ({
+  box,
+  nodes: ui.services.nodes.list(),
+  denial: describeDenial(c, box),
+  mayChange: mayEnter(c, box),
+});
+
+/** @param measured the sandboxes whose use the rows show */
+export const readRowContext = async (
+  ui: Ui,
+  c: UiContext,
+  measured: readonly SandboxInfo[],
+  names = createNames(ui.services),
+): Promise<RowContext> => ({
+  names,
+  use: await measure(ui, c, measured),
+  visit: readVisit(ui, c),
+  mayEnter: (box) => mayEnter(c, box),
+  nodes: ui.services.nodes.list(),
+  now: ui.clock.now(),
+});
+
+/**
+ * Reads the page of sandboxes that the address names. Only an address with `use` waits for guests.
+ * @param node replaces the address's filter of that name
+ */
+export async function loadSandboxList(
+  ui: Ui,
+  c: UiContext,
+  node?: string,
+): Promise<SandboxListModel> {
+  const { services } = ui;
+  const isMeasured = c.req.query("use") !== undefined;
+  const path = withParameters(pagePath(c), { use: undefined });
+  const query = readSandboxQuery(
+    (name) => (name === "node" ? node : undefined) ?? c.req.query(name),
+    (template) => findTemplate(services, template)?.template_id ?? template,
+  );
+  const names = createNames(services);
+  const sorting = readSandboxSorting(services, names, path);
+  const page = await searchSandboxes(services, query, sorting.order).catch(
+    (error: unknown): SandboxResults => {
       // The filter applies while the visitor types a node's name.
       if (isAppError(error, "node_not_found")) return { items: [] };
       throw error;
-    });
-    url.searchParams.set("use", "yes");
+    },
+  );
+  return {
+    page,
+    lacksOlder: page.lacksOlder,
+    query,
+    sorting,
+    path,
+    rows: await readRowContext(ui, c, isMeasured ? page.items : [], names),
+    needsMeasuring: !isMeasured && page.items.some(isMeasurable),
+  };
+}
+
+function registerList(app: Hono<UiEnv>, ui: Ui): void {
+  app.get("/sandboxes", async (c) => {
+    const { all } = readSandboxQuery((name) => c.req.query(name), String);
+    const jsonUrl = `/v1/sandboxes?cluster=true${all ? "&all=true" : ""}`;
+    const json = redirectToJson(c, jsonUrl);
+    if (json !== undefined) return json;
+    const stream = streamUrl(ui, "sandboxes");
+    const list = await loadSandboxList(ui, c);
     return ui.show(c, {
       title: "Sandboxes",
       tone: "idle",
       section: "sandboxes",
-      path,
+      path: list.path,
       jsonUrl,
-      command: commandLines.allSandboxes(query.all),
+      command: commandLines.allSandboxes(all),
       streamUrl: stream,
-      body: sandboxesPage({
-        page,
-        query,
-        path,
-        rows: {
-          getName: nameOfTemplate(services),
-          use: isMeasured ? await measure(ui, c, page.items) : new Map(),
-          visit: readVisit(ui, c),
-          nodes: services.nodes.list(),
-          now: clock.now(),
-        },
-        hasOthers: services.nodes.list().length > 1,
-        ...(isMeasured || !page.items.some(isMeasurable)
-          ? {}
-          : { measured: url.pathname + url.search }),
-      }),
+      body: sandboxesPage(list),
     });
   });
 }
@@ -133,7 +160,7 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
       redirectToJson(c, `/v1/sandboxes/${id}`) ??
       ui.show(c, {
         title: sandboxTitle(box),
-        tone: sandboxStatus(box.status).tone,
+        tone: shownStatus(box).tone,
         section: "sandboxes",
         path: sandboxPath(id),
         jsonUrl: `/v1/sandboxes/${id}?all=true`,
@@ -144,12 +171,9 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
             ? ["graphScript", "terminalStyle", "terminalScript", "sandboxScript"]
             : ["graphScript"],
         body: sandboxPage({
-          box,
+          ...readHead(ui, c, box),
           config: denial === undefined ? await fetchConfig(ui, c, box) : undefined,
-          denial,
-          mayChange: denial === undefined || c.get("access").name === undefined,
-          nodes: services.nodes.list(),
-          templateName: nameOfTemplate(services)(box.template_id) || box.template_id,
+          names: createNames(services),
           visit: readVisit(ui, c),
           now: clock.now(),
         }),

@@ -8,7 +8,13 @@ import {
 } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { FORMATS, type Input } from "../models/inputs.ts";
-import { secretPage, secretPath, secretsPage } from "../pages/secrets.ts";
+import {
+  SECRET_COLUMNS,
+  USER_COLUMNS,
+  secretPage,
+  secretPath,
+  secretsPage,
+} from "../pages/secrets.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
 import { pagePath, redirectToJson } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
@@ -62,10 +68,12 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
         jsonUrl: "/v1/secrets",
         command: commandLines.of("secret", "list"),
         body: secretsPage(
-          takeListPage(services.secrets.list(), pagePath(c), (one) => [
-            qualifiedName(one.project, one.name),
-            ...one.hosts,
-          ]),
+          takeListPage(
+            services.secrets.list(),
+            pagePath(c),
+            (one) => [qualifiedName(one.project, one.name), ...one.hosts],
+            { columns: SECRET_COLUMNS },
+          ),
           clock.now(),
         ),
       }),
@@ -141,11 +149,12 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, jsonUrl);
     if (json !== undefined) return json;
     const { items, unanswered } = await services.secrets.listUsers(name);
-    const users = takeListPage(items, pagePath(c), (one) => [
-      one.name,
-      one.sandbox_id,
-      one.node_id,
-    ]);
+    const users = takeListPage(
+      items,
+      pagePath(c),
+      (one) => [one.name, one.sandbox_id, one.node_id],
+      { columns: USER_COLUMNS },
+    );
     return ui.show(c, {
       title: `Secret ${name}`,
       tone: "idle",

@@ -29,6 +29,7 @@ import { fetchSandbox } from "./sandbox-calls.ts";
 import { findLineage } from "./snapshots.ts";
 import { createSubmissions, type Submissions } from "./submissions.ts";
 import { guardText } from "../models/templates.ts";
+import { createNames } from "../live/names.ts";
 
 /** After this time the browser is redirected, and the operation continues. */
 const WAIT_MS = 4_000;
@@ -120,9 +121,10 @@ function registerRollback(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<str
   app.get("/snapshots/:id/rollback", (c) => {
     const snapshot = services.snapshots.get(c.req.param("id"));
     const { snapshot_id: id, origin_sandbox_id: sandbox } = snapshot;
-    const { effects, blocked } = rollbackPlan(snapshot, findBox(sandbox), services.nodeId);
+    const names = createNames(services);
+    const { effects, blocked } = rollbackPlan(snapshot, findBox(sandbox), services.nodeId, names);
     return showConfirmation(ui, c, "snapshots", {
-      title: `Roll ${sandbox} back?`,
+      title: `Roll ${names.sandbox(sandbox)} back?`,
       effects,
       action: `/ui/snapshots/${id}/rollback`,
       verb: "Roll back",
@@ -221,7 +223,8 @@ function registerDelete(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
     const id = snapshot.snapshot_id;
     const children = findLineage(services, id).filter((entry) => entry.parent_id === id);
     const guard = guardText(snapshot);
-    const { effects, blocked } = deletionPlan(snapshot, await services.refs.list(id), children);
+    const refs = await services.refs.list(id);
+    const { effects, blocked } = deletionPlan(snapshot, refs, children, createNames(services));
     return showConfirmation(ui, c, "snapshots", {
       title: `Delete snapshot ${snapshotName(snapshot)}?`,
       effects,

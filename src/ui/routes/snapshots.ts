@@ -4,10 +4,18 @@ import { isAppError } from "../../domain/index.ts";
 import type { LineageEntry, Services } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
-import { snapshotPage, snapshotsPage, snapshotTitle } from "../pages/snapshots.ts";
+import {
+  listSnapshotColumns,
+  snapshotPage,
+  snapshotsPage,
+  snapshotTitle,
+} from "../pages/snapshots.ts";
 import { readSnapshotQuery } from "../models/snapshots.ts";
 import { status } from "../frame/status.ts";
-import { MAX_COUNTED, withParameter } from "../models/paging.ts";
+import { MAX_COUNTED } from "../models/paging.ts";
+import { createNames } from "../live/names.ts";
+import { withParameters } from "../models/parameters.ts";
+import { readSorting } from "../models/sorting.ts";
 
 interface PageTools {
   /** Redirects clients that accept JSON but no HTML to the API. */
@@ -26,29 +34,48 @@ export function findLineage(services: Services, id: string): readonly LineageEnt
   }
 }
 
+/** Returns the text itself unless it is the name of exactly one of the visitor's sandboxes. */
+function toSandboxId({ sandboxes }: Services, idOrName: string | undefined): string | undefined {
+  if (idOrName === undefined) return undefined;
+  const [named, other] = sandboxes.listSummaries({ name: idOrName });
+  return named === undefined || other !== undefined ? idOrName : named.sandbox_id;
+}
+
 export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): void {
   const { services, clock } = ui;
   app.get("/snapshots", (c) => {
-    // The API has no search by a part of the name.
-    const { search } = new URL(withParameter(tools.pagePath(c), "text"), "http://page");
-    const jsonUrl = `/v1/snapshots${search}`;
+    const path = tools.pagePath(c);
     const query = readSnapshotQuery((name) => c.req.query(name));
+    const names = createNames(services);
+    const sorting = readSorting(path, listSnapshotColumns(names));
+    const { order } = sorting;
+    const sandbox_id = toSandboxId(services, query.filter.sandbox_id);
+    // The API has neither a search by a part of the name nor other orders.
+    const jsonUrl = withParameters(path, {
+      text: undefined,
+      sort: undefined,
+      sandbox_id,
+      ...(order && { next_token: undefined }),
+    }).replace("/ui/", "/v1/");
+    const filter = { ...query.filter, sandbox_id, order, count_up_to: MAX_COUNTED };
     return (
       tools.redirectToJson(c, jsonUrl) ??
       ui.show(c, {
         title: "Snapshots",
         tone: "idle",
         section: "snapshots",
-        path: tools.pagePath(c),
+        path,
         jsonUrl,
         command: commandLines.snapshots(),
         streamUrl: tools.streamUrl("snapshots"),
-        body: snapshotsPage(
-          services.snapshots.list({ ...query.filter, count_up_to: MAX_COUNTED }),
+        body: snapshotsPage({
+          page: services.snapshots.list(filter),
           query,
-          tools.pagePath(c),
-          clock.now(),
-        ),
+          sorting,
+          path,
+          names,
+          now: clock.now(),
+        }),
       })
     );
   });
@@ -66,7 +93,12 @@ export function registerSnapshots(app: Hono<UiEnv>, ui: Ui, tools: PageTools): v
         jsonUrl,
         command: commandLines.snapshot(id),
         streamUrl: tools.streamUrl(`snapshot:${id}`),
-        body: snapshotPage({ snapshot, lineage: findLineage(services, id), now: clock.now() }),
+        body: snapshotPage({
+          snapshot,
+          lineage: findLineage(services, id),
+          names: createNames(services),
+          now: clock.now(),
+        }),
       })
     );
   });

@@ -3,6 +3,7 @@ import type { Hono } from "hono";
 import { commandLines } from "../models/command-lines.ts";
 import type { Ui, UiEnv } from "./context.ts";
 import { storagePage } from "../pages/storage.ts";
+import { createNames } from "../live/names.ts";
 
 export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
@@ -18,7 +19,7 @@ export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
       path: "/ui/storage",
       jsonUrl: "/v1/storage",
       command: commandLines.storage(),
-      body: storagePage(list, plan, clock.now()),
+      body: storagePage(list, plan, createNames(services), clock.now()),
     });
   });
 }

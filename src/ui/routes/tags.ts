@@ -17,9 +17,11 @@ import {
   rollbackTagPlan,
   type FindTemplate,
 } from "../models/tags.ts";
-import { allTags, findTag, findTemplate } from "../live/regions.ts";
+import { allTags, findTag } from "../live/regions.ts";
+import { findTemplate } from "../live/names.ts";
 import { sentence } from "../models/templates.ts";
 import { takeListPage } from "../models/paging.ts";
+import { TAG_COLUMNS } from "../fragments/tag-parts.ts";
 
 /** Number of names that the form suggests. */
 const KNOWN = 200;
@@ -29,7 +31,12 @@ export function registerTags(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   const find: FindTemplate = (id) => findTemplate(services, id);
   app.get("/tags", (c) => {
-    const list = takeListPage(allTags(services), pagePath(c), (tag) => [tag.name, tag.template_id]);
+    const list = takeListPage(
+      allTags(services),
+      pagePath(c),
+      (tag) => [tag.name, tag.template_id],
+      { columns: TAG_COLUMNS },
+    );
     return (
       redirectToJson(c, "/v1/tags") ??
       ui.show(c, {

@@ -2,7 +2,7 @@
 import { Hono } from "hono";
 import { USAGE_PERIODS, auditTime, usageCsv, withoutUndefined } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
-import { usagePage } from "../pages/usage.ts";
+import { USAGE_COLUMNS, usagePage } from "../pages/usage.ts";
 import { pagePath } from "./addresses.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { takeListPage } from "../models/paging.ts";
@@ -54,7 +54,7 @@ export function registerUsage(app: Hono<UiEnv>, ui: Ui): void {
         title,
         report,
         { project, to: c.req.query("to") },
-        takeListPage(report.items, pagePath(c), (row) => [row.project]),
+        takeListPage(report.items, pagePath(c), (row) => [row.project], { columns: USAGE_COLUMNS }),
         quota,
       ),
     });

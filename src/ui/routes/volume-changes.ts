@@ -19,6 +19,7 @@ import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { registerForm } from "./forms.ts";
 import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
+import { createNames } from "../live/names.ts";
 
 const NAME: Input = {
   name: "name",
@@ -61,7 +62,12 @@ export function registerVolumeChanges(app: Hono<UiEnv>, ui: Ui): void {
         path: volumePath(volume, ""),
         jsonUrl,
         command: commandLines.of("volume", "info", volumeKey(volume)),
-        body: volumePage(volume, ui.clock.now(), ui.services.nodes.list().length > 1),
+        body: volumePage(
+          volume,
+          createNames(ui.services),
+          ui.clock.now(),
+          ui.services.nodes.list().length > 1,
+        ),
       })
     );
   });
@@ -181,7 +187,7 @@ function registerSnapshotActions(app: Hono<UiEnv>, ui: Ui): void {
       kind: "danger",
       command: commandLines.of("volume", "snapshot", "rollback", volumeKey(volume), name),
       back: volumePath(volume, ""),
-      ...unlessUsed(volume, "rollback"),
+      ...unlessUsed(volume, createNames(ui.services), "rollback"),
     });
   });
   app.post("/volume-snapshots/:id/rollback", (c) =>

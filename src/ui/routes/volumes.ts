@@ -6,7 +6,13 @@ import { commandLines } from "../models/command-lines.ts";
 import { FORMATS } from "../models/inputs.ts";
 import { nodeChoices } from "../models/run-form.ts";
 import { moveBody, targetField } from "../pages/move.ts";
-import { unlessUsed, volumeKey, volumePath, volumesPage } from "../pages/volumes.ts";
+import {
+  VOLUME_COLUMNS,
+  unlessUsed,
+  volumeKey,
+  volumePath,
+  volumesPage,
+} from "../pages/volumes.ts";
 import { act, showConfirmation, withNotice } from "./actions.ts";
 import { pagePath, redirectToJson } from "./addresses.ts";
 import type { Ui, UiEnv } from "./context.ts";
@@ -15,6 +21,7 @@ import { callApi } from "./sandbox-calls.ts";
 import { createSubmissions } from "./submissions.ts";
 import { COPIES, registerVolumeChanges } from "./volume-changes.ts";
 import { takeListPage } from "../models/paging.ts";
+import { createNames } from "../live/names.ts";
 
 const LIST = "/ui/volumes";
 
@@ -26,7 +33,9 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, "/v1/volumes");
     if (json !== undefined) return json;
     const { items, unanswered } = await services.volumes.list();
-    const list = takeListPage(items, pagePath(c), (one) => [volumeKey(one), one.node_id]);
+    const list = takeListPage(items, pagePath(c), (one) => [volumeKey(one), one.node_id], {
+      columns: VOLUME_COLUMNS,
+    });
     return ui.show(c, {
       title: "Volumes",
       tone: "idle",
@@ -34,7 +43,13 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
       path: list.path,
       jsonUrl: "/v1/volumes",
       command: commandLines.of("volume", "list"),
-      body: volumesPage(list, unanswered, clock.now(), services.nodes.list().length > 1),
+      body: volumesPage(
+        list,
+        unanswered,
+        createNames(services),
+        clock.now(),
+        services.nodes.list().length > 1,
+      ),
     });
   });
   registerForm(app, ui, {
@@ -97,7 +112,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.of("volume", "move", volumeKey(volume)),
       back: LIST,
       ...targetField(services.nodes.list(), volume.node_id),
-      ...unlessUsed(volume),
+      ...unlessUsed(volume, createNames(services)),
     });
   });
   app.post("/volumes/:name/move", (c) =>
@@ -124,7 +139,7 @@ export function registerVolumes(app: Hono<UiEnv>, ui: Ui): void {
       kind: "danger",
       command: commandLines.of("volume", "delete", volumeKey(volume)),
       back: LIST,
-      ...unlessUsed(volume, "delete"),
+      ...unlessUsed(volume, createNames(services), "delete"),
     });
   });
   app.post("/volumes/:name/delete", (c) =>

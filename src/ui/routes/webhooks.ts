@@ -14,6 +14,7 @@ import { sentence, type NoticeCode } from "../models/templates.ts";
 import type { Confirmation } from "../pages/confirm.ts";
 import {
   WEBHOOKS,
+  WEBHOOK_COLUMNS,
   webhookPage,
   webhookPath,
   webhookSecretPage,
@@ -66,7 +67,9 @@ export function registerWebhooks(app: Hono<UiEnv>, ui: Ui): void {
     const json = redirectToJson(c, "/v1/webhooks");
     if (json !== undefined) return json;
     const { items, unanswered } = await visitorWebhooks(ui, c).list();
-    const list = takeListPage(items, pagePath(c), (one) => [one.name, one.origin, ...one.events]);
+    const list = takeListPage(items, pagePath(c), (one) => [one.name, one.origin, ...one.events], {
+      columns: WEBHOOK_COLUMNS,
+    });
     return ui.show(c, {
       title: "Webhooks",
       tone: "idle",

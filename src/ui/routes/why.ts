@@ -14,6 +14,7 @@ import { reportPage, nodeWhyPage } from "../pages/why.ts";
 import { findJob } from "../live/regions.ts";
 import { status } from "../frame/status.ts";
 import { nodeWhy, sentence } from "../models/templates.ts";
+import { createNames } from "../live/names.ts";
 
 interface ReportView {
   readonly id: string;
@@ -74,7 +75,7 @@ export function registerWhy(app: Hono<UiEnv>, ui: Ui): void {
       command: commandLines.whyArtifact(id),
     };
     return showReport(ui, c, what, async () =>
-      artifactWhy(await services.artifacts.explain(id), path, clock.now()),
+      artifactWhy(await services.artifacts.explain(id), path, createNames(services), clock.now()),
     );
   });
   registerOfTemplates(app, ui);
@@ -92,7 +93,7 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
           : services.templates.get(requested);
       const id = "snapshot_id" in found ? found.snapshot_id : found.template_id;
       const href = `/ui/${section}/${id}`;
-      const label = found.display_name === "" ? id : found.display_name;
+      const label = createNames(services).template(id);
       return { id, path: `${href}/${name}`, back: { href, name: label } };
     };
     app.get(`/${section}/:id/why`, async (c) => {
@@ -109,7 +110,7 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         command: commandLines.whyTemplate(id),
       };
       return showReport(ui, c, what, async () =>
-        templateWhy(await services.templates.explain(id), path),
+        templateWhy(await services.templates.explain(id), path, createNames(services)),
       );
     });
     app.get(`/${section}/:id/refs`, (c) => {
@@ -124,7 +125,7 @@ function registerOfTemplates(app: Hono<UiEnv>, ui: Ui): void {
         command: commandLines.whyTemplate(id),
       };
       return showReport(ui, c, what, async () =>
-        refTable(id, await services.refs.list(id), path, clock.now()),
+        refTable(id, await services.refs.list(id), path, createNames(services), clock.now()),
       );
     });
   }

@@ -2,6 +2,7 @@ import { expect, test } from "vitest";
 import { CONFIGURED_EMULATION, type NodeFact } from "../../../src/domain/index.ts";
 import { nodesPage } from "../../../src/ui/pages/nodes.ts";
 import { aNode } from "../../support/fake-http-service.ts";
+import { takeListPage } from "../../../src/ui/models/paging.ts";
 
 const node = (node_id: string, accelerator: string, kvm_diagnosis?: NodeFact["kvm_diagnosis"]) => ({
   ...aNode(),
@@ -11,7 +12,13 @@ const node = (node_id: string, accelerator: string, kvm_diagnosis?: NodeFact["kv
   kvm_diagnosis,
 });
 const readPage = async (...nodes: NodeFact[]) =>
-  String(await nodesPage(nodes, 0))
+  String(
+    await nodesPage(
+      nodes,
+      takeListPage(nodes, "/ui/nodes", () => []),
+      0,
+    ),
+  )
     .replaceAll(/<[^>]*>/g, "")
     .replaceAll(/\s+/g, " ");
 

@@ -32,16 +32,18 @@ test.each(["/ui/sandboxes", "/ui/", "/ui/nodes/node-a"])(
       aContainer(4, "shop", "db"),
     ]);
     const heads = page.matchAll(
-      /<tr class="group">([^]*?)<\/tr>|<tr id="sandbox-[^]*?(<th[^]*?)<\/th>/g,
+      /<tr class="group">([^]*?)<\/tr>|<tr id="sandbox-[^]*?(<th[^]*?<\/th>)[^]*?(<td class="notes"[^]*?<\/td>)/g,
     );
-    expect([...heads].map(([, group, name]) => toText(group ?? name))).toEqual([
-      "Compose project shop 2 containers",
-      "shop-web-1 service web team=web",
-      "shop-db-1 service db team=web",
-      "alone sb-2",
-      "Compose project shop 1 container, project acme",
-      "shop-web-1 service web team=web",
-    ]);
+    expect([...heads].map(([, group, name, notes]) => toText(group ?? `${name} ${notes}`))).toEqual(
+      [
+        "Compose project shop 2 containers",
+        "shop-web-1 service web · team=web",
+        "shop-db-1 service db · team=web",
+        "alone",
+        "Compose project shop 1 container, project acme",
+        "shop-web-1 project acme · service web · team=web",
+      ],
+    );
     expect(page).toContain(
       'href="/ui/sandboxes?label=com.docker.compose.project%3Dshop&amp;project=acme"',
     );

@@ -100,7 +100,9 @@ describe("the page", () => {
     const report = aRetentionReport({ items: [...Array.from({ length: 300 }, () => kept!), old!] });
     const form = { keepLast: "", unusedDays: "" };
     const model = { nodes: [], inForce: report.policy, report, form, isTried: false, now: 0 };
-    const page = String(await retentionPage(model));
+    const page = String(
+      await retentionPage({ ...model, names: { sandbox: String, template: String } }),
+    );
     expect(page).toContain(">tpl-old<");
     expect(page.match(/>tpl-kept</g)).toHaveLength(249);
     expect(page).toContain("and 51 more");

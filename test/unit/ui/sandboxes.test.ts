@@ -18,6 +18,7 @@ import { sandboxesPage } from "../../../src/ui/pages/sandboxes.ts";
 import { aSandbox, aNode } from "../../support/fake-http-service.ts";
 import { openForm } from "../../support/ui-form.ts";
 import { createUiApp } from "../../support/ui-site.ts";
+import { readSorting } from "../../../src/ui/models/sorting.ts";
 
 const HTML = { headers: { accept: "text/html" } };
 const NOW = Date.parse("2026-01-02T03:00:00Z");
@@ -145,14 +146,16 @@ describe("pages about a sandbox", () => {
         (name) => name,
       ),
       rows: {
-        getName: () => "",
+        names: { sandbox: String, template: String },
+        mayEnter: () => true,
         use: new Map(),
         nodes: [],
         visit: { url: "http://localhost/", needsToken: false, nodeId: "node-a" },
         now: NOW,
       },
       path: "/ui/sandboxes",
-      hasOthers: true,
+      sorting: readSorting("/ui/sandboxes", {}),
+      needsMeasuring: false,
     });
     expect(String(await list)).toContain("No response from node-x: no response within 3 s.");
     expect((await textOfPage("/ui/sandboxes/none")).status).toBe(404);

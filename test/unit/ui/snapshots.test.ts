@@ -164,7 +164,8 @@ describe("the forms", () => {
   test("name nodes that did not respond", () => {
     const { services } = createUiApp().service;
     const refs = { items: [], count: 0, unanswered: [{ node_id: "n9", reason: "away" }] };
-    expect(deletionPlan(services.snapshots.get("snap-1"), refs, []).effects.at(-1)).toMatch(
+    const names = { sandbox: String, template: String };
+    expect(deletionPlan(services.snapshots.get("snap-1"), refs, [], names).effects.at(-1)).toMatch(
       /^No response from n9/,
     );
   });

@@ -41,7 +41,8 @@ test("an artifact with hundreds of users names the first ones and counts the res
   const ids = Array.from({ length: 300 }, (_, at) => `tpl-${at}`);
   const references = ids.map((id) => ({ ...why.references[0]!, id }));
   const nodes = [{ ...why.nodes[0]!, replicas: ids }];
-  const markup = String(await artifactWhy({ ...why, references, nodes }, "/", 0));
+  const names = { sandbox: String, template: String };
+  const markup = String(await artifactWhy({ ...why, references, nodes }, "/", names, 0));
   expect(markup).toContain(">tpl-99<");
   expect(markup).not.toContain(">tpl-100<");
   expect(markup.match(/and \d+ more/g)).toEqual(["and 200 more", "and 280 more"]);

@@ -1,0 +1,76 @@
+/** The top of a sandbox's pages: its name, status, actions and tabs. */
+import type { NodeFact, SandboxInfo } from "../../domain/index.ts";
+import { confirmLink, statusMark, warningText } from "../fragments/bits.ts";
+import { html, join, nothing, type Html } from "../frame/html.ts";
+import { shownStatus } from "../models/sandbox-failures.ts";
+import { findObstacle } from "../models/sandbox-obstacles.ts";
+import { sandboxName, sandboxPath, sandboxSentence } from "../models/sandboxes.ts";
+import { SANDBOX_ACTIONS } from "./sandbox-actions.ts";
+
+export interface SandboxHead {
+  readonly box: SandboxInfo;
+  readonly nodes: readonly NodeFact[];
+  /** Absent if the visitor may work in it; otherwise the reason. */
+  readonly denial: Html | undefined;
+  /** False for a token that may not work in it. Others are led to the sign-in. */
+  readonly mayChange: boolean;
+}
+
+export const sandboxTitle = (box: SandboxInfo): string =>
+  `${shownStatus(box).word}: ${sandboxName(box)}`;
+
+function actions({ box, nodes, mayChange }: SandboxHead): Html {
+  const link = (action: string, text: string, kind = ""): Html =>
+    findObstacle(action, box, nodes) === undefined
+      ? confirmLink(sandboxPath(box.sandbox_id, `/${action}`), text, kind)
+      : nothing;
+  if (box.status === "DELETED" || !mayChange) return nothing;
+  const links = SANDBOX_ACTIONS.map((action) => {
+    const offer = action.link(box);
+    return offer === undefined ? nothing : link(action.name, offer.text, offer.kind);
+  });
+  return join([box.status === "RUNNING" ? link("snapshot", "Snapshot") : nothing, ...links]);
+}
+
+/**
+ * The style sheet shows the part that the address names, so a terminal outlasts a change of tabs.
+ * Only the files have pages of their own.
+ */
+function tabs({ box, nodes, denial }: SandboxHead, showsFiles: boolean): Html {
+  const path = sandboxPath(box.sandbox_id);
+  const isOffered = (name: string) => findObstacle(name, box, nodes) === undefined;
+  const tab = (name: string, text: string) =>
+    isOffered(name) ? html`<a href="${showsFiles ? path : ""}#${name}">${text}</a>` : nothing;
+  const files = html`<a href="${path}/files" ${showsFiles ? html`aria-current="page"` : nothing}
+    >Files</a
+  >`;
+  return html`<nav class="tabs" aria-label="Parts of the sandbox">
+    ${join([
+      tab("summary", "Summary"),
+      tab("shell", "Terminal"),
+      tab("output", "Log"),
+      tab("history", "History"),
+      denial === undefined && isOffered("files") ? files : nothing,
+    ])}
+  </nav>`;
+}
+
+/** @param filesTitle the title of a page below the tab Files */
+export function sandboxHead(model: SandboxHead, filesTitle?: string): Html {
+  const { box } = model;
+  const mark = shownStatus(box);
+  return html`<div
+      class="head"
+      data-title="${filesTitle ?? sandboxTitle(box)}"
+      data-tone="${mark.tone}"
+    >
+      <div>
+        <p class="crumb"><a href="/ui/sandboxes">Sandboxes</a></p>
+        <h1>${sandboxName(box)} ${statusMark(mark)}</h1>
+        <p class="lead">${sandboxSentence(box)}</p>
+      </div>
+      <div class="acts">${actions(model)}</div>
+    </div>
+    ${box.note === undefined ? nothing : html`<p class="attention">${box.note}</p>`}
+    ${warningText(box)}${tabs(model, filesTitle !== undefined)}`;
+}
