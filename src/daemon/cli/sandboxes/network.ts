@@ -85,7 +85,7 @@ export function registerNetworks(program: Command, context: CliContext): void {
   withJson(group.command("create"))
     .description("create a network, and print its name")
     .argument("<name>")
-    .option("--internal", "sandboxes that start only in such networks have no way out")
+    .option("--internal", "sandboxes that start only in such networks reach nothing outside them")
     .option("--subnet <cidr>", "its addresses (default: a free /24 of 10.88.0.0/13)")
     .option("--ip-range <cidr>", "the part of the subnet for members that choose no address")
     .option("--gateway <address>", "the address of published ports' clients (default: the first)")

@@ -1,6 +1,6 @@
 /**
  * Starts waiting requests for a few milliseconds in each turn of the event loop, from each queue in
- * rotation. Resolves, probes, gossip and the timers of leases get their time between two turns.
+ * rotation. Resolves, probes, gossip and the timers of leaderships get their time between two turns.
  */
 import type { Clock } from "../../../../domain/index.ts";
 import { RequestQueue } from "./queue.ts";
