@@ -16,7 +16,7 @@ import { scaled } from "../support/time-scale.ts";
 const SETTLE_MS = scaled(180_000);
 const CHECK_MS = 3_000;
 /** Log lines that stand for a bug, whatever else happens. */
-const BUGS = /^.*(a programming error|on garbage collection|MaxListenersExceeded).*$/m;
+export const BUGS = /^.*(a programming error|on garbage collection|MaxListenersExceeded).*$/m;
 
 export interface Output {
   /** Writes a line for the terminal and the history. */

@@ -149,11 +149,7 @@ export async function startFleet(driver: keyof typeof DISK_BYTES): Promise<Fleet
   await cluster.until(0, "five voters", ({ quorum }) => {
     return quorum.voters.length === HOSTS && !quorum.changing;
   });
-  // Connects this process to the bridge, so that it can speak as a member.
-  const bridge = cluster.namespace("bridge");
-  await run("ip", "link", "add", "chaos", "type", "veth", "peer", "name", "own", "netns", bridge);
-  await run("ip", "-n", bridge, "link", "set", "own", "master", "br0", "up");
-  await run("ip", "address", "add", `${TestCluster.address(HOSTS)}/24`, "dev", "chaos");
-  await run("ip", "link", "set", "chaos", "up");
+  // This process speaks as a member when it sends garbage.
+  cluster.connectSelf(TestCluster.address(HOSTS));
   return { cluster, dir, hosts: hardware.map((own, index) => new Host(cluster, index, own)) };
 }

@@ -9,6 +9,7 @@ import { Campaign } from "./campaign.ts";
 import { FAULT_NAMES, GUEST_FAULT_NAMES, type FaultName } from "./faults.ts";
 import { startFleet } from "./fleet.ts";
 import { GuestUsers } from "./guest-users.ts";
+import { runLong } from "./long/run.ts";
 import { Users } from "./users.ts";
 
 const USAGE = `npm run chaos -- [options]: five real daemons under load and faults
@@ -17,7 +18,9 @@ const USAGE = `npm run chaos -- [options]: five real daemons under load and faul
   --seed S       a whole number that decides the faults (default: a random one)
   --faults A,B   only these of ${FAULT_NAMES.join(", ")}
   --guests       real guests, which move, pause durably and read their images on demand;
-                 with the fault lost-sandboxes instead of flipped-chunk and kill`;
+                 with the fault lost-sandboxes instead of flipped-chunk and kill
+  --long         instead of these faults: three nodes serve real clients for 90 minutes or
+                 --minutes, hosts are replaced, and nothing may grow`;
 
 function readOptions() {
   const text = { type: "string" } as const;
@@ -28,11 +31,13 @@ function readOptions() {
     seed: text,
     faults: text,
     guests: flag,
+    long: flag,
     help: flag,
   };
   try {
     const { values } = parseArgs({ options });
-    const { minutes = "5", seed = String(randomInt(1_000_000)), faults, guests, help } = values;
+    const { seed = String(randomInt(1_000_000)), faults, guests, long, help } = values;
+    const { minutes = long ? "90" : "5" } = values;
     if (help) {
       console.log(USAGE);
       process.exit(0);
@@ -43,6 +48,8 @@ function readOptions() {
       throw new Error(`--rounds takes a whole number above 0, not ${rounds}`);
     if (rounds !== undefined && values.minutes !== undefined)
       throw new Error("give either --minutes or --rounds");
+    if (long && (guests || rounds !== undefined || faults !== undefined))
+      throw new Error("--long takes only --minutes and --seed");
     if (!/^\d{1,15}$/.test(seed)) throw new Error(`--seed takes a whole number, not ${seed}`);
     const known = guests ? GUEST_FAULT_NAMES : FAULT_NAMES;
     const names = (faults?.split(",") ?? known) as FaultName[];
@@ -50,14 +57,15 @@ function readOptions() {
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
     const only = (guests ? " --guests" : "") + (faults === undefined ? "" : ` --faults ${faults}`);
     const length = rounds === undefined ? { minutes: Number(minutes) } : { rounds: Number(rounds) };
-    return { length, seed: Number(seed), names, guests, only };
+    const longMinutes = long ? Number(minutes) : undefined;
+    return { length, seed: Number(seed), names, guests, only, longMinutes };
   } catch (error) {
     console.error(`${errorText(error)}\n\n${USAGE}`);
     process.exit(2);
   }
 }
 
-const { length, seed, names, guests, only } = readOptions();
+const { length, seed, names, guests, only, longMinutes } = readOptions();
 mkdirSync(".cache/chaos", { recursive: true });
 const dir = mkdtempSync(resolve(`.cache/chaos/seed-${seed}-`));
 const keep = (name: string, value: unknown) =>
@@ -70,6 +78,11 @@ function note(line: string): void {
 function say(line: string): void {
   console.log(line);
   note(line);
+}
+
+if (longMinutes !== undefined) {
+  const hasPassed = await runLong({ minutes: longMinutes, seed, dir, output: { say, note } });
+  process.exit(hasPassed ? 0 : 1);
 }
 
 say(`seed ${seed}: starting five daemons; logs go to ${dir}`);

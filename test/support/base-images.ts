@@ -25,13 +25,11 @@ const listLibraries = (program: string): string[] =>
     .split("\n")
     .flatMap((line) => /(\/\S+) \(0x/.exec(line)?.[1] ?? []);
 
-/** Writes an image with all of busybox to `<dir>/<name>`, and returns its reference. */
-export async function makeBaseImage(
-  dir: string,
-  name: string,
-  { programs = [], paths = [], prepare, config: own }: BaseImage = {},
-): Promise<string> {
-  const tree = join(dir, `${name}-tree`);
+/** Fills the folder `tree` with all of busybox, and returns it as a tar archive. */
+export function makeBaseLayer(
+  tree: string,
+  { programs = [], paths = [], prepare }: BaseImage = {},
+): Buffer {
   for (const folder of ["bin", "etc", "home/app", "root", "tmp", "usr/bin", "var"]) {
     mkdirSync(join(tree, folder), { recursive: true });
   }
@@ -50,10 +48,19 @@ export async function makeBaseImage(
     execFileSync("cp", ["-rL", path, join(tree, dirname(path))]);
   }
   prepare?.(tree);
-  const tar = execFileSync("tar", ["-c", "--owner=0", "--group=0", "-C", tree, "."], {
+  return execFileSync("tar", ["-c", "--owner=0", "--group=0", "-C", tree, "."], {
     maxBuffer: 2 ** 30,
   });
-  const config = { Cmd: ["/bin/sh"], Env: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], ...own };
+}
+
+/** Writes an image with all of busybox to `<dir>/<name>`, and returns its reference. */
+export async function makeBaseImage(
+  dir: string,
+  name: string,
+  image: BaseImage = {},
+): Promise<string> {
+  const tar = makeBaseLayer(join(dir, `${name}-tree`), image);
+  const config = { Cmd: ["/bin/sh"], Env: ["PATH=/usr/sbin:/usr/bin:/sbin:/bin"], ...image.config };
   await assembleOciLayout(join(dir, name), {
     layers: [{ tar, compression: "none" }],
     config,

@@ -259,6 +259,14 @@ export class TestCluster {
     }
   }
 
+  /** Connects this process to the bridge. It must have a network namespace of its own. */
+  connectSelf(address: string): void {
+    ip("link", "add", "own", "type", "veth", "peer", "name", "own", "netns", this.#bridgeSpace);
+    ip("-n", this.#bridgeSpace, "link", "set", "own", "master", "br0", "up");
+    ip("address", "add", `${address}/24`, "dev", "own");
+    for (const link of ["own", "lo"]) ip("link", "set", link, "up");
+  }
+
   /** Takes a node's network interface up or down. */
   link(index: number, state: "up" | "down"): void {
     ip("-n", this.#space(index), "link", "set", "eth0", state);

@@ -179,7 +179,12 @@ export class TestDaemon {
     const mounts = { ...(seenAt !== this.dataDir && { [seenAt]: this.dataDir }), ...this.mounts };
     const binds = Object.entries(mounts).flatMap(([at, path]) => [...BIND, path, at]);
     const command = binds.length === 0 ? own : ["unshare", "--mount", ...binds, ...own];
-    const inside = this.#namespace === undefined ? [] : ["ip", "netns", "exec", this.#namespace];
+    // `ip netns exec` mounts a new /sys, in which the daemon would not find its cgroup's limits.
+    const enter = (namespace: string) =>
+      cgroup === undefined
+        ? ["ip", "netns", "exec", namespace]
+        : ["nsenter", `--net=/run/netns/${namespace}`];
+    const inside = this.#namespace === undefined ? [] : enter(this.#namespace);
     const limited = cgroup === undefined ? [] : [...ENTER_CGROUP, cgroup];
     const [program = "", ...rest] = [...limited, ...inside, ...command];
     const child = spawn(program, rest, {

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 const run = promisify(execFile);
 
 export interface DockerRegistry {
-  /** `127.0.0.1:<port>` */
+  /** `<address>:<port>`, by default on 127.0.0.1 */
   readonly host: string;
   /** Copies any skopeo source (`oci:DIR:TAG`, …) to `name:tag` in this registry. */
   push(source: string, nameAndTag: string, options?: readonly string[]): Promise<void>;
@@ -33,13 +33,13 @@ async function htpasswd(username: string, password: string): Promise<string> {
 }
 
 export async function startDockerRegistry(
-  options: { username?: string; password?: string } = {},
+  options: { username?: string; password?: string; address?: string } = {},
 ): Promise<DockerRegistry> {
   const dir = await mkdtemp(join(tmpdir(), "tc-registry-"));
-  const { username, password } = options;
+  const { username, password, address = "127.0.0.1" } = options;
   const isProtected = username !== undefined && password !== undefined;
   const port = await freePort();
-  const host = `127.0.0.1:${port}`;
+  const host = `${address}:${port}`;
   const lines = [
     "version: 0.1",
     `storage: {filesystem: {rootdirectory: ${JSON.stringify(join(dir, "data"))}}}`,

@@ -1,0 +1,76 @@
+/** Lets the users work, and records each task that fails. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { errorText } from "../../../src/domain/index.ts";
+import { scaled } from "../../support/time-scale.ts";
+import type { Output } from "../campaign.ts";
+import type { Failure } from "./losses.ts";
+import type { User } from "./user.ts";
+
+/** These limits are generous, because they only have to tell slow work from stuck work. */
+const TASK_MS = scaled(300_000);
+const CLEANUP_MS = scaled(180_000);
+const RETRY_MS = 5_000;
+
+function withDeadline(limitMs: number, work: (signal: AbortSignal) => Promise<void>) {
+  const signal = AbortSignal.timeout(limitMs);
+  return new Promise<void>((resolve, reject) => {
+    signal.addEventListener("abort", () => reject(new Error(`no end within ${limitMs} ms`)));
+    work(signal).then(resolve, reject);
+  });
+}
+
+export class Tasks {
+  /** The number of successful tasks of each user. */
+  readonly successes: Record<string, number> = {};
+  readonly failures: (Failure & { readonly error: string })[] = [];
+  /** Tasks whose objects could not be deleted. Not even a lost host allows that. */
+  readonly undeleted: string[] = [];
+  readonly #users: ReadonlyMap<string, User>;
+  readonly #output: Output;
+  #count = 0;
+
+  constructor(users: ReadonlyMap<string, User>, output: Output) {
+    this.#users = users;
+    this.#output = output;
+    for (const name of users.keys()) this.successes[name] = 0;
+  }
+
+  /** Resolves when each user has ended the last task that it began before `until`. */
+  async work(until: number): Promise<void> {
+    await Promise.all(
+      [...this.#users].map(async ([name, user]) => {
+        do await this.#run(name, user);
+        while (Date.now() < until);
+      }),
+    );
+  }
+
+  async #run(name: string, user: User): Promise<void> {
+    const task = `task${String(++this.#count).padStart(5, "0")}`;
+    const beganAt = Date.now();
+    this.#output.note(`${task} of ${name} begins`);
+    try {
+      await withDeadline(TASK_MS, (signal) => user.work(task, signal));
+      this.successes[name]!++;
+      this.#output.note(`${task} of ${name} is done after ${Date.now() - beganAt} ms`);
+    } catch (cause) {
+      const error = errorText(cause).slice(-1_500);
+      this.failures.push({ task, user: name, beganAt, endedAt: Date.now(), error });
+      this.#output.note(`${task} of ${name} has FAILED: ${error}`);
+      await sleep(RETRY_MS);
+    }
+    await this.#cleanUp(task, user);
+  }
+
+  async #cleanUp(task: string, user: User): Promise<void> {
+    for (const until = Date.now() + CLEANUP_MS; ; await sleep(RETRY_MS)) {
+      try {
+        return await withDeadline(CLEANUP_MS, (signal) => user.cleanUp(task, signal));
+      } catch (cause) {
+        const text = `the cleanup of ${task} has failed: ${errorText(cause).slice(-1_500)}`;
+        this.#output.note(text);
+        if (Date.now() > until) return void this.undeleted.push(text);
+      }
+    }
+  }
+}
