@@ -80,9 +80,17 @@ test("lists show the names that were typed, and a fork's origin", async () => {
   await expectRow(page, "before", /\sshop\s/);
   await page.goto("/ui/volumes");
   await expectRow(page, "data", new RegExp(LONG));
+  await cli(b, "storage --refresh");
+  await page.goto("/ui/storage");
+  const largest = page.getByRole("table", { name: "Largest images" });
+  await expect
+    .poll(() => page.reload().then(() => largest.locator("tbody th").allInnerTexts()))
+    .toContain("mybase:1");
   for (const path of ["/ui/templates", "/ui/snapshots", "/ui/volumes", "/ui/storage"]) {
     await page.goto(path);
-    expect(await page.locator("main").innerText()).not.toMatch(/sb-[0-9a-f]{8}|\+ steps/);
+    // The fork has no name, so only its id may appear.
+    const text = (await page.locator("main").innerText()).replaceAll(forkId, "");
+    expect(text).not.toMatch(/sb-[0-9a-f]{8}|\+ steps/);
   }
 });
 

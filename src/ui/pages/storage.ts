@@ -6,12 +6,13 @@ import {
   type GcReport,
   type LargestUsers,
   type StorageList,
+  type TemplateInfo,
   type Unusable,
 } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 import { count, formatSize, parseTime } from "../frame/format.ts";
 import { timeAgo } from "../fragments/bits.ts";
-import { storageMeaning } from "../models/templates.ts";
+import { storageMeaning, templateName } from "../models/templates.ts";
 import type { Names } from "../models/names.ts";
 
 export const storageTable = (
@@ -101,17 +102,26 @@ const packTotals = (all: readonly NodePacks[]): Html =>
 
 const LARGEST_IMAGES = 10;
 
-function imageSections(list: StorageList): Html {
+interface StorageNames extends Names {
+  /** A node may have measured an image before the image had its template. */
+  readonly findTemplateOf: (artifactId: string) => TemplateInfo | undefined;
+}
+
+function imageSections(list: StorageList, { findTemplateOf }: StorageNames): Html {
   const all = listPacks(list);
   if (all.length === 0) return nothing;
   const rows = all
     .flatMap(({ node_id, largest }) => largest.map((image) => ({ node_id, ...image })))
     .sort((a, b) => b.own_bytes - a.own_bytes)
     .slice(0, LARGEST_IMAGES)
-    .map(({ node_id, template_id, artifact_id, image, project, bytes, own_bytes }) => {
+    .map((measured) => {
+      const { node_id, artifact_id, image, bytes, own_bytes } = measured;
+      const template = findTemplateOf(artifact_id);
+      const { template_id, project } = template ?? measured;
+      const name = template === undefined ? image || artifact_id : templateName(template);
       const path = template_id ? `templates/${template_id}` : `artifacts/${artifact_id}`;
       return html`<tr>
-        <th scope="row"><a href="/ui/${path}">${image || artifact_id}</a></th>
+        <th scope="row"><a href="/ui/${path}">${name}</a></th>
         <td>${project ?? (template_id === undefined ? "none" : "operator")}</td>
         <td>${node_id}</td>
         <td>${formatSize(bytes)}</td>
@@ -210,7 +220,12 @@ const planSection = (title: string, number: number, content: () => Html): Html =
       html`${content()}${number <= LISTED ? nothing : html`<p class="sub more">And ${number - LISTED} more: <code>templatecenter gc --dry-run</code> lists all.</p>`}`,
   );
 
-export const storagePage = (list: StorageList, plan: GcReport, names: Names, now: number): Html =>
+export const storagePage = (
+  list: StorageList,
+  plan: GcReport,
+  names: StorageNames,
+  now: number,
+): Html =>
   html`<div class="head">
       <div>
         <h1>Storage</h1>
@@ -234,7 +249,7 @@ export const storagePage = (list: StorageList, plan: GcReport, names: Names, now
         ({ node_id, reason }) => html`<p class="err">No response from ${node_id}: ${reason}</p>`,
       ),
     )}
-    ${disks(list, names, now)} ${imageSections(list)}
+    ${disks(list, names, now)} ${imageSections(list, names)}
     ${planSection("Artifacts to be removed", plan.items.length, () => artifacts(plan, now))}
     ${planSection("Copies to be removed for disk space", plan.evictions.length, () => evictions(plan))}
     ${planSection("Orphan files", plan.orphans.length, () => orphans(plan, now))}

@@ -7,6 +7,8 @@ import { createNames } from "../live/names.ts";
 
 export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
   const { services, clock } = ui;
+  const findTemplateOf = (artifact_id: string) =>
+    services.templates.list({ artifact_id, kind: "template", limit: 1 }).items[0];
   app.get("/storage", async (c) => {
     const context = { requestId: c.get("requestId"), actor: "page" };
     const plan = await services.artifacts.collectGarbage({ dryRun: true }, context);
@@ -19,7 +21,7 @@ export function registerStorage(app: Hono<UiEnv>, ui: Ui): void {
       path: "/ui/storage",
       jsonUrl: "/v1/storage",
       command: commandLines.storage(),
-      body: storagePage(list, plan, createNames(services), clock.now()),
+      body: storagePage(list, plan, { ...createNames(services), findTemplateOf }, clock.now()),
     });
   });
 }
