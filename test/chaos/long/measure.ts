@@ -39,6 +39,7 @@ async function measureDisk(dataDir: string): Promise<Measures> {
     (error: unknown) => error as { stdout: string },
   );
   const files = [...stdout.matchAll(/^(\d+) (\d+) (.*)$/gm)];
+  if (files.length === 0) throw new Error(`find has listed no file in ${dataDir}`);
   return addMeasures(
     [...new Map(files.map((file) => [file[1], file])).values()].map(([, , kib, path]) => {
       const folder = /^(artifacts\/chunks\/|artifacts\/|sandboxes\/(?=\.))?[^/]+/.exec(path!)![0];

@@ -18,7 +18,7 @@ import { findLostWork, type Loss } from "./losses.ts";
 import { addMeasures, measureHost, measureProcess } from "./measure.ts";
 import { startProbe } from "./probe.ts";
 import { readRows } from "./rows.ts";
-import { Tasks } from "./tasks.ts";
+import { TASK_MS, Tasks, withDeadline } from "./tasks.ts";
 import type { UserDeps } from "./user.ts";
 
 /** Each period but the first begins with a replacement, so both compared thirds have two. */
@@ -97,7 +97,7 @@ class LongRun {
         tasks.work(Date.now() + roundMs),
         isDue && sleep(dice.below(roundMs * LOSS_SHARE)).then(() => this.#replaceHost()),
       ]);
-      await this.#measure(readProgress()).catch((error: unknown) =>
+      await withDeadline(TASK_MS, () => this.#measure(readProgress())).catch((error: unknown) =>
         this.#violations.add(`failed: a measurement: ${errorText(error)}`),
       );
     }

@@ -1,23 +1,24 @@
 /** Lets the users work, and records each task that fails. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { errorText } from "../../../src/domain/index.ts";
+import { errorText, withTimeLimit } from "../../../src/domain/index.ts";
+import { realClock } from "../../support/real-clock.ts";
 import { scaled } from "../../support/time-scale.ts";
 import type { Output } from "../campaign.ts";
 import type { Failure } from "./losses.ts";
 import type { User } from "./user.ts";
 
 /** These limits are generous, because they only have to tell slow work from stuck work. */
-const TASK_MS = scaled(300_000);
+export const TASK_MS = scaled(300_000);
 const CLEANUP_MS = scaled(180_000);
 const RETRY_MS = 5_000;
 
-function withDeadline(limitMs: number, work: (signal: AbortSignal) => Promise<void>) {
-  const signal = AbortSignal.timeout(limitMs);
-  return new Promise<void>((resolve, reject) => {
-    signal.addEventListener("abort", () => reject(new Error(`no end within ${limitMs} ms`)));
-    work(signal).then(resolve, reject);
+/** Also ends the wait for work that ignores its signal. */
+export const withDeadline = <T>(ms: number, work: (signal: AbortSignal) => Promise<T>) =>
+  withTimeLimit(work(AbortSignal.timeout(ms)), {
+    clock: realClock,
+    ms,
+    toError: () => new Error(`the work has not ended within ${ms} ms`),
   });
-}
 
 export class Tasks {
   /** The number of successful tasks of each user. */

@@ -1,4 +1,4 @@
-/** Shows that the long run notices growth, and excuses only the work that a lost host has taken along. */
+/** Shows that the long run notices growth, and excuses only work on a lost host. */
 import { describe, expect, it } from "vitest";
 import { compareThirds, type Sample } from "./growth.ts";
 import { findLostWork } from "./losses.ts";
