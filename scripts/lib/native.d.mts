@@ -15,6 +15,7 @@ type Name =
   | "netfilter"
   | "spawner"
   | "file-calls"
+  | "allocator"
   | "open-shim";
 
 export const SOURCES: string;

@@ -42,12 +42,13 @@ const TARGETS = {
 const FOLDERS = [
   ...["guest/agent", "guest/grow-volume", "guest/mount-volumes", "guest/run-command"],
   ...["host/launcher", "host/netfilter", "host/open-shim"],
-  ...["host/file-calls", "host/spawner"],
+  ...["host/file-calls", "host/spawner", "host/allocator"],
 ];
+const LIBRARIES = ["host/open-shim", "host/file-calls", "host/allocator"];
 
 function describeBinary(folder, architecture) {
   const { suffix, flags } = TARGETS[architecture];
-  const isLibrary = folder.endsWith("-shim") || folder === "host/file-calls";
+  const isLibrary = LIBRARIES.includes(folder);
   const file = `${basename(folder)}-${suffix}${isLibrary ? ".so" : ""}`;
   const path = join(root, "src/daemon/runtime/assets", file);
   return {

@@ -1,7 +1,5 @@
 /** The system calls on files that Node.js lacks, from the addon `native/host/file-calls`. */
-import { fileURLToPath } from "node:url";
-import { ARCHITECTURES } from "../domain/core.ts";
-import { HOST_ARCHITECTURE } from "./architecture.ts";
+import { loadAddon } from "./addons.ts";
 
 export type CallName =
   | "fallocate"
@@ -19,21 +17,10 @@ export type Argument = number | bigint | Buffer;
 type Addon = Partial<Record<CallName, (...args: Argument[]) => number>>;
 
 let addon: Addon | undefined;
+const getAddon = (): Addon => (addon ??= loadAddon<Addon>("file-calls"));
 
-function loadAddon(): Addon {
-  const suffix = ARCHITECTURES[HOST_ARCHITECTURE]?.programSuffix ?? HOST_ARCHITECTURE;
-  const url = new URL(`../daemon/runtime/assets/file-calls-${suffix}.so`, import.meta.url);
-  const loaded = { exports: {} };
-  try {
-    process.dlopen(loaded, fileURLToPath(url));
-  } catch {
-    // Other architectures have no addon, and a static Node.js loads none. Callers work without it.
-  }
-  return loaded.exports;
-}
-
-export const hasSystemCalls = (): boolean => "utimensat" in (addon ??= loadAddon());
+export const hasSystemCalls = (): boolean => "utimensat" in getAddon();
 
 /** Returns a negated error number on failure, and undefined without the addon. */
 export const trySystem = (name: CallName, ...args: Argument[]): number | undefined =>
-  (addon ??= loadAddon())[name]?.(...args);
+  getAddon()[name]?.(...args);

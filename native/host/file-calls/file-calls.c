@@ -9,17 +9,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-/* Node-API has a stable ABI, so the build needs no headers of Node.js. All return 0 on success. */
-typedef void *handle;
-int napi_get_cb_info(handle env, handle info, size_t *count, handle *values, handle *self, void **data);
-int napi_get_value_int64(handle env, handle value, int64_t *number);
-int napi_get_value_bigint_int64(handle env, handle value, int64_t *number, bool *is_exact);
-int napi_get_typedarray_info(handle env, handle value, int *type, size_t *length, void **bytes,
-                             handle *buffer, size_t *offset);
-int napi_create_int64(handle env, int64_t number, handle *value);
-int napi_create_function(handle env, const char *name, size_t length, handle (*)(handle, handle),
-                         void *data, handle *value);
-int napi_set_named_property(handle env, handle object, const char *name, handle value);
+#include "../node-api.h"
 
 enum { MAX_ARGUMENTS = 6 };
 

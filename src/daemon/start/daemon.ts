@@ -19,6 +19,7 @@ import { replaceFile } from "../../storage/durable.ts";
 import type { Config } from "../host/config.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { createReadiness } from "../control/cluster/readiness.ts";
+import { limitFreeMemory } from "../host/allocator.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
@@ -222,6 +223,7 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   const limitHeap = limitHeapGrowth(catalog);
   opened.push(
     queues.every("heap-limit", 30_000, () => limitHeap(runtime.sandboxes.list().length)),
+    queues.every("free-memory", 30_000, limitFreeMemory()),
     queues.every("spare-space", 30_000, () => state.spareSpace.keep()),
     startEvictions(state, disk.evictions, core.fullMeter),
     queues.every("orphan-files", SWEEP_MS, () => disk.orphans.sweep()),
