@@ -16,7 +16,7 @@ import {
 useSmallDiskNode(["--storage-thresholds", "70,85,95"]);
 
 test(
-  "a full node starts a sandbox, and gets back the space of the files that it deletes",
+  "a full node reads and starts a stopped sandbox, and gets back the space of the files that it deletes",
   async () => {
     await operate(daemon, "volume create data");
     await operate(daemon, "sandbox run web --name full -v data:/data");
@@ -24,11 +24,14 @@ test(
     await operate(daemon, "restart -t 0 full");
     for (const dir of ["", "/data"])
       await succeed("full", `${writeData(`${dir}/keep`, 18)}; ${writeData(`${dir}/junk`, 5)}`);
+    await succeed("full", "echo readable >/note");
     const sums = await checksum("full", "/keep /data/keep");
     await operate(daemon, "stop -t 0 full");
     // Less than a copy of either layer, and less than the part that other writes leave free.
     await disk.fill(8 * MIB);
     expect(await operate(daemon, "storage --refresh")).toContain("delete_only");
+    expect(await operate(daemon, "cp full:/note -")).toContain("readable");
+    expect(await measureFreeMib()).toBeGreaterThan(4);
 
     await operate(daemon, "sandbox start --idle full");
     const before = await measureFreeMib();

@@ -73,8 +73,11 @@ export interface VmOptions extends VmNetwork {
   readonly firmware?: string;
   /** The state to load was saved with the devices of earlier releases. */
   readonly hasLegacyDevices?: boolean;
-  /** With `share`, writes reach the file; otherwise they are copy-on-write. */
-  readonly memory: { readonly path: string; readonly share: boolean };
+  /**
+   * With `share`, writes reach the file; otherwise they are copy-on-write. A guest that is never
+   * saved has no file, so that its memory takes no disk space.
+   */
+  readonly memory?: { readonly path: string; readonly share: boolean };
   /** The files of the memory layer over that file, in the order of the plan in the VM's folder. */
   readonly packs?: readonly string[];
   readonly disk: Drive;
@@ -171,11 +174,10 @@ const BALLOON = "virtio-balloon-device,free-page-reporting=on,page-poison=off";
 /** Arguments for a process whose working directory is the VM's own folder. */
 export function vmArguments(vm: VmOptions): string[] {
   const memory = {
-    "qom-type": "memory-backend-file",
+    "qom-type": vm.memory ? "memory-backend-file" : "memory-backend-ram",
     id: "ram",
     size: vm.machine.memoryMib * 1_048_576,
-    "mem-path": vm.memory.path,
-    share: vm.memory.share,
+    ...(vm.memory && { "mem-path": vm.memory.path, share: vm.memory.share }),
     merge: false,
     // Linux refuses to reserve more than the host has, although most of it stays offline.
     ...(vm.machine.online === undefined ? {} : { reserve: false }),

@@ -163,7 +163,7 @@ export class QemuHypervisor implements Hypervisor {
       cpu: versions.toCpuArgument(cpu, versions.ofBoot),
       cgroup: await this.#deps.cgroups.reserve(resources),
       ...toVmNetwork(guest, this.#nodeRules.text, subnet),
-      memory: { path: VM_FILES.memory, share: true },
+      ...(config.isNeverSaved !== true && { memory: { path: VM_FILES.memory, share: true } }),
       disk,
       macsDir: this.layeredDisks.deps.macs?.dir,
       rootfs: await toRootfsFile(config.rootfsPath),

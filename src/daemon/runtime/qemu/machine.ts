@@ -85,7 +85,7 @@ export async function startMachine(
   try {
     if (statePath !== undefined) state = await open(statePath, "r");
     // QEMU may not create the file, but gives it its size.
-    if (vm.memory.share) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
+    if (vm.memory?.share === true) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
     const { firmware } = VM_FILES;
     const hasFirmware = state !== undefined && (await writeFirmware(state, join(dir, firmware)));
     const options = {

@@ -183,6 +183,8 @@ export interface BootConfig {
   readonly volumes?: readonly DriverVolume[];
   /** The guest does not mount its disk. */
   readonly isBase?: boolean | undefined;
+  /** The guest's memory needs no file. */
+  readonly isNeverSaved?: boolean;
   /** The kernel writes all its messages to the console. */
   readonly isVerbose?: boolean;
 }

@@ -21,7 +21,6 @@ import { vmDisk } from "../../vm/folders/vm-folder.ts";
 import type { VmProcess } from "../../vm/hypervisor.ts";
 import { toResources } from "../process/access.ts";
 import { toRootDrive, type Drive } from "./block-nodes.ts";
-import { VM_FILES } from "../command.ts";
 import { retryBoot, type BootAttempt } from "../../vm/guests/boot-retry.ts";
 import { readConsole } from "../../vm/guests/console.ts";
 import { killMachine, startMachine } from "../machine.ts";
@@ -163,7 +162,6 @@ async function bootAndReplay(
       ),
       isolated: true,
       rules: undefined,
-      memory: { path: VM_FILES.memory, share: true },
       disk: toRootDrive(dir, disk),
       rootfs,
       disks: deps.disks,
@@ -198,7 +196,6 @@ async function bootAndReplay(
     throw new Error(`the filesystem could not ${what}: ${console.tail().slice(-3).join("; ")}`);
   } finally {
     await killMachine(started, clock);
-    await rm(join(dir, VM_FILES.memory), { force: true });
   }
 }
 

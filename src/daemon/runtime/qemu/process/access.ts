@@ -30,13 +30,13 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
       ...(start === "incoming" ? [] : [start.boot.kernel, ...start.boot.files.paths]),
       ...[statePath, vm.firmware].filter((path) => path !== undefined),
     ],
-    write: memory.share ? [memory.path] : [],
+    write: memory?.share === true ? [memory.path] : [],
     // By folder and not by file, so that the right to write ends when an overlay is sealed.
     readIn: folders,
     writeIn: folders.map((dir) => join(dir, OVERLAYS)),
     macsDir: vm.macsDir,
     // Only a restored VM is saved while it runs.
-    ...(memory.share ? {} : { privateMemory: memory.path, scratch: VM_FILES.scratch }),
+    ...(memory?.share === false && { privateMemory: memory.path, scratch: VM_FILES.scratch }),
     ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),
     listen: [VM_FILES.qmp, VM_FILES.agent],
     ...(rootfs?.onDemand === undefined && vm.changesRootfs !== true ? {} : { disk: DISK_SOCKET }),

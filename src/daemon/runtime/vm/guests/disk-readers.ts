@@ -206,6 +206,7 @@ export class DiskReaders {
       disk: disk.location,
       diskBytes,
       guestPorts: [],
+      isNeverSaved: true,
       isVerbose: attempt.isVerbose,
     } as const;
     await resetFolder(dir);
