@@ -270,7 +270,9 @@ export class StepRunner implements Runner {
       const { code = "", message = "" } = outcome.error ?? {};
       // The first request has taken effect.
       if (listRefusals(action, after).includes(code)) outcome = { ...outcome, error: undefined };
-      return outcome.error && BUSY_CODES.includes(code) ? [message] : [];
+      // A refusal for space would never end. `explainOutcomes` checks that the space is lacking.
+      const isBusy = BUSY_CODES.includes(code) && findLimit(message) === undefined;
+      return outcome.error && isBusy ? [message] : [];
     });
     return outcome;
   }
