@@ -10,6 +10,7 @@ import { SmallDisk } from "../support/small-disk.ts";
 
 let disk: SmallDisk;
 let meter: DiskMeter;
+let retiredBytes = 0;
 
 beforeAll(async () => {
   disk = await SmallDisk.make(4 * 1024 ** 2);
@@ -17,6 +18,7 @@ beforeAll(async () => {
     dir: disk.path,
     clock: realClock,
     thresholds: STORAGE_THRESHOLDS,
+    retiredBytes: () => retiredBytes,
     counts: () => ({ volumes: 0, snapshots: 0 }),
   });
 });
@@ -35,6 +37,20 @@ it("a file system without free inodes is unhealthy, even with free bytes", async
   expect(full.usage_pct).toBeLessThan(50);
   await rm(many, { recursive: true });
   expect(await meter.measure()).toMatchObject({ mode: "healthy", last_error: "" });
+});
+
+it("packs that are about to go count for the last threshold, but refuse no snapshot", async () => {
+  const { total_bytes, free_bytes } = await meter.measure();
+  const pack = join(disk.path, "pack");
+  const fillTo = (share: number) =>
+    writeFile(pack, Buffer.alloc(Math.round(free_bytes - (1 - share) * total_bytes), 1));
+  await fillTo(0.9);
+  expect(await meter.measure()).toMatchObject({ mode: "reject", usage_pct: 90 });
+  retiredBytes = total_bytes / 5;
+  expect(await meter.measure()).toMatchObject({ mode: "warn", usage_pct: 90 });
+  await fillTo(0.97);
+  expect(await meter.measure()).toMatchObject({ mode: "delete_only" });
+  await rm(pack);
 });
 
 it("a read-only file system is reported, and the trial leaves no file", async () => {

@@ -301,8 +301,13 @@ function createDisk(log: ReturnType<typeof recordedLog>) {
         ),
     },
     log,
+    clock: realClock,
   });
-  return { space, disk };
+  // All members share this disk.
+  const spaceRpc = {
+    measureForWrite: (_node: string, bytes: number) => space.measureForWrite(bytes),
+  };
+  return { space, disk, spaceRpc };
 }
 
 /** Starts the daemon's workers over what an earlier run left in `catalog` and `driver`. */
@@ -328,7 +333,7 @@ export async function startNode(
     uuid: () => crypto.randomUUID(),
   };
   const hub = createEventHub(clock, random);
-  const { space, disk } = createDisk(log);
+  const { space, disk, spaceRpc } = createDisk(log);
   const records = createRecords(catalog, loneRegisters(catalog) as never);
   const facts = createFacts(catalog, clock, NODE);
   const driver = fake.asDriver();
@@ -474,7 +479,7 @@ export async function startNode(
   });
   const commit = (request: CommitTemplateRequest) =>
     submitCommit(
-      { records, nodes, sandboxes, clock, random, jobDeadlineMs: 60_000 },
+      { records, nodes, sandboxes, spaceRpc, clock, random, jobDeadlineMs: 60_000 },
       request,
       CONTEXT,
     );
@@ -484,6 +489,7 @@ export async function startNode(
       records,
       nodes,
       sandboxes,
+      spaceRpc,
       onOperationEnd,
       deletions: {
         remove: async (id) => {
@@ -518,7 +524,7 @@ export async function startNode(
     store,
     jobLog,
   };
-  return { node, others, nodes, disk, memory, ...made, commit, log };
+  return { node, others, nodes, disk, space, spaceRpc, memory, ...made, commit, log };
 }
 
 /** Starts a node with a READY template and a sandbox on it. */

@@ -34,7 +34,12 @@ import { createAuditTrail, type AuditTrail } from "../control/access/audit-trail
 import type { AllNodeDeps } from "../control/deps/node-deps.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
 import { createJobRpc, type JobRpc } from "../control/jobs/job-rpc.ts";
-import { createHolderRpc, type HolderRpc } from "../control/disk/disk-rpc.ts";
+import {
+  createHolderRpc,
+  createSpaceRpc,
+  type HolderRpc,
+  type SpaceRpc,
+} from "../control/disk/disk-rpc.ts";
 import { openPreexistingFiles, type PreexistingFiles } from "../control/disk/preexisting.ts";
 import { pinnedFolders } from "../control/disk/pinned-folders.ts";
 import { createPins, noPins, type Pins } from "../control/disk/pins.ts";
@@ -156,6 +161,7 @@ export interface ClusterState {
   /** Requests to other members about jobs. */
   readonly jobRpc: JobRpc;
   readonly holderRpc: HolderRpc;
+  readonly spaceRpc: SpaceRpc;
   readonly accessTokens: AccessTokens;
   readonly projects: Projects;
   readonly quotas: Quotas;
@@ -290,6 +296,7 @@ export async function openState(
   deps.metrics.chunks.watchPacks(imagePacks);
   const meter = createDiskMeter({
     imagePacks,
+    retiredBytes: () => store.packed?.retiredBytes() ?? 0,
     chunkStore: () => state.chunkServices?.status(),
     dir: dirs.work,
     clock,
@@ -356,6 +363,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
   const space = createSpace({
     nodeId: config.node_id,
     meter,
+    clock,
     log: log.child({ module: "space" }),
     onRefused: (what) => metrics.writeRefused(what),
   });
@@ -471,6 +479,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     spaceWaits: new SpaceWaits({ nodeId: config.node_id, clock, space }),
     volumes,
     pins,
+    spaceRpc: createSpaceRpc(node, space),
     artifactHolds: new ArtifactHolds(),
     preexisting,
     mounts,

@@ -90,7 +90,7 @@ export function planDelivery(state: DeliveryState, requested: readonly string[])
   const bound = findBoundVersions(snapshot, carrier, replicas);
   const wanted = requested.length === 0 ? [...nodes] : namedNodes(nodes, requested);
   const refused = wanted.flatMap((node) => {
-    const error = holding.has(node.node_id) ? undefined : obstacle(state, snapshot, bound, node);
+    const error = holding.has(node.node_id) ? undefined : obstacle(state, bound, node);
     return error === undefined ? [] : [{ node_id: node.node_id, error }];
   });
   const targets = wanted
@@ -108,7 +108,7 @@ export function findDeliveryObstacle(state: DeliveryState, node: NodeFact): AppE
   const snapshot = assertDeliverable(state.snapshot);
   const ready = state.replicas.find(({ status }) => status === "READY");
   const holder = state.nodes.find(({ node_id }) => node_id === ready?.node_id) ?? node;
-  return obstacle(state, snapshot, findBoundVersions(snapshot, holder, state.replicas), node);
+  return obstacle(state, findBoundVersions(snapshot, holder, state.replicas), node);
 }
 
 const byId = (a: NodeFact, b: NodeFact): number => (a.node_id < b.node_id ? -1 : 1);
@@ -155,13 +155,13 @@ function namedNodes(nodes: readonly NodeFact[], requested: readonly string[]): N
   return [...new Set(requested.flatMap((wanted) => find(wanted) ?? []))];
 }
 
+/** Estimates the disk space that the node needs for the snapshot. */
+export const deliveryBytes = ({ snapshot, rootfsBytes }: DeliveryState, nodeId: string): number =>
+  (snapshot?.rootfs_size_bytes_at_snapshot ?? 0) + rootfsBytes(nodeId);
+
 /** Explains why the node cannot have the snapshot now, as far as this node knows. */
-function obstacle(
-  { rootfsBytes, nodes, isForBoot }: DeliveryState,
-  snapshot: TemplateRecord,
-  bound: Bound,
-  node: NodeFact,
-): AppError | undefined {
+function obstacle(state: DeliveryState, bound: Bound, node: NodeFact): AppError | undefined {
+  const { nodes, isForBoot } = state;
   const { node_id: id, storage } = node;
   if (!node.healthy) return new AppError("peer_unreachable", `node ${id} is down`);
   if (node.drained) return new AppError("invalid_request", `node ${id} is drained`);
@@ -187,7 +187,7 @@ function obstacle(
     if (error instanceof AppError) return error;
     throw error;
   }
-  const needed = (snapshot.rootfs_size_bytes_at_snapshot ?? 0) + rootfsBytes(id);
+  const needed = deliveryBytes(state, id);
   if (storage.free_bytes >= needed) return undefined;
   return new AppError(
     "disk_space_low",

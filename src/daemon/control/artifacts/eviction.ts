@@ -45,8 +45,8 @@ export interface EvictionDeps extends NodeDeps<
 export interface Evictions {
   /** Lists what would be evicted now. Empty while the disk has enough free space. */
   due(): readonly Eviction[];
-  /** Frees at least this many bytes, as far as possible. */
-  reclaim(bytes: number): Promise<void>;
+  /** Frees at least this many bytes if possible. @returns whether they are free, or soon will be */
+  reclaim(bytes: number): Promise<boolean>;
   /** The most that may become free without an operator, once pulled images are unused. */
   expectedBytes(): number;
   /** Frees space until the node takes snapshots again. */
@@ -121,14 +121,18 @@ export function createEvictions(deps: EvictionDeps): Evictions {
   const sumBytes = (images: readonly PulledImage[]): number =>
     images.reduce((sum, image) => sum + fullBytes(image), 0);
 
-  /** @param isRelief no write waits for the space */
-  const dropImages = async (bytes: number, isRelief: boolean): Promise<void> => {
-    if (drops === undefined || bytes <= pendingBytes()) return;
+  /**
+   * @param isRelief no write waits for the space
+   * @returns whether the bytes are free, or soon will be
+   */
+  const dropImages = async (bytes: number, isRelief: boolean): Promise<boolean> => {
+    if (bytes <= pendingBytes()) return true;
+    if (drops === undefined) return false;
     const images = drops.list();
     const { total_bytes = 0, free_bytes = 0 } = meter.latest() ?? {};
     const guestsLackSpace = isRelief && free_bytes < guestReserveBytes(total_bytes);
     // Where other data fills the disk, each run would pull its image again, and to no avail.
-    if (sumBytes(images) + pendingBytes() < bytes && !guestsLackSpace) return;
+    if (sumBytes(images) + pendingBytes() < bytes && !guestsLackSpace) return false;
     let left = bytes + (isRelief ? total_bytes * HEADROOM_SHARE : 0) - pendingBytes();
     let uncollected = 0;
     for (const image of images) {
@@ -145,9 +149,10 @@ export function createEvictions(deps: EvictionDeps): Evictions {
       uncollected = 0;
     }
     await collectChunks();
+    return left <= 0;
   };
 
-  const run = async (bytes: number, isRelief: boolean): Promise<void> => {
+  const run = async (bytes: number, isRelief: boolean): Promise<boolean> => {
     let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
       if (!removed) continue;
@@ -165,8 +170,9 @@ export function createEvictions(deps: EvictionDeps): Evictions {
       if (await evict(next)) left -= next.bytes;
     }
     if (tried.size > 0) await collectChunks();
-    await dropImages(left, isRelief);
+    const hasFreedEnough = await dropImages(left, isRelief);
     await meter.measure();
+    return hasFreedEnough;
   };
   /** Continues with the others when one eviction fails. */
   const evict = async ({ artifact_id, kind, bytes, why }: EvictionCandidate): Promise<boolean> => {
@@ -182,7 +188,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     }
   };
   /** Serves requests for space one after the other, each with the space that is left then. */
-  const reclaim = (bytes: number, isRelief = false): Promise<void> =>
+  const reclaim = (bytes: number, isRelief = false): Promise<boolean> =>
     lock.run("reclaim", () => run(bytes, isRelief));
 
   return {

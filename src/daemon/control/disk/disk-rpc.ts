@@ -18,7 +18,11 @@ export const storageProtocol = defineProtocol({
   id: "storage",
   subject: "a question about storage",
   methods: {
-    measure: { request: z.object({}), response: z.looseObject({ storage: storageSchema }) },
+    measure: {
+      /** With `needed_bytes`, the node first frees space. A node of 0.4.0 only measures. */
+      request: z.object({ needed_bytes: z.number().nonnegative().optional() }),
+      response: z.looseObject({ storage: storageSchema }),
+    },
     holds: {
       request: z.object({ artifact_id: id, digest: id }),
       response: z.looseObject({ holds: z.boolean() }),
@@ -44,6 +48,8 @@ export const storageProtocol = defineProtocol({
 /** The operations on this node's disk that other members may request. */
 export interface LocalDisk {
   measure(): Promise<NodeStorage>;
+  /** First frees space, if the node would refuse a snapshot of that size. */
+  measureForWrite(bytes: number): Promise<NodeStorage>;
   /** Reports whether this node has the whole artifact and knows of no damage. */
   holds(artifactId: string, digest: string): boolean;
   /** The encoded list of an artifact's packages, if this node has one. */
@@ -95,6 +101,23 @@ export function createHolderRpc(deps: RpcDeps): HolderRpc {
   };
 }
 
+/** Asks any member, including this node, to free space. */
+export interface SpaceRpc {
+  /** @throws AppError peer_unreachable, wire_invalid */
+  measureForWrite(nodeId: string, bytes: number): Promise<NodeStorage>;
+}
+
+export function createSpaceRpc(deps: RpcDeps, own: Pick<LocalDisk, "measureForWrite">): SpaceRpc {
+  const client = createRpcClient(deps, storageProtocol);
+  return {
+    async measureForWrite(nodeId, needed_bytes) {
+      if (nodeId === deps.members.self) return own.measureForWrite(needed_bytes);
+      const options = { timeoutMs: SWEEP_TIMEOUT_MS };
+      return (await client.call(nodeId, "measure", { needed_bytes }, options)).storage;
+    },
+  };
+}
+
 /** Also serves the whole protocol. */
 export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): DiskRpc {
   const { transport, members, own } = deps;
@@ -107,7 +130,9 @@ export function createDiskRpc(deps: RpcDeps & { readonly own: LocalDisk }): Disk
     ...pruner,
     return_room: () => own.returnRoom().then(() => ({})),
     make_room: async () => ({ was_full: await own.makeRoom() }),
-    measure: async () => ({ storage: await own.measure() }),
+    measure: async ({ needed_bytes: bytes }) => ({
+      storage: await (bytes === undefined ? own.measure() : own.measureForWrite(bytes)),
+    }),
     holds: ({ artifact_id, digest }) => ({ holds: own.holds(artifact_id, digest) }),
     async packages({ digest }) {
       const packages = await own.packages(digest);

@@ -4,6 +4,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { LocalDisk } from "./disk-rpc.ts";
 import type { DiskMeter } from "./meter.ts";
 import type { NodePruner } from "./prune-methods.ts";
+import type { Space } from "./space.ts";
 import type { SpareSpace } from "./spare-space.ts";
 
 /** What removes files on request. */
@@ -17,6 +18,7 @@ export interface DiskCleanup {
 
 interface LocalDiskDeps extends NodeDeps<"nodeId" | "catalog" | "store"> {
   readonly meter: Pick<DiskMeter, "measure">;
+  readonly space: Pick<Space, "measureForWrite">;
   /** Absent in the simulation. */
   readonly diskCleanup: DiskCleanup | undefined;
 }
@@ -26,9 +28,11 @@ export const createLocalDisk = ({
   catalog,
   store,
   meter,
+  space,
   diskCleanup,
 }: LocalDiskDeps): LocalDisk => ({
   measure: () => meter.measure(),
+  measureForWrite: (bytes) => space.measureForWrite(bytes),
   holds: (artifactId, digest) =>
     store.find(artifactId)?.digest === digest && !store.isSuspect(digest),
   packages: (digest) => store.packages(digest),

@@ -41,6 +41,8 @@ export interface MeterDeps {
   };
   readonly chunkStore?: () => ChunkStoreStatus | undefined;
   readonly imagePacks?: () => ImagePacks | undefined;
+  /** Size of the removed packs whose files stay until the running conversions have ended. */
+  readonly retiredBytes?: () => number;
 }
 
 /** One filesystem block, because some filesystems store smaller files inside the inode. */
@@ -72,6 +74,7 @@ export function createDiskMeter(deps: MeterDeps): DiskMeter {
     async measure(measureConsumers) {
       const now = Math.floor(clock.now() / 1_000);
       try {
+        const retiredBytes = deps.retiredBytes?.() ?? 0;
         const { bsize, blocks, bfree, bavail, files, ffree } = await statfs(dir);
         const used_bytes = (blocks - bfree) * bsize;
         const { volumes, snapshots } = counts();
@@ -86,8 +89,15 @@ export function createDiskMeter(deps: MeterDeps): DiskMeter {
         if (measureConsumers !== undefined) consumers = await measureConsumers();
         const chunk_store = chunkStore?.();
         const image_packs = imagePacks?.();
+        const storage = storageFrom(metrics, now, thresholds);
+        if (storage.mode === "reject") {
+          // Otherwise one long pull would block snapshots, however many images the node drops.
+          const lasting = Math.max(0, used_bytes - retiredBytes);
+          const { mode } = storageFrom({ ...metrics, used_bytes: lasting }, now, thresholds);
+          if (mode !== "reject") storage.mode = "warn";
+        }
         const measured = {
-          ...storageFrom(metrics, now, thresholds),
+          ...storage,
           ...consumers,
           ...(chunk_store && { chunk_store }),
           ...(image_packs && { image_packs }),

@@ -6,6 +6,7 @@
 import {
   AppError,
   assertGrowable,
+  backoffMs,
   formatBytes,
   isAppError,
   assertWritable,
@@ -59,20 +60,23 @@ export interface Space {
    * @throws AppError storage_not_writable
    */
   assertWritable(): Promise<void>;
+  /** Frees space as `assertWritable` does, also for that many bytes, and measures the disk. */
+  measureForWrite(bytes: number): Promise<NodeStorage>;
   /**
    * Subscribes to shortages. A write waits until `reclaim` has freed what it can.
+   * @param reclaim returns whether that many bytes have become free, or soon will
    * @param expected returns the most bytes that `reclaim` may free later, but cannot free yet
    * @returns the function that unsubscribes
    */
   onShort(
-    reclaim: (bytes: number) => Promise<void>,
+    reclaim: (bytes: number) => Promise<boolean>,
     expected?: () => number | Promise<number>,
   ): () => void;
   /** Tries to free the space for a build of that size, and reserves nothing. */
   makeRoom(bytes: number): Promise<Room>;
 }
 
-export interface SpaceDeps extends NodeDeps<"nodeId" | "log"> {
+export interface SpaceDeps extends NodeDeps<"nodeId" | "log" | "clock"> {
   readonly meter: DiskMeter;
   /** Called for each write that was refused for lack of space. */
   readonly onRefused?: (what: BigWrite) => void;
@@ -87,6 +91,13 @@ const RESERVE = { share: 0.01, maxBytes: 256 * 1024 ** 2 } as const;
  */
 export const guestReserveBytes = (totalBytes: number): number =>
   Math.min(2 * 1024 ** 3, Math.floor(totalBytes / 10));
+
+/**
+ * Other writes may take the space that was just freed, and removed packs stay while a conversion
+ * runs. A write keeps freeing space for this long, unless too little is left to remove.
+ */
+const MAX_RECLAIM_MS = 15_000;
+const RECLAIM_PAUSES = { firstMs: 100, maxMs: 2_000 } as const;
 
 /** Device state, and data that a guest writes to its disk while it starts. */
 const BOOT_BYTES = 64 * 1024 ** 2;
@@ -131,7 +142,7 @@ function reservedBytes({ total_bytes }: NodeStorage, what?: BigWrite): number {
 const isAboveThreshold = (storage: NodeStorage, what?: BigWrite): boolean =>
   storage.mode === "delete_only" && (!isEssential(what) || storage.write_error !== undefined);
 
-export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space {
+export function createSpace({ nodeId, meter, log, clock, onRefused }: SpaceDeps): Space {
   const held = new Set<{ readonly bytes: number; left: number }>();
   const subscribers = new Set<Parameters<Space["onShort"]>>();
 
@@ -162,14 +173,21 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       : 0;
     return Math.ceil(Math.max(bytes - available(storage, what), above));
   };
-  /** Measures the disk, after an attempt to free space if it is short. */
-  const measureAfterReclaim = async (bytes: number, what?: BigWrite): Promise<NodeStorage> => {
-    const storage = await meter.measure();
-    const short = missingBytes(bytes, storage, what);
-    if (short <= 0 || subscribers.size === 0) return storage;
-    log.debug("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
-    for (const [reclaim] of subscribers) await reclaim(short);
-    return meter.measure();
+  /** Measures the disk, after attempts to free space if it is short. */
+  const measureAfterReclaim = async (bytes: number, what?: BigWrite, maxMs = MAX_RECLAIM_MS) => {
+    const untilMs = clock.monotonic() + maxMs;
+    for (let attempt = 1; ; attempt++) {
+      const before = await meter.measure();
+      const short = missingBytes(bytes, before, what);
+      if (short <= 0 || subscribers.size === 0) return before;
+      log.debug("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
+      let hasFreedEnough = false;
+      for (const [reclaim] of subscribers) if (await reclaim(short)) hasFreedEnough = true;
+      const after = await meter.measure();
+      const isShort = missingBytes(bytes, after, what) > 0;
+      if (!isShort || !hasFreedEnough || clock.monotonic() >= untilMs) return after;
+      await clock.sleep(backoffMs(RECLAIM_PAUSES, attempt));
+    }
   };
 
   return {
@@ -178,7 +196,7 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       return () => void subscribers.delete(subscriber);
     },
     async makeRoom(bytes) {
-      const storage = await measureAfterReclaim(bytes, "build");
+      const storage = await measureAfterReclaim(bytes, "build", 0);
       if (storage.mode === "unknown") return { availableBytes: Infinity, expectedBytes: Infinity };
       const isRefusing = isAboveThreshold(storage);
       const availableBytes = isRefusing ? 0 : available(storage);
@@ -191,6 +209,7 @@ export function createSpace({ nodeId, meter, log, onRefused }: SpaceDeps): Space
       const keepsRefusing = isRefusing && (staysFull || !isDiskFull(storage));
       return { availableBytes, expectedBytes: keepsRefusing ? -1 : free - reservedBytes(storage) };
     },
+    measureForWrite: (bytes) => measureAfterReclaim(bytes),
     async assertWritable() {
       assertWritable(nodeId, await measureAfterReclaim(1));
     },

@@ -3,6 +3,7 @@ import {
   ANY_NODE,
   AppError,
   isAppError,
+  isDiskFull,
   isWritable,
   lacksKvm,
   nodeCapabilities,
@@ -35,8 +36,10 @@ const REFUSALS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "peer_unreachable",
 ]);
 
+const MAX_FULL_NODES = 3;
+
 const takesVolumes = (node: NodeFact): boolean =>
-  node.healthy && !node.drained && isWritable(node.storage.mode) && nodeCapabilities(node).volumes;
+  node.healthy && !node.drained && nodeCapabilities(node).volumes;
 
 /** @throws AppError node_not_found, peer_unreachable */
 function assertReachable(nodeId: string, node: NodeFact | undefined): void {
@@ -46,7 +49,7 @@ function assertReachable(nodeId: string, node: NodeFact | undefined): void {
 
 /**
  * Lists the nodes to try: this node unless the request says otherwise, then those with KVM, then by
- * free disk space.
+ * free disk space. Nodes that have reported a full disk come last, because they may free space.
  */
 function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): string[] {
   if (wanted === "self" || wanted === nodes.self) return [nodes.self];
@@ -54,14 +57,17 @@ function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): st
     assertReachable(wanted, nodes.get(wanted));
     return [wanted];
   }
-  const open = nodes
+  const able = nodes
     .all()
     .filter(takesVolumes)
     .sort((a, b) => b.storage.free_bytes - a.storage.free_bytes)
-    .sort((a, b) => Number(lacksKvm(a)) - Number(lacksKvm(b)))
-    .map(({ node_id }) => node_id);
+    .sort((a, b) => Number(lacksKvm(a)) - Number(lacksKvm(b)));
+  const toIds = (some: NodeFact[]) => some.map(({ node_id }) => node_id);
+  const open = toIds(able.filter(({ storage }) => isWritable(storage.mode)));
+  const full = toIds(able.filter(({ storage }) => isDiskFull(storage))).slice(0, MAX_FULL_NODES);
   // When no node takes it, this node's error says why.
-  return [...new Set(wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self])];
+  const first = wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self];
+  return [...new Set([...first, ...full])];
 }
 
 /** Returns the node of the snapshot in `from`. @throws AppError volume_elsewhere */

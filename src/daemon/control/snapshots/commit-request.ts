@@ -20,6 +20,7 @@ import {
   type CommitTemplateRequest,
   type JobRecord,
 } from "../../../domain/index.ts";
+import { findStorageForWrite } from "../disk/storage-for-write.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { targetNodes, type Nodes } from "../records/nodes.ts";
 import { nodeOfSandbox } from "../sandboxes/cluster/locate.ts";
@@ -57,7 +58,7 @@ export async function submitCommit(
   }
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
   assertNodeCapability(nodes.get(node_id), "commit");
-  assertWritable(node_id, nodes.get(node_id)?.storage);
+  assertWritable(node_id, await findStorageForWrite(deps, nodes.get(node_id)));
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);
   const job = { ...wanted, node_id };

@@ -8,6 +8,8 @@ import {
   requestedNodes,
   assertNoOther,
   assertSameRequest,
+  deliveryBytes,
+  inScope,
   planDelivery,
   projectField,
   type CallContext,
@@ -15,15 +17,18 @@ import {
   type DeliveryPlan,
   type DeliveryState,
   type JobRecord,
+  type NodeFact,
   type SnapshotOperation,
   type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import { findStorageForWrite, type StorageForWriteDeps } from "../disk/storage-for-write.ts";
 import { pendingJob } from "../jobs/job-record.ts";
 import { listReplicas } from "../records/records.ts";
 import { operationEnd, operationId } from "./snapshots.ts";
 
-export type DeliveryDeps = NodeDeps<"clock" | "catalog" | "records" | "nodes">;
+export type DeliveryDeps = NodeDeps<"clock" | "catalog" | "records" | "nodes"> &
+  StorageForWriteDeps;
 
 /**
  * Resolves when all given nodes have the snapshot.
@@ -88,7 +93,18 @@ async function plan(
   if (snapshot?.kind !== "snapshot") {
     throw new AppError("snapshot_not_found", `snapshot ${JSON.stringify(id)} not found`);
   }
-  return planDelivery({ ...toDeliveryState(deps, snapshot), isForBoot }, requested);
+  const state = toDeliveryState(deps, snapshot);
+  const withRoom = async (node: NodeFact): Promise<NodeFact> => {
+    const { node_id } = node;
+    const isHolder = state.replicas.some(
+      (one) => one.node_id === node_id && one.status === "READY",
+    );
+    if (isHolder || node.drained || !inScope(node, requested)) return node;
+    const storage = await findStorageForWrite(deps, node, deliveryBytes(state, node_id));
+    return { ...node, storage: storage ?? node.storage };
+  };
+  const nodes = await Promise.all(state.nodes.map(withRoom));
+  return planDelivery({ ...state, nodes, isForBoot }, requested);
 }
 
 export function toDeliveryState(

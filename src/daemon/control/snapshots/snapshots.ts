@@ -33,6 +33,7 @@ import {
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Deletions } from "../templates/deletions.ts";
+import { findStorageForWrite, type StorageForWriteDeps } from "../disk/storage-for-write.ts";
 import { jobEnd } from "../jobs/job-end.ts";
 import { failJob } from "../jobs/job-record.ts";
 import { listReplicas } from "../records/records.ts";
@@ -41,9 +42,8 @@ import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { findSnapshot } from "./snapshot-reads.ts";
 
-export interface SnapshotDeps extends NodeDeps<
-  "clock" | "random" | "catalog" | "records" | "nodes"
-> {
+export interface SnapshotDeps
+  extends StorageForWriteDeps, NodeDeps<"clock" | "random" | "catalog" | "records" | "nodes"> {
   readonly sandboxes: Pick<Sandboxes, "find">;
   /** Absent without other nodes. */
   readonly sandboxRpc?: Pick<SandboxRpc, "find" | "findSigner">;
@@ -141,7 +141,7 @@ export function createSnapshots(
   const submit = async (
     wanted: JobRecord,
     context: CallContext,
-    guard: (nodeId: string) => void | Promise<void>,
+    guard: (nodeId: string) => Promise<void>,
   ): Promise<SnapshotOperation> => {
     const earlier = await records.read("job", wanted.job_id);
     if (earlier !== undefined) {
@@ -208,11 +208,11 @@ export function createSnapshots(
         ...(request.expire_after_s ? { snapshot_expire_after_s: request.expire_after_s } : {}),
         ...(request.display_name ? { display_name: request.display_name } : {}),
       });
-      return submit(job, context, (nodeId) => {
+      return submit(job, context, async (nodeId) => {
         assertNodeCapability(nodes.get(nodeId), "snapshot");
         if (request.mode === "filesystem") assertNodeCapability(nodes.get(nodeId), "restart");
         if ((request.copies ?? 1) > 1) assertNodeCapability(nodes.get(nodeId), "transfer");
-        assertWritable(nodeId, nodes.get(nodeId)?.storage);
+        assertWritable(nodeId, await findStorageForWrite(deps, nodes.get(nodeId)));
       });
     },
     rollback(sandboxId, { snapshot_id: id, request_id }, context) {
@@ -233,7 +233,7 @@ export function createSnapshots(
           if (!isElsewhere || !isAppError(error, "template_has_no_ready_replica")) throw error;
           await deliver(id, nodeId, context);
         }
-        assertWritable(nodeId, nodes.get(nodeId)?.storage);
+        assertWritable(nodeId, await findStorageForWrite(deps, nodes.get(nodeId)));
       });
     },
     remove,

@@ -12,6 +12,7 @@ import {
 import type { DiskMeter } from "../../../../../src/daemon/control/disk/meter.ts";
 import { createSpace, snapshotBytes } from "../../../../../src/daemon/control/disk/space.ts";
 import { createStorageView } from "../../../../../src/daemon/control/disk/view.ts";
+import { realClock } from "../../../../support/real-clock.ts";
 import { silentLog } from "../../../../support/ui-site.ts";
 
 const NOW = 1_000_000;
@@ -101,7 +102,7 @@ describe("the storage of all nodes", () => {
 describe("reserving space for big writes", () => {
   const GIB = 1024 ** 3;
   const spaceFor = (first: NodeStorage) => {
-    const state = { storage: first };
+    const state = { storage: first, nowMs: 0 };
     const meter: DiskMeter = {
       thresholds: STORAGE_THRESHOLDS,
       latest: () => state.storage,
@@ -109,7 +110,12 @@ describe("reserving space for big writes", () => {
     };
     const refused: string[] = [];
     const onRefused = (what: string) => refused.push(what);
-    const space = createSpace({ nodeId: "a", meter, log: silentLog, onRefused });
+    const clock = {
+      ...realClock,
+      monotonic: () => state.nowMs,
+      sleep: async (ms: number) => void (state.nowMs += ms),
+    };
+    const space = createSpace({ nodeId: "a", meter, clock, log: silentLog, onRefused });
     return { space, state, refused };
   };
   const LOW = { code: "disk_space_low" };
@@ -145,9 +151,31 @@ describe("reserving space for big writes", () => {
     space.onShort(async (bytes) => {
       requested.push(bytes);
       state.storage = disk(40 * MIB, 100 * MIB);
+      return true;
     });
     await expect(space.reserve(50 * MIB, "build")).resolves.toBeDefined();
     expect(requested).toEqual([31 * MIB]);
+  });
+
+  test("space is reclaimed again when other writes have taken the freed space", async () => {
+    const { space, state } = spaceFor(disk(87, 100));
+    const later = [86, 85, 83];
+    space.onShort(async () => {
+      state.storage = disk(later.shift()!, 100);
+      return true;
+    });
+    await space.assertWritable();
+    expect(later).toEqual([]);
+  });
+
+  test.each([
+    ["at once if too little can be removed", false, 0],
+    ["after 15 seconds if removed files keep their space", true, 15],
+  ])("a write is refused %s", async (_name, hasFreedEnough, seconds) => {
+    const { space, state } = spaceFor(disk(80 * MIB, 100 * MIB));
+    space.onShort(async () => hasFreedEnough);
+    await expect(space.reserve(50 * MIB, "save")).rejects.toMatchObject(LOW);
+    expect(Math.round(state.nowMs / 1_000)).toBe(seconds);
   });
 
   test("delete_only refuses writes unless reclaiming brings the disk below reject", async () => {
@@ -156,6 +184,7 @@ describe("reserving space for big writes", () => {
     space.onShort(async (bytes) => {
       expect(bytes).toBe(11);
       state.storage = disk(80, 100);
+      return true;
     });
     await expect(space.reserve(1, "fetch")).resolves.toBeDefined();
   });
@@ -165,7 +194,10 @@ describe("reserving space for big writes", () => {
     async (what) => {
       const { space, state } = spaceFor(disk(960 * MIB, 1_000 * MIB));
       const requested: number[] = [];
-      space.onShort(async (bytes) => void requested.push(bytes));
+      space.onShort(async (bytes) => {
+        requested.push(bytes);
+        return false;
+      });
       (await space.reserve(30 * MIB, what)).release();
       expect(requested).toEqual([]);
       await expect(space.reserve(41 * MIB, what)).rejects.toMatchObject(LOW);
@@ -183,7 +215,10 @@ describe("reserving space for big writes", () => {
   test("space is reclaimed when inodes are short, but not on a read-only disk", async () => {
     const { space, state } = spaceFor(refusingStorage(disk(10, 100), "ENOSPC", "no inodes"));
     const requested: number[] = [];
-    space.onShort(async (bytes) => void requested.push(bytes));
+    space.onShort(async (bytes) => {
+      requested.push(bytes);
+      return false;
+    });
     await expect(space.reserve(1, "build")).rejects.toMatchObject({ code: "storage_not_writable" });
     expect(requested).toEqual([1]);
     state.storage = refusingStorage(disk(10, 100), "EROFS", "read-only");

@@ -28,9 +28,13 @@ function createNode(sizes: { other?: number; inUse?: number; unused?: number }) 
     );
   };
   const meter = { thresholds: STORAGE_THRESHOLDS, latest: () => undefined, measure };
-  const space = createSpace({ nodeId: "a", meter, log: silentLog });
+  const space = createSpace({ nodeId: "a", meter, clock, log: silentLog });
   space.onShort(
-    async (bytes) => void (disk.unused = Math.max(0, disk.unused - bytes / MIB)),
+    async (bytes) => {
+      const isEnough = bytes <= disk.unused * MIB;
+      disk.unused = Math.max(0, disk.unused - bytes / MIB);
+      return isEnough;
+    },
     () => (disk.inUse + disk.unused) * MIB,
   );
   const waits = new SpaceWaits({ nodeId: "a", clock, space });

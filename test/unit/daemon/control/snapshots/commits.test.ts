@@ -194,8 +194,10 @@ describe("a commit", () => {
     const nobody = node.commit({ sandbox_id: "sb-none", request_id: "c0" });
     await expect(nobody).rejects.toMatchObject({ code: "sandbox_not_found" });
     Object.assign(node.node.storage, { mode: "reject", usage_pct: 90 });
+    node.disk.usedBytes = 0.9 * node.disk.totalBytes;
     await expect(commit()).rejects.toMatchObject({ code: "storage_not_writable" });
-    Object.assign(node.node.storage, { mode: "healthy", usage_pct: 10 });
+    // The node's fact still shows the full disk.
+    node.disk.usedBytes = 0;
     setup.fake.before = never;
     await commit();
     await waitFor(() => setup.fake.calls === 1);

@@ -81,6 +81,20 @@ async function crash(): Promise<void> {
 }
 
 describe("a delivery", () => {
+  it("asks a node that has reported a full disk, instead of refusing by its fact", async () => {
+    Object.assign(node.others[0]!, { storage: { ...STORAGE, mode: "reject", free_bytes: 0 } });
+    node.disk.usedBytes = 0.9 * node.disk.totalBytes;
+    await expect(deliver()).rejects.toMatchObject({ code: "storage_not_writable" });
+    node.space.onShort(async (bytes) => {
+      node.disk.usedBytes -= bytes;
+      return true;
+    });
+    const requested = deliver();
+    await waitFor(isWanted);
+    await publish(READY);
+    expect((await requested).status).toBe("READY");
+  });
+
   it("publishes the files, lists the nodes, and ends when all have the files", async () => {
     const requested = deliver();
     await waitFor(isWanted);

@@ -106,9 +106,23 @@ describe("a snapshot of a running sandbox", () => {
 
   it("is refused on a disk that accepts no new data, with the node and the mode", async () => {
     Object.assign(node.node.storage, { mode: "reject", usage_pct: 90 });
+    node.disk.usedBytes = 0.9 * node.disk.totalBytes;
     await expect(create()).rejects.toMatchObject({ code: "storage_not_writable" });
     await expect(create()).rejects.toThrow(/node a .*reject/);
     expect([...node.records.list("job")]).toEqual([]);
+  });
+
+  it("is taken and rolled back to on a full disk, if the node can free space", async () => {
+    Object.assign(node.node.storage, { mode: "reject", usage_pct: 90 });
+    node.space.onShort(async (bytes) => {
+      node.disk.usedBytes -= bytes;
+      return true;
+    });
+    node.disk.usedBytes = 0.9 * node.disk.totalBytes;
+    const { snapshot_id } = await create();
+    node.disk.usedBytes = 0.9 * node.disk.totalBytes;
+    const request = { snapshot_id, request_id: "back" };
+    expect((await node.snapshots.rollback("sb-1", request, CONTEXT)).status).toBe("READY");
   });
 
   it("is refused when the disk has filled up since the node's last report", async () => {
