@@ -52,6 +52,7 @@ export function createSteps(
   const buildDisks = new BuildDisks(driver);
   const steps = createStepBuilds({
     ...common,
+    files: state.artifactLocks,
     buildDisks,
     driver,
     memory,

@@ -1,6 +1,6 @@
 /** The part of the composition root that converts, supplies and removes images. It needs no guest. */
 import { join } from "node:path";
-import { KeyedLock, type ResolvedImage, type RootfsBuilder } from "../../domain/index.ts";
+import type { KeyedLock, ResolvedImage, RootfsBuilder } from "../../domain/index.ts";
 import { makeFolders } from "../../storage/durable.ts";
 import { readInjectionPlan } from "./injected-files.ts";
 import { createArtifacts, type Artifacts } from "../control/artifacts/artifacts.ts";
@@ -63,14 +63,13 @@ export function createImages(
   state: BaseState,
   { builder, ...sourceDeps }: SourceDeps & { readonly builder: RootfsBuilder },
 ): Images {
-  const { config, clock, records, space, holderRpc } = state;
+  const { config, clock, records, space, holderRpc, artifactLocks: files } = state;
   const isBuilding = (builder: Builder) =>
     isLedBy(
       records.get("leader", builder.template_id),
       records.get("session", builder.node_id),
       builder,
     );
-  const files = new KeyedLock();
   const grace = new GraceTimes(clock, config.artifact_grace_ms);
   const cleanup = createCleanup({
     ...forModule(state, "gc"),

@@ -260,7 +260,12 @@ export async function createRuntime(
   const transfers = createTransfers(state, driverDeps, (id) => replicas.snapshot(id));
   const replicas: ReplicasWorker = new ReplicasWorker({
     ...forModule(state, "replicas"),
-    sharedBoots: new SharedBoots({ ...state, driver, findReplica: (id) => replicas.made(id) }),
+    sharedBoots: new SharedBoots({
+      ...state,
+      files: state.artifactLocks,
+      driver,
+      findReplica: (id) => replicas.made(id),
+    }),
     snapshotLayers: transfers.snapshotLayers,
     driver,
     nodeIp,

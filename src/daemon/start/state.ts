@@ -4,6 +4,7 @@ import { join } from "node:path";
 import {
   AppError,
   CHUNK_STORE_FOLDER,
+  KeyedLock,
   noChunkStore,
   type ArtifactStore,
   type Catalog,
@@ -127,6 +128,8 @@ export interface DiskState {
   /** Data that stays although no record refers to it. */
   readonly pins: Pins;
   readonly artifactHolds: ArtifactHolds;
+  /** Serialises, by artifact id, whatever creates or removes its bytes. */
+  readonly artifactLocks: KeyedLock;
   /** Files that are older than this catalog. */
   readonly preexisting: PreexistingFiles | undefined;
   /** Whether the folders are still those that were opened. */
@@ -481,6 +484,7 @@ export function createState(deps: DaemonDeps, host: HostDeps, opened: Closers): 
     pins,
     spaceRpc: createSpaceRpc(node, space),
     artifactHolds: new ArtifactHolds(),
+    artifactLocks: new KeyedLock(),
     preexisting,
     mounts,
     paceUpload: (receiver, bytes) => cluster.swarm.paceUpload(receiver, bytes),

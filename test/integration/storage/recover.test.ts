@@ -3,8 +3,11 @@ import { readdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, it, vi } from "vitest";
 import { createArtifacts } from "../../../src/daemon/control/artifacts/artifacts.ts";
+import { publishWith } from "../../../src/daemon/control/artifacts/publish-file.ts";
 import { createFacts, createRecords } from "../../../src/daemon/control/records/records.ts";
 import { readManifest } from "../../../src/daemon/host/bulk/file-manifest.ts";
+import { realRandom } from "../../../src/daemon/host/effects/random.ts";
+import { KeyedLock } from "../../../src/domain/index.ts";
 import { openArtifactStore } from "../../../src/storage/index.ts";
 import { loneRegisters, openMemoryCatalog } from "../../support/snapshot-node.ts";
 import {
@@ -22,6 +25,7 @@ async function setUp(root: string) {
   const records = createRecords(catalog, loneRegisters(catalog) as never);
   const facts = createFacts(catalog, realClock, "a");
   const state = { keptBy: undefined as string | undefined };
+  const files = new KeyedLock();
   const open = async () => {
     const log = recordedLog();
     const store = await openArtifactStore({
@@ -36,6 +40,7 @@ async function setUp(root: string) {
       records,
       facts,
       store,
+      files,
       clock: realClock,
       log,
       isBuilding: () => false,
@@ -52,7 +57,7 @@ async function setUp(root: string) {
   );
   await recover();
   const dir = join(root, "artifacts/sha256", digest.slice(7));
-  return { open, dir, digest, facts, records, state };
+  return { open, dir, digest, facts, records, state, files };
 }
 
 it("a damaged record file is written again from the catalog", () =>
@@ -108,6 +113,31 @@ it("an artifact that another node failed to build is READY if its bytes are here
     );
     await (await open()).recover();
     expect(records.get("artifact", "rfs-1")).toMatchObject({ status: "READY", last_error: "" });
+  }));
+
+it("an artifact that is being removed is not restored from bytes that another artifact shares", () =>
+  withFolder(async (root) => {
+    const { open, digest, files } = await setUp(root);
+    const { store, recover } = await open();
+    await store.addSidecar(digest, createSidecar("rfs-2", createManifest(imageBytes(1, 3))));
+    await files.run("rfs-1", () => store.remove("rfs-1").then(recover));
+    expect(store.find("rfs-1")).toBeUndefined();
+  }));
+
+it("an artifact that is being published again is not removed because of its earlier deletion", () =>
+  withFolder(async (root) => {
+    const { open, digest, facts, records, files } = await setUp(root);
+    const { store, recover } = await open();
+    await records.update("artifact", "rfs-1", () => null);
+    const provenances = { sign: async () => undefined };
+    const deps = { records, facts, files, provenances, clock: realClock, random: realRandom };
+    const file = { digest, manifest: await store.manifest(digest) };
+    const about = { artifact_id: "rfs-1", build_key: "key" };
+    await publishWith(deps as never, file, { about }, (sidecar) =>
+      store.addSidecar(digest, sidecar).then(recover),
+    );
+    expect(records.get("artifact", "rfs-1")?.status).toBe("READY");
+    expect(store.find("rfs-1")).toBeDefined();
   }));
 
 it("a copy that is known to be damaged is not offered again until it is whole", () =>

@@ -12,6 +12,7 @@ import {
   type ArtifactStore,
   type ChunkManifest,
   type Folders,
+  type KeyedLock,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { EncodedPackages } from "./package-lists.ts";
@@ -20,6 +21,8 @@ import type { Provenances } from "./provenance.ts";
 export interface PublisherDeps extends NodeDeps<"clock" | "random" | "records" | "facts"> {
   readonly store: Pick<ArtifactStore, "scratchPath" | "publish" | "addSidecar" | "keepPackages">;
   readonly folders: Pick<Folders, "remove" | "link">;
+  /** Serializes creating and removing an artifact's bytes, by artifact id. */
+  readonly files: KeyedLock;
   readonly provenances: Pick<Provenances, "sign">;
 }
 
@@ -144,16 +147,18 @@ export async function publishWith(
   });
   const made = { ...(provenance === undefined ? {} : { provenance }), built_on: facts.nodeId };
   const artifact = describeFile(deps, file, { ...made, ...about });
-  await store({ artifact });
-  const written = await records.update("artifact", id, (current) =>
-    current?.status === "READY" && current.digest === digest ? undefined : artifact,
-  );
-  await facts.put("holding", id, {
-    artifact_id: id,
-    digest,
-    size_bytes: manifest.sizeBytes,
-    complete: true,
-    verified_at: at,
+  return deps.files.run(id, async () => {
+    await store({ artifact });
+    const written = await records.update("artifact", id, (current) =>
+      current?.status === "READY" && current.digest === digest ? undefined : artifact,
+    );
+    await facts.put("holding", id, {
+      artifact_id: id,
+      digest,
+      size_bytes: manifest.sizeBytes,
+      complete: true,
+      verified_at: at,
+    });
+    return written ?? artifact;
   });
-  return written ?? artifact;
 }

@@ -7,6 +7,7 @@ import {
   isRecordKind,
   timestampNow,
   type ArtifactRecord,
+  type KeyedLock,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Builder } from "./builder.ts";
@@ -14,6 +15,8 @@ import type { Builder } from "./builder.ts";
 interface RecoveryDeps extends NodeDeps<
   "clock" | "log" | "catalog" | "records" | "facts" | "store"
 > {
+  /** Is held while an artifact's files are created or removed, and so differ from the catalog. */
+  readonly files: Pick<KeyedLock, "isBusy">;
   readonly isBuilding: (builder: Builder) => boolean;
   /** Reports whether this node has the file, and knows of no damage. */
   readonly isHere: (artifact: ArtifactRecord) => boolean;
@@ -31,6 +34,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
 
   const recoverHeld = async (artifact: ArtifactRecord): Promise<void> => {
     const id = artifact.artifact_id;
+    if (deps.files.isBusy(id)) return;
     const entry = deps.catalog.get(CLUSTER, "artifact", id);
     const known = entry?.value;
     if (entry !== undefined && known === undefined) {
@@ -59,6 +63,7 @@ export function createRecovery(deps: RecoveryDeps): () => Promise<void> {
   /** No readable file names the artifact, but its bytes may still be here. */
   const recoverUnnamed = async (artifact: ArtifactRecord): Promise<void> => {
     const { artifact_id: id, digest } = artifact;
+    if (deps.files.isBusy(id)) return;
     const isPublished = facts.get("holding", id)?.complete === true;
     const isHere = store.findDigest(digest)?.sizeBytes === artifact.ext4_size_bytes;
     const isLeaving = artifact.cleaned_by?.includes(facts.nodeId) === true;

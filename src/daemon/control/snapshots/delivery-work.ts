@@ -16,7 +16,6 @@ import {
   type DriverSnapshot,
   type Frozen,
   type JobRecord,
-  type KeyedLock,
   type RuntimeDriver,
   type TemplateRecord,
 } from "../../../domain/index.ts";
@@ -33,8 +32,6 @@ export interface DeliveryWorkDeps extends PublisherDeps, NodeDeps<"catalog" | "n
   readonly replicas: Pick<ReplicasWorker, "snapshot">;
   readonly driver: RuntimeDriver;
   readonly snapshotLayers: Pick<SnapshotLayers, "offer">;
-  /** Serializes creating and removing an artifact's bytes, by artifact id. */
-  readonly files: KeyedLock;
 }
 
 /** Progress in percent while waiting for the nodes. */
@@ -113,7 +110,7 @@ async function publishFrozen(
       const { artifact_id } = file;
       signal.throwIfAborted();
       const about = { artifact_id, build_key: `frozen:${artifact_id}` };
-      await deps.files.run(artifact_id, () => publishFile(deps, file, about));
+      await publishFile(deps, file, about);
     }
   } finally {
     await release?.();
