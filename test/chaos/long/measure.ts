@@ -31,14 +31,19 @@ export async function measureProcess(pid: number): Promise<Measures> {
   };
 }
 
-/** Gives the space and the number of files for each folder. Files with several links count once. */
+/**
+ * Gives the space and the number of files for each folder. A file with several links counts for
+ * the last of its folders in the alphabet, so `content` has only what no guest's folder has.
+ */
 async function measureDisk(dataDir: string): Promise<Measures> {
   const args = [dataDir, "-mindepth", "1", "-ignore_readdir_race", "-printf", "%i %k %P\\n"];
   // `find` fails if a folder disappears, but still lists the others.
   const { stdout } = await promisify(execFile)("find", args, { maxBuffer: 256 * MIB }).catch(
     (error: unknown) => error as { stdout: string },
   );
-  const files = [...stdout.matchAll(/^(\d+) (\d+) (.*)$/gm)];
+  const files = [...stdout.matchAll(/^(\d+) (\d+) (.*)$/gm)].sort((a, b) =>
+    a[3]! < b[3]! ? -1 : 1,
+  );
   if (files.length === 0) throw new Error(`find has listed no file in ${dataDir}`);
   return addMeasures(
     [...new Map(files.map((file) => [file[1], file])).values()].map(([, , kib, path]) => {

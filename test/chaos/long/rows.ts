@@ -37,8 +37,11 @@ async function readCopy(dataDir: string): Promise<StoredRow[]> {
 }
 
 /** A copy that was made during a compaction lacks files, and is made again. */
-export const readRows = (dataDir: string): Promise<StoredRow[]> =>
-  waitFor("a whole copy of the catalog", () => readCopy(dataDir).catch(() => undefined), 20_000);
+export async function readRows(dataDir: string): Promise<StoredRow[]> {
+  const attempt = () => readCopy(dataDir).catch(() => undefined);
+  // The last attempt shows why the copies fail.
+  return waitFor("a whole copy of the catalog", attempt, 20_000).catch(() => readCopy(dataDir));
+}
 
 /** Names the kind of a row: its table, and the words at the start of its key. */
 export function toRowKind({ table, key, text }: StoredRow): string {

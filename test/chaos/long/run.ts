@@ -154,9 +154,11 @@ class LongRun {
   }
 
   #judge(): string[] {
-    const { tasks, balancer } = this.#parts;
+    const { tasks, balancer, lasting } = this.#parts;
     const { output } = this.#options;
     const violations = [...this.#violations, ...tasks.undeleted.map((text) => `stuck: ${text}`)];
+    if (!lasting.daemon.output.includes("an unused image was dropped"))
+      violations.push("too little load: the lasting host has never had to drop an image");
     const requests = balancer.listRequests();
     for (const failure of tasks.failures) {
       const subject = `${failure.task} of ${failure.user}`;
