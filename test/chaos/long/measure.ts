@@ -53,11 +53,20 @@ async function measureDisk(dataDir: string): Promise<Measures> {
   );
 }
 
+/** Lists the VMs of the warm pool, and their network filters, which have left their folders. */
+async function listWarmProcesses(dataDir: string): Promise<Set<number>> {
+  const vms = await processesBelow(join(dataDir, "sandboxes/.waiting"));
+  const children = await Promise.all(
+    vms.map((pid) => readFile(`/proc/${pid}/task/${pid}/children`, "utf8").catch(() => "")),
+  );
+  return new Set([...vms, ...(children.join(" ").match(/\d+/g) ?? []).map(Number)]);
+}
+
 /** @param dir the folder of `weighedExecutable` */
 export async function measureHost({ daemon, cgroup }: LongHost, dir: string): Promise<Measures> {
   const { heapUsed, external } = await weigh(daemon, dir);
   const rows = await readRows(daemon.dataDir);
-  const warm = new Set(await processesBelow(join(daemon.dataDir, "sandboxes/.waiting")));
+  const warm = await listWarmProcesses(daemon.dataDir);
   return {
     "live memory": (heapUsed + external) / MIB,
     ...(await measureProcess(daemon.pid)),

@@ -14,7 +14,7 @@ const RETRY_MS = 5_000;
 
 /** Also ends the wait for work that ignores its signal. */
 export const withDeadline = <T>(ms: number, work: (signal: AbortSignal) => Promise<T>) =>
-  withTimeLimit(work(AbortSignal.timeout(ms)), {
+  withTimeLimit(work, {
     clock: realClock,
     ms,
     toError: () => new Error(`the work has not ended within ${ms} ms`),
