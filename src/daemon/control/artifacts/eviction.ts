@@ -45,7 +45,7 @@ export interface EvictionDeps extends NodeDeps<
 export interface Evictions {
   /** Lists what would be evicted now. Empty while the disk has enough free space. */
   due(): readonly Eviction[];
-  /** Frees at least this many bytes if possible. @returns whether they are free, or soon will be */
+  /** Frees at least this many bytes if possible. @returns false if too little can be removed */
   reclaim(bytes: number): Promise<boolean>;
   /** The most that may become free without an operator, once pulled images are unused. */
   expectedBytes(): number;
@@ -153,6 +153,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
   };
 
   const run = async (bytes: number, isRelief: boolean): Promise<boolean> => {
+    const wasInTouch = deps.isInTouch();
     let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
       if (!removed) continue;
@@ -171,8 +172,10 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     }
     if (tried.size > 0) await collectChunks();
     const hasFreedEnough = await dropImages(left, isRelief);
+    // A node removes no copy while it compares records, as it does whenever a member joins.
+    const wasHeldBack = !wasInTouch || !deps.isInTouch();
     await meter.measure();
-    return hasFreedEnough;
+    return hasFreedEnough || wasHeldBack;
   };
   /** Continues with the others when one eviction fails. */
   const evict = async ({ artifact_id, kind, bytes, why }: EvictionCandidate): Promise<boolean> => {

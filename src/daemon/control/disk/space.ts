@@ -64,7 +64,7 @@ export interface Space {
   measureForWrite(bytes: number): Promise<NodeStorage>;
   /**
    * Subscribes to shortages. A write waits until `reclaim` has freed what it can.
-   * @param reclaim returns whether that many bytes have become free, or soon will
+   * @param reclaim returns false if too little can be removed, so that no retry would help
    * @param expected returns the most bytes that `reclaim` may free later, but cannot free yet
    * @returns the function that unsubscribes
    */
@@ -93,8 +93,9 @@ export const guestReserveBytes = (totalBytes: number): number =>
   Math.min(2 * 1024 ** 3, Math.floor(totalBytes / 10));
 
 /**
- * Other writes may take the space that was just freed, and removed packs stay while a conversion
- * runs. A write keeps freeing space for this long, unless too little is left to remove.
+ * Other writes may take the space that was just freed, removed packs stay while a conversion runs,
+ * and nothing is removed while a member joins. So a write retries for this long. The first attempt
+ * does not count, because it may wait for a member that has just been lost.
  */
 const MAX_RECLAIM_MS = 15_000;
 const RECLAIM_PAUSES = { firstMs: 100, maxMs: 2_000 } as const;
@@ -175,17 +176,18 @@ export function createSpace({ nodeId, meter, log, clock, onRefused }: SpaceDeps)
   };
   /** Measures the disk, after attempts to free space if it is short. */
   const measureAfterReclaim = async (bytes: number, what?: BigWrite, maxMs = MAX_RECLAIM_MS) => {
-    const untilMs = clock.monotonic() + maxMs;
+    let untilMs: number | undefined;
     for (let attempt = 1; ; attempt++) {
       const before = await meter.measure();
       const short = missingBytes(bytes, before, what);
       if (short <= 0 || subscribers.size === 0) return before;
       log.debug("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
-      let hasFreedEnough = false;
-      for (const [reclaim] of subscribers) if (await reclaim(short)) hasFreedEnough = true;
+      let canRetry = false;
+      for (const [reclaim] of subscribers) if (await reclaim(short)) canRetry = true;
       const after = await meter.measure();
       const isShort = missingBytes(bytes, after, what) > 0;
-      if (!isShort || !hasFreedEnough || clock.monotonic() >= untilMs) return after;
+      untilMs ??= clock.monotonic() + maxMs;
+      if (!isShort || !canRetry || clock.monotonic() >= untilMs) return after;
       await clock.sleep(backoffMs(RECLAIM_PAUSES, attempt));
     }
   };

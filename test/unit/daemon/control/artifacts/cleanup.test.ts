@@ -489,7 +489,7 @@ describe("eviction under disk pressure", () => {
       { total_bytes: 100 * MIB, used_bytes: pct * MIB, volume_count: 0, snapshot_count: 0 },
       1,
     );
-  const evictionsFor = (name: Node, isInTouch = true) => {
+  const evictionsFor = (name: Node, isInTouch = () => true) => {
     disk = full(90);
     const { cleanup, files } = sides[name];
     return createEvictions({
@@ -508,7 +508,7 @@ describe("eviction under disk pressure", () => {
         measure: async () => disk,
       },
       log: recordedLog(),
-      isInTouch: () => isInTouch,
+      isInTouch,
     });
   };
 
@@ -554,8 +554,28 @@ describe("eviction under disk pressure", () => {
   it("deletes nothing while this node disagrees with another", async () => {
     await artifact("rfs-1", { unreferenced_at: AT });
     await publishHolding("a", "rfs-1");
-    await evictionsFor("a", false).relieve();
+    await evictionsFor("a", () => false).relieve();
     expect(sides.a.files.size).toBe(1);
+  });
+
+  it("lets a write retry while a member joins, until too little is left to remove", async () => {
+    await artifact("rfs-1", { unreferenced_at: AT });
+    await publishHolding("a", "rfs-1");
+    let isJoining = true;
+    const evictions = evictionsFor("a", () => !isJoining);
+    expect(await evictions.reclaim(100 * MIB)).toBe(true);
+    expect(sides.a.files.size).toBe(1);
+    isJoining = false;
+    expect(await evictions.reclaim(100 * MIB)).toBe(false);
+    expect(sides.a.files.size).toBe(0);
+  });
+
+  it("lets a write retry if a member has joined during the attempt", async () => {
+    await artifact("rfs-1", { unreferenced_at: AT });
+    await publishHolding("a", "rfs-1");
+    let isJoining = false;
+    removal = async () => void (isJoining = true);
+    expect(await evictionsFor("a", () => !isJoining).reclaim(100 * MIB)).toBe(true);
   });
 
   it("deletes a spare copy of a referenced artifact, but never the last one", async () => {

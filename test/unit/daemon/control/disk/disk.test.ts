@@ -168,6 +168,16 @@ describe("reserving space for big writes", () => {
     expect(later).toEqual([]);
   });
 
+  test("a write is retried after a slow first attempt to free space", async () => {
+    const { space, state } = spaceFor(disk(87, 100));
+    space.onShort(async () => {
+      if (state.nowMs === 0) state.nowMs = 20_000;
+      if (state.nowMs > 30_000) state.storage = disk(80, 100);
+      return true;
+    });
+    await expect(space.assertWritable()).resolves.toBeUndefined();
+  });
+
   test.each([
     ["at once if too little can be removed", false, 0],
     ["after 15 seconds if removed files keep their space", true, 15],
