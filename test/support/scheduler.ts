@@ -109,8 +109,7 @@ export async function simulateScheduler(
     more: Partial<CallContext> = {},
   ) => {
     const context = { requestId: "r", actor: "socket", ...more };
-    const plan = await scheduler.plan({ template_id: "tpl-1", ...request }, context, options);
-    return scheduler.start(plan, context, options);
+    return scheduler.run({ template_id: "tpl-1", ...request }, context, options);
   };
   return { run, sent };
 }

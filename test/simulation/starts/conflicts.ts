@@ -8,6 +8,7 @@ import { reboot } from "../shutdown/reboot.ts";
 import { createStartScenario, type Client, type GuestState } from "./client.ts";
 import { settle } from "./invariants.ts";
 import { SUBJECT } from "./kinds.ts";
+import { createDuringMove, createOnSourceDuringMove, restartDuringMove } from "./moving-volumes.ts";
 import { NETWORKS, planContainer, type ContainerOptions } from "./requests.ts";
 
 const create = async (client: Client, options?: ContainerOptions) =>
@@ -172,6 +173,18 @@ const START_CONFLICTS = {
   "repeated-process": {
     title: "a main command runs once although its request is repeated after a crash",
     scenario: createStartScenario(repeatMainProcess),
+  },
+  "moving-volume": {
+    title: "a new sandbox follows its volume to the move's target",
+    scenario: createStartScenario(createDuringMove, 3),
+  },
+  "moving-volume-source": {
+    title: "a new sandbox for the move's source is told where its volume is",
+    scenario: createStartScenario(createOnSourceDuringMove, 3),
+  },
+  "moving-volume-restart": {
+    title: "a stopped sandbox fetches its volume back after the move",
+    scenario: createStartScenario(restartDuringMove, 3),
   },
 };
 

@@ -45,16 +45,21 @@ export class StartDisks {
    * @throws AppError as `Moves.bringHere`
    */
   async lock(needs: VolumeNeeds, { takes }: { readonly takes: boolean }): Promise<() => void> {
+    const { diskHolders, volumes } = this.#deps;
+    const { sandbox_id: sandboxId } = needs;
     const keys = listKeys(needs);
     const isShared = needs.mounts !== undefined;
     const evicts = takes || !isShared;
-    // Not under the locks: a start on the other node may be fetching a disk from this node.
-    if (evicts) for (const key of keys) await this.#fetch(key, isShared);
-    return this.#deps.diskHolders.lockForBoot(keys, {
-      sandboxId: needs.sandbox_id,
-      isShared,
-      evicts,
-    });
+    // A new sandbox follows its unshared volumes instead: see `Scheduler.run`.
+    const fetches = isShared ? takes : sandboxId !== undefined;
+    for (;;) {
+      // Not under the locks: a start on the other node may be fetching a disk from this node.
+      if (fetches) for (const key of keys) await this.#fetch(key, isShared);
+      const unlock = await diskHolders.lockForBoot(keys, { sandboxId, isShared, evicts });
+      if (isShared || !fetches || keys.every((key) => volumes.has(key))) return unlock;
+      // A move had the lock before, and has taken a volume away.
+      unlock();
+    }
   }
 
   /** Reports whether an unused guest lacks a free disk. A machine gets disks only when it boots. */

@@ -53,8 +53,8 @@ export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
   /** @throws AppError as `TemplateService.resolve`, if no node can run the template */
   readonly assertUsable: (templateId: string, start: OwnStart) => void;
   /**
-   * Returns this node for a volume that no node has. `named` decides between duplicates, and takes
-   * a lost volume over.
+   * Returns `named`, or else this node, for a volume that no node has. `named` also decides between
+   * duplicates, and takes a lost volume over.
    */
   readonly findVolumeNode: (name: string, context: CallContext, named?: string) => Promise<string>;
   /** Returns undefined for a volume that no responding node has. */
@@ -64,7 +64,7 @@ export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
 }
 
 /** A checked request, with the id of its template and without the name of a node. */
-export interface StartPlan {
+interface StartPlan {
   readonly request: RunSandboxRequest;
   readonly needs: PlacementNeeds;
   readonly prefersThisNode: boolean;
@@ -97,6 +97,12 @@ const FAILURES: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   "guest_boot_failed",
   "snapshot_failed",
 ]);
+/** Errors of a node from which a volume has moved since the plan was made. */
+const MISSING_VOLUME: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  "volume_not_found",
+  "volume_elsewhere",
+]);
+const MAX_PLANS = 4;
 /** A broken template must not be tried on every node. */
 const MAX_FAILURES = 3;
 
@@ -133,8 +139,31 @@ export class Scheduler {
     this.#deps = deps;
   }
 
+  /**
+   * Plans and starts. If the request's volumes move meanwhile, the start follows them.
+   * @throws AppError as `SandboxService.run`
+   */
+  async run(
+    request: RunSandboxRequest,
+    context: CallContext,
+    options: StartOptions,
+  ): Promise<SandboxInfo> {
+    let plan = await this.#plan(request, context, options);
+    for (let plans = 1; ; plans++) {
+      try {
+        return await this.#start(plan, context, options);
+      } catch (error) {
+        const hasVolumes = (request.volumes ?? []).length > 0;
+        if (!hasVolumes || !hasCode(error, MISSING_VOLUME) || plans === MAX_PLANS) throw error;
+        const { nodeId: tried } = plan.needs;
+        plan = await this.#plan(request, context, options);
+        if (plan.needs.nodeId === tried) throw error;
+      }
+    }
+  }
+
   /** @throws AppError invalid_request, volume_elsewhere, and as `findTemplate` */
-  async plan(
+  async #plan(
     { node, node_labels = {}, ...request }: RunSandboxRequest,
     context: CallContext,
     options: StartOptions,
@@ -179,8 +208,7 @@ export class Scheduler {
     };
   }
 
-  /** @throws AppError as `SandboxService.run` */
-  async start(plan: StartPlan, context: CallContext, options: StartOptions): Promise<SandboxInfo> {
+  async #start(plan: StartPlan, context: CallContext, options: StartOptions): Promise<SandboxInfo> {
     const { candidates, nodeId: self, log } = this.#deps;
     const { request, needs } = plan;
     const refusals = new Map<string, AppError>();

@@ -44,14 +44,7 @@ export function createPlacedSandboxes(deps: PlacedDeps): SandboxService {
       const sized = withContainerSize(request, () =>
         nodes.all().filter(({ healthy, drained }) => healthy && !drained),
       );
-      const started = await scheduler.start(
-        await scheduler.plan(sized, context, options),
-        context,
-        {
-          ...options,
-          preferredNode,
-        },
-      );
+      const started = await scheduler.run(sized, context, { ...options, preferredNode });
       const node = nodes.get(started.node_id);
       return node && isEarlierAgent(node.agent_version)
         ? withIgnoredOptions(started, request)

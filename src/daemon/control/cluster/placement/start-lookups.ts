@@ -39,12 +39,12 @@ export function createStartLookups(deps: LookupDeps): StartLookups {
         if (!isAppError(error, "no_capacity")) throw error;
       }
     },
-    findVolumeNode: async (name, { caller }, named) =>
-      (await durability.lostVolumes.findNode(
-        volumeService,
-        qualifiedName(caller?.project, name),
-        named,
-      )) ?? nodeId,
+    async findVolumeNode(name, { caller }, named) {
+      const key = qualifiedName(caller?.project, name);
+      const other = await durability.lostVolumes.findNode(volumeService, key, named);
+      if (other !== undefined || named === undefined) return other ?? nodeId;
+      return (await volumeService.own(key)).length > 0 ? nodeId : named;
+    },
     locateVolume: (name, { caller }) =>
       volumeService.find(qualifiedName(caller?.project, name)).then(
         ({ node_id, unreachable }) => (unreachable === true ? undefined : node_id),
