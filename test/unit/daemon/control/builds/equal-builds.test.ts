@@ -7,6 +7,7 @@ import {
   type StepBuildHooks,
 } from "../../../../../src/daemon/control/builds/step-builds.ts";
 import {
+  KeyedLock,
   toCapabilities,
   type ArtifactRecord,
   type JobRecord,
@@ -31,6 +32,7 @@ test("builds with equal results publish their artifact once", async () => {
     },
     provenances: { sign: nothing },
     facts: { put: nothing },
+    files: new KeyedLock(),
     listPackages: () => Promise.reject(new Error("not an ext4 file")),
     records: {
       update(
