@@ -3,7 +3,7 @@
  * left, so the filter sends no datagram beyond the loopback.
  */
 import { spawn } from "node:child_process";
-import { once } from "node:events";
+import { on, once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { tmpdir } from "node:os";
@@ -149,7 +149,9 @@ export async function passed(
   for (const one of [...packets, ARP]) from.write(framed(one));
   let text = Buffer.alloc(0);
   const found: Buffer[] = [];
-  for (;;) {
+  // A resumed socket emits its buffered pieces in one turn, of which `once` would get only the first.
+  for await (const [more] of on(to, "data") as AsyncIterable<[Buffer]>) {
+    text = Buffer.concat([text, more]);
     while (text.length >= 4 && text.length >= 4 + text.readUInt32BE()) {
       const end = 4 + text.readUInt32BE();
       const one = text.subarray(4, end);
@@ -157,9 +159,8 @@ export async function passed(
       if (one.equals(ARP)) return found;
       found.push(one);
     }
-    const [more] = (await once(to, "data")) as [Buffer];
-    text = Buffer.concat([text, more]);
   }
+  throw new Error("the socket has ended before the last packet");
 }
 
 /** Returns what the filter itself answers at once, apart from what passes. */
