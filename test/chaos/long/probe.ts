@@ -1,5 +1,7 @@
 /** Times starts on each host, and watches a sandbox that runs for the whole time. */
 import assert from "node:assert/strict";
+import { cpus } from "node:os";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../../src/client/library/index.ts";
 import { median } from "./growth.ts";
 import { runScript } from "./library-user.ts";
@@ -7,6 +9,24 @@ import type { Measures } from "./measure.ts";
 import type { UserDeps } from "./user.ts";
 
 const STARTS_PER_HOST = 2;
+const MAX_BUSY_CORES = 0.8;
+const LOAD_SAMPLE_MS = 500;
+const MAX_LOAD_SAMPLES = 20;
+
+const readIdleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+
+/**
+ * After a round, the hosts still delete, pack and copy for a while, and that work would count as
+ * time of a start. The wait is bounded, so work that never ends still makes the starts slower.
+ */
+async function waitForIdleCores(): Promise<void> {
+  for (let sample = 0; sample < MAX_LOAD_SAMPLES; sample++) {
+    const [began, idleMs] = [performance.now(), readIdleMs()];
+    await sleep(LOAD_SAMPLE_MS);
+    const idleCores = (readIdleMs() - idleMs) / (performance.now() - began);
+    if (cpus().length - idleCores <= MAX_BUSY_CORES) return;
+  }
+}
 
 export interface Probe {
   /** @throws if a start fails, or the lasting sandbox has lost its memory */
@@ -22,6 +42,7 @@ export async function startProbe({ url, token, images }: UserDeps, node: string)
   return {
     async measure(nodes) {
       assert.equal(await runScript(lasting, `${check} && cat /dev/shm/word`), "kept\n");
+      await waitForIdleCores();
       const times: number[] = [];
       for (const name of nodes.flatMap((name) => Array<string>(STARTS_PER_HOST).fill(name))) {
         const began = performance.now();
