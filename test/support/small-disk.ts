@@ -5,6 +5,8 @@ import { mkdir, mkdtemp, open, rm, statfs, truncate } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
+const MAX_FILL_ATTEMPTS = 10;
+
 const run = (program: string, ...args: string[]): void =>
   void execFileSync(program, args, { stdio: "pipe" });
 
@@ -30,11 +32,7 @@ export class SmallDisk {
 
   /** Fills the disk until only `leftBytes` are free. */
   async fill(leftBytes = 0): Promise<void> {
-    if (leftBytes > 0) {
-      const { bavail, bsize } = await statfs(this.path);
-      run("fallocate", "-l", `${bavail * bsize - leftBytes}`, join(this.path, "filler"));
-      return;
-    }
+    if (leftBytes > 0) return this.#allocateAllBut(leftBytes);
     const file = await open(join(this.path, "filler"), "a");
     try {
       for (let bytes = 1024 * 1024; bytes >= 1;) {
@@ -46,6 +44,20 @@ export class SmallDisk {
       await file.sync();
     } finally {
       await file.close();
+    }
+  }
+
+  async #allocateAllBut(leftBytes: number): Promise<void> {
+    for (let attempt = 1; ; attempt++) {
+      // btrfs reports the space of data that is not flushed yet as free.
+      this.sync();
+      const { bavail, bsize } = await statfs(this.path);
+      try {
+        return this.resizeFiller(this.fillerBytes + bavail * bsize - leftBytes);
+      } catch (error) {
+        // A daemon may have written more than `leftBytes` since the measurement.
+        if (attempt === MAX_FILL_ATTEMPTS) throw error;
+      }
     }
   }
 
