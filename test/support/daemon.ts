@@ -76,6 +76,11 @@ export interface Surroundings {
   readonly seenAt?: string;
   /** The folder of a cgroup in which the daemon runs. */
   readonly cgroup?: string;
+  /**
+   * Linux shares the processors equally among sessions (autogroups), and each VM has a session.
+   * Without this option, all daemons and clients together get only as much as a single VM.
+   */
+  readonly hasOwnSession?: boolean;
 }
 
 const ENTER_CGROUP = ["sh", "-ec", 'echo $$ >"$0/cgroup.procs"; exec "$@"'];
@@ -167,7 +172,7 @@ export class TestDaemon {
    */
   async start({ flags = [] as readonly string[], probe = "/readyz" } = {}): Promise<number> {
     const began = performance.now();
-    const { seenAt = this.dataDir, env = {}, cgroup } = this.#around;
+    const { seenAt = this.dataDir, env = {}, cgroup, hasOwnSession = false } = this.#around;
     const args = ["daemon", "--data-dir", seenAt, "--listen", "127.0.0.1:0"];
     const own = [
       "/usr" in this.mounts ? "/usr/bin/node" : process.execPath,
@@ -190,6 +195,7 @@ export class TestDaemon {
     const child = spawn(program, rest, {
       stdio: ["ignore", "ignore", "pipe"],
       env: toDaemonEnvironment(own, env),
+      detached: hasOwnSession,
     });
     this.#child = child;
     recordStart(this);

@@ -121,7 +121,7 @@ export class LongFleet {
     await skipTrial(dataDir);
     const index = await this.#cluster.addStandalone(
       name === undefined ? flags : [...flags, "--node-id", name],
-      { main: this.#main, dataDir, cgroup: cgroup.dir, env: this.#env },
+      { main: this.#main, dataDir, cgroup: cgroup.dir, hasOwnSession: true, env: this.#env },
     );
     const host = {
       index,
