@@ -9,6 +9,7 @@ import {
   EMPTY_ROW,
   NO_BALLOT,
   RECORD_KINDS,
+  SCANNED_PER_TURN,
   acceptStep,
   isRecordKind,
   prepareStep,
@@ -155,7 +156,7 @@ export class Acceptor {
   /** By dump: registers with a newer version than here whose value was left out. */
   async lacking(dumps: readonly Dump[]): Promise<ReadonlyMap<Dump, readonly string[]>> {
     const lacking = new Map(dumps.map((dump): [Dump, string[]] => [dump, []]));
-    for await (const keys of slicesInTurns(this.#clock, dumpKeys(dumps), TAKEN_PER_TURN)) {
+    for await (const keys of slicesInTurns(this.#clock, dumpKeys(dumps), SCANNED_PER_TURN)) {
       for (const key of keys) {
         const { from } = this.#merged(key, dumps);
         if (from !== undefined) lacking.get(from)?.push(key);
@@ -221,9 +222,23 @@ export class Acceptor {
    * @throws AppError peer_unreachable while a value is missing
    */
   async #takeOver(dumps: readonly Dump[]): Promise<void> {
-    for await (const keys of slicesInTurns(this.#clock, dumpKeys(dumps), TAKEN_PER_TURN)) {
+    const differing = await this.#listDiffering(dumps);
+    for await (const keys of slicesInTurns(this.#clock, differing, TAKEN_PER_TURN)) {
       await this.#take(keys, dumps);
     }
+  }
+
+  /**
+   * A voter that stays has almost all rows already. No record can change until it is active again,
+   * so it must not spend a turn of a busy event loop, or a flush, on every few equal rows.
+   */
+  async #listDiffering(dumps: readonly Dump[]): Promise<string[]> {
+    const differing: string[] = [];
+    for await (const keys of slicesInTurns(this.#clock, dumpKeys(dumps), SCANNED_PER_TURN)) {
+      while (this.#reloading !== undefined) await this.#reloading;
+      differing.push(...keys.filter((key) => this.#merged(key, dumps).row !== this.#rows.get(key)));
+    }
+    return differing;
   }
 
   async #take(keys: readonly string[], dumps: readonly Dump[]): Promise<void> {

@@ -1,5 +1,5 @@
 /** Tests how a voter handles its disk. */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { AppError, type Catalog, type LocalTable } from "../../../../src/domain/index.ts";
 import { Acceptor } from "../../../../src/gossip/registers/acceptor.ts";
 import { memorySettings } from "../../../support/fake-net-membership.ts";
@@ -85,4 +85,39 @@ test("a new voter lists only the old deletions among the registers that it has c
   };
   await acceptor.activate(2, [new Map(Object.entries(rows))]);
   expect(acceptor.listCopiedDeletions(ageMs)).toMatchObject([{ id: "old", version: 2 }]);
+});
+
+// The cluster can change no record meanwhile, and a turn of a busy event loop takes long.
+test("a voter that stays takes few turns and flushes for the registers that it has", async () => {
+  const catalog = await openMemoryCatalog();
+  const clock = { ...realClock };
+  const acceptor = new Acceptor(catalog, clock, { isOpen: true }, incarnations);
+  const numbers = Array.from({ length: 5_000 }, (_, at) => at);
+  const toDump = (readVersion: (at: number) => number) =>
+    new Map(
+      numbers.map((at) => {
+        const version = readVersion(at);
+        const ballot = { counter: version, node: "b" };
+        const accepted = { ballot, version, value: { at } };
+        return [`job/${at}`, { promised: ballot, accepted, isBare: false }];
+      }),
+    );
+  await acceptor.load();
+  await acceptor.install({ number: 2, nodes: ["a", "b"], previous: ["b"] });
+  await acceptor.activate(2, [toDump(() => 1)]);
+  await acceptor.install({ number: 3, nodes: ["a", "b", "c"], previous: ["a", "b"] });
+
+  const readNewVersion = (at: number) => (at % 200 === 0 ? 2 : 1);
+  const dumps = [toDump(readNewVersion)];
+  const [turns, writes] = [vi.spyOn(clock, "sleep"), vi.spyOn(catalog, "merge")];
+  await acceptor.lacking(dumps);
+  await acceptor.activate(3, dumps);
+  expect(turns.mock.calls.length).toBeLessThanOrEqual(20);
+  // The 25 newer rows, and the voter's state.
+  expect(writes).toHaveBeenCalledTimes(2);
+  expect(acceptor.isServing(3)).toBe(true);
+  expect(numbers.map((at) => acceptor.row(`job/${at}`).accepted.version)).toEqual(
+    numbers.map(readNewVersion),
+  );
+  await catalog.close();
 });
