@@ -23,7 +23,9 @@ export async function createComposeUser(deps: UserDeps, logPath: string): Promis
   const compose = async (id: string, cancelSignal: AbortSignal, ...words: string[]) => {
     const program = join(CURRENT_DOCKER.dir, "bin/docker-compose");
     const settings = { cwd: dir, env, cancelSignal, input: "" };
-    return (await execa(program, ["--project-name", id, ...words], settings)).stdout;
+    // Without the file, `down` does not know which images were built.
+    const project = ["--project-name", id, "--file", "compose.yaml"];
+    return (await execa(program, [...project, ...words], settings)).stdout;
   };
 
   return {
@@ -36,7 +38,7 @@ export async function createComposeUser(deps: UserDeps, logPath: string): Promis
       const services = {
         web: { image, init: true, command: ["sh", "-c", serve], volumes: ["data:/data"] },
         client: {
-          ...(isBuilt ? { build: "client", image: "client" } : { image }),
+          ...(isBuilt ? { build: "client" } : { image }),
           init: true,
           depends_on: ["web"],
         },
@@ -54,7 +56,8 @@ export async function createComposeUser(deps: UserDeps, logPath: string): Promis
       assert.equal(await compose(id, signal, "logs", "--no-log-prefix", "web"), id);
     },
     async cleanUp(id, signal) {
-      await compose(id, signal, "down", "--volumes");
+      // No pull brings a built image back, so a full node keeps that image until it expires.
+      await compose(id, signal, "down", "--volumes", "--rmi", "local");
     },
   };
 }
