@@ -1,5 +1,6 @@
 /** Counts entries by status as they change, so that reading the totals needs no pass over them. */
-import type { Entry, EntryKind } from "./entry.ts";
+import { replicaState } from "../template/replica.ts";
+import type { Entry, EntryKind, EntryValues } from "./entry.ts";
 
 /** For each counted kind, the field that divides its entries further. */
 const GROUP_FIELDS = {
@@ -12,6 +13,7 @@ const GROUP_FIELDS = {
 export type CountedKind = keyof typeof GROUP_FIELDS;
 
 export interface StatusCount {
+  /** The status as the API shows it. */
   readonly status: string;
   /** The `kind` of templates or the `operation` of jobs; otherwise empty. */
   readonly group: string;
@@ -37,7 +39,8 @@ export class StatusCounts {
     const totals = this.#totals.get(entry.kind);
     if (totals === undefined || entry.value === undefined) return;
     const value = entry.value as Counted;
-    const { status } = value;
+    const status =
+      entry.kind === "replica" ? replicaState(entry.value as EntryValues["replica"]) : value.status;
     const field = GROUP_FIELDS[entry.kind as CountedKind];
     const group = (field && value[field]) ?? "";
     let total = totals.find((one) => one.status === status && one.group === group);

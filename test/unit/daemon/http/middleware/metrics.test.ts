@@ -17,7 +17,13 @@ const rows: Record<string, object[]> = {
     { status: "READY", kind: "template" },
     { status: "FAILED", kind: "snapshot" },
   ],
-  replica: [{ status: "READY" }],
+  replica: [
+    { status: "READY", phase: "READY" },
+    // A replica that is being made is stored with the status FAILED.
+    { status: "FAILED", phase: "DISTRIBUTING" },
+    { status: "FAILED", phase: "SNAPSHOTTING" },
+    { status: "FAILED", phase: "FAILED" },
+  ],
   job: [
     { operation: "CREATE", status: "RUNNING" },
     { operation: "CREATE", status: "READY" },
@@ -112,6 +118,8 @@ describe("the metrics", () => {
       'templatecenter_templates{status="READY",kind="template"} 2',
       'templatecenter_templates{status="FAILED",kind="snapshot"} 1',
       'templatecenter_replicas{status="READY"} 1',
+      'templatecenter_replicas{status="PENDING"} 2',
+      'templatecenter_replicas{status="FAILED"} 1',
       'templatecenter_jobs{operation="CREATE",status="RUNNING"} 1',
       "templatecenter_jobs_active 1",
       "templatecenter_artifact_bytes 1000",
