@@ -6,12 +6,25 @@ const MIB = 1_048_576;
 /** The most that a kernel writes without programs, besides the tables for its pages. */
 const IDLE_MIB = 128;
 const PAGE_TABLES_SHARE = 1 / 32;
+/** Besides the guest's memory, a boot writes a copy of the initrd and the state of the devices. */
+const BOOT_FILES_MIB = 16;
+
+interface BootingGuest {
+  readonly memoryMib: number;
+  readonly isIdle: boolean;
+}
 
 interface BootWrites {
   /** The guest that boots, if any. Its memory is saved, and takes space where it was written. */
-  readonly boots?: { readonly memoryMib: number; readonly isIdle: boolean };
+  readonly boots?: BootingGuest;
   /** Its layers are linked. Only the files of an earlier release are copied. */
   readonly disk?: DiskLocation | undefined;
+}
+
+function estimateBootBytes({ memoryMib, isIdle }: BootingGuest): number {
+  const idleMib = Math.ceil(IDLE_MIB + memoryMib * PAGE_TABLES_SHARE);
+  const writtenMib = isIdle ? Math.min(memoryMib, idleMib) : memoryMib;
+  return (writtenMib + BOOT_FILES_MIB) * MIB;
 }
 
 /** @throws AppError as `WithSpace`, DamagedFile */
@@ -21,10 +34,8 @@ export async function withBootSpace<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   if (withSpace === undefined) return work();
-  const { memoryMib = 0, isIdle = false } = boots ?? {};
-  const idleMib = Math.ceil(IDLE_MIB + memoryMib * PAGE_TABLES_SHARE);
   const copied = disk === undefined ? [] : readDisk(disk).files.filter(isFlatFile);
-  const bytes = (isIdle ? Math.min(memoryMib, idleMib) : memoryMib) * MIB + measureFiles(copied);
+  const bytes = (boots === undefined ? 0 : estimateBootBytes(boots)) + measureFiles(copied);
   if (bytes === 0) return work();
   return runWithSpace(withSpace, bytes, work).catch((error: unknown) => {
     if (!isAppError(error, "disk_space_low")) throw error;

@@ -1,0 +1,51 @@
+/** Compares the disk space that a real boot takes with the space that it has reserved. */
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { expect, test } from "vitest";
+import type { WithSpace } from "../../../src/domain/index.ts";
+import { shareGuests } from "./guests.ts";
+
+const SAMPLE_MS = 20;
+
+const on = shareGuests();
+const { probe: _probe, ...plain } = on.guest;
+
+/** A file with several links counts once. Returns 0 if a folder disappears meanwhile. */
+function measureData(): number {
+  try {
+    const files = readdirSync(on.dataDir, { recursive: true, encoding: "utf8" })
+      .map((name) => statSync(join(on.dataDir, name), { throwIfNoEntry: false }))
+      .filter((file) => file !== undefined);
+    const blocks = new Map(files.map((file) => [file.ino, file.blocks]));
+    return [...blocks.values()].reduce((sum, count) => sum + count * 512, 0);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return 0;
+    throw error;
+  }
+}
+
+test.each([
+  { kind: "base snapshot", guest: plain, memoryMib: 128, usesBase: true },
+  { kind: "base snapshot", guest: plain, memoryMib: 2_048, usesBase: true },
+  { kind: "template", guest: on.guest, memoryMib: 128, usesBase: false },
+])(
+  "the boot of a $kind of $memoryMib MiB takes no more space than it has reserved",
+  async ({ guest, memoryMib, usesBase }) => {
+    const boots: { reservedBytes: number; usedBytes: number }[] = [];
+    const withSpace: WithSpace = async (reservedBytes, work) => {
+      const before = measureData();
+      let peak = before;
+      const sample = () => (peak = Math.max(peak, measureData()));
+      const timer = setInterval(sample, SAMPLE_MS);
+      const result = await work().finally(() => clearInterval(timer));
+      boots.push({ reservedBytes, usedBytes: sample() - before });
+      return result;
+    };
+    const input = on.bootOf(`boot-${memoryMib}-${usesBase}`, { ...guest, memoryMib });
+    on.keep(await on.driver.makeSnapshot({ ...input, usesBase }, { withSpace }));
+    expect(boots).toHaveLength(1);
+    const { reservedBytes, usedBytes } = boots[0]!;
+    expect(usedBytes).toBeGreaterThan(reservedBytes / 4);
+    expect(usedBytes).toBeLessThan(reservedBytes);
+  },
+);
