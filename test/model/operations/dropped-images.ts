@@ -7,7 +7,7 @@ import { awaitAgreement } from "../finding.ts";
 import { NODES } from "../model.ts";
 import type { Operation } from "../operation.ts";
 import { deleteSandbox } from "./sandboxes.ts";
-import { runSandbox } from "./starts.ts";
+import { hasRoomForSandbox, runSandbox } from "./starts.ts";
 import { hasRoom, planConversion, writeImage } from "./template-builds.ts";
 import { deleteTemplate } from "./templates.ts";
 
@@ -37,6 +37,8 @@ const dropImage: Operation = {
       detail: key,
       async run(runner) {
         const { cluster } = runner;
+        while (!hasRoomForSandbox(runner.model))
+          await runner.perform(deleteSandbox, Object.keys(runner.model.sandboxes)[0]);
         const registry = await startFakeRegistry();
         try {
           await cluster.limits.makeRoom();
@@ -52,11 +54,15 @@ const dropImage: Operation = {
             return template.image_state === "dropped" ? [] : [JSON.stringify(template)];
           });
           await cluster.limits.makeRoom();
+          // Only a start brings the copies back, and the project's quota may refuse that start.
+          const { copies } = runner.model.sources[key]!;
+          runner.model.sources[key]!.copies = 0;
           await runner.attempt(runSandbox, key);
+          const started = Object.values(runner.model.sandboxes).filter((one) => one.source === key);
+          if (started.length > 0) runner.model.sources[key]!.copies = copies;
           await runner.check();
           // The model cannot predict later drops, so the image does not stay.
-          for (const sandbox of Object.values(runner.model.sandboxes))
-            if (sandbox.source === key) await runner.perform(deleteSandbox, sandbox.key);
+          for (const sandbox of started) await runner.perform(deleteSandbox, sandbox.key);
           await runner.perform(deleteTemplate, key);
         } finally {
           await registry.stop();

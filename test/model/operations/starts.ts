@@ -42,7 +42,8 @@ const MAX_SHARING = 3;
 const LONG_SLEEP_S = 3_600;
 const BATCH = "POST /v1/sandbox-batches";
 
-const hasRoom = ({ sandboxes }: Model) => Object.keys(sandboxes).length < MAX_SANDBOXES;
+export const hasRoomForSandbox = ({ sandboxes }: Model): boolean =>
+  Object.keys(sandboxes).length < MAX_SANDBOXES;
 
 /** Under a quota, a request for several sandboxes could succeed in part. */
 function chooseCount({ model, dice }: Context, project: string): number {
@@ -99,7 +100,9 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
   const { model, dice, route, newKey } = context;
   const named = context.isByOwner ? model.sources[context.subject ?? ""] : undefined;
   const source = named ?? dice.pick(Object.values(model.sources));
-  const isFull = shares ? listNeeding(model, SHARED_VOLUME).length >= MAX_SHARING : !hasRoom(model);
+  const isFull = shares
+    ? listNeeding(model, SHARED_VOLUME).length >= MAX_SHARING
+    : !hasRoomForSandbox(model);
   if (source === undefined || isFull) return undefined;
   if (source.needsSize && isSdkRoute(route)) return undefined;
   const drawn = source.isShared || dice.below(8) === 0 ? dice.pick(OWNERS) : source.project;
@@ -227,7 +230,7 @@ const forkSandbox = onSandbox<SandboxInfo[]>({
   name: "fork",
   weight: 20,
   routes: ["POST /v1/sandboxes/{id}/fork", "POST /e2b/sandboxes/{id}/fork"],
-  accepts: (_sandbox, { model }) => hasRoom(model),
+  accepts: (_sandbox, { model }) => hasRoomForSandbox(model),
   prefers: (sandbox) => isRunning(sandbox) && sandbox.volume === undefined,
   plan(origin, { route, newKey }) {
     const body = { [isSdkRoute(route) ? "timeout" : "timeout_s"]: LONG_TIMEOUT_S };
