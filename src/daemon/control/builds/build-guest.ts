@@ -7,6 +7,7 @@ import {
   type DriverSnapshot,
   type GuestAccess,
   type SaveSize,
+  type WithSpace,
   assertCapability,
   buildGuestId,
   errorText,
@@ -128,13 +129,17 @@ export class BuildGuest {
    * @throws AppError quota_exceeded, disk_space_low, storage_not_writable, snapshot_failed
    */
   async save(path: readonly string[], isLast: boolean): Promise<StepResult> {
-    const { driver, usesBase, guest, signal } = this.#deps;
+    const { driver, space, usesBase, guest, signal } = this.#deps;
     const sandboxId = this.#id;
     if (usesBase) {
       const bytes = (await driver.disks?.measure(sandboxId)) ?? 0;
       const size = { bytes, newBytes: Math.ceil(bytes * SEALING_SHARE) };
+      const reserve: WithSpace = (bootBytes, work) => withSpace(space, bootBytes, work);
       const saved = await this.#keep(path, size, async (where) =>
-        driver.snapshotDisk?.({ sandboxId, ...where, guest, isLast }, { signal }),
+        driver.snapshotDisk?.(
+          { sandboxId, ...where, guest, isLast },
+          { signal, withSpace: reserve },
+        ),
       );
       if (saved !== undefined) return saved;
     }

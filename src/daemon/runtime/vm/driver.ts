@@ -130,7 +130,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       return keepFrozen(vms, sandboxId, pausing);
     },
     setFrozen: (id, isFrozen) => setFrozen(vms, id, isFrozen),
-    resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun } = {}) =>
+    resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun, withSpace } = {}) =>
       withStartLock(sandboxId, until, async (signal) => {
         const dir = running.folder(sandboxId);
         if (!(await isPaused(dir))) {
@@ -139,7 +139,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
         const record = await requireVmRecord(sandboxId, dir);
         if (boots || !(await hasSavedMemory(dir))) {
           const volumes = volumesFrom(dir, record.sandbox.volumes);
-          return restartSandbox(vms, starts.bases, { sandboxId, guest, volumes }, signal);
+          const input = { sandboxId, guest, volumes };
+          return restartSandbox(vms, starts.bases, input, signal, { withSpace });
         }
         return sleep.resume(sandboxId, (wake) =>
           resumeSandbox(vms, { record, guest, signal, wake, beforeRun }),

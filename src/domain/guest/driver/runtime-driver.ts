@@ -306,7 +306,7 @@ export interface RuntimeDriver {
    * @param input.from leaves out the snapshot's memory, and with `image` also its written files;
    *   needs the capability `bootSnapshot`
    * @param options.onRefusal gets the messages about refused connections, instead of its log
-   * @param options.withSpace as in `restart`, for a start with `from`
+   * @param options.withSpace as in `restart`
    * @param options.onPoolKind called with the warm pool that can serve this start, if there is one.
    *   Without a call, the pool is that of the snapshot and guest
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
@@ -379,6 +379,7 @@ export interface RuntimeDriver {
    * base snapshot, so `restore` mounts the disk and starts the command anew.
    * @param input.isLast the sandbox is removed afterwards. Its disk becomes read-only, which leaves
    *   no journal to replay
+   * @param options.withSpace as in `restart`
    * @returns undefined, without any change, if the sandbox was not started from a base snapshot
    * @throws AppError as `snapshotSandbox`
    */
@@ -390,7 +391,7 @@ export interface RuntimeDriver {
       guest: GuestSpec;
       isLast: boolean;
     },
-    options?: { signal?: AbortSignal },
+    options?: { signal?: AbortSignal; withSpace?: WithSpace },
   ): Promise<DriverSnapshot | undefined>;
   /**
    * Returns a running sandbox to a snapshot, its own or any other compatible one. Restores the
@@ -441,11 +442,12 @@ export interface RuntimeDriver {
    * Lets a paused sandbox continue where it was paused, with its host ports if they are free.
    * Without saved memory, or with `boots`, it is booted from its disk as by `restart`.
    * @param options.beforeRun awaited when the saved memory is loaded; if it fails, nothing runs
+   * @param options.withSpace as in `restart`
    * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
    */
   resume(
     input: { sandboxId: string; guest: GuestSpec; boots?: boolean },
-    options?: { signal?: AbortSignal; beforeRun?: () => Promise<void> },
+    options?: { signal?: AbortSignal; beforeRun?: () => Promise<void>; withSpace?: WithSpace },
   ): Promise<DriverSandbox>;
   /**
    * Boots a sandbox that has ended from its disk, with its host ports if they are free. Resolves

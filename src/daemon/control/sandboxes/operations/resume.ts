@@ -54,6 +54,11 @@ const addBootHint =
     });
   };
 
+const toStartSpace =
+  ({ space }: SandboxContext): WithSpace =>
+  (bytes, work) =>
+    withSpace(space, bytes, work, "start");
+
 /** @throws AppError sandbox_unavailable */
 function planStart(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
   const [{ id, info: owner }, spec] = [sandbox, sandbox.requireSpec()];
@@ -139,7 +144,7 @@ export async function resumeSandbox(
         replaceStart(info, { state: "command", cause: "resume", resumes: true, timeout_s }),
       );
     const found = await followProject(context, start, (guest, signal) =>
-      driver.resume({ sandboxId, guest, boots }, { signal }),
+      driver.resume({ sandboxId, guest, boots }, { signal, withSpace: toStartSpace(context) }),
     ).catch(async (error: unknown) => {
       if (isBooting && mayHaveSucceeded(error)) await sandbox.record(NOTE_UNCONFIRMED);
       else if (isBooting) await setWanted(info.wanted);
@@ -229,10 +234,9 @@ export async function bootStopped(
     await beforeMounting(sandbox.info, context.volumes, announceUse);
     const disk = await space.reserve(START_BYTES, "start");
     return await withReservation(admission.reserve(info), async () => {
-      const reserve: WithSpace = (bytes, work) => withSpace(space, bytes, work, "start");
       const found = await followProject(context, start, (guest, signal) => {
         const awaitTurn = () => context.startSlots.take(info.project, signal);
-        const options = { signal, awaitTurn, withSpace: reserve };
+        const options = { signal, awaitTurn, withSpace: toStartSpace(context) };
         return restart({ sandboxId, guest, volumes, isIdle }, options);
       });
       return sandbox.record(

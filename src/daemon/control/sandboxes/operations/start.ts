@@ -278,8 +278,9 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       const isPooled = volumes.length === 0 && from === undefined;
       let kind: PoolKind | undefined;
       const onPoolKind = (found: PoolKind | undefined) => (kind = found);
-      const reserve: WithSpace | undefined =
-        from === "disk" ? (bytes, work) => withSpace(context.space, bytes, work) : undefined;
+      // A base snapshot also serves the node's other sandboxes, so no threshold refuses its boot.
+      const reserve: WithSpace = (bytes, work) =>
+        withSpace(context.space, bytes, work, from === "disk" ? "snapshot" : "start");
       const restore = () =>
         followProject(context, { id: sandboxId, owner: info, signal, toGuest }, (guest, signal) => {
           kind = { snapshot, guest };

@@ -2,6 +2,7 @@
 import {
   type DriverSnapshot,
   type RuntimeDriver,
+  type WithSpace,
   explainFailure,
   getArchitecture,
   untilAborted,
@@ -13,6 +14,7 @@ import { snapshotDisk, vmDisk } from "../folders/vm-folder.ts";
 import { hasOfflineMemory } from "../guests/machine-size.ts";
 import { settleDisks } from "../snapshots/live-snapshot.ts";
 import { findTemplateClass, type BaseSnapshots } from "../starts/base-snapshots.ts";
+import { isSpaceRefusal } from "../starts/boot-space.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 
 type Arguments = Parameters<NonNullable<RuntimeDriver["snapshotDisk"]>>;
@@ -23,7 +25,9 @@ export function snapshotSandboxDisk(
   ...[input, options]: Arguments
 ): Promise<DriverSnapshot | undefined> {
   const take = (live: LiveSandbox) =>
-    vms.work.during([workFolder(input.dir)], () => sealAndLink(live, bases, input));
+    vms.work.during([workFolder(input.dir)], () =>
+      sealAndLink(live, bases, input, options?.withSpace),
+    );
   return vms.withLive(input.sandboxId, take, options);
 }
 
@@ -31,6 +35,7 @@ async function sealAndLink(
   live: LiveSandbox,
   bases: BaseSnapshots,
   { sandboxId, snapshotId, dir, guest, isLast }: Arguments[0],
+  withSpace: WithSpace | undefined,
 ): Promise<DriverSnapshot | undefined> {
   const { vm, record, hypervisor, clock, signal } = live;
   const sizeClass = findTemplateClass(guest);
@@ -53,11 +58,12 @@ async function sealAndLink(
     };
     const linked = await bases.link(
       { ...image, sizeClass, disk, isWritten: true, dir },
-      { signal },
+      { signal, withSpace },
     );
     return { ...linked, bytes: linked.bytes + measureFiles(readDisk(snapshotDisk(dir)).files) };
   } catch (cause) {
     signal.throwIfAborted();
+    if (isSpaceRefusal(cause)) throw cause;
     const what = `the disk of sandbox ${sandboxId} could not be snapshotted`;
     throw explainFailure("snapshot_failed", what, cause);
   } finally {

@@ -86,6 +86,7 @@ export class SandboxStarts {
         bases: this.bases,
         scratchDir,
         signal,
+        withSpace: options.withSpace,
         restore,
       }),
     );

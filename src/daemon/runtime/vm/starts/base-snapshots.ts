@@ -147,7 +147,8 @@ export interface ImageOnBase {
 interface LinkOptions {
   readonly signal: AbortSignal;
   readonly onStep?: (step: string) => void;
-  readonly withSpace?: WithSpace | undefined;
+  /** Every caller must decide on this, because any link may have to boot the base first. */
+  readonly withSpace: WithSpace | undefined;
 }
 
 /** What a base depends on, as it is now. */

@@ -51,7 +51,7 @@ export async function replaceMemory(
       if (sizeClass !== undefined)
         return await bases.link(
           { ...image, sizeClass, architecture, memoryMib: size.memoryMib },
-          { signal },
+          { signal, withSpace },
         );
     } catch (error) {
       if (!isAppError(error, "size_unavailable")) throw error;

@@ -10,6 +10,7 @@ import {
   type GuestSize,
   MAX_GUEST_SIZE,
   type Sizing,
+  type WithSpace,
   findSavedArchitecture,
   fitsSize,
   formatGuestSize,
@@ -28,6 +29,7 @@ export interface SizedRestore {
   /** Folder for a snapshot that exists only meanwhile. The sandbox keeps links to its files. */
   readonly scratchDir: string;
   readonly signal: AbortSignal;
+  readonly withSpace: WithSpace | undefined;
   /** Starts the sandbox and gives it its size. Leaves nothing behind on failure. */
   readonly restore: (snapshot: DriverSnapshot) => Promise<DriverSandbox>;
 }
@@ -70,7 +72,7 @@ export async function restoreSized(sized: SizedRestore): Promise<DriverSandbox> 
         dir,
         architecture: findSavedArchitecture(snapshot.versions.extra),
       },
-      { signal },
+      { signal, withSpace: sized.withSpace },
     );
     const sandbox = await restore(linked);
     return { ...sandbox, timings: { ...linked.timings, ...sandbox.timings } };

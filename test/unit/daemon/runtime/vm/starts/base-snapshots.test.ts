@@ -69,7 +69,7 @@ async function withBase() {
         memoryMib: 128,
         dir: join(top, name),
       },
-      { signal },
+      { signal, withSpace: undefined },
     );
 
   await Promise.allSettled([link("a"), link("b")]);
