@@ -1,5 +1,5 @@
 /** Snapshots, rollbacks and commits of a sandbox with anonymous volumes, with real guests. */
-import { mkdir, readFile, readdir, rm, truncate } from "node:fs/promises";
+import { mkdir, readFile, readdir, rename, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
@@ -186,8 +186,9 @@ test("a daemon's crash between two volumes leaves the sandbox stopped, with all 
   await startChanged("crashed", { restart: "always" });
   // The daemon reads this file before it replaces the volume, and a pipe makes it wait there.
   const obstacle = join(indexOf("crashed-2"), "../writer.json");
-  await rm(obstacle);
-  await execa("mkfifo", [obstacle]);
+  await execa("mkfifo", [`${obstacle}.pipe`]);
+  // In one step, because without the file the daemon would seal the overlay that the guest writes.
+  await rename(`${obstacle}.pipe`, obstacle);
   const readFirstIndex = () => readFile(indexOf("crashed-1"), "utf8");
   const rollback = tryCli(a, "snapshot", "rollback", "crashed", "crashed");
   await expect.poll(readFirstIndex, { timeout: scaled(60_000) }).not.toContain("overlay");
