@@ -78,7 +78,7 @@ it("the boot of the base snapshot waits for a neighbour's reservation", async ()
   await disk.fill(260 * MIB);
   const neighbour = await startHeld(push("neighbour", await makeLayer(20)));
   const first = await start("pull", push("first", await makeLayer()).name);
-  await first.says("waiting for 192.0 MiB of disk space on node a");
+  await first.says("waiting for 208.0 MiB of disk space on node a");
   await finish(neighbour, first);
 });
 
