@@ -187,7 +187,7 @@ test("a daemon's crash between two volumes leaves the sandbox stopped, with all 
   // The daemon reads this file before it replaces the volume, and a pipe makes it wait there.
   const obstacle = join(indexOf("crashed-2"), "../writer.json");
   await execa("mkfifo", [`${obstacle}.pipe`]);
-  // In one step, because without the file the daemon would seal the overlay that the guest writes.
+  // The file must never be missing, or the daemon would seal the overlay that the guest writes.
   await rename(`${obstacle}.pipe`, obstacle);
   const readFirstIndex = () => readFile(indexOf("crashed-1"), "utf8");
   const rollback = tryCli(a, "snapshot", "rollback", "crashed", "crashed");

@@ -278,7 +278,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
       const isPooled = volumes.length === 0 && from === undefined;
       let kind: PoolKind | undefined;
       const onPoolKind = (found: PoolKind | undefined) => (kind = found);
-      // A base snapshot also serves the node's other sandboxes, so no threshold refuses its boot.
+      // The thresholds refuse a disk's boot, but not a base snapshot, which other sandboxes share.
       const reserve: WithSpace = (bytes, work) =>
         withSpace(context.space, bytes, work, from === "disk" ? "snapshot" : "start");
       const restore = () =>

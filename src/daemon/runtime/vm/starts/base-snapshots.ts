@@ -147,7 +147,7 @@ export interface ImageOnBase {
 interface LinkOptions {
   readonly signal: AbortSignal;
   readonly onStep?: (step: string) => void;
-  /** Every caller must decide on this, because any link may have to boot the base first. */
+  /** The field is required, because any link may first have to boot the base snapshot. */
   readonly withSpace: WithSpace | undefined;
 }
 
