@@ -1,10 +1,11 @@
 /** Collects what can be seen of a node: by its API, on its disk and in the process table. */
 import { existsSync } from "node:fs";
 import { readFile, readdir, readlink, stat } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { join } from "node:path";
 import type { ClusterState } from "../support/cluster.ts";
 import { processesBelow, type Job, type TestDaemon } from "../support/daemon.ts";
 import { brokenChunks } from "../support/leftovers.ts";
+import { listLiveNames } from "../support/live-files.ts";
 import { sparseManifest } from "../support/sparse.ts";
 
 /** A template or a snapshot. */
@@ -76,10 +77,7 @@ async function listTemplates(daemon: TestDaemon): Promise<SeenTemplate[]> {
 
 async function listFiles(daemon: TestDaemon): Promise<string[]> {
   const { dataDir } = daemon;
-  const work = await readdir(join(dataDir, "work"), { withFileTypes: true, recursive: true });
-  const files = work
-    .filter((entry) => !entry.isDirectory())
-    .map((entry) => relative(dataDir, join(entry.parentPath, entry.name)));
+  const files = listLiveNames(join(dataDir, "work")).map((name) => `work/${name}`);
   for (const folder of FOLDERS) {
     files.push(...(await daemon.names(folder)).map((name) => `${folder}/${name}`));
   }

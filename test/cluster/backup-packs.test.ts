@@ -1,6 +1,6 @@
 /** Backs up a family of packed images and a snapshot from two nodes, and restores them over a crash. */
 import { randomBytes } from "node:crypto";
-import { mkdtemp, readFile, readdir, rm, stat } from "node:fs/promises";
+import { mkdtemp, readFile, rm, stat } from "node:fs/promises";
 import { request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,6 +11,7 @@ import { readManifest } from "../../src/daemon/host/bulk/file-manifest.ts";
 import { waitFor, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { runShell } from "../support/guest-shell.ts";
+import { listLiveNames } from "../support/live-files.ts";
 import { measurePacks } from "../support/packs.ts";
 import { change, grow, runs } from "../support/recovery.ts";
 
@@ -104,7 +105,7 @@ it("keeps nothing of a restore that crashes, and then restores straight into pac
   await waitFor("the collection", () => packBytes(node) === 0);
 
   await cli(node, "restore", join(dir, "all"), "--detach");
-  const names = await readdir(join(node.dataDir, "artifacts/sha256"), { recursive: true });
+  const names = listLiveNames(join(node.dataDir, "artifacts/sha256"));
   expect(names.filter((name) => name.endsWith(".ext4"))).toEqual([]);
   expect(packBytes(node)).toBeLessThan(1.1 * packBytes(holder));
   await waitFor("the restore", async () => (await node.get("/v1/restore"))["waiting"] === 0);

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { readVmRecord } from "../../src/daemon/runtime/vm/folders/vm-folder.ts";
 import { waitFor } from "../support/daemon.ts";
+import { listLiveNames } from "../support/live-files.ts";
 import { getStatus } from "./setup/sleep-node.ts";
 import {
   cli,
@@ -153,10 +154,8 @@ test("a volume has one writer among all workers, and its layers are merged in th
   await cli("volume", "create", "data", "--size", "64MiB");
   await runThree();
   const volumes = [{ name: "data", path: "/data" }];
-  const countLayers = async () =>
-    (await readdir(join(daemon.dataDir, "volumes"), { recursive: true })).filter((name) =>
-      name.endsWith(".layer"),
-    ).length;
+  const countLayers = () =>
+    listLiveNames(join(daemon.dataDir, "volumes")).filter((name) => name.endsWith(".layer")).length;
   for (let round = 0; round < 3; round++) {
     await run(`writer-${round}`, { volumes });
     await sh(`writer-${round}`, `echo ${round} >>/data/rounds`);
@@ -165,7 +164,7 @@ test("a volume has one writer among all workers, and its layers are merged in th
       await cli("volume", "snapshot", "create", "data", copy);
       await cli("volume", "snapshot", "delete", "data", copy);
     }
-    await waitFor("the merges", async () => (await countLayers()) < 5);
+    await waitFor("the merges", () => countLayers() < 5);
     if (round === 1) await crashWorkers();
     await sh(`writer-${round}`, "sync");
     await cli("sandbox", "delete", `writer-${round}`);

@@ -1,10 +1,10 @@
 /** The end of a sequence: everything is deleted, and files, processes and rows must be gone. */
-import { statSync } from "node:fs";
-import { cp, readdir, readFile, rm } from "node:fs/promises";
-import { basename, join, relative } from "node:path";
+import { cp, readFile, rm } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import { FACT_KINDS, RECORD_KINDS, type LocalTableName } from "../../src/domain/index.ts";
 import { openCatalog } from "../../src/storage/index.ts";
 import { processesBelow } from "../support/daemon.ts";
+import { walkLiveFiles } from "../support/live-files.ts";
 import { realClock, recordedLog } from "../support/storage.ts";
 import type { Cluster } from "./cluster.ts";
 import { awaitAgreement } from "./finding.ts";
@@ -101,19 +101,13 @@ export async function readRemains({ daemons, dir, buildBases }: Cluster): Promis
   const remains: string[] = [];
   for (const [node, { dataDir }] of daemons) {
     const found = await readRows(dataDir, join(dir, "catalog"));
-    const entries = await readdir(dataDir, { recursive: true, withFileTypes: true });
-    const files = entries
-      .filter((entry) => !entry.isDirectory())
-      .map(({ parentPath, name }) => {
-        const path = join(parentPath, name);
-        // The MACs of a layer are named by its inode, and stay as long as that layer.
-        const isMacs = basename(parentPath) === "layer-macs";
-        return {
-          name: relative(dataDir, path),
-          isStored: isMacs || basename(parentPath) === "content",
-          inode: isMacs ? parseInt(name, 10) : statSync(path, { throwIfNoEntry: false })?.ino,
-        };
-      });
+    const files = Array.from(walkLiveFiles(dataDir), ({ name, stats }) => {
+      const folder = basename(dirname(name));
+      // The MACs of a layer are named by its inode, and stay as long as that layer.
+      const isMacs = folder === "layer-macs";
+      const inode = isMacs ? parseInt(basename(name), 10) : stats.ino;
+      return { name, isStored: isMacs || folder === "content", inode };
+    });
     // Stored content with a lease is judged by the name of that lease.
     const leased = new Set(files.flatMap(({ isStored, inode }) => (isStored ? [] : inode)));
     for (const { name, isStored, inode } of files)

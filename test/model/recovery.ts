@@ -1,7 +1,7 @@
 /** The rule that deleting leads from any state back to a working node, or below a quota. */
-import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { StorageList, VolumeInfo } from "../../src/domain/index.ts";
+import { sumAllocated, walkLiveFiles } from "../support/live-files.ts";
 import { awaitAgreement } from "./finding.ts";
 import { runScript } from "./guests.ts";
 import { deleteLargeFiles, listPlaces, listUndeleted } from "./large-files.ts";
@@ -36,11 +36,8 @@ export const MIN_QUOTA_MIB = 16;
 const collectGarbage = ({ cluster }: Runner) => cluster.api(NODES[0]).send("POST /v1/gc");
 
 function measureDiskFiles(dir: string): number {
-  const paths = readdirSync(dir, { recursive: true, encoding: "utf8" });
-  const files = paths.filter((path) => /(^|\/)disk\//.test(path));
-  const found = files.map((path) => statSync(join(dir, path)));
-  const blocksByInode = new Map(found.map(({ ino, blocks }) => [ino, blocks]));
-  return [...blocksByInode.values()].reduce((mib, blocks) => mib + (blocks * 512) / MIB, 0);
+  const files = [...walkLiveFiles(dir)].filter(({ name }) => /(^|\/)disk\//.test(name));
+  return sumAllocated(files) / MIB;
 }
 
 /**

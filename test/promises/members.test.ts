@@ -16,7 +16,7 @@ type Members = readonly [TestDaemon, TestDaemon, TestDaemon];
 async function startMembers(release: Release, firstPort: number) {
   const dir = await mkdtemp(join(tmpdir(), "tc-members-"));
   await unpackReleased(release, "three", dir);
-  const files = await filesBelow(dir);
+  const files = filesBelow(dir);
   const loopback = await PrivateLoopback.create();
   const member = (name: string, port: number) => {
     const listen = ["--p2p-listen", `/ip4/127.0.0.1/tcp/${port}`, "--swarm-port", "off"];
@@ -57,7 +57,7 @@ async function expectCompleteCluster(cluster: Awaited<ReturnType<typeof startMem
     expect(await node.items("/v1/templates")).toHaveLength(then["templates"]!.length);
     expect((await node.request("POST", "/v1/gc")).status).toBe(200);
   }
-  expect(await filesBelow(dir)).toEqual(expect.arrayContaining(files));
+  expect(filesBelow(dir)).toEqual(expect.arrayContaining(files));
   const { template_id } = then["templates"]!.find(({ status }) => status === "READY")!;
   expect((await nodes[0].request("PUT", "/v1/tags/next", { template_id })).status).toBe(200);
 }

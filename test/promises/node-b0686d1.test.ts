@@ -27,7 +27,7 @@ beforeAll(async () => {
   // The guests' memory was saved under emulation, so KVM cannot run it.
   flags.push("--accelerator", "emulation");
   const dataDir = join(dir, "alone");
-  files = await filesBelow(dataDir);
+  files = filesBelow(dataDir);
   daemon = await guestDaemon(flags, { dataDir });
   await skipTrial(dataDir, guest.dir);
   await daemon.start();
@@ -48,7 +48,7 @@ it("still has every record and file unchanged, also after a garbage collection",
   expect((await daemon.request("POST", "/v1/gc")).status).toBe(200);
   expect((await daemon.request("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
   await expectAll();
-  expect(await filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(files));
+  expect(filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(files));
 });
 
 it("starts a sandbox from an old snapshot, with its memory", async () => {

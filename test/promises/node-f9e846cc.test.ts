@@ -31,7 +31,7 @@ it("still has every record and file unchanged, also after a garbage collection",
   expect((await daemon.request("POST", "/v1/gc")).status).toBe(200);
   expect((await daemon.request("POST", "/v1/compat/rescan", { all_nodes: true })).status).toBe(200);
   await expectAll();
-  expect(await filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(node.files));
+  expect(filesBelow(daemon.dataDir)).toEqual(expect.arrayContaining(node.files));
 });
 
 it("accepts the active tokens within their roles, and no request without one", async () => {

@@ -12,7 +12,7 @@ export async function startReleasedNode() {
   const dir = await mkdtemp(join(tmpdir(), "tc-released-"));
   await unpackReleased("f9e846cc", "alone", dir);
   const dataDir = join(dir, "alone");
-  const files = await filesBelow(dataDir);
+  const files = filesBelow(dataDir);
   const loopback = await PrivateLoopback.create();
   const flags = ["--node-id", "alone", "--orphan-grace", "1s"];
   // The guests' memory was saved under emulation, so KVM cannot run it.

@@ -4,7 +4,7 @@
  */
 import { hash } from "node:crypto";
 import { readFile, readdir, readlink } from "node:fs/promises";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import {
   chunkHash,
   decodeChunkManifest,
@@ -13,17 +13,16 @@ import {
 } from "../../src/domain/index.ts";
 import { ChunkReader } from "../../src/formats/packs/chunk-reader.ts";
 import { processesBelow, type TestDaemon } from "./daemon.ts";
+import { listLiveNames } from "./live-files.ts";
 import { sparseManifest } from "./sparse.ts";
 
 /** The daemon tries now and then whether it can write, with a file that exists for a moment. */
 const isTrial = (name: string) => /^\.trial-\d+$/.test(name);
 
-async function filesBelow(dir: string): Promise<string[]> {
-  const entries = await readdir(dir, { withFileTypes: true, recursive: true }).catch(() => []);
-  return entries
-    .filter((e) => !e.isDirectory() && !isTrial(e.name))
-    .map((e) => join(e.parentPath, e.name));
-}
+const filesBelow = (dir: string) =>
+  listLiveNames(dir)
+    .filter((name) => !isTrial(basename(name)))
+    .map((name) => join(dir, name));
 
 export async function brokenChunks(dir: string, hex: string): Promise<string[]> {
   const bytes = await readFile(join(dir, "held", hex));
@@ -42,7 +41,7 @@ export async function brokenChunks(dir: string, hex: string): Promise<string[]> 
 async function brokenArtifacts(dataDir: string): Promise<string[]> {
   const problems: string[] = [];
   for (const folder of ["staging", "damaged"]) {
-    for (const path of await filesBelow(join(dataDir, "artifacts", folder))) {
+    for (const path of filesBelow(join(dataDir, "artifacts", folder))) {
       problems.push(`${path} is left over`);
     }
   }
@@ -78,7 +77,7 @@ async function brokenArtifacts(dataDir: string): Promise<string[]> {
 export async function leftovers(daemon: TestDaemon): Promise<string[]> {
   const { dataDir } = daemon;
   const problems = await brokenArtifacts(dataDir);
-  for (const path of await filesBelow(join(dataDir, "work"))) problems.push(`${path} is left over`);
+  for (const path of filesBelow(join(dataDir, "work"))) problems.push(`${path} is left over`);
   for (const name of await daemon.names("work")) {
     if (name !== "artifacts" && !isTrial(name)) problems.push(`work/${name} is left over`);
   }

@@ -1,10 +1,11 @@
 /** Data that the released commits wrote, and what their API listed about it. */
 import { readFileSync } from "node:fs";
-import { readdir, rm, stat } from "node:fs/promises";
-import { join, relative } from "node:path";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { execa } from "execa";
 import { RELEASES, type Release } from "../../scripts/lib/released.mjs";
 import type { Row } from "./daemon.ts";
+import { walkLiveFiles } from "./live-files.ts";
 
 export const listReleasesSince = (first: Release): Release[] =>
   RELEASES.slice(RELEASES.indexOf(first));
@@ -106,15 +107,14 @@ const ID_FIELDS = [
   "artifact_id",
 ];
 
+const KEPT_FOLDERS = /(^|\/)(artifacts|templates|snapshots)\//;
+
 /** Lists paths and sizes of the files of artifacts, templates and snapshots. */
-export async function filesBelow(dir: string): Promise<string[]> {
-  const entries = await readdir(dir, { recursive: true, withFileTypes: true });
-  const kept = entries.filter((entry) => {
-    return entry.isFile() && /\/(artifacts|templates|snapshots)\//.test(`${entry.parentPath}/`);
-  });
-  const lines = kept.map(async ({ parentPath, name }) => {
-    const path = join(parentPath, name);
-    return `${relative(dir, path)} ${(await stat(path)).size}`;
-  });
-  return (await Promise.all(lines)).sort();
+export function filesBelow(dir: string): string[] {
+  const lines = [...walkLiveFiles(dir)]
+    .filter(({ name, stats }) => stats.isFile() && KEPT_FOLDERS.test(name))
+    .map(({ name, stats }) => `${name} ${stats.size}`);
+  // An empty list would be contained in every later list.
+  if (lines.length === 0) throw new Error(`${dir} has no artifacts, templates or snapshots`);
+  return lines;
 }

@@ -1,8 +1,7 @@
 /** Compares the disk space that a real boot takes with the space that it has reserved. */
-import { readdirSync, statSync } from "node:fs";
-import { join } from "node:path";
 import { expect, test } from "vitest";
 import type { WithSpace } from "../../../src/domain/index.ts";
+import { sumAllocated, walkLiveFiles } from "../../support/live-files.ts";
 import { shareGuests } from "./guests.ts";
 
 const SAMPLE_MS = 20;
@@ -10,19 +9,7 @@ const SAMPLE_MS = 20;
 const on = shareGuests();
 const { probe: _probe, ...plain } = on.guest;
 
-/** A file with several links counts once. Returns 0 if a folder disappears meanwhile. */
-function measureData(): number {
-  try {
-    const files = readdirSync(on.dataDir, { recursive: true, encoding: "utf8" })
-      .map((name) => statSync(join(on.dataDir, name), { throwIfNoEntry: false }))
-      .filter((file) => file !== undefined);
-    const blocks = new Map(files.map((file) => [file.ino, file.blocks]));
-    return [...blocks.values()].reduce((sum, count) => sum + count * 512, 0);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === "ENOENT") return 0;
-    throw error;
-  }
-}
+const measureData = () => sumAllocated(walkLiveFiles(on.dataDir));
 
 test.each([
   { kind: "base snapshot", guest: plain, memoryMib: 128, usesBase: true },
