@@ -35,13 +35,18 @@ afterAll(async () => {
 type Send = (url: string, options: object) => Promise<{ data?: unknown; error?: unknown }>;
 type ApiResponse = Received & { readonly bytes: Buffer; readonly data: unknown };
 
+/** The first event of a process, of the event stream, and of a folder's watch. */
+const FIRST_EVENT = /"started"|event: hello\n.*\n\n|^\{\}\n/s;
+
 /** Reads a response, or the first part of one that does not end. */
 async function read(response: Response, isEndless: boolean): Promise<Buffer> {
   if (!isEndless) return Buffer.from(await response.arrayBuffer());
   const reader = response.body!.getReader();
   let text = "";
-  while (!/"started"|event: hello\n.*\n\n/s.test(text)) {
-    text += Buffer.from((await reader.read()).value ?? []).toString();
+  while (!FIRST_EVENT.test(text)) {
+    const { done, value } = await reader.read();
+    if (done) return Buffer.from(text);
+    text += Buffer.from(value).toString();
   }
   await reader.cancel();
   return Buffer.from(text.slice(0, text.lastIndexOf("\n") + 1));
