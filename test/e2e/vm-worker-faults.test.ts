@@ -9,7 +9,7 @@ import { listLiveNames } from "../support/live-files.ts";
 import { getStatus } from "./setup/sleep-node.ts";
 import {
   cli,
-  crashAfterRename,
+  crashAfterCreating,
   crashWorkers,
   daemon,
   get,
@@ -89,17 +89,17 @@ test("a death during pauses, resumes or forks leaves each sandbox whole, and no 
 test("a pause, resume or sleep that is complete on the disk succeeds although its worker dies", async () => {
   await run("one", { delete_when: "stopped" });
   await sh("one", "echo one | tee /dev/shm/word >/word");
-  const paused = await crashAfterRename(/one\/paused$/, () => post("/one/pause"));
+  const paused = await crashAfterCreating(/one\/paused$/, () => post("/one/pause"));
   expect(paused["status"]).toBe("PAUSED");
   // Between the two renames of the swap, the sandbox has no folder.
   for (const step of [/\.gone-one$/, /sandboxes\/one$/]) {
-    expect(await crashAfterRename(step, () => post("/one/resume"))).toMatchObject({
+    expect(await crashAfterCreating(step, () => post("/one/resume"))).toMatchObject({
       status: "RUNNING",
     });
     expect(await sh("one", "cat /dev/shm/word /word")).toBe("one\none\n");
     await post("/one/pause");
   }
-  const sleeper = await crashAfterRename(/two\/paused$/, () => run("two", { sleep_after_s: 1 }));
+  const sleeper = await crashAfterCreating(/two\/paused$/, () => run("two", { sleep_after_s: 1 }));
   await waitFor("the sleep", async () => "asleep_since" in (await get("two")));
   expect(await getStatus(sleeper)).toBe(200);
 });
@@ -115,7 +115,7 @@ test("a start from the disk that a death interrupts leaves the sandbox whole, wi
     [["pause", "--no-memory"], "resume"],
   ] as const) {
     await cli("sandbox", ...end, "one");
-    const started = await crashAfterRename(/sandboxes\/one$/, () => post(`/one/${begin}`));
+    const started = await crashAfterCreating(/sandboxes\/one$/, () => post(`/one/${begin}`));
     expect(started["status"]).toBe("RUNNING");
     expect(await sh("one", "cat /word /data/word")).toBe("disk\nvolume\n");
   }
@@ -150,12 +150,16 @@ test("a start that a death interrupts is undone, and frees its id and its turn",
   }
 });
 
+/** Counts the layers of a volume, and those in temporary images beside the volume. */
+const countLayers = (volume: string) =>
+  listLiveNames(join(daemon.dataDir, "volumes")).filter(
+    (name) => name.startsWith(`${volume}.`) && name.endsWith(".layer"),
+  ).length;
+
 test("a volume has one writer among all workers, and its layers are merged in the writer's", async () => {
   await cli("volume", "create", "data", "--size", "64MiB");
   await runThree();
   const volumes = [{ name: "data", path: "/data" }];
-  const countLayers = () =>
-    listLiveNames(join(daemon.dataDir, "volumes")).filter((name) => name.endsWith(".layer")).length;
   for (let round = 0; round < 3; round++) {
     await run(`writer-${round}`, { volumes });
     await sh(`writer-${round}`, `echo ${round} >>/data/rounds`);
@@ -164,7 +168,7 @@ test("a volume has one writer among all workers, and its layers are merged in th
       await cli("volume", "snapshot", "create", "data", copy);
       await cli("volume", "snapshot", "delete", "data", copy);
     }
-    await waitFor("the merges", () => countLayers() < 5);
+    await waitFor("the merges", () => countLayers("data") < 4);
     if (round === 1) await crashWorkers();
     await sh(`writer-${round}`, "sync");
     await cli("sandbox", "delete", `writer-${round}`);
@@ -173,6 +177,21 @@ test("a volume has one writer among all workers, and its layers are merged in th
   await run("reader", { volumes });
   expect(await sh("reader", "cat /data/rounds")).toBe("0\n1\n2\n");
   expect(daemon.output).not.toContain("a sandbox is starting with it");
+});
+
+test("a death during a volume's merge leaves no temporary image beside the volume", async () => {
+  await cli("volume", "create", "merged", "--size", "64MiB");
+  await run("one", { volumes: [{ name: "merged", path: "/data" }] });
+  // The third snapshot makes the fourth layer, and the merge links the layers into a temporary image.
+  await crashAfterCreating(/volumes\/merged\.ext4\.(?!layers)/, async () => {
+    for (const copy of ["a", "b", "c"]) {
+      await sh("one", `echo ${copy} >>/data/words`);
+      await cli("volume", "snapshot", "create", "merged", copy);
+      await cli("volume", "snapshot", "delete", "merged", copy);
+    }
+  });
+  await waitFor("the repeated merge and the removal", () => countLayers("merged") === 1);
+  expect(await sh("one", "cat /data/words")).toBe("a\nb\nc\n");
 });
 
 test("a death cuts the download that a worker writes, and ends a command's events with the reason", async () => {

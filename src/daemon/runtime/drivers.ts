@@ -63,6 +63,8 @@ export interface DriverOptions extends Pick<
   readonly templatesDir: string;
   /** Folder of the snapshots that builds keep. */
   readonly buildsDir?: string;
+  /** The folders of the images of volumes and of their snapshots. */
+  readonly volumeDirs?: readonly string[];
   readonly clock: Clock;
   readonly random: Random;
   readonly log: Log;

@@ -175,6 +175,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     sandboxesDir,
     templatesDir,
     buildsDir: state.dirs.builds,
+    volumeDirs: [state.dirs.volumes, state.dirs["volume-snapshots"]],
     clock,
     random,
     log: log.child({ module: "runtime" }),

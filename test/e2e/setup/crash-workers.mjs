@@ -1,5 +1,5 @@
 // Loaded into each thread of a daemon. It ends VM workers by an uncaught error: all at SIGALRM, or
-// the next worker that renames something to a path which matches the pattern in CRASH_FILE.
+// the next worker that renames or links a file to a path which matches the pattern in CRASH_FILE.
 import fs from "node:fs";
 import { BroadcastChannel, isMainThread, workerData } from "node:worker_threads";
 
@@ -15,11 +15,11 @@ if (isMainThread || isVmWorker) {
   else channel.onmessage = crash;
 }
 
-if (isVmWorker) {
-  const { rename } = fs.promises;
+for (const name of isVmWorker ? ["rename", "link"] : []) {
+  const original = fs.promises[name];
   const file = process.env.CRASH_FILE;
-  fs.promises.rename = async (from, to) => {
-    await rename(from, to);
+  fs.promises[name] = async (from, to) => {
+    await original(from, to);
     if (!fs.existsSync(file) || !new RegExp(fs.readFileSync(file, "utf8")).test(to)) return;
     fs.rmSync(file);
     await new Promise(() => setImmediate(crash));

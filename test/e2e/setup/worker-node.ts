@@ -66,8 +66,8 @@ export async function crashWorkers(): Promise<void> {
   await waitFor("the workers' ends", () => countDeaths() >= before + 3);
 }
 
-/** Runs work during which a worker dies, right after it has renamed something to such a path. */
-export async function crashAfterRename<T>(to: RegExp, work: () => Promise<T>): Promise<T> {
+/** Runs work during which a worker dies, right after it has renamed or linked a file to such a path. */
+export async function crashAfterCreating<T>(to: RegExp, work: () => Promise<T>): Promise<T> {
   const before = countDeaths();
   await writeFile(CRASH_FILE, to.source);
   const result = await work();

@@ -22,6 +22,7 @@ import { describeLayers, parseLayers } from "./disk-transfer.ts";
 import { FileReader } from "./file-reader.ts";
 import { layerName } from "./layer-file.ts";
 import { LayeredDisks } from "./layered-disks.ts";
+import { scratchImage } from "./scratch-images.ts";
 import { readSuperblock } from "./superblock.ts";
 
 interface FileSystem {
@@ -34,10 +35,6 @@ export const volumeDisk = (path: string): DiskLocation => ({
   dir: path + LAYERS_SUFFIX,
   flatFiles: [{ path, kind: "raw" }],
 });
-
-/** Returns the path for a temporary image beside a volume. The daemon's next start removes it. */
-export const scratchImage = (disks: LayeredDisks, path: string): string =>
-  `${path}.${disks.newId()}`;
 
 async function exportImage(disks: LayeredDisks, path: string, { signal }: ExportOptions) {
   const [source, scratch] = [volumeDisk(path), scratchImage(disks, path)];

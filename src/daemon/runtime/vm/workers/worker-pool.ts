@@ -12,6 +12,7 @@ import {
 import type { FileContentStore } from "../../../../storage/index.ts";
 import type { Remote } from "../../../../system/threads/remote.ts";
 import type { LayeredDisks } from "../../disk/layered-disks.ts";
+import { removeAbandonedImages } from "../../disk/scratch-images.ts";
 import type { NodeLocks } from "../../disk/shared-locks.ts";
 import { DigestCache } from "../../memory/digest-cache.ts";
 import { endLeftovers } from "../folders/leftovers.ts";
@@ -37,6 +38,8 @@ export interface WorkerPoolDeps {
   readonly templatesDir: string;
   /** Folder of snapshots that belong to no template. */
   readonly buildsDir?: string;
+  /** The folders of the images of volumes and of their snapshots. */
+  readonly volumeDirs?: readonly string[];
   /** The data directory. The hypervisor may run VMs in its subfolder `work`. */
   readonly stateDir: string;
   readonly clock: Clock;
@@ -138,20 +141,22 @@ export class WorkerPool {
 
   /** Implements `RuntimeDriver.reap`. @param isKnown for a name in the sandboxes' folder, which stays */
   async reap(isKnown: (sandboxId: string) => boolean): Promise<readonly number[]> {
-    const { sandboxesDir, stateDir } = this.#deps;
+    const { sandboxesDir, stateDir, volumeDirs = [], layeredDisks } = this.#deps;
     const bases = await foldersIn(join(sandboxesDir, BASES_FOLDER)).catch(() => []);
     if (bases.length > 0) await this.useAny(({ driver }) => driver.collectBases());
     const living = new Set((await this.list(({ list }) => list())).map((one) => one.sandboxId));
     const isInUse = async (dir: string, pid?: number): Promise<boolean> =>
       this.#host.isTrialFolder(dir) ||
       (await this.useAll(({ driver }) => driver.isInUse(dir, pid))).includes(true);
-    return endLeftovers({
+    const reaped = await endLeftovers({
       ...this.#deps,
       hypervisor: this.#host,
       scratchDir: join(stateDir, "work"),
       isSandbox: (id) => isKnown(id) || living.has(id),
       isInUse,
     });
+    for (const dir of volumeDirs) await removeAbandonedImages(layeredDisks, dir);
+    return reaped;
   }
 
   async close(options: { keepSandboxes: boolean }): Promise<void> {
