@@ -12,6 +12,7 @@ import {
   AppError,
   sandboxKeys,
   type ChangeEvent,
+  type NodeFact,
   type SandboxInfo,
   type VolumeInfo,
 } from "../../src/domain/index.ts";
@@ -37,8 +38,12 @@ export class InventoryNet {
   readonly clock = { ...manualClock(), monotonic: (): number => this.clock.time, time: 1.8e12 };
   /** These nodes respond to claims as 0.4.0 does. */
   readonly released = new Set<string>();
+  /** These nodes count as healthy, even for a node that cannot reach them. */
+  readonly healthy = new Set<string>();
   /** Requests between members, and the bytes of their responses. */
   readonly traffic = { requests: 0, bytes: 0 };
+  /** Runs whenever a request waits for a name. */
+  duringWait: (() => Promise<void>) | undefined;
   #names: readonly string[] = [];
   readonly #nodes = new Map<string, NetNode>();
   readonly #handlers = new Map<string, Handler>();
@@ -125,15 +130,18 @@ export class InventoryNet {
     const sleep = async (ms: number, { signal }: { signal?: AbortSignal } = {}) => {
       signal?.throwIfAborted();
       await new Promise(setImmediate);
+      await this.duringWait?.();
       this.clock.time += ms;
     };
+    const findNode = (id: string) =>
+      this.healthy.has(id) ? ({ node_id: id, healthy: true } as NodeFact) : undefined;
     const volumes: VolumeInfo[] = [];
     const rpc = createSandboxRpc({
       transport: this.#transport(self),
       members,
       inventory,
       clock: { ...clock, sleep },
-      nodes: { get: () => undefined, all: () => [] },
+      nodes: { get: findNode, all: () => [] },
       records: { get: () => undefined },
       sandboxes: {
         list: (ids = [...rows.keys()]) => ids.flatMap((id) => rows.get(id) ?? []),

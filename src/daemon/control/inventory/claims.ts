@@ -33,6 +33,8 @@ export type Claimant = z.infer<typeof claimantSchema>;
 
 /** Time for which another node's claim is remembered, unless its object appears earlier. */
 const GRANTED_MS = 10_000;
+/** Time in which the deletion of an object behind a broken link reaches every member. */
+const RELAY_MS = 1_000;
 /** Nothing reports the end of another node's claim, so a waiting request polls. */
 const RETRY = { firstMs: 20, maxMs: 500 };
 
@@ -93,11 +95,13 @@ export class Claims {
   async hold<T>(claim: Claim, work: () => Promise<T>): Promise<T> {
     if (claim.keys.length === 0) return work();
     const { clock, nodes } = this.#deps;
-    const deadlineMs = clock.monotonic() + LIMITS.nameWaitMs;
+    const beganMs = clock.monotonic();
+    const deadlineMs = beganMs + LIMITS.nameWaitMs;
     const unresolved = new Map<string, Claimant>();
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#attempt(claim, work, unresolved);
+        const mayMissDeletion = clock.monotonic() - beganMs < RELAY_MS;
+        return await this.#attempt(claim, work, unresolved, mayMissDeletion);
       } catch (error) {
         if (!isCreationInProgress(error)) throw error;
         const isDown = nodes.get(String(error.meta["node_id"]))?.healthy === false;
@@ -146,13 +150,19 @@ export class Claims {
   /**
    * @param unresolved by node, the claims of earlier attempts whose outcome is unknown. They still
    * count when the members have forgotten them: their node may be at work behind a broken link.
+   * @param mayMissDeletion a deletion that has preceded the request may still be on its way here.
+   * So an object on a node that is up but does not respond only makes the request wait.
    */
   async #attempt<T>(
     { keys, send, keepUntil }: Claim,
     work: () => Promise<T>,
     unresolved: Map<string, Claimant>,
+    mayMissDeletion: boolean,
   ): Promise<T> {
-    const { self } = this.#deps.members;
+    const { members, nodes } = this.#deps;
+    const { self } = members;
+    const isDoubtful = (one: Claimant): boolean =>
+      mayMissDeletion && isSettled(one) && nodes.get(one.node_id)?.healthy === true;
     const here = keys.flatMap(this.list).filter(({ node_id }) => node_id === self);
     this.#assertFree({ here });
     const claim: OwnClaim = { isDecided: false };
@@ -162,9 +172,13 @@ export class Claims {
       const { confirmed, reported, silent } = await this.#askAll(send);
       const up = claim.lostTo === undefined ? confirmed : [...confirmed, claim.lostTo];
       const known = [...reported, ...keys.flatMap(this.list), ...unresolved.values()];
-      const down = known.filter(({ node_id }) => silent.has(node_id));
+      const unconfirmed = known.filter(({ node_id }) => silent.has(node_id));
+      const down = unconfirmed.map((one) =>
+        isDoubtful(one) ? toPending(one.key, one.node_id) : one,
+      );
       unresolved.clear();
-      for (const one of [...up, ...down]) unresolved.set(one.node_id, one);
+      for (const one of [...up, ...unconfirmed.filter((other) => !isDoubtful(other))])
+        unresolved.set(one.node_id, one);
       this.#assertFree({ up, down });
       claim.isDecided = true;
       const result = await work();

@@ -105,6 +105,25 @@ describe("an id or name", () => {
     expect(await outcomes(starts)).toEqual([true, false]);
   });
 
+  it("is free right after a deletion behind a broken link, and taken without that deletion", async () => {
+    const net = await InventoryNet.make("a", "b", "c");
+    await net.node("a").start({ sandbox_id: "web" });
+    await net.gossip();
+    net.healthy.add("a");
+    net.cut("a", "b");
+    const start = () => net.node("b").start({ sandbox_id: "web" });
+    await expect(start()).rejects.toMatchObject(taken);
+
+    net.node("a").remove("web");
+    // The deletion arrives late, as it does through a third member.
+    net.duringWait = async () => {
+      net.heal();
+      await net.gossip();
+      net.cut("a", "b");
+    };
+    expect(await start()).toMatchObject({ node_id: "b" });
+  });
+
   it("is free when its node has deleted the sandbox before it went down", async () => {
     const net = await InventoryNet.make("a", "b");
     await net.node("a").start({ sandbox_id: "web" });
