@@ -114,6 +114,7 @@ export async function startWorkers(
     queues.every("inventory", RESYNC_MS, () => state.inventory.reconcile()),
     queues.every("move-cleanup", RESYNC_MS, () => moves.sweep()),
     queues.every("retention", 60_000, () => control.retention.pass()),
+    queues.every("old-ended-sandboxes", 60_000, () => sandboxes.trimEnded()),
     queues.every("old-jobs", 60_000, () => trimJobs(records)),
     queues.every("old-job-logs", 60_000, async () => {
       await state.jobLog.dropForgotten();

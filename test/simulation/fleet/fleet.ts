@@ -18,6 +18,8 @@ export class Fleet {
   working: readonly FleetNode[] = [];
   /** The time of the latest loss of each host. */
   readonly lostAt = new Map<string, number>();
+  /** The time of the latest return of each host. */
+  readonly returnedAt = new Map<string, number>();
   readonly #sim: Simulation;
 
   constructor(sim: Simulation, acceptsSandboxLoss: boolean) {
@@ -83,6 +85,7 @@ export class Fleet {
     this.world.count(
       node.name in this.config.members ? "returns of members" : "returns after a removal",
     );
+    this.returnedAt.set(node.name, this.world.now);
     this.working = [...this.working, node];
     this.reconnect(node);
     await this.awaitAgreement();

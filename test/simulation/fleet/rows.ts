@@ -10,6 +10,8 @@ import type { FleetNode } from "./node.ts";
 const TOMBSTONE_MS = LIMITS.tombstoneAgeMs + 4 * DAY_MS;
 /** The life of an object, the wait for a host that may bring it back, and its tombstone. */
 const ROW_MS = 4 * DAY_MS + LIMITS.deletionKeptMs + TOMBSTONE_MS;
+/** The record of a deleted sandbox waits for no other host. */
+const ENDED_MS = LIMITS.endedSandboxMs + DAY_MS;
 
 /** Rows that may stay for ever. */
 const LASTING = [
@@ -42,6 +44,11 @@ function* listRows({ disk }: FleetNode): Generator<Row> {
   for (const [key, value] of disk.rows.local) yield { key: key.replaceAll("\0", "/"), value };
 }
 
+function findMaxAgeMs({ key, value }: Row): number {
+  if (value === undefined) return TOMBSTONE_MS;
+  return key.startsWith("setting/ended-sandbox/") ? ENDED_MS : ROW_MS;
+}
+
 /** Also finds the names in peer ids, which have no dash. */
 const findHosts = (text: string): string[] =>
   [...text.matchAll(/host-?(\d{3})/g)].map(([, number]) => `host-${number!}`);
@@ -67,14 +74,20 @@ export class RowCheck {
         const isTombstone = row.value === undefined;
         if (!isTombstone && (LASTING.some((one) => one.test(name)) || this.#servesMember(row)))
           continue;
-        const since = before.get(name) ?? world.now;
+        const since = Math.max(before.get(name) ?? world.now, this.#findLastReturn(row));
         this.#since.set(name, since);
-        if (world.now - since > (isTombstone ? TOMBSTONE_MS : ROW_MS))
-          old.push(`${name} on ${node.name}`);
+        if (world.now - since > findMaxAgeMs(row)) old.push(`${name} on ${node.name}`);
       }
     }
     if (old.length > 0)
       throw new Error(`${old.length} rows do not expire: ${old.slice(0, 5).join(", ")}`);
+  }
+
+  /** A former owner that returns, and is lost before it has dropped its copy, is awaited anew. */
+  #findLastReturn({ key, value }: Row): number {
+    if (!key.includes("cluster/owner-")) return 0;
+    const [stale = ""] = /"stale":\[.*?\]/.exec(JSON.stringify(value ?? null)) ?? [];
+    return Math.max(0, ...findHosts(stale).map((name) => this.#fleet.returnedAt.get(name) ?? 0));
   }
 
   /** A dead member's facts stay as they were, and so do the records of what that member has. */

@@ -450,6 +450,9 @@ export class Sandboxes {
 
   /** Reads the kept log of a deleted sandbox. */
   endedLog = (sandboxId: string): Promise<LogPart> => this.#context.ended.log(sandboxId);
+
+  /** Call this regularly, because a node may go without a deletion for weeks. */
+  trimEnded = (): Promise<void> => this.#context.ended.trim();
   /** Returns the id of this node's sandbox with that id or name, or else the text itself. */
   resolveId = (idOrName: string): string => this.#registry.find(idOrName)?.id ?? idOrName;
   isStopped = (id: string): boolean => this.#registry.find(id)?.row.info.status === "STOPPED";
