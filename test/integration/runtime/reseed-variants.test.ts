@@ -153,7 +153,10 @@ describe("with one processor", () => {
   test("a guest whose agent does not respond is not forked, but can be paused", async () => {
     await on.restore(sandboxId);
     // The agent opens the file itself, and waits for as long as the file system is frozen.
-    const freeze = "fsfreeze --freeze /; (sleep 22; fsfreeze --unfreeze /) >/dev/null 2>&1 &";
+    // The next connection to the guest's web server thaws the file system.
+    const freeze = `count() { awk '/^Tcp: [0-9]/ { print $7 }' /proc/net/snmp; }
+      before=$(count); fsfreeze --freeze /
+      (while [ $(count) = $before ]; do sleep 0.2; done; fsfreeze --unfreeze /) ${QUIET} &`;
     await shell(on.driver, sandboxId, freeze);
     const access = await on.driver.guest(sandboxId);
     access
@@ -164,7 +167,7 @@ describe("with one processor", () => {
     );
     await on.driver.pause({ sandboxId });
     expect(on.log.lines.join("\n")).toContain("a guest is saved while its programs run");
-    await resume(on, sandboxId);
+    await fetchState(await resume(on, sandboxId));
     expect(await shell(on.driver, sandboxId, "echo up")).toBe("up\n");
   });
 });
