@@ -160,11 +160,13 @@ it("binds a step while it runs, steps after a cached step, and a template's boot
     start,
   });
   await Promise.race([second, awaitThrottles(/^templates\//)]);
-  await waitFor("the refusal of the booting guest", async () => {
+  const readJobLog = async () => {
     const [job] = await customer.items("/v1/jobs");
-    const { text } = await operator.send("GET", `/v1/jobs/${String(job?.["job_id"])}/log`);
-    return /known from an earlier build.*booting with.*the project's rules deny/s.test(text);
-  });
+    return (await operator.send("GET", `/v1/jobs/${String(job?.["job_id"])}/log`)).text;
+  };
+  await expect
+    .poll(readJobLog, { timeout: scaled(120_000), interval: 250 })
+    .toMatch(/known from an earlier build.*booting with.*the project's rules deny/s);
   expect(requested.filter((path) => ["/later", "/boot"].includes(path))).toEqual([]);
   await setPolicy(undefined);
   expect(await second).toMatchObject({ status: "READY" });

@@ -72,6 +72,27 @@ it("builds of the same steps succeed at the same time", async () => {
   for (const job of await Promise.all(builds)) expect(job).toMatchObject({ status: "READY" });
 });
 
+it("changed builds use the cached steps, whichever node gets the request", async () => {
+  const { reference: image } = await assembleDemoImage(join(dir, "edited"));
+  const toStep = (command: string) => ({ type: "run", words: ["sh", "-c", command] });
+  // By chance, the five later builds would all reach the first build's node once in 32 runs.
+  for (let version = 0; version < 6; version++) {
+    const node = pair.node(version % 2);
+    const { body } = await node.request("POST", "/v1/templates/build", {
+      stages: [{ image, steps: [toStep("echo slow >/first"), toStep(`echo ${version} >/last`)] }],
+      as_image: true,
+      memory: "128Mi",
+      writable_layer_size: "64Mi",
+    });
+    const jobId = String(body["job_id"]);
+    expect(await node.ended(jobId), JSON.stringify(body)).toMatchObject({ status: "READY" });
+    if (version === 0) continue;
+    await expect
+      .poll(async () => JSON.stringify(await node.request("GET", `/v1/jobs/${jobId}/log`)))
+      .toContain("step 1 and all before it are known from an earlier build");
+  }
+});
+
 it("an upload of E2B's clients reaches the node that gave its address", async () => {
   const [here, there] = [pair.node(0), pair.node(1)];
   const files = `/e2b/templates/tpl-1/files/${"a".repeat(64)}`;

@@ -21,7 +21,6 @@ import {
   mapStages,
   maySee,
   newJobId,
-  newTemplateId,
   normalizeFromImage,
   parseReservedBuild,
   projectField,
@@ -40,6 +39,7 @@ import { pendingJob } from "../jobs/job-record.ts";
 import { toNewTemplate, type TemplateQuota } from "../quotas/template-quota.ts";
 import { describeSource } from "../builds/step-builds.ts";
 import type { SecretKeys } from "../secrets/secret-keys.ts";
+import { type PlacedBuild, newBuildTemplateId } from "./build-placement.ts";
 import { type ImageParentDeps, findGivenImage } from "./image-parents.ts";
 import { toBuiltImage } from "./image-templates.ts";
 import { checkPlatform } from "./platforms.ts";
@@ -101,9 +101,14 @@ async function withStoredRestrictions(
   return packRestrictions(build, rules);
 }
 
-function createJob(deps: BuildRequestDeps, context: CallContext, about: ReservedBuild): JobRecord {
+function createJob(
+  deps: BuildRequestDeps,
+  context: CallContext,
+  about: ReservedBuild,
+  placed: PlacedBuild = about,
+): JobRecord {
   const { nodes, clock, random, jobDeadlineMs } = deps;
-  const templateId = newTemplateId(random);
+  const templateId = newBuildTemplateId(deps, context.caller?.project, placed);
   return pendingJob(
     { node: nodes.self, nowMs: clock.now(), limitMs: jobDeadlineMs },
     {
@@ -124,6 +129,7 @@ function createJob(deps: BuildRequestDeps, context: CallContext, about: Reserved
 /**
  * Creates the job of a build whose steps are still to come, so that its ids are known before. It
  * fails if they don't come within the time of a job.
+ * @param placed decides which node builds, and is not stored
  * @returns the job's id
  * @throws AppError no_quorum
  */
@@ -131,8 +137,9 @@ export async function reserveBuild(
   deps: BuildRequestDeps,
   context: CallContext,
   about: ReservedBuild = {},
+  placed: PlacedBuild = about,
 ): Promise<string> {
-  const job = createJob(deps, context, about);
+  const job = createJob(deps, context, about, placed);
   await deps.records.update("job", job.job_id, () => job, { isNew: true });
   deps.jobLog.append(job.job_id, "info", `requested by ${context.actor}`);
   return job.job_id;
@@ -230,7 +237,7 @@ export async function submitBuild(
   await deps.templateQuota.assertFits(
     toNewTemplate({ project, template_id: job?.template_id ?? context.requestId, request: image }),
   );
-  const jobId = reserved ?? (await reserveBuild(deps, context));
+  const jobId = reserved ?? (await reserveBuild(deps, context, {}, build));
   if (resolved.registry_password !== undefined) {
     const { registry_username: username = "", registry_password: password } = resolved;
     deps.builds.keepCredentials(jobId, { username, password });
