@@ -19,6 +19,7 @@ export interface PackCollectionDeps extends NodeDeps<"queues" | "clock" | "catal
 export function startPackCollection(deps: PackCollectionDeps): WorkQueue {
   const { packed, clock, catalog } = deps;
   let pauseMs = SETTLE_MS;
+  let previousRunMs = 0;
   const plan = () => queue.addAfter(pauseMs);
   const queue: WorkQueue = deps.queues.start({
     name: "chunk-collection",
@@ -34,8 +35,11 @@ export function startPackCollection(deps: PackCollectionDeps): WorkQueue {
       await deps.trimCache();
       const freed = await packed.collect({ signal });
       // Copying is no part of the usual cost.
-      if (freed === 0)
-        pauseMs = Math.max(SETTLE_MS, (clock.monotonic() - began) * PAUSE_PER_RUN_MS);
+      if (freed > 0) return;
+      // A single long run has usually waited for another collection, such as that of `gc`.
+      const runMs = clock.monotonic() - began;
+      pauseMs = Math.max(SETTLE_MS, Math.min(runMs, previousRunMs) * PAUSE_PER_RUN_MS);
+      previousRunMs = runMs;
     },
   });
   return queue;
