@@ -16,16 +16,20 @@ export const STATUS = "templatecenter daemon status";
 export const INSTALL = `install -d -m 750 -o 733 -g 733 ${SYSTEM}
 install -d -m 750 -g 733 /etc/templatecenter`;
 
-/** Mounts the project and Node.js where every user may read them, wherever they are installed. */
+/**
+ * Mounts the project and Node.js where every user may read them, wherever they are installed.
+ * `/etc` is a copy, because an overlay would show later changes of the real folder. The copy leaves
+ * out `/etc/netns`, where other tests add and remove files at any time.
+ */
 const HOST = `umask 022; mount -t tmpfs -o mode=755 host "$DIR"; cd "$DIR"
-mkdir -p etc work lib home/ann home/clone/node_modules
+mkdir -p etc lib home/ann home/clone/node_modules
 cp -r "$BUILD/." "$ROOT/bin" "$ROOT/systemd" home/clone; cp -rL "$GUEST" home/guest; chmod -R a+rX home
 install -D -m 644 "$ROOT/scripts/lib/tools.mjs" home/clone/scripts/lib/tools.mjs
 mount --bind "$ROOT/node_modules" home/clone/node_modules
 touch home/clone/bin/node; mount --bind "$NODE" home/clone/bin/node
-mount -t overlay -o lowerdir=/etc,upperdir=etc,workdir=work etc /etc
-mount -c --bind lib /var/lib; mount -c --rbind home /home
-rm -rf /etc/templatecenter; chown 1000 /home/ann
+find /etc -mindepth 1 -maxdepth 1 ! -name netns ! -name templatecenter -exec cp -a -t etc {} +
+mount -c --bind etc /etc; mount -c --bind lib /var/lib; mount -c --rbind home /home
+chown 1000 /home/ann
 printf '%s:/bin/sh\\n' root:x:0:0::/home/root ann:x:1000:1000::/home/ann \\
   templatecenter:x:733:733::${SYSTEM} > /etc/passwd
 ip link set lo up; echo ready; cat; exit`;
