@@ -1,5 +1,4 @@
 /** A project's policy holds for every way in which a guest comes to run, on three nodes. */
-import { readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { afterEach, expect, it } from "vitest";
 import {
@@ -22,6 +21,7 @@ import {
   tryServer,
 } from "../e2e/setup/restricted-project.ts";
 import { waitFor, type Row } from "../support/daemon.ts";
+import { listLiveNames } from "../support/live-files.ts";
 import { scaled } from "../support/time-scale.ts";
 
 useRestrictedProject(["b", "c"]);
@@ -40,7 +40,7 @@ const move = (id: string, node: string) =>
 /** Reads the throttles of the VM whose folder has this pattern in its path, on any node. */
 async function findThrottles(pattern: RegExp): Promise<string[] | undefined> {
   for (const { dataDir } of Object.values(nodes)) {
-    const paths = await readdir(dataDir, { recursive: true }).catch(() => []);
+    const paths = listLiveNames(dataDir);
     const socket = paths.find((path) => path.endsWith("/qmp.sock") && pattern.test(path));
     if (socket !== undefined)
       return readThrottles(join(dataDir, dirname(socket))).catch(() => undefined);
