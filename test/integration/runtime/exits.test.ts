@@ -1,5 +1,5 @@
 /** Why real guests end, as their driver finds out, also when another one has started them. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
@@ -29,6 +29,7 @@ async function endBy(sandboxId: string, act: (pid: number) => Promise<unknown>) 
   return driver.exitStatus?.(sandboxId);
 }
 
+const kill = async (pid: number) => process.kill(pid, "SIGKILL");
 const sendScript = (sandboxId: string, script: string) => async () => {
   const guest = await on.driver.guest(sandboxId);
   const content = (async function* () {
@@ -51,7 +52,7 @@ const CASES: [string, (id: string) => (pid: number) => Promise<unknown>, Partial
   ],
   [
     "the end of its VM on the host",
-    () => async (pid) => process.kill(pid, "SIGKILL"),
+    () => kill,
     { reason: "killed", detail: "its VM was ended on the host" },
   ],
 ];
@@ -60,6 +61,30 @@ test.each(CASES)("a sandbox ends by %s", async (_what, act, end) => {
   await on.restore("one");
   onTestFinished(() => on.driver.remove("one"));
   expect(await endBy("one", act("one"))).toMatchObject(end);
+});
+
+const listFrozenMarks = (sandboxId: string) =>
+  readdirSync(on.sandboxDir(sandboxId)).filter((name) => name.startsWith("frozen-"));
+
+test("a freeze that comes after the end of its VM leaves no mark", async () => {
+  await on.restore("late");
+  onTestFinished(() => on.driver.remove("late"));
+  await endBy("late", kill);
+  await expect(on.driver.setFrozen!("late", true)).rejects.toThrow();
+  expect(listFrozenMarks("late")).toEqual([]);
+});
+
+test("a freeze during which its VM ends leaves no mark", async () => {
+  await on.restore("stuck");
+  onTestFinished(() => on.driver.remove("stuck"));
+  await endBy("stuck", async (pid) => {
+    process.kill(pid, "SIGSTOP");
+    const freezing = expect(on.driver.setFrozen!("stuck", true)).rejects.toThrow();
+    await expect.poll(() => listFrozenMarks("stuck")).toHaveLength(1);
+    await kill(pid);
+    await freezing;
+  });
+  await expect.poll(() => listFrozenMarks("stuck")).toEqual([]);
 });
 
 test("the kernel would end a guest before the daemon when the host runs out of memory", async () => {

@@ -180,8 +180,8 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
         void readVmRecord(dir).then(async (record) => {
           if (record === undefined) return;
           vms.noteDiskChange(record.sandbox);
-          // A mark that stays applies to no later process.
-          if (record.process.pid === pid && running.health.isFrozen(id))
+          // A freeze may have been under way. A mark that stays applies to no later process.
+          if (record.process.pid === pid)
             await running.health.frozenMarks.delete(dir, record.process).catch(() => undefined);
         });
       };

@@ -4,7 +4,7 @@
  */
 import { readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import type { ProcessId } from "../../../host/process-id.ts";
+import { isAlive, type ProcessId } from "../../../host/process-id.ts";
 import { exists } from "./sandbox-folders.ts";
 
 const PREFIX = "frozen-";
@@ -30,6 +30,8 @@ export class FrozenMarks {
   async add(dir: string, process: ProcessId): Promise<void> {
     const path = toPath(dir, process);
     await writeFile(path, "", { mode: 0o640 }).catch(() => this.#unwritten.add(path));
+    // A process's exit removes its mark, and that may have happened before this write.
+    if (!(await isAlive(process).catch(() => true))) await this.delete(dir, process);
   }
 
   async delete(dir: string, process: ProcessId): Promise<void> {
