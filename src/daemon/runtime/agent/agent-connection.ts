@@ -43,6 +43,8 @@ const FLOOD_PAUSE_MS = 20;
 const BULK_FRAME_BYTES = 4_096;
 /** A pause waits no longer than this for the agent, or for the end of its channel. */
 const HOLD_MS = 5_000;
+/** The first wait for the handshake's response before the agent is woken. Later waits double. */
+const WAKE_MS = 500;
 /** Flag of the sandbox's own command among the processes that were found. */
 export const IS_MAIN = 4;
 /** Flag of a process that was started with `GuestCommand.isMain`. */
@@ -155,6 +157,25 @@ export class AgentConnection implements Sender {
     if (identity !== undefined) this.renew(identity);
     channel.uncork();
     this.#handshakeResponses = identity === undefined ? 1 : 2;
+    this.#wakeUntilReady();
+  }
+
+  /**
+   * An agent whose host has left waits for a signal of new input. It misses the signal if the next
+   * handshake arrives while the agent still handles the hang-up, and only further input wakes it.
+   * Every agent ignores the frame that is sent for this, because no stream has the number 0.
+   */
+  #wakeUntilReady(): void {
+    let timer: ReturnType<Clock["after"]>;
+    const wakeAfter = (ms: number) => {
+      timer = this.clock.after(ms, () => {
+        this.#channel.write(encode(0, REQUEST.forget, 0));
+        wakeAfter(2 * ms);
+      });
+    };
+    wakeAfter(WAKE_MS);
+    const cancel = () => timer.cancel();
+    this.ready.then(cancel, cancel);
   }
 
   #listen(channel: Duplex): void {

@@ -11,6 +11,7 @@ import {
 import { AgentConnection } from "../../../../../src/daemon/runtime/agent/agent-connection.ts";
 import { createReseed } from "../../../../../src/daemon/runtime/agent/identity.ts";
 import { realClock } from "../../../../support/real-clock.ts";
+import { steppedClock } from "../../../../support/stepped-clock.ts";
 
 const SESSION = Buffer.alloc(8, 7);
 const random = { bytes: (length: number) => new Uint8Array(length).fill(7), uuid: () => "" };
@@ -190,6 +191,32 @@ test.each([
   await connection.ready;
   expect(written.filter((bytes) => bytes.equals(MARK))).toHaveLength(marks);
 });
+
+test.each(["responds", "hangs up"])(
+  "an agent that has missed the handshake gets further input until it %s",
+  async (end) => {
+    const written: Buffer[] = [];
+    const guest = new Duplex({
+      read: () => undefined,
+      write(bytes: Buffer, _encoding, done) {
+        written.push(bytes);
+        done();
+      },
+    });
+    const clock = steppedClock();
+    const connection = new AgentConnection(guest, { clock, random, onLog: () => undefined });
+    const ignored = frame(REQUEST.forget, 0, Buffer.alloc(0));
+    written.length = 0;
+    clock.advance(1_500);
+    expect(written).toEqual([ignored, ignored]);
+
+    if (end === "responds") guest.push(Buffer.concat(WELCOME));
+    else guest.destroy();
+    await connection.ready.catch(() => undefined);
+    clock.advance(3_600_000);
+    expect(written.slice(2)).toEqual(end === "responds" ? [MARK] : []);
+  },
+);
 
 test("a request to a sleeping guest wakes it and reaches its next VM, but a probe does not", async () => {
   const written: Buffer[] = [];
