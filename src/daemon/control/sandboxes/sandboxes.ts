@@ -164,6 +164,7 @@ export class Sandboxes {
     this.suspension = new SandboxSuspension(this.#context);
     this.gate = new RequestGate(deps.clock);
     this.reclaimer = this.#sleep;
+    this.#registry.follow((sandbox) => this.#context.admission.noteChange(sandbox));
     deps.driver.sleep?.onDemand(async (id) => this.#endSleep(this.#registry.require(id)));
     deps.driver.watchExits?.((id, pid) => {
       const sandbox = this.#registry.get(id);

@@ -234,7 +234,7 @@ export class IncomingMove {
       ? handOver.lock(sandbox.info.sandbox_id, () => handOver.resume(sandbox, options))
       : commit());
     const runningSince = clock.monotonic();
-    this.#memory?.started();
+    if (id !== undefined) this.#memory?.started([id]);
     this.#memory = undefined;
     const adopted = this.#arrival.adopt(resumed ?? undefined);
     this.#end(async () => {

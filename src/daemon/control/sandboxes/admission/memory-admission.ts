@@ -34,10 +34,10 @@ export interface Reclaimer {
 
 export interface MemoryReservation {
   /**
-   * Call this when the sandboxes run. The reservation ends once the host's measurement includes
-   * them.
+   * Call this when the sandboxes run. Each sandbox keeps an equal share, until the host's
+   * measurement includes the sandbox or its process ends.
    */
-  started(): void;
+  started(sandboxIds: readonly string[]): void;
   /** Call this when they did not start. */
   release(): void;
 }
@@ -45,12 +45,13 @@ export interface MemoryReservation {
 /** Starts sandboxes once they are admitted, and frees their reservation if that fails. */
 export async function withReservation<T>(
   admitted: MemoryReservation | Promise<MemoryReservation>,
+  sandboxIds: readonly string[],
   start: () => Promise<T>,
 ): Promise<T> {
   const reservation = await admitted;
   try {
     const result = await start();
-    reservation.started();
+    reservation.started(sandboxIds);
     return result;
   } catch (error) {
     reservation.release();
@@ -106,8 +107,8 @@ export class MemoryAdmission {
   /** The sum of all reservations for sandboxes. */
   #heldBytes = 0;
   #awaitedBytes = 0;
-  /** Reservations of sandboxes that have started, oldest first, with their monotonic ends. */
-  readonly #settling = new Map<() => void, number>();
+  /** The shares of sandboxes that have started, by id and oldest first. The ends are monotonic. */
+  readonly #settling = new Map<string, { readonly bytes: number; readonly endsAt: number }>();
   readonly #builds = new Set<RunningBuild>();
   /** Measured use of a sandbox, by the template or snapshot that it runs on. */
   readonly #learned = new Map<string, number>();
@@ -144,9 +145,9 @@ export class MemoryAdmission {
   /** Negative when more is reserved than available. */
   #balance(available: number): number {
     const now = this.#deps.clock.monotonic();
-    for (const [release, endsAt] of this.#settling) {
+    for (const [sandboxId, { endsAt }] of this.#settling) {
       if (endsAt > now) break;
-      release();
+      this.releaseShare(sandboxId);
     }
     let held = this.#heldBytes;
     for (const { bytes } of this.#builds) held += bytes;
@@ -218,11 +219,24 @@ export class MemoryAdmission {
     const release = (): void => {
       if (isHeld) this.#heldBytes -= need;
       isHeld = false;
-      this.#settling.delete(release);
     };
-    const started = () =>
-      void this.#settling.set(release, this.#deps.clock.monotonic() + SETTLING_MS);
+    const started = (sandboxIds: readonly string[]): void => {
+      release();
+      const bytes = Math.ceil(need / sandboxIds.length);
+      const endsAt = this.#deps.clock.monotonic() + SETTLING_MS;
+      for (const sandboxId of sandboxIds) {
+        this.releaseShare(sandboxId);
+        this.#settling.set(sandboxId, { bytes, endsAt });
+        this.#heldBytes += bytes;
+      }
+    };
     return { release, started };
+  }
+
+  /** Call this when a sandbox's process has ended. The sandbox will take no further memory. */
+  releaseShare(sandboxId: string): void {
+    this.#heldBytes -= this.#settling.get(sandboxId)?.bytes ?? 0;
+    this.#settling.delete(sandboxId);
   }
 
   /**

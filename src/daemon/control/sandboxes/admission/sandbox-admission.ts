@@ -6,6 +6,7 @@ import {
   sumAmounts,
   type Quota,
   type SandboxInfo,
+  type SandboxState,
 } from "../../../../domain/index.ts";
 import type { Claim } from "../../quotas/claims.ts";
 import { restingHolding, runningHolding } from "../../quotas/holdings.ts";
@@ -16,7 +17,7 @@ import type { Sandbox } from "../state/sandbox.ts";
 interface AdmissionDeps {
   /** Absent where there are no projects. */
   readonly quotas?: Pick<Quotas, "claim" | "limits" | "measureFreeDisk">;
-  readonly memory: Pick<MemoryAdmission, "reserve" | "assertHolds">;
+  readonly memory: Pick<MemoryAdmission, "reserve" | "releaseShare" | "assertHolds">;
 }
 
 const MIB = 1_048_576;
@@ -24,6 +25,14 @@ const MIB = 1_048_576;
 const MIN_RESTART_EXCESS_BYTES = 1_024 * MIB;
 /** Beyond that, a sandbox starts without its command, until it has grown by this much. */
 const MAX_IDLE_GROWTH_BYTES = 128 * MIB;
+/** The states that follow the end of a sandbox's process on this node. */
+const AFTER_PROCESS = new Set<SandboxState["kind"]>([
+  "asleep",
+  "paused",
+  "stopped",
+  "left",
+  "deleted",
+]);
 
 /** The key under which memory use is learned. It has the size, because larger guests use more. */
 export const sizedOrigin = (info: SandboxInfo): string =>
@@ -66,8 +75,8 @@ export class SandboxAdmission {
         throw error;
       });
     return {
-      started() {
-        reservation.started();
+      started(sandboxIds) {
+        reservation.started(sandboxIds);
         claim.done();
       },
       release() {
@@ -75,6 +84,11 @@ export class SandboxAdmission {
         claim.cancel();
       },
     };
+  }
+
+  /** Frees the reserved memory of a sandbox whose process has ended soon after its start. */
+  noteChange({ id, state }: Sandbox): void {
+    if (AFTER_PROCESS.has(state.kind)) this.#deps.memory.releaseShare(id);
   }
 
   /**

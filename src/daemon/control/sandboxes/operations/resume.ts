@@ -87,7 +87,7 @@ export async function wakeSandbox(
   await context.imageSupply?.ensureIntact(originSnapshotId(info), signal);
   // A sleeping sandbox has kept its share of its project's quota.
   const admitted = reserved ?? memory.reserveWake(originSnapshotId(info));
-  await withReservation(admitted, async () => {
+  await withReservation(admitted, [sandboxId], async () => {
     await durability.of(info)?.beforeRun(info);
     const found = await driver
       .resume({ sandboxId, guest }, { signal })
@@ -133,7 +133,7 @@ export async function resumeSandbox(
   context.startLists?.prefetch(originSnapshotId(info), info.project);
   assertHostStays(context);
   context.projectSuspensions?.assertActive(info);
-  await withReservation(admission.reserve(info), async () => {
+  await withReservation(admission.reserve(info), [sandboxId], async () => {
     await durability.of(info)?.beforeRun(info);
     const setWanted = (wanted: Wanted | undefined) =>
       sandbox.record({ type: "update", fields: { wanted } });
@@ -233,7 +233,7 @@ export async function bootStopped(
     await durability.of(info)?.beforeRun(info);
     await beforeMounting(sandbox.info, context.volumes, announceUse);
     const disk = await space.reserve(START_BYTES, "start");
-    return await withReservation(admission.reserve(info), async () => {
+    return await withReservation(admission.reserve(info), [sandboxId], async () => {
       const found = await followProject(context, start, (guest, signal) => {
         const awaitTurn = () => context.startSlots.take(info.project, signal);
         const options = { signal, awaitTurn, withSpace: toStartSpace(context) };

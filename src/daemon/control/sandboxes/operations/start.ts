@@ -247,7 +247,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
   return runStart(context, sandbox, (interrupted) => {
     context.durability.of(info)?.assertPossible();
     assertTimeoutAllowed(info, admission.limits(info), request.timeout_s);
-    return withReservation(admission.reserve(info), async () => {
+    return withReservation(admission.reserve(info), [sandboxId], async () => {
       const dir = join(context.dir, sandboxId);
       context.startLists?.expectStart(input.templateId, info.project, dir);
       const others = registry.listSharing(info);
@@ -352,8 +352,9 @@ async function startCopies(
     Array.from({ length: (request.count ?? 1) - 1 }, (_, index) => describe(index + 1)),
   ];
   const sandboxes = [first, ...more].map((copy) => claim(context, copy, spec));
+  const copyIds = sandboxes.map(({ id }) => id);
   // The work begins after the admission, when each copy below has taken its lock.
-  const forked = withReservation(admission.reserve(first, ...more), async () => {
+  const forked = withReservation(admission.reserve(first, ...more), copyIds, async () => {
     const copies: Parameters<typeof driver.fork>[0]["copies"][number][] = [];
     for (const sandbox of sandboxes) {
       const others = registry.listSharing(sandbox.info);

@@ -31,7 +31,8 @@ it("as many sandboxes start at once as fit into memory together", async () => {
     code: "no_capacity",
     message: expect.stringMatching(/^node a has no memory for another sandbox: about 48 MiB/),
   });
-  for (const one of reservations) if (one.status === "fulfilled") one.value.started();
+  for (const [index, one] of reservations.entries())
+    if (one.status === "fulfilled") one.value.started([`sb-${index}`]);
   await expect(admission.reserve("tpl-1")).rejects.toThrow();
   // They turned out to need little, and the measurement includes that.
   host.free -= 3 * MEBIBYTE;

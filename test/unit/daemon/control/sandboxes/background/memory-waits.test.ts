@@ -156,6 +156,41 @@ it("free memory goes to the waiting sandbox before a new sandbox, and its deadli
   await run("new");
 });
 
+it("a sandbox that is deleted just after its wait leaves its memory to a new sandbox", async () => {
+  await fillHost();
+  host.freeMemory = 1_000 * MIB;
+  await pass(1);
+  expect([isWaiting(), await node.memory.free()]).toEqual([false, 0]);
+  await node.sandboxes.remove("box");
+  expect(await node.memory.free()).toBe(1_000 * MIB);
+  await run("new");
+});
+
+async function crash(id: string): Promise<void> {
+  host.sandboxes.delete(id);
+  await node.sandboxes.refresh();
+}
+
+it.each([
+  ["deletion", (id: string) => node.sandboxes.remove(id)],
+  ["pause", (id: string) => node.sandboxes.lifecycle.pause(id, {})],
+  ["crash", crash],
+])("a %s just after a start or a fork frees that sandbox's reserved memory", async (_, end) => {
+  const need = node.memory.expectedBytes("tpl-1");
+  host.freeMemory = 3 * need;
+  await run("new");
+  await node.sandboxes.fork("box", { count: 2 });
+  const started = node.sandboxes.list().filter(({ sandbox_id }) => sandbox_id !== "box");
+  const free = [await node.memory.free()];
+  for (const { sandbox_id } of started) {
+    await end(sandbox_id);
+    free.push(await node.memory.free());
+  }
+  await pass(4);
+  free.push(await node.memory.free());
+  expect(free).toEqual([0, need, 2 * need, 3 * need, 3 * need]);
+});
+
 it("attempts with too little room become rarer", async () => {
   for (const waitS of [5, 20, 80]) {
     await fillHost();
