@@ -46,6 +46,7 @@ export async function gatherStates(
       await waiter?.resume();
       break;
     }
+    const knownAskers = conversion.askedBy.size;
     const found = await exchange.find(rest, artifactId, signal);
     const source = found.find(({ nodeId, count }) => count > 0 && !tried.has(`${nodeId} ${next}`));
     if (source !== undefined) {
@@ -59,6 +60,8 @@ export async function gatherStates(
     const builder = running.isComing(next, artifactId)
       ? self
       : found.find(({ isComing }) => isComing)?.nodeId;
+    // A conversion that has begun after its node's response does not wait for this conversion.
+    if (builder === undefined && conversion.askedBy.size > knownAskers) continue;
     if (builder === undefined && !isPaused) break;
     isPaused = builder !== undefined;
     if (builder === undefined) {

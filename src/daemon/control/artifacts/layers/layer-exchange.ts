@@ -54,7 +54,7 @@ export interface LayerExchangeDeps extends NodeDeps<
 > {
   readonly packed: Pick<PackedArtifacts, "begin">;
   readonly states: LayerStateStore;
-  readonly running: Pick<RunningConversions, "isComing">;
+  readonly running: Pick<RunningConversions, "isComing" | "noteQuestion">;
   readonly offers: Pick<Swarm, "offerChunks" | "fetchOffered">;
 }
 
@@ -85,8 +85,10 @@ export class LayerExchange {
     const { states, running, packed, offers } = deps;
     const handlers: RpcHandlers<typeof layerProtocol.methods> = {
       async find({ keys, artifact_id }) {
+        const [first = ""] = keys;
+        if (artifact_id !== "") running.noteQuestion(first, artifact_id);
         // In this order, so that a state that is saved meanwhile is not missed.
-        const is_coming = running.isComing(keys[0] ?? "", artifact_id);
+        const is_coming = running.isComing(first, artifact_id);
         let count = 0;
         while (count < keys.length && (await states.read(keys[count] ?? "")) !== undefined) count++;
         return { count, is_coming };

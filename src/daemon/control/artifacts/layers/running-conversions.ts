@@ -16,6 +16,8 @@ export interface RunningConversion {
   /** Number of the lowest layers whose states it is not going to save any more. */
   done: number;
   isReading: boolean;
+  /** The lower artifact ids of the conversions that have asked for one of its layers. */
+  readonly askedBy: Set<string>;
   readonly noteProgress: () => void;
   end(): void;
 }
@@ -35,6 +37,7 @@ export class RunningConversions {
       keys,
       done: 0,
       isReading: false,
+      askedBy: new Set(),
       noteProgress: () => {
         if (this.#running.has(conversion)) this.#running.set(conversion, this.#clock.monotonic());
       },
@@ -42,6 +45,14 @@ export class RunningConversions {
     };
     this.#running.set(conversion, this.#clock.monotonic());
     return conversion;
+  }
+
+  /** Tells the gathering conversions that a conversion for which they must wait has begun. */
+  noteQuestion(key: string, artifactId: string): void {
+    for (const other of this.#running.keys()) {
+      if (!other.isReading && artifactId < other.artifactId && other.keys.includes(key, other.done))
+        other.askedBy.add(artifactId);
+    }
   }
 
   /** Reports whether the conversion of that artifact should wait for the state with this key. */
