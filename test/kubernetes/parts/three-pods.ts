@@ -207,14 +207,17 @@ async function exhaustMemory(release: Release): Promise<void> {
   const starts = await release.listStarts();
   const fill = "busybox dd if=/dev/zero of=/dev/shm/zeros bs=1M";
   await release.cli(0, `run -d --name=large --memory=2g --shm-size=2g demo ${fill}`);
-  const status = await waitFor("the pod's limit", async () => {
-    const found = await release.json<{ status: string }>(0, "sandbox info large");
-    return !["RUNNING", "PAUSING"].includes(found.status) && found.status;
-  });
-  assert.equal(status, "PAUSED");
+  // The sandbox continues by itself, so its record may show the pause only for a moment.
+  const waitForLog = (message: string) =>
+    waitFor(`"${message}"`, async () =>
+      (await release.kubectl("logs", toPod(0))).includes(message),
+    );
+  await waitForLog("a sandbox was paused for lack of memory");
+  await waitForLog("a sandbox that has waited for memory continues");
+  await release.cli(0, "rm -f large");
   assert.deepEqual(await release.listStarts(), starts);
   await checkSandboxes(release);
-  done("a guest has grown to the pod's limit and was paused, and the others have run on");
+  done("a guest was paused at the pod's limit and has continued, and the others have run on");
 }
 
 export async function checkThreePods(): Promise<void> {
