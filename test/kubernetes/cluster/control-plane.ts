@@ -71,7 +71,8 @@ export async function startControlPlane(): Promise<void> {
     "--leader-elect=false",
     "--secure-port=0",
   ];
-  startService("kube-scheduler", ...common);
+  // A pod whose claim is bound during its scheduling may otherwise wait for five minutes.
+  startService("kube-scheduler", ...common, "--pod-max-in-unschedulable-pods-duration=10s");
   startService(
     "kube-controller-manager",
     ...common,
