@@ -18,8 +18,11 @@ const PERIOD_MS = { least: 5, mostInShortage: 100, most: 5_000 } as const;
 const CHANGE_BYTES = 4 * MIB;
 /** A VM that has grown by less does not count as growing. */
 const MIN_GROWTH_BYTES = MIB;
-/** A released VM may use the margin until this part of it is left. */
-const LAST_SHARE = 1 / 4;
+/**
+ * A released VM may use the margin until this part of it is left. The daemon needs the rest to save
+ * the VM: about 25 MiB, beside the kernel's own memory, which cgroup v1 does not report.
+ */
+const LAST_SHARE = 3 / 8;
 /** With less of the margin left, a frozen VM runs again only for its pause. */
 const THAW_SHARE = 1 / 2;
 /** Growing VMs leave more of the margin, also those of a second daemon on the host. */

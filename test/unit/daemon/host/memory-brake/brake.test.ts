@@ -62,13 +62,22 @@ test("a released VM is frozen again before the limit, and all continue when ther
   expect(vms[1]!.isStopped).toBe(false);
   run(2_000);
   expect(brake.read()!.vms[1]).toMatchObject({ isFrozen: true, isReleased: true });
-  expect(freeBytes()).toBeGreaterThan(32 * MIB);
+  expect(freeBytes()).toBeGreaterThan(64 * MIB);
   brake.release(1);
   run(2_000);
-  expect(freeBytes() / MIB).toSatisfy((mib: number) => mib > 16 && mib < 32);
+  expect(freeBytes() / MIB).toSatisfy((mib: number) => mib > 32 && mib < 48);
   vms[0]!.bytes = 0;
   expect(brake.read()).toBeUndefined();
   expect(vms[1]!.isStopped).toBe(false);
+});
+
+test("with a small limit, a released VM leaves the memory that its save needs", () => {
+  const { brake, run, freeBytes } = simulate(640, 2, [{ mib: 400, rate: 0.2 }]);
+  run(2_000);
+  brake.release(0);
+  run(2_000);
+  expect(brake.read()).toMatchObject({ vms: [{ isFrozen: true, isReleased: true }] });
+  expect(freeBytes()).toBeGreaterThan(40 * MIB);
 });
 
 test("a frozen VM may run for its cache only while half of the margin is left", () => {
