@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { rmSync } from "node:fs";
 import { open } from "node:fs/promises";
-import { gzipSync } from "node:zlib";
+import { crc32, gzipSync, inflateRawSync, type InflateRaw } from "node:zlib";
 import { execFileSync } from "node:child_process";
 import { readExt4 } from "../../../src/daemon/cli/import-cubesandbox/rootfs.ts";
 import { readBundle } from "../../../src/daemon/control/bundles/read.ts";
@@ -146,6 +146,31 @@ export const ext4: Target = () => ({
   },
 });
 
+const GZIP_HEADER_BYTES = 10;
+const GZIP_TRAILER_BYTES = 8;
+
+/** Returns undefined for damaged data. */
+function inflate(bytes: Buffer): { buffer: Buffer; engine: InflateRaw } | undefined {
+  try {
+    // Node's types lack the result of the option `info`.
+    return inflateRawSync(bytes, { info: true }) as unknown as ReturnType<typeof inflate>;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Corrects the checksum and the length of each member, up to the first damaged member. */
+function repairGzip(bytes: Buffer): void {
+  for (let at = 0; at < bytes.length; at += GZIP_TRAILER_BYTES) {
+    const member = inflate(bytes.subarray(at + GZIP_HEADER_BYTES));
+    if (member === undefined) return;
+    at += GZIP_HEADER_BYTES + member.engine.bytesWritten;
+    if (at + GZIP_TRAILER_BYTES > bytes.length) return;
+    bytes.writeUInt32LE(crc32(member.buffer), at);
+    bytes.writeUInt32LE(member.buffer.length, at + 4);
+  }
+}
+
 export const compression: Target = () => {
   const input = Buffer.concat(TARS);
   const createParser = (packed: Buffer) => ({
@@ -159,7 +184,10 @@ export const compression: Target = () => {
     },
   });
   const zstd = execFileSync("zstd", ["--no-check", `--stream-size=${input.length}`], { input });
-  return { gzip: createParser(gzipSync(input)), zstd: createParser(zstd) };
+  return {
+    gzip: { ...createParser(gzipSync(input)), repair: repairGzip },
+    zstd: createParser(zstd),
+  };
 };
 
 export const bundle: Target = async () => {
