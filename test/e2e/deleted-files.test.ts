@@ -1,10 +1,10 @@
 /** What nearly full disks and exceeded quotas still allow, and what deleting files gives back. */
 import { join } from "node:path";
-import { afterEach, expect, test, vi } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from "vitest";
 import { measureFiles, readDisk } from "../../src/daemon/runtime/disk/disk-folder.ts";
 import { volumeDisk } from "../../src/daemon/runtime/disk/volume-images.ts";
 import { operate, refusedBy } from "../support/customers.ts";
-import { waitFor, type Row } from "../support/daemon.ts";
+import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { guestDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import {
@@ -148,10 +148,28 @@ test("a volume goes on sharing the layers of its snapshots", async () => {
   expect(large).toHaveLength(5);
 });
 
-test("the checkpoint of a paused sandbox shrinks with its disk", async () => {
-  const { run, quota } = await customer("durable", 400);
-  const member = await guestDaemon(["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
-  try {
+test("a running guest's deletions leave the quota, although a snapshot has the files", async () => {
+  const { run, call, quota } = await customer("sharer", 400);
+  const id = await run();
+  await succeed(id, `${writeData("/keep", 4)}; ${writeData("/junk", 40)}`);
+  const sums = await checksum(id, "/keep /junk");
+  const snapshot = await call(0, "POST", `/v1/sandboxes/${id}/snapshots`, {});
+  const measureMib = async () => (await quota()).disk.sandboxes / MIB;
+  await expect.poll(measureMib, SLOW).toBeGreaterThan(44);
+  const before = await measureMib();
+  await remove(id, "/junk");
+  await operate(daemon, "gc");
+  await expect.poll(measureMib, SLOW).toBeLessThan(before - 35);
+  expect(sums).toContain(await checksum(id, "/keep"));
+  const restored = await run({ template_id: snapshot.body["snapshot_id"] });
+  expect(await checksum(restored, "/keep /junk")).toBe(sums);
+  await operate(daemon, `rm -f ${id} ${restored}`);
+});
+
+describe("with a second node", () => {
+  let member: TestDaemon;
+  beforeAll(async () => {
+    member = await guestDaemon(["--node-id", "b", "--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
     await member.start();
     const { token } = (await admin(0, "POST", "/v1/cluster/join-tokens", {})).body;
     await member.request("POST", "/v1/cluster/join", { token });
@@ -159,21 +177,50 @@ test("the checkpoint of a paused sandbox shrinks with its disk", async () => {
       const { body } = await admin(0, "GET", "/v1/nodes").catch(() => ({ body: { items: [] } }));
       return (body["items"] as Row[] | undefined)?.filter(({ healthy }) => healthy).length === 2;
     });
+  });
+  afterAll(() => member.remove());
+
+  /** Resolves when the other node holds the checkpoint of the stopped sandbox. */
+  async function stopWithJunk(project: string, node: string) {
+    const { run, quota, limit } = await customer(project, 400);
+    const measureMib = async (kind: "checkpoints" | "sandboxes") =>
+      (await quota()).disk[kind] / MIB;
     const id = await run({ node: "a", durable: true });
+    if (node !== "a") await operate(daemon, `sandbox move ${id} ${node}`);
     await succeed(id, `${writeData("/keep", 4)}; ${writeData("/junk", 30)}`);
     const sum = await checksum(id, "/keep");
     await operate(daemon, `stop -t 0 ${id}`);
-    const measure = async () => (await quota()).disk.checkpoints / MIB;
-    await expect.poll(measure, SLOW).toBeGreaterThan(30);
+    await expect.poll(() => get(id), SLOW).toMatchObject({ checkpoint: { is_current: true } });
+    await expect.poll(() => measureMib("checkpoints"), SLOW).toBeGreaterThan(30);
+    return { id, sum, measureMib, limit };
+  }
+
+  test("the checkpoint of a paused sandbox shrinks with its disk", async () => {
+    const { id, sum, measureMib } = await stopWithJunk("durable", "a");
     await operate(daemon, `start ${id}`);
     await remove(id, "/junk");
     await operate(daemon, `sandbox pause --no-memory ${id}`);
-    await expect.poll(measure, SLOW).toBeLessThan(10);
+    await expect.poll(() => measureMib("checkpoints"), SLOW).toBeLessThan(10);
     await operate(daemon, `sandbox move ${id} b`);
     await operate(daemon, `sandbox resume ${id}`);
     expect(await checksum(id, "/keep")).toBe(sum);
     await operate(daemon, `rm -f ${id}`);
-  } finally {
-    await member.remove();
-  }
+  });
+
+  test("deletions leave the quota on the node that holds the sandbox's checkpoint", async () => {
+    const { id, sum, measureMib, limit } = await stopWithJunk("moved", "b");
+    // A drained node takes no checkpoint, so the copy on `a` stays, and shares the disk's layers.
+    await admin(0, "POST", "/v1/nodes/b/drain", { drained: true });
+    await operate(daemon, `sandbox move ${id} a`);
+    // Above the quota, no attempt at a checkpoint seals what the guest discards.
+    await limit({ max_disk_bytes: 60 * MIB });
+    await operate(daemon, `sandbox start --idle ${id}`);
+    await expect.poll(() => measureMib("sandboxes"), SLOW).toBeGreaterThan(30);
+    await remove(id, "/junk");
+    await operate(daemon, "gc");
+    await expect.poll(() => measureMib("sandboxes"), SLOW).toBeLessThan(10);
+    expect(await get(id)).toMatchObject({ status: "RUNNING", checkpoint: { holders: ["a"] } });
+    expect(await checksum(id, "/keep")).toBe(sum);
+    await operate(daemon, `rm -f ${id}`);
+  });
 });

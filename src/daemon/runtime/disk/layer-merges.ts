@@ -21,6 +21,7 @@ import { LayeredDisks, type DiskDeps } from "./layered-disks.ts";
 import { mergeToLayer } from "./merge-files.ts";
 import {
   findLeastFreedBytes,
+  isWorthFreeing,
   isWorthTrimming,
   planMerge,
   type MergePlan,
@@ -62,7 +63,7 @@ function findMergeable({ deps }: LayeredDisks, { files }: Disk): DiskEntry[] {
 export const listLargeLayers = ({ files }: Disk, effort: FreeingEffort): DiskEntry[] =>
   files.filter(({ bytes = 0 }) => bytes > findLeastFreedBytes(effort));
 
-/** Reports whether sealing the overlay of a running guest would let a trim free space. */
+/** Reports whether sealing the overlay of a running guest would let a trim or a copy free space. */
 export function hasDiscardedMuch(
   disks: LayeredDisks,
   location: DiskLocation,
@@ -73,12 +74,12 @@ export function hasDiscardedMuch(
     const measure = (files: readonly DiskEntry[]) =>
       measureUse(disks.deps, { ...disk, files }, { countsOverwrites: effort === "full" });
     const uses = (await measure([...overlays, ...layers])).slice(overlays.length);
-    if (!uses.some((use) => isWorthTrimming(use, effort))) return false;
+    if (!uses.some((use) => isWorthFreeing(use, effort))) return false;
     // A layer whose rewriting waits for space is no reason to add another.
     const sealed = await measure(layers);
     return uses.some(
       (use, at) =>
-        isWorthTrimming(use, effort) && use.visibleBytes < (sealed[at]?.visibleBytes ?? 0),
+        isWorthFreeing(use, effort) && use.visibleBytes < (sealed[at]?.visibleBytes ?? 0),
     );
   });
 }

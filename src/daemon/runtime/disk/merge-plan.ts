@@ -61,6 +61,10 @@ function isWorthRewriting(use: LayerUse, effort: FreeingEffort): boolean {
   return use.dataBytes - use.visibleBytes >= least;
 }
 
+/** Reports whether a trim or a copy is due. A shared layer counts fully in the disk's quota. */
+export const isWorthFreeing = (use: LayerUse, effort: FreeingEffort): boolean =>
+  isWorthTrimming(use, effort) || isWorthRewriting(use, effort);
+
 /** Lists the merges that are worth their cost, the most useful first. */
 function* listMerges(layers: readonly LayerUse[], effort: FreeingEffort): Generator<MergePlan> {
   for (const [start, layer] of layers.entries()) {
