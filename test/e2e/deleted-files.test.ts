@@ -148,7 +148,7 @@ test("a volume goes on sharing the layers of its snapshots", async () => {
   expect(large).toHaveLength(5);
 });
 
-test("a running guest's deletions leave the quota, although a snapshot has the files", async () => {
+test("a running guest frees quota by deleting files that a snapshot still has", async () => {
   const { run, call, quota } = await customer("sharer", 400);
   const id = await run();
   await succeed(id, `${writeData("/keep", 4)}; ${writeData("/junk", 40)}`);
@@ -207,7 +207,7 @@ describe("with a second node", () => {
     await operate(daemon, `rm -f ${id}`);
   });
 
-  test("deletions leave the quota on the node that holds the sandbox's checkpoint", async () => {
+  test("a guest frees quota after a move to the node that holds its checkpoint", async () => {
     const { id, sum, measureMib, limit } = await stopWithJunk("moved", "b");
     // A drained node takes no checkpoint, so the copy on `a` stays, and shares the disk's layers.
     await admin(0, "POST", "/v1/nodes/b/drain", { drained: true });
