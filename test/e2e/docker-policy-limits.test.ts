@@ -94,6 +94,9 @@ test("a container of a wider docker-api can only be stopped and removed, and its
   await docker("commit wide committed");
   const placeholder = await docker("exec wide sh -c", "echo $OTHER");
 
+  await restartApi();
+  await expectRefusal("exec wide cat /data/index.html", "has the secret OTHER");
+
   await restartApi("--no-secrets");
   for (const line of [
     "exec wide cat /data/index.html",

@@ -121,11 +121,16 @@ test("a background command has output and an exit code, also in a fork and for t
 
 test("an agent widens its server's options through no argument, snapshot, fork or kept sandbox", async () => {
   const free = await connect();
-  expect(free.client.getInstructions()).toMatch(/default image is web.*CLOSED.*OPEN/s);
-  const withSecret = await free.call("create_sandbox", { secrets: ["CLOSED"], keep: true });
+  expect(free.client.getInstructions()).not.toMatch(/CLOSED|OPEN/);
+  await expect(free.call("create_sandbox", { secrets: ["CLOSED"] })).rejects.toThrow("--secret");
+  const trusted = await connect("--secret", "CLOSED");
+  expect(trusted.client.getInstructions()).toMatch(/default image is web.*CLOSED/s);
+  const withSecret = await trusted.call("create_sandbox", { keep: true });
   const open = await free.call("create_sandbox", { keep: true });
-  const saveImage = async (box: Row) => (await free.call("snapshot_sandbox", box))["snapshot_id"];
-  const [secretImage, openImage] = [await saveImage(withSecret), await saveImage(open)];
+  const { snapshot_id: secretImage } = await trusted.call("snapshot_sandbox", withSecret);
+  const { snapshot_id: openImage } = await free.call("snapshot_sandbox", open);
+  await expect(free.call("create_sandbox", { image: secretImage })).rejects.toThrow("--secret");
+  await expect(free.run(withSecret, "true")).rejects.toThrow("--secret");
 
   const flags = ["--secret", "OPEN", "--http", "deny POST a.test", "--allow-out", "a.test"];
   const { client, call, run, fork } = await connect(...flags);
@@ -148,7 +153,8 @@ test("an agent widens its server's options through no argument, snapshot, fork o
   await daemon.request("POST", "/v1/networks", { name: "shared" });
   await daemon.request("PUT", `/v1/sandboxes/${String(box["sandbox_id"])}/networks/shared`, {});
   await expect(same.run(box, "true")).rejects.toThrow("private network");
-  for (const one of [withSecret, open, box, copy]) await free.call("delete_sandbox", one);
+  for (const { sandbox_id } of [withSecret, open, box, copy])
+    await daemon.request("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
 });
 
 test("with the role use, the default is a template of the token, and no snapshot is offered", async () => {

@@ -140,7 +140,7 @@ RUN --mount=type=secret,id=KEY cp /run/secrets/KEY /kept; KEY=$(cat /kept); ${CU
 RUN KEY=$(cat /kept); ${CURL} -k https://${HOST}
 `,
   );
-  await run(`tpl build ${dir} --name built --cpu 1000 --memory 256 --node a`);
+  await run(`tpl build ${dir} --name built --secret id=KEY --cpu 1000 --memory 256 --node a`);
   expect(web.seen.map(({ headers }) => headers.authorization)).toEqual([
     VALUE,
     VALUE,
@@ -160,7 +160,7 @@ test("a secret's rules hold in a build", async () => {
 RUN --mount=type=secret,id=KEY,env=KEY ${CURL} https://${HOST}/billing; ${CURL} https://${HOST}/models
 `,
   );
-  await run(`tpl build ${dir} --name limited --cpu 1000 --memory 256 --node a`);
+  await run(`tpl build ${dir} --name limited --secret id=KEY --cpu 1000 --memory 256 --node a`);
   expect(web.seen.map(({ url }) => url)).toEqual(["/models"]);
 });
 

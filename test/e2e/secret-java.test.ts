@@ -61,7 +61,9 @@ RUN --mount=type=secret,id=API_KEY,env=API_KEY ${HOSTS}; java ${fetchBoth()}
 RUN busybox md5sum -c /sums && test "$JAVA_TOOL_OPTIONS" = ${NAMES} && echo all is $((1 + 1))
 `,
   );
-  const output = await attempt(`tpl build ${dir}/context --name built --cpu 1000 --memory 512`);
+  const output = await attempt(
+    `tpl build ${dir}/context --name built --secret id=API_KEY --cpu 1000 --memory 512`,
+  );
   expect(output).toContain("all is 2");
   expect(web.seen.map(({ headers }) => headers.authorization === VALUE)).toEqual([
     true,

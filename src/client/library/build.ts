@@ -35,8 +35,6 @@ async function planBuild(io: CliIo, client: Client, folder: string, settings: Se
     expose: exposed_ports?.slice(),
     buildArg: Object.entries(buildArgs).map(([key, value]) => `${key}=${value}`),
     cache: true,
-    // A program may build the Dockerfile of an agent, which must not choose among the secrets.
-    secrets: false,
     secret: [...secrets],
     adviseSecret: (secret) => `add ${secret} to the option secrets to allow it`,
     registryUsername: registry_username,

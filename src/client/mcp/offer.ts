@@ -93,13 +93,12 @@ function describeSecret({ name, hosts, rules = [] }: Secret): string {
 }
 
 function describeSecrets({ secrets }: Offer, { policy }: McpOptions): string {
-  if (secrets.length === 0) return policy.secrets?.length === 0 ? "Secrets are not available." : "";
+  const variables = (policy.secrets ?? []).map(toSecretVariable).join(", ");
+  if (variables === "") return "Secrets are not available.";
+  if (secrets.length === 0) return "";
   const list = formatList(secrets.map(describeSecret));
-  const variables = policy.secrets?.map(toSecretVariable).join(", ");
   return [
-    variables === undefined
-      ? `create_sandbox can give a sandbox these secrets as variables: ${list}.`
-      : `Each sandbox has these secrets, and can get no others: ${list}. Their variables are ${variables}.`,
+    `Each sandbox has these secrets, and can get no others: ${list}. Their variables are ${variables}.`,
     "A variable holds a placeholder, which becomes the real value in the headers of HTTPS requests to the secret's hosts, also as the password in a URL for git.",
   ].join(" ");
 }

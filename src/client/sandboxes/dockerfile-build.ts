@@ -43,8 +43,6 @@ export interface BuildSettings extends StepFlags {
   readonly tag?: string[];
   readonly buildArg?: string[];
   readonly secret?: string[];
-  /** False with `--no-secrets`. */
-  readonly secrets: boolean;
   /** Says how to allow a withheld secret, for a client without these flags. */
   readonly adviseSecret?: (name: string) => string;
   readonly target?: string;
@@ -94,7 +92,6 @@ export async function planDockerfileBuild(
     ),
   );
   printNotes(io, flags, prepared);
-  warnAboutSecrets(io, flags, [prepared, ...others]);
   const isFixed = platform !== undefined || others.length > 0 || dependsOnPlatform(dockerfile.text);
   const variants = others.map(
     ({ architecture, files, plan }) =>
@@ -199,12 +196,11 @@ async function readBuild(
     target: flags.target,
     buildArgs: buildArguments(io, flags.buildArg),
     architecture,
-    secretChoice: flags.secrets
-      ? undefined
-      : {
-          allows: (name: string) => namesSecret(flags, name),
-          advise: flags.adviseSecret ?? ((name: string) => `give --secret ${name} to allow it`),
-        },
+    // The Dockerfile may be somebody else's, so it must not choose among the stored secrets.
+    secretChoice: {
+      allows: (name: string) => namesSecret(flags, name),
+      advise: flags.adviseSecret ?? ((name: string) => `give --secret ${name} to allow it`),
+    },
   };
   // A check also works without a daemon, or before the parent image is pushed.
   const warn = (problem: string) => io.err(`warning: ${plain(problem)}\n`);
@@ -229,20 +225,13 @@ function printNotes(
   for (const hint of files.hints) io.err(`hint: ${plain(hint)}\n`);
 }
 
-const namesSecret = ({ secret = [] }: BuildSettings, name: string): boolean =>
-  secret.some((text) => parseSecretUse(text).name.toLowerCase() === name.toLowerCase());
+/** As in docker, `--secret id=NAME` is only for the steps that mount the secret. */
+const findMountId = (text: string): string | undefined => /^id=([^,]+)$/.exec(text)?.[1];
 
-/** Also with `--quiet`: the Dockerfile may be somebody else's. */
-function warnAboutSecrets(io: CliIo, flags: BuildSettings, builds: readonly ReadBuild[]): void {
-  const uses = builds
-    .flatMap(({ plan }) => plan.stages.flatMap(({ steps }) => steps))
-    .flatMap((step) =>
-      step.type === "run" ? (step.secrets ?? []).map(({ name }) => ({ name, at: step.at })) : [],
-    )
-    .filter(({ name }) => !namesSecret(flags, name))
-    .map(({ name, at }) => `${at}: RUN takes the stored secret ${name}, which no --secret names`);
-  for (const use of new Set(uses)) io.err(`warning: ${plain(use)}; --no-secrets withholds it\n`);
-}
+const namesSecret = ({ secret = [] }: BuildSettings, name: string): boolean =>
+  secret.some(
+    (text) => (findMountId(text) ?? parseSecretUse(text).name).toLowerCase() === name.toLowerCase(),
+  );
 
 function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, string> {
   return new Map(
@@ -255,12 +244,13 @@ function buildArguments(io: CliIo, given: readonly string[] = []): Map<string, s
   );
 }
 
-function withSecrets(stages: BuildStage[], given: readonly string[] = []): BuildStage[] {
+function withSecrets(stages: BuildStage[], named: readonly string[] = []): BuildStage[] {
+  const given = named.filter((text) => findMountId(text) === undefined);
   if (given.length === 0) return stages;
   if (given.some((text) => /^(id|type)=/.test(text)))
     throw new AppError(
       "invalid_request",
-      "--secret takes NAME[=VARIABLE] of `templatecenter secret create`",
+      "--secret takes NAME[=VARIABLE] or id=NAME of `templatecenter secret create`",
     );
   const add = (step: BuildStep) =>
     step.type === "run"

@@ -18,20 +18,20 @@ type Egress = NonNullable<StartRequest["egress"]>;
 type Rule = NonNullable<Egress["rules"]>[number];
 type Network = NonNullable<StartRequest["network"]>;
 
-/** An absent field restricts nothing. */
 export interface SandboxPolicy {
-  /** Each sandbox gets these, and may have no others. */
+  /** Each sandbox gets these, and may have no others. Absent: none. */
   readonly secrets?: readonly SecretUse[] | undefined;
   readonly rules?: readonly HttpRule[] | undefined;
   /** Everything else is denied. */
   readonly allowOut?: readonly string[] | undefined;
 }
 
+/** Reports whether the owner has given an option, and so distrusts the server's clients. */
 export const isRestrictive = ({ secrets, rules, allowOut }: SandboxPolicy): boolean =>
   (secrets ?? rules ?? allowOut) !== undefined;
 
-export const allowsSecret = ({ secrets }: SandboxPolicy, name: string): boolean =>
-  secrets?.some((one) => one.name.toLowerCase() === name.toLowerCase()) ?? true;
+export const allowsSecret = ({ secrets = [] }: SandboxPolicy, name: string): boolean =>
+  secrets.some((use) => use.name.toLowerCase() === name.toLowerCase());
 
 export const toPolicyNetwork = ({ allowOut }: SandboxPolicy): NetworkConfig | undefined =>
   allowOut && { allow_internet_access: false, allow_out: [...allowOut] };
@@ -53,7 +53,7 @@ function hasPolicyRules(policy: SandboxPolicy, rules: readonly Rule[] = []): boo
     if (toRuleKey(rule) === missing[0]) missing.shift();
     else if (rule.action === "allow" && missing.length > 0) return false;
     // The header may have any secret.
-    else if (rule.headers !== undefined && policy.secrets !== undefined) return false;
+    else if (rule.headers !== undefined) return false;
   }
   return missing.length === 0;
 }
@@ -71,7 +71,7 @@ function findSecretExcess(policy: SandboxPolicy, { secrets = [] }: Egress = {}) 
 function findRuleExcess(policy: SandboxPolicy, { rules }: Egress = {}) {
   if (hasPolicyRules(policy, rules)) return undefined;
   return policy.rules === undefined
-    ? "has an HTTP rule that may add a secret which this server's --secret does not name"
+    ? "has an HTTP rule that may add a secret, and that this server's --http does not name"
     : "has other HTTP rules than this server's --http";
 }
 
@@ -105,6 +105,7 @@ export function assertWithinPolicy(policy: SandboxPolicy, sandbox: Access, subje
 
 /** A snapshot gives its secrets and rules to each sandbox. A template has none. */
 async function readSnapshotEgress(client: Client, id: string): Promise<Egress | undefined> {
+  if (!id.startsWith("snap-")) return undefined;
   try {
     const { create_request } = await client.call("GET /v1/snapshots/{id}", {
       params: { id },
@@ -132,7 +133,6 @@ export async function applyPolicy<Request extends StartRequest>(
   const limited = hasPolicyNetwork(policy, network)
     ? request
     : { ...request, network: toPolicyNetwork(policy) };
-  if ((policy.secrets ?? policy.rules) === undefined) return limited;
 
   const asked =
     findSecretExcess(policy, egress) ?? (egress?.rules && findRuleExcess(policy, egress));

@@ -307,19 +307,23 @@ RUN --mount=type=secret,id=a,env=A --mount=type=secret,id=b,env=B true`;
       ?.stages[0]?.steps.flatMap((step) => (step.type === "run" ? (step.secrets ?? []) : []))
       .map(({ name }) => name);
 
-  it("warns, also with --quiet, about each secret that only the Dockerfile names", async () => {
-    const { err } = await build(FOREIGN, "--quiet --secret A");
-    expect(err).toMatch(/^warning: Dockerfile:2: RUN takes the stored secret b, .*--no-secrets/);
-    expect(err).not.toContain("secret a");
-    expect(listSecrets()).toContain("b");
+  it("gives a Dockerfile no secret by default", async () => {
+    expect((await build(FOREIGN, "--quiet")).code).toBe(0);
+    expect(listSecrets()).toEqual([]);
   });
 
-  it("with --no-secrets gives only those of --secret, and refuses a required mount", async () => {
-    const { err } = await build(FOREIGN, "--no-secrets --secret a");
+  it("gives a secret of --secret id=NAME only to its mounts", async () => {
+    await build(`${FOREIGN}\nRUN true`, "--secret id=b");
+    expect(listSecrets()).toEqual(["b"]);
+    expect((await build(FOREIGN, "--secret id=b,src=file")).err).toContain("secret create");
+  });
+
+  it("gives only those of --secret, and refuses a required mount", async () => {
+    const { err } = await build(FOREIGN, "--secret a");
     expect(err).toContain("RUN gets no secret b: give --secret b");
     expect(listSecrets()).toEqual(["a", "a"]);
-    const refused = await build(FOREIGN.replace("id=b", "id=b,required=true"), "--no-secrets");
-    expect(refused.err).toContain("Dockerfile:2: RUN requires the secret b");
+    const refused = await build(FOREIGN.replace("id=b", "id=b,required=true"), "--secret a");
+    expect(refused.err).toContain("Dockerfile:2: RUN requires the secret b: give --secret b");
     expect(sent()).toHaveLength(1);
   });
 });

@@ -89,8 +89,7 @@ export async function buildImage(
     if (await offersSecret?.(name)) throw refuseSecret(name);
   }
   const secretChoice = {
-    // Unlike a container, a Dockerfile can name secrets, so it gets none by default.
-    allows: (name: string) => policy.secrets !== undefined && allowsSecret(policy, name),
+    allows: (name: string) => allowsSecret(policy, name),
     advise: (name: string) => `start docker-api with --secret ${name} to allow the stored one`,
   };
   const plan = translateDockerfile(text, { ...options, parents, secretChoice });

@@ -22,7 +22,9 @@ export const addPolicyFlags = (command: Command): Command =>
       "secret whose placeholder each sandbox gets; clients get no others (repeat)",
       collect,
     )
-    .addOption(new Option("--no-secrets", "clients get no secret").conflicts("secret"))
+    .addOption(
+      new Option("--no-secrets", "clients get no secret, which is the default").conflicts("secret"),
+    )
     .addOption(httpRuleOption())
     .option(
       "--allow-out <rule>",

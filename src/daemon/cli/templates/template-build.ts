@@ -20,10 +20,10 @@ export function registerBuild(group: Command, context: CliContext): void {
     .option("-t, --tag <tag>", "tag that the template gets when it is ready (repeat)", collect)
     .option(
       "--secret <name[=variable]>",
-      "secret whose placeholder each RUN gets (repeat)",
+      "secret whose placeholder each RUN gets; id=NAME: only those that mount it (repeat)",
       collect,
     )
-    .option("--no-secrets", "let RUN --mount take no stored secret that --secret does not name")
+    .option("--no-secrets", "has no effect: steps get only the secrets of --secret")
     .option("--build-arg <name=value>", "value of an ARG; NAME alone takes this shell's", collect)
     .addOption(
       new Option(

@@ -18,7 +18,9 @@ const closed = (...allow_out: string[]) => ({ allow_internet_access: false, allo
 type Sandbox = Parameters<typeof assertWithinPolicy>[1];
 
 test.each<[SandboxPolicy, Sandbox, string | undefined]>([
-  [{}, { egress: { secrets: [{ name: "a" }], ...show({ rules: [withKey("b")] }) } }, undefined],
+  [{}, { egress: { rules: [DENY] } }, undefined],
+  [{}, { egress: { secrets: [{ name: "a" }] } }, "has the secret a, which this server's --secret"],
+  [{}, { egress: show({ rules: [withKey("b")] }) }, "may add a secret"],
   [{ secrets: [{ name: "A" }] }, { egress: { secrets: [{ name: "a" }] } }, undefined],
   [{ secrets: [] }, { egress: { secrets: [{ name: "a" }] } }, "has the secret a"],
   [{ secrets: [] }, { egress: show({ rules: [withKey("b")] }) }, "may add a secret"],
@@ -43,7 +45,7 @@ function apply(policy: SandboxPolicy, request: object, saved?: EgressRequest) {
     if (saved === undefined) throw new AppError("snapshot_not_found");
     return { create_request: { egress: saved } };
   };
-  return applyPolicy({ call } as unknown as Client, policy, { template_id: "id", ...request });
+  return applyPolicy({ call } as unknown as Client, policy, { template_id: "snap-1", ...request });
 }
 
 test("a request gets the policy, and may only narrow it", async () => {
@@ -55,14 +57,17 @@ test("a request gets the policy, and may only narrow it", async () => {
   expect(await apply(policy, { network: closed() })).toMatchObject({ network: closed() });
   await expect(apply(policy, { egress: { secrets: [{ name: "b" }] } })).rejects.toThrow("secret b");
   await expect(apply(policy, { egress: { rules: [] } })).rejects.toThrow("other HTTP rules");
-  expect(await apply({ secrets: [] }, {})).toEqual({ template_id: "id" });
+  await expect(apply({}, { egress: { secrets: [{ name: "b" }] } })).rejects.toThrow("secret b");
+  expect(await apply({}, {})).toEqual({ template_id: "snap-1" });
 });
 
 test("a snapshot brings no other secret, and keeps only rules that have the policy's", async () => {
-  const none = { secrets: [] };
-  await expect(apply(none, {}, { secrets: [{ name: "b" }] })).rejects.toThrow("snapshot id has");
+  const none = {};
+  await expect(apply(none, {}, { secrets: [{ name: "b" }] })).rejects.toThrow(
+    "snapshot snap-1 has",
+  );
   await expect(apply(none, {}, show({ rules: [withKey("b")] }))).rejects.toThrow("may add");
-  expect(await apply({ rules: [DENY] }, {}, { rules: [DENY] })).toEqual({ template_id: "id" });
+  expect(await apply({ rules: [DENY] }, {}, { rules: [DENY] })).toEqual({ template_id: "snap-1" });
   expect(await apply({ rules: [DENY] }, {}, { rules: [{ action: "allow" }] })).toMatchObject({
     egress: { rules: [DENY] },
   });
