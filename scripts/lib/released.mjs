@@ -14,6 +14,7 @@ const COMMITS = new Map([
   ["799d1cc9", "799d1cc9e62b65f9bfa3939970edc7890248da2f"],
   ["19376bf9", "19376bf9b8a289d6eae6c08043d8c23d8bcfe8fd"],
   ["df53355a", "df53355a0ea91eeecae38761cf112bb7edb34c22"],
+  ["1db22f29", "1db22f291f421ebcdfcb9fdfa2c62e933671be00"],
 ]);
 
 /** The releases, oldest first. */

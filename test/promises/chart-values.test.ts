@@ -1,11 +1,11 @@
-/** Values for a released chart keep working. test/kubernetes also renders the chart with them. */
+/** Values for the latest release's chart keep working. test/kubernetes also renders the chart with them. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv } from "ajv";
 import { describe, expect, it } from "vitest";
 import { parse } from "yaml";
 import type { Row } from "../support/daemon.ts";
-import { fixturePath, listReleasesSince } from "../support/released.ts";
+import { LATEST_RELEASE, fixturePath } from "../support/released.ts";
 import { SchemaChange, type Schema } from "./schema-change.ts";
 
 function readChart(dir: string) {
@@ -20,8 +20,8 @@ function readChart(dir: string) {
 
 const now = readChart(join(import.meta.dirname, "../../deploy/helm/templatecenter"));
 
-describe.each(listReleasesSince("df53355a"))("the chart of %s", (release) => {
-  const then = readChart(fixturePath(release, "chart"));
+describe("the chart of the latest release", () => {
+  const then = readChart(fixturePath(LATEST_RELEASE, "chart"));
 
   it("has every value and choice of the release, and no new requirements", () => {
     const schemas = new SchemaChange(then, now);

@@ -1,4 +1,4 @@
-/** A user's program for a released library compiles and runs with the present package. */
+/** A user's program for the latest release's library compiles and runs with the present package. */
 import { copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -6,7 +6,7 @@ import { execa } from "execa";
 import { expect, it, onTestFinished } from "vitest";
 import { buildLibrary } from "../../scripts/lib/library.mjs";
 import { startWebDaemon } from "../support/guest-daemon.ts";
-import { fixturePath, listReleasesSince } from "../support/released.ts";
+import { LATEST_RELEASE, fixturePath } from "../support/released.ts";
 
 const ROOT = join(import.meta.dirname, "../..");
 const compilerOptions = {
@@ -20,21 +20,19 @@ const compilerOptions = {
   typeRoots: [join(ROOT, "node_modules/@types")],
 };
 
-it.each(listReleasesSince("df53355a"))("the program for %s compiles and runs", async (release) => {
+it("the program for the latest release compiles and runs", async () => {
   const project = await mkdtemp(join(tmpdir(), "tc-program-"));
   onTestFinished(() => rm(project, { recursive: true, force: true }));
   const installed = join(project, "node_modules/templatecenter");
   await mkdir(installed, { recursive: true });
   await copyFile(join(ROOT, "package.json"), join(installed, "package.json"));
   await buildLibrary(join(installed, "dist"));
-  await copyFile(fixturePath(release, "program.mts"), join(project, "program.mts"));
+  await copyFile(fixturePath(LATEST_RELEASE, "program.mts"), join(project, "program.mts"));
   await writeFile(join(project, "tsconfig.json"), JSON.stringify({ compilerOptions }));
   await execa("tsc", ["-p", project], { preferLocal: true });
 
   const { daemon } = await startWebDaemon();
   onTestFinished(() => daemon.remove());
-  const { template_id } = await daemon.get("/v1/templates/web");
-  await daemon.request("PUT", "/v1/tags/built", { template_id });
   const ran = await execa(process.execPath, ["program.mjs", daemon.url], { cwd: project });
   expect(ran).toMatchObject({ stdout: "the program has ended", stderr: "" });
 });

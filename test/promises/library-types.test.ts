@@ -1,10 +1,10 @@
-/** Programs that were written against the declarations of a released library keep compiling. */
+/** Programs that were written against the declarations of the latest release keep compiling. */
 import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { buildLibrary } from "../../scripts/lib/library.mjs";
-import { fixturePath, listReleasesSince } from "../support/released.ts";
+import { LATEST_RELEASE, fixturePath } from "../support/released.ts";
 import { findTypeLosses } from "./type-change.ts";
 
 const INDEX = "library/index.d.mts";
@@ -13,16 +13,13 @@ const dir = await mkdtemp(join(tmpdir(), "tc-types-"));
 beforeAll(() => buildLibrary(dir));
 afterAll(() => rm(dir, { recursive: true, force: true }));
 
-it.each(listReleasesSince("df53355a"))(
-  "the library has every name, method and field of %s, with its type",
-  (release) => {
-    const then = fixturePath(release, `types/${INDEX}`);
-    expect(findTypeLosses(then, join(dir, "client", INDEX))).toEqual([]);
-  },
-);
+it("the library has every name, method and field of the latest release, with its type", () => {
+  const then = fixturePath(LATEST_RELEASE, `types/${INDEX}`);
+  expect(findTypeLosses(then, join(dir, "client", INDEX))).toEqual([]);
+});
 
 it("the comparison notices each kind of loss, and allows a new error code", async () => {
-  const [then, now] = [fixturePath("df53355a", "types"), join(dir, "changed")];
+  const [then, now] = [fixturePath(LATEST_RELEASE, "types"), join(dir, "changed")];
   await cp(then, now, { recursive: true });
   for (const [file, text, replacement] of [
     ["library/index", "BodyOf, ", ""],

@@ -1,10 +1,10 @@
-/** Agents that were set up for the MCP tools of a released commit keep working. */
+/** Agents that were set up for the MCP tools of the latest release keep working. */
 import { Client } from "@modelcontextprotocol/client";
 import { StdioClientTransport } from "@modelcontextprotocol/client/stdio";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { buildExecutable } from "../support/build.ts";
 import { TestDaemon } from "../support/daemon.ts";
-import { listReleasesSince, readReleased } from "../support/released.ts";
+import { LATEST_RELEASE, readReleased } from "../support/released.ts";
 import { SchemaChange, type Schema } from "./schema-change.ts";
 
 /** The schema of each tool's arguments, by the tool's name. */
@@ -34,8 +34,8 @@ beforeAll(async () => {
 });
 afterAll(() => client.close().finally(() => daemon.remove()));
 
-describe.each(listReleasesSince("19376bf9"))("the MCP server of %s", (release) => {
-  const then = readReleased(release, "mcp") as Tools;
+describe("the MCP server of the latest release", () => {
+  const then = readReleased(LATEST_RELEASE, "mcp") as Tools;
 
   it("has every tool, argument and value of the release, and no new requirements", () => {
     expect(findToolLosses(then, present)).toEqual([]);

@@ -1,7 +1,6 @@
-/** Programs, scripts and configurations for the released commits keep working. */
+/** Programs, scripts and configurations for the latest release keep working. */
 import type { Command } from "commander";
 import { describe, expect, it } from "vitest";
-import { RELEASES } from "../../scripts/lib/released.mjs";
 import type { CliIo } from "../../src/client/api/io.ts";
 import { registerLocal } from "../../src/daemon/cli/host/local.ts";
 import { runCli } from "../../src/daemon/cli/run.ts";
@@ -9,7 +8,7 @@ import { environmentName, loadConfig } from "../../src/daemon/host/config.ts";
 import { realRandom } from "../../src/daemon/host/effects/random.ts";
 import { openApiDocument } from "../../src/daemon/http/v1/openapi.ts";
 import { realClock } from "../support/real-clock.ts";
-import { readReleased } from "../support/released.ts";
+import { LATEST_RELEASE, readReleased } from "../support/released.ts";
 import { findApiLosses, type ApiDocument } from "./api-change.ts";
 import { commandTree, lostCommands, type CommandTree } from "./command-tree.ts";
 
@@ -19,8 +18,8 @@ interface Changeable {
 }
 type Schemas = Record<"Job" | "CreateFromImageRequest", Changeable>;
 
-describe.each(RELEASES)("the API of %s", (release) => {
-  const then = readReleased(release, "api") as ApiDocument;
+describe("the API of the latest release", () => {
+  const then = readReleased(LATEST_RELEASE, "api") as ApiDocument;
   const now = JSON.parse(JSON.stringify(openApiDocument("1"))) as ApiDocument;
 
   it("has every route, parameter, field and value of the release, and no new requirements", () => {
@@ -57,8 +56,8 @@ describe.each(RELEASES)("the API of %s", (release) => {
   });
 });
 
-describe.each(RELEASES)("the command line of %s", (release) => {
-  const then = readReleased(release, "cli") as CommandTree;
+describe("the command line of the latest release", () => {
+  const then = readReleased(LATEST_RELEASE, "cli") as CommandTree;
 
   it("has every command, argument and flag of the release, and no new requirements", async () => {
     const now = await presentCommands();
@@ -101,8 +100,10 @@ async function presentCommands(): Promise<CommandTree> {
   return commandTree(found[0]!);
 }
 
-describe.each(RELEASES)("the configuration of %s", (release) => {
-  const then = readReleased(release, "config") as Readonly<Record<string, readonly unknown[]>>;
+describe("the configuration of the latest release", () => {
+  const then = readReleased(LATEST_RELEASE, "config") as Readonly<
+    Record<string, readonly unknown[]>
+  >;
   const cases = Object.entries(then).flatMap(([key, values]) =>
     values.map((value): [string, unknown] => [key, value]),
   );
@@ -112,6 +113,7 @@ describe.each(RELEASES)("the configuration of %s", (release) => {
     const needed = {
       ...(value === "exec" && { [environmentName("exec_driver")]: "/usr/lib/driver" }),
       ...(key === "bucket_url" && { [environmentName("bucket_key_file")]: "/etc/bucket.key" }),
+      ...(key === "accept_sandbox_loss" && { [environmentName("remove_absent_after")]: "24h" }),
       ...(["peers", "bootstrap_expect"].includes(key) && {
         [environmentName("cluster_secret_file")]: "/etc/cluster.secret",
       }),

@@ -77,7 +77,8 @@ class TypeChange {
     const lost = had.getProperties().flatMap((field) => {
       const { name } = field;
       if (name.startsWith("#") || name === "prototype") return [];
-      const next = has.getProperty(name);
+      // `getProperty` does not find a member whose key is a symbol.
+      const next = has.getProperty(name) ?? has.getProperties().find((own) => own.name === name);
       return below(`.${name}`, next ? this.#compareSymbols(field, next, use) : [" is gone"]);
     });
     const required = (use === "argument" ? has.getProperties() : [])

@@ -7,6 +7,9 @@ import { RELEASES, type Release } from "../../scripts/lib/released.mjs";
 import type { Row } from "./daemon.ts";
 import { walkLiveFiles } from "./live-files.ts";
 
+/** Only its interfaces for programs are promised, and only it may share a cluster with this release. */
+export const LATEST_RELEASE = RELEASES.at(-1)!;
+
 export const listReleasesSince = (first: Release): Release[] =>
   RELEASES.slice(RELEASES.indexOf(first));
 

@@ -1,6 +1,6 @@
 /**
  * Says which releases may share a cluster: this release and the previous one. Stored forms that
- * were chosen for the sake of 0.3.0 are still written, because 0.4.0 reads these forms.
+ * were chosen for the sake of earlier releases are still written, because 0.5.0 reads these forms.
  */
 
 /** Oldest and newest version of the protocols between nodes. */
@@ -9,7 +9,7 @@ export const WIRE = { min: 1, max: 1 } as const;
 /** Level of the records that this release reads. */
 export const RECORD_LEVEL = 4;
 
-/** Each node publishes this list. 0.4.0 takes a member that lacks an entry for 0.3.0. */
+/** Each node publishes this list. 0.5.0 takes a member that lacks an entry for an earlier release. */
 export const FEATURES = [
   "idle_timeouts",
   "cube_api",
@@ -38,7 +38,7 @@ export const FEATURES = [
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */
 export const isTooOld = ({ features }: { features?: readonly string[] | undefined }): boolean =>
-  features?.includes("handovers") !== true;
+  features?.includes("project_restrictions") !== true;
 
 /** Reports whether a node enforces the policies and suspensions of projects. */
 export const enforcesRestrictions = (
@@ -49,8 +49,8 @@ export const UNENFORCED_REASON =
   "runs a release that ignores the policies and suspensions of projects";
 
 export const TOO_OLD_REASON =
-  "runs 0.3.0 or earlier, which cannot be in one cluster with 0.5.0: " +
-  "upgrade every node to 0.4.0 first, or stop all nodes and upgrade them together";
+  "runs 0.4.0 or earlier, which cannot be in one cluster with 0.6.0: " +
+  "upgrade every node to 0.5.0 first, or stop all nodes and upgrade them together";
 
 /** @param subject such as `node a` */
 export const tooOldText = (subject: string): string => `${subject} ${TOO_OLD_REASON}`;

@@ -21,11 +21,6 @@ import {
   type Entry,
   type LossReport,
   FEATURES,
-  UNENFORCED_REASON,
-  enforcesRestrictions,
-  getCarried,
-  isRestricted,
-  listCarriedIds,
 } from "../../domain/index.ts";
 import { addressesToPublish } from "./addresses.ts";
 import { decodeAdmission, encodeAdmission } from "./admission-messages.ts";
@@ -76,12 +71,11 @@ const joinSchema = z.looseObject({
   node_id: z.string().min(1).max(256),
   addresses: z.array(z.string().max(1_024)).max(32),
   wire: z.object({ min: z.number(), max: z.number() }),
-  features: z.array(z.string()).optional(),
   now: z.number(),
 });
 /** Needs no token, because the connection proves the identity of the former member. */
 const returnSchema = joinSchema
-  .pick({ v: true, addresses: true, wire: true, features: true, now: true })
+  .pick({ v: true, addresses: true, wire: true, now: true })
   .extend({ type: z.literal("return"), is_emptied: z.boolean() });
 const compareSchema = joinSchema
   .pick({ v: true, cluster_id: true, token_id: true, secret: true })
@@ -234,21 +228,15 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     return entry.value?.voters.nodes.includes(self) === true;
   };
 
-  /** 0.3.0 and 0.4.0 send equal requests and responses, so only a protocol tells them apart. */
+  /** No response names its release, so a protocol that 0.5.0 has added tells the releases apart. */
   const runsTooOld = async (peer: PeerId): Promise<boolean> =>
-    !(await transport.hasProtocol(peer, "handover"));
+    !(await transport.hasProtocol(peer, "project-suspension"));
 
   const assertCompatible = (body: JoinBody | ReturnBody): void => {
     if (body.wire.min > WIRE.max || body.wire.max < WIRE.min) {
       throw new AppError("wire_invalid", "the two nodes' versions have no common protocol version");
     }
     checkSkew(clock.now(), body.now);
-    if (enforcesRestrictions(body)) return;
-    const hasRestrictions = listCarriedIds(deps.catalog, "project").some((name) =>
-      isRestricted(getCarried(deps.catalog, "project", name)?.project),
-    );
-    if (hasRestrictions)
-      throw new AppError("upgrade_incomplete", `this node ${UNENFORCED_REASON}: upgrade it first`);
   };
 
   const onReturn = async (from: PeerId, body: ReturnBody): Promise<Uint8Array> => {
@@ -256,6 +244,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     const node =
       (known?.removed[from] ?? findSuspended(known, from))?.node_id ?? members.findNode(from);
     if (node === undefined) throw new AppError("not_a_member", `${from} has never been a member`);
+    if (await runsTooOld(from)) throw tooOldRefusal(node);
     assertCompatible(body);
     const entry = await change((config) => {
       const suspended = findSuspended(config, from);
@@ -355,7 +344,7 @@ export function createAdmission(deps: AdmissionDeps): Admission {
     fields: object,
     options: RequestOptions,
   ): Promise<ConfigEntry> => {
-    // A member of 0.4.0 refuses a request without the level.
+    // A member of 0.5.0 reads the features, and a member of 0.4.0 the level.
     const about = { wire: WIRE, record_level: RECORD_LEVEL, features: FEATURES, now: clock.now() };
     const body = encodeAdmission({ ...fields, ...about });
     const read = (response: Uint8Array) => decodeAdmission(joinedSchema, response, JOINED_BYTES);

@@ -1,7 +1,7 @@
-/** Renders the chart with each release's values, and compares what an upgrade must not change. */
+/** Renders the chart with the latest release's values, and compares what an upgrade must not change. */
 import assert from "node:assert/strict";
 import { parseAllDocuments } from "yaml";
-import { fixturePath, listReleasesSince, readReleased } from "../../support/released.ts";
+import { LATEST_RELEASE, fixturePath, readReleased } from "../../support/released.ts";
 import { CHART, done, helm } from "../commands.ts";
 
 interface Rendered {
@@ -21,14 +21,10 @@ function listFields({ kind, metadata, data = {}, spec = {} }: Rendered): [string
 
 export async function checkReleasedCharts(): Promise<void> {
   const image = { repository: "registry.example.com/templatecenter" };
-  for (const release of listReleasesSince("df53355a")) {
-    const values = `--values=${fixturePath(release, "chart/values.yaml")}`;
-    const text = await helm(["template", "shop", CHART, values], { image });
-    const now = new Map(
-      parseAllDocuments(text).flatMap((one) => listFields(one.toJS() as Rendered)),
-    );
-    for (const [key, value] of Object.entries(readReleased(release, "chart/fixed") as object))
-      assert.deepEqual(now.get(key), value, `${key} differs from ${release}`);
-  }
-  done("the names, ports and immutable fields are those of the released charts");
+  const values = `--values=${fixturePath(LATEST_RELEASE, "chart/values.yaml")}`;
+  const text = await helm(["template", "shop", CHART, values], { image });
+  const now = new Map(parseAllDocuments(text).flatMap((one) => listFields(one.toJS() as Rendered)));
+  for (const [key, value] of Object.entries(readReleased(LATEST_RELEASE, "chart/fixed") as object))
+    assert.deepEqual(now.get(key), value, `${key} differs from ${LATEST_RELEASE}`);
+  done("the names, ports and immutable fields are those of the released chart");
 }

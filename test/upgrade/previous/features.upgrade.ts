@@ -83,24 +83,7 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
 
     const backup = join(fleet.dir, `${node_id}.backup`);
     await succeeds(entry, "backup", backup, "--artifacts");
-    await succeeds(upgraded, "restore", backup, "--check");
-    if (entry === upgraded) {
-      const { stderr } = await old.cli(["restore", backup, "--merge"]);
-      expect(stderr).toContain("the backup has format 3, and this release reads 2");
-      // The earlier command verifies what the upgraded daemon sends.
-      await succeeds(
-        old,
-        "--data-dir",
-        upgraded.dataDir,
-        "backup",
-        backup,
-        "--artifacts",
-        "--volumes",
-      );
-      expect(await succeeds(old, "restore", backup, "--check")).toContain("node_id: n1\n");
-      await succeeds(entry, "backup", backup);
-      await succeeds(old, "restore", backup, "--check");
-    }
+    for (const node of [old, upgraded]) await succeeds(node, "restore", backup, "--check");
     await must(entry, "DELETE", path);
     await receiver.until(sandbox_id, "sandbox.deleted");
 

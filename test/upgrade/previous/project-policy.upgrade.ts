@@ -1,35 +1,28 @@
-/** The previous release ignores a project's policy, so it must never run that project's guests unnoticed. */
+/** A project's policy and suspension bind the nodes of both releases, whichever node has stored them. */
 import { expect, it, onTestFinished } from "vitest";
 import { Customer } from "../../support/projects.ts";
-import { Fleet, finished, must } from "../fleet.ts";
+import { Fleet, must } from "../fleet.ts";
 
-it("refuses a policy beside an old member, and an old member beside a policy", async () => {
+it("applies a policy and a suspension on nodes of the other release", async () => {
   const fleet = await Fleet.make();
   onTestFinished(() => fleet.remove());
-  const [first, second, last] = await fleet.addVoters("rootfs");
-  const template_id = await finished(first, await first.submit(await fleet.request("policy")));
-  const [path, policy] = ["/v1/projects/acme", { network: { deny_out: ["192.0.2.0/24"] } }];
-  await must(first, "POST", "/v1/projects", { name: "acme" });
-  for (const node of [first, second]) await fleet.restart(node, "present");
+  const [old, upgraded] = await fleet.addVoters("rootfs");
+  await fleet.restart(upgraded, "present");
   await fleet.agree();
-  expect((await first.request("PUT", path, policy)).body).toMatchObject({
-    code: "upgrade_incomplete",
-    nodes: ["n2"],
-  });
-  expect((await last.request("PUT", path, policy)).body).toMatchObject({ code: "invalid_request" });
-  await fleet.restart(last, "present");
-  await fleet.agree();
-  await must(first, "PUT", path, policy);
-
-  await fleet.restart(last, "released");
-  await fleet.agree();
-  await must(last, "PUT", path, { max_sandboxes: 5 });
-  await fleet.agree();
-  expect(await first.get(path)).toMatchObject({ ...policy, max_sandboxes: 5 });
-  expect((await first.cli(["doctor"])).stdout).toMatch(/node n2 runs a release that ignores/);
-  await expect(fleet.add("rootfs")).rejects.toThrow(/ignores the policies/);
-  const customer = await (await Customer.operator(first)).issue({ role: "write", project: "acme" });
-  expect(await customer.code("POST", "/v1/sandboxes", { template_id, node: "n2" })).toBe(
-    "upgrade_incomplete",
-  );
+  for (const name of ["acme", "zeta"]) await must(old, "POST", "/v1/projects", { name });
+  const operator = await Customer.operator(old);
+  fleet.token = operator.token;
+  const policy = { network: { deny_out: ["192.0.2.0/24"] } };
+  for (const [entry, other, project] of [
+    [old, upgraded, "acme"],
+    [upgraded, old, "zeta"],
+  ] as const) {
+    const admin = await operator.at(entry);
+    const customer = await (await admin.issue({ role: "write", project })).at(other);
+    await admin.json("PUT", `/v1/projects/${project}`, policy);
+    await expect.poll(() => customer.json("GET", `/v1/projects/${project}`)).toMatchObject(policy);
+    expect(await entry.cli(["project", "suspend", project])).toMatchObject({ code: 0 });
+    expect(await customer.code("GET", "/v1/sandboxes")).toBe("project_suspended");
+  }
+  expect(fleet.complaints()).toEqual([]);
 });

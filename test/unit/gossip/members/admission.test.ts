@@ -66,13 +66,13 @@ test("names the reason: expired or revoked token, name taken, or clock skew", as
   expect(await join()).toBe("join_token_revoked");
 });
 
-test("a node of 0.3.0 cannot join, learns how to upgrade, and uses up no token", async () => {
+test("a node of 0.4.0 cannot join, learns how to upgrade, and uses up no token", async () => {
   const { host, first, token, run } = await setUp();
   const [old, current] = [host("b"), host("c")];
   first.transport.hasProtocol = async (peer) => peer !== old.self.peerId;
   expect((await run(old.admission.join(token, old.self))).error).toMatchObject({
     code: "cluster_mismatch",
-    message: expect.stringMatching(/node b runs 0.3.0 or earlier.*0.4.0 first.*together/) as string,
+    message: expect.stringMatching(/node b runs 0.4.0 or earlier.*0.5.0 first.*together/) as string,
   });
   expect((await run(current.admission.join(token, current.self))).error).toBeUndefined();
 });

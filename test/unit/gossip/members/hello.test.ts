@@ -156,10 +156,10 @@ test("a daemon with an unverified identity does not displace one that started la
   expect([await home.say(), await moved.say()]).toEqual(["conflict", "newcomer"]);
 });
 
-test("both sides report a member of 0.3.0, until it restarts with a later release", async () => {
+test("both sides report a member of 0.4.0, until it restarts with a later release", async () => {
   const { net, a, b, start, connected } = setUp();
   const value = {
-    features: ["containers"],
+    features: ["handovers"],
     started_at: new Date(b.parts.clock.now() + 1).toISOString(),
   };
   Object.assign(a.parts.catalog, { get: () => ({ value }) });
@@ -170,12 +170,12 @@ test("both sides report a member of 0.3.0, until it restarts with a later releas
     return result;
   };
   const message = expect.stringMatching(
-    /node b runs 0.3.0 or earlier.*0.4.0 first.*together/,
+    /node b runs 0.4.0 or earlier.*0.5.0 first.*together/,
   ) as string;
   expect(await greet(a, "pb")).toMatchObject({ code: "upgrade_incomplete", message });
   expect(await greet(b, "pa")).toMatchObject({ code: "cluster_mismatch", message });
   connected.pop();
-  // The stored fact is still that of 0.3.0.
+  // The stored fact is still that of 0.4.0.
   const upgraded = await start("upgraded");
   expect(await greet(a, "pb", "pupgraded")).toMatchObject({ status: "member" });
   expect(await greet(upgraded, "pa")).toMatchObject({ status: "member" });
