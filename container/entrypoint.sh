@@ -2,7 +2,7 @@
 # Runs the daemon as a user without privileges. Arguments are its flags.
 # As root, it first gives that user the volume, /dev/kvm, the secret files and the cgroup.
 set -eu
-umask 027
+umask 077
 data=$TEMPLATECENTER_DATA_DIR
 as_daemon=
 

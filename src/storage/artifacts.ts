@@ -57,7 +57,7 @@ import { repairFile } from "./repair.ts";
 import { publishFolder } from "./publish-folder.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
-const FILE_MODE = 0o640;
+const FILE_MODE = 0o600;
 const READ_BYTES = 1024 * 1024;
 /** Errors list at most this many chunk indexes; the count they give is always complete. */
 const NAMED_CHUNKS = 100;
@@ -239,7 +239,7 @@ class FileArtifactStore implements ArtifactStore {
           throw error;
         });
       } else if (!isIntact) {
-        await makeFolders(this.#path(hex), 0o750);
+        await makeFolders(this.#path(hex), 0o700);
         for (const name of [ROOTFS, CHUNKS]) {
           await rm(this.#path(hex, name), { recursive: true, force: true });
         }
@@ -518,7 +518,7 @@ class FileArtifactStore implements ArtifactStore {
       return;
     }
     // An operator may have removed the folder, or replaced its files with folders.
-    await makeFolders(this.#path(hex), 0o750);
+    await makeFolders(this.#path(hex), 0o700);
     for (const name of [CHUNKS, ROOTFS]) await dropFolder(this.#path(hex, name));
     const scratch = this.#stagingPath();
     await replaceFile(this.#path(hex, CHUNKS), chunks, {

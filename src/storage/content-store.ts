@@ -130,7 +130,7 @@ export class FileContentStore implements ContentStore {
     for (const dir of this.#folders.filter(isAbove)) {
       const path = join(dir, name);
       try {
-        await makeFolders(dir, 0o750);
+        await makeFolders(dir, 0o700);
         await link(source, path);
         return this.#remember({ path, digest, chunkBytes, inode: toInode(await lstat(path)) });
       } catch (error) {

@@ -2,7 +2,7 @@
  * Atomic and durable file writes. The daemon imports this file directly, because the folder's index
  * loads LevelDB and zod; it must import nothing but `node:` modules.
  */
-import { mkdir, open, rename, rm, stat, writeFile, type FileHandle } from "node:fs/promises";
+import { chmod, mkdir, open, rename, rm, stat, writeFile, type FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
 
 /** Flushes the directory entries of a folder. */
@@ -64,6 +64,8 @@ export async function replaceFile(
 ): Promise<void> {
   if (flush === "none") await writeFile(scratch, bytes, { mode });
   else await writeFileSynced(scratch, bytes, mode);
+  // The daemon's umask would take the group's rights away.
+  if (mode & 0o070) await chmod(scratch, mode);
   await rename(scratch, path);
   if (flush === "file-and-folder") await syncFolder(dirname(path));
 }

@@ -86,7 +86,7 @@ export async function prepareFolders(folders: ArtifactFolders): Promise<void> {
     await rm(folder, { recursive: true, force: true });
   }
   for (const folder of [folders.bytes, folders.staging, folders.scratch, folders.damaged]) {
-    await makeFolders(folder, 0o750);
+    await makeFolders(folder, 0o700);
   }
   await syncFolder(dirname(folders.bytes));
 }

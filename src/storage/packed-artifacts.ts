@@ -224,7 +224,7 @@ export class PackedArtifactStore implements PackedArtifacts {
     const path = this.#folders.stagingPath();
     try {
       await this.packs.runTask("writeFile", { dir: this.dir, manifest, path }, signal);
-      await syncFile(path, 0o640);
+      await syncFile(path, 0o600);
       await this.#folders.convert(digest, true, async () => {
         await writeManifestFile(join(folder, CHUNKS), manifest, this.#folders.stagingPath());
         await rename(path, join(folder, ROOTFS));

@@ -40,7 +40,7 @@ import { CHUNKS, ROOTFS } from "./inventory.ts";
 import { findCorruptChunks } from "./scrub.ts";
 
 const HAVE = "have.bin";
-const FILE_MODE = 0o640;
+const FILE_MODE = 0o600;
 /** Saves a checkpoint after this many new bytes: the most that a crash can lose. */
 const CHECKPOINT_BYTES = 32 * 1024 * 1024;
 
@@ -78,7 +78,7 @@ export class Partials {
   }
 
   async prepare(): Promise<void> {
-    await makeFolders(this.#dir, 0o750);
+    await makeFolders(this.#dir, 0o700);
     await syncFolder(dirname(this.#dir));
   }
 
@@ -157,7 +157,7 @@ export class Partials {
       const known = await this.manifest(hex);
       if (known === undefined) {
         await rm(dir, { recursive: true, force: true });
-        await mkdir(dir, { mode: 0o750 });
+        await mkdir(dir, { mode: 0o700 });
         await writeFileSynced(join(dir, CHUNKS), encoded, FILE_MODE);
       }
       file = await openOrCreate(join(dir, ROOTFS));

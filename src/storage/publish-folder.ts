@@ -20,7 +20,7 @@ export async function publishFolder(
   { staging, rootfs, files, mode }: NewFolder,
 ): Promise<void> {
   try {
-    await mkdir(staging, { mode: 0o750 });
+    await mkdir(staging, { mode: 0o700 });
     for (const [name, content] of Object.entries(files)) {
       if (content !== undefined) await writeFileSynced(join(staging, name), content, mode);
     }

@@ -66,7 +66,7 @@ describe("the artifact store", () => {
       expect(stored).toEqual(store.find("rfs-1"));
       expect((await readContent(await store.read("rfs-1"))).equals(bytes)).toBe(true);
       expect(await scratch()).toEqual([]);
-      expect((await stat(stored.path)).mode & 0o777).toBe(0o640);
+      expect((await stat(stored.path)).mode & 0o777).toBe(0o600);
       const again = await reopen();
       expect(again.store.find("rfs-1")).toEqual(stored);
       expect(again.store.inventory()).toEqual([createSidecar("rfs-1", createManifest(bytes))]);

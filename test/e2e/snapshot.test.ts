@@ -1,5 +1,8 @@
 /** A real guest is frozen, resumed, rolled back, and started again from its snapshot. */
-import { describe, expect, it } from "vitest";
+import { chmodSync, lstatSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { describe, expect, it, onTestFinished } from "vitest";
 import { waitFor } from "../support/daemon.ts";
 import {
   daemon,
@@ -12,7 +15,54 @@ import {
 
 useNoteSandboxes();
 
+/** Lists the entries, and the regular files below them, to which the group or others have a right. */
+const listShared = (dir: string): string[] =>
+  readdirSync(dir, { recursive: true, encoding: "utf8" })
+    .sort()
+    .flatMap((name) => {
+      const found = lstatSync(join(dir, name), { throwIfNoEntry: false });
+      if (found === undefined || (found.mode & 0o077) === 0) return [];
+      // The test's setup has written the trial's result.
+      if (name.includes("/") ? !found.isFile() : name === "qemu-trial.json") return [];
+      return `${name} ${(found.mode & 0o777).toString(8)}`;
+    });
+
 describe("a running sandbox", () => {
+  it("leaves its memory, disks and variables only in files that no other user may read", async () => {
+    const out = mkdtempSync(join(tmpdir(), "tc-outputs-"));
+    onTestFinished(() => rmSync(out, { recursive: true }));
+    const run = async (words: string) =>
+      expect(await daemon.cli(words.split(" ")), words).toMatchObject({ code: 0 });
+    writeFileSync(join(out, "replaced"), "", { mode: 0o644 });
+    const { artifact_id } = await daemon.get(`/v1/templates/${templateId}`);
+    for (const words of [
+      "run -d --name plain -e KEY=private web",
+      "snapshot create plain --name saved",
+      "sandbox pause plain",
+      "run -d --name writer -v data:/data web sleep 600",
+      "volume snapshot create data monday",
+      `snapshot export saved -o ${out}/replaced`,
+      `tpl export web -o ${out}/template`,
+      `artifact download ${String(artifact_id)} --output ${out}/artifact`,
+      `backup ${out}/backup`,
+      `debug bundle ${out}/debug`,
+    ])
+      await run(words);
+    expect(readdirSync(out)).toHaveLength(5);
+    expect(listShared(out)).toEqual([]);
+    // The daemon's group needs these to use the socket.
+    const forGroup = ["daemon.json 640", "data-id 640", "templatecenter.sock 660"];
+    expect(listShared(daemon.dataDir)).toEqual(forGroup);
+
+    await daemon.stop();
+    for (const name of ["sandboxes", "volumes", "artifacts"])
+      chmodSync(join(daemon.dataDir, name), 0o750);
+    await daemon.start();
+    expect(listShared(daemon.dataDir)).toEqual(forGroup);
+    await run("rm -f plain writer");
+    await run("snapshot delete saved");
+  });
+
   it("is frozen, continues, is rolled back, and starts a second time", async () => {
     const one = await start(templateId, "sb-one");
     expect(await note(one, "before")).toBe("before");

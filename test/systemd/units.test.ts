@@ -34,7 +34,6 @@ describe("templatecenter.service", () => {
       "RestrictAddressFamilies_AF_UNIX",
       "RootDirectoryOrRootImage",
       "SystemCallFilter_resources",
-      "UMask",
     ]);
   });
 

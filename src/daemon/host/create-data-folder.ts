@@ -1,4 +1,7 @@
+import { chmod, stat } from "node:fs/promises";
+import { join } from "node:path";
 import { AppError } from "../../domain/core.ts";
+import type { Log } from "../../domain/index.ts";
 import { makeFolders } from "../../storage/durable.ts";
 import { userDataDir } from "../../system/data-folder.ts";
 
@@ -15,4 +18,21 @@ export async function createDataFolder(dataDir: string, env: NodeJS.ProcessEnv):
   await makeFolders(dataDir, mode).catch((cause: unknown) => {
     throw cannotCreate(dataDir, "the folder", cause);
   });
+}
+
+/**
+ * Takes all rights to these entries from other users and the group. A closed folder also protects
+ * the files that an earlier release, a restore or a copy has left in it with wider modes.
+ */
+export async function makePrivate(dataDir: string, names: readonly string[], log: Log) {
+  for (const path of names.map((name) => join(dataDir, name))) {
+    const { mode = 0 } = (await stat(path).catch(() => undefined)) ?? {};
+    if ((mode & 0o077) === 0) continue;
+    await chmod(path, mode & 0o700).catch((err: unknown) =>
+      log.warn("other users may read a part of the data folder: give it to the daemon's user", {
+        path,
+        err,
+      }),
+    );
+  }
 }

@@ -40,7 +40,7 @@ export async function markNewDataFolder(dataDir: string): Promise<void> {
   const path = join(dataDir, MARKER);
   try {
     await makeFolders(dataDir, 0o750);
-    await replaceFile(path, MARKER_TEXT, { mode: 0o640, flush: "file" });
+    await replaceFile(path, MARKER_TEXT, { mode: 0o600, flush: "file" });
   } catch (cause) {
     throw cannotCreate(dataDir, path, cause);
   }

@@ -51,6 +51,8 @@ export async function serve(
   const loaded = await readAgain();
   let { config } = loaded;
   await createDataFolder(config.data_dir, env);
+  // Also for the files that libraries and the programs of drivers create.
+  process.umask(0o077);
   const joinToken = config.join;
   const output = createLogOutput({
     sink: standardSink(2),

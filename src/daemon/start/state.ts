@@ -86,6 +86,7 @@ import { LayeredDisks } from "../runtime/disk/layered-disks.ts";
 import { NodeLocks } from "../runtime/disk/shared-locks.ts";
 import { createVolumeImages } from "../runtime/disk/volume-images.ts";
 import { listExtents } from "../host/effects/file-extents.ts";
+import { makePrivate } from "../host/create-data-folder.ts";
 import { endScratchVms } from "../runtime/drivers.ts";
 import type { OpenedBucket } from "./bucket-files.ts";
 import { createChunks, openChunkFiles, type Chunks, type OpenedChunkFiles } from "./chunks.ts";
@@ -116,6 +117,8 @@ export const DIRECTORIES = [
   "uploads",
   "work",
 ] as const;
+/** What the data folder gets only when it is needed. */
+const LATER_ENTRIES = ["content", "copies", "history", "layer-macs", "daemon.log"];
 export type Directories = Readonly<Record<(typeof DIRECTORIES)[number], string>>;
 
 /** This node's folders and its disk. */
@@ -202,7 +205,7 @@ export interface HostState extends State {
 async function makeDirectories(dataDir: string): Promise<Directories> {
   const made = DIRECTORIES.map(async (name) => {
     const path = join(dataDir, name);
-    await makeFolders(path, 0o750).catch((cause: unknown) => {
+    await makeFolders(path, 0o700).catch((cause: unknown) => {
       throw new AppError("config_invalid", `data_dir = ${dataDir}: ${path} cannot be created`, {
         cause,
       });
@@ -255,6 +258,7 @@ export async function openState(
   await assertKnownFormats(dataDir);
   await markNewDataFolder(dataDir);
   const dirs = await makeDirectories(dataDir);
+  await makePrivate(dataDir, [...DIRECTORIES, ...LATER_ENTRIES], log);
   const mounts = watchMounts(dataDir, DIRECTORIES, log);
   const spareSpace = new SpareSpace(dirs.catalog, deps);
   // Opening the catalog writes, and without a daemon nothing can be deleted.

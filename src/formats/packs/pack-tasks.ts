@@ -157,7 +157,7 @@ const TASKS = {
 
   /** Writes an image to a new sparse file, without a flush. */
   async writeFile(input: Image & { path: string }, signal: AbortSignal): Promise<void> {
-    const fd = openSync(input.path, "wx", 0o640);
+    const fd = openSync(input.path, "wx", 0o600);
     try {
       ftruncateSync(fd, input.manifest.sizeBytes);
       for await (const { index, chunk } of readImage(input, false, signal)) {

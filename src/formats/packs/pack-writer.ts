@@ -173,7 +173,7 @@ export class PackWriter {
 /** Undefined if the file exists. */
 function createFile(path: string, isFirstAttempt = true): number | undefined {
   try {
-    return openSync(path, "wx", 0o640);
+    return openSync(path, "wx", 0o600);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === "EEXIST") return undefined;
     if (!isNoFile(error) || !isFirstAttempt) throw error;
@@ -181,7 +181,7 @@ function createFile(path: string, isFirstAttempt = true): number | undefined {
   // One folder at a time, because the recursive form reports a full disk as ENOENT.
   for (const folder of [dirname(dirname(path)), dirname(path)]) {
     try {
-      mkdirSync(folder, { mode: 0o750 });
+      mkdirSync(folder, { mode: 0o700 });
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
     }

@@ -24,7 +24,7 @@ import { makeFolders, replaceFile, syncFolder, type ReplaceOptions } from "../du
 import { writeManifestFile } from "./manifest-file.ts";
 
 const ARTIFACT_ID = "artifact-id";
-const MODE = 0o640;
+const MODE = 0o600;
 
 const startListName = (project: string): string =>
   project === "" ? "start.json" : `start.${encodeURIComponent(project)}.json`;
@@ -102,7 +102,7 @@ export class ChunkImages implements ChunkImageStore {
   #path = (digest: string, name: string): string => join(imageFolder(this.#dir, digest), name);
 
   async #replace(path: string, bytes: Uint8Array | string, flush: ReplaceOptions["flush"]) {
-    await makeFolders(dirname(path), 0o750);
+    await makeFolders(dirname(path), 0o700);
     await replaceFile(path, bytes, { mode: MODE, flush });
   }
 }

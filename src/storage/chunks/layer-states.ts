@@ -65,9 +65,9 @@ export class FileLayerStates implements LayerStateStore {
 
   save(key: string, state: LayerState): Promise<void> {
     return this.#lock.run(key, async () => {
-      await makeFolders(this.#dir, 0o750);
+      await makeFolders(this.#dir, 0o700);
       const bytes = encodeChunkManifest(state);
-      await replaceFile(join(this.#dir, key), bytes, { mode: 0o640, flush: "none" });
+      await replaceFile(join(this.#dir, key), bytes, { mode: 0o600, flush: "none" });
       this.#listed.delete(key);
     });
   }

@@ -17,9 +17,9 @@ export async function writeManifestFile(
   scratch = `${path}.new`,
 ): Promise<void> {
   const bytes = viewEncodedManifest(manifest);
-  await makeFolders(dirname(path), 0o750);
+  await makeFolders(dirname(path), 0o700);
   try {
-    const file = await open(scratch, "w", 0o640);
+    const file = await open(scratch, "w", 0o600);
     try {
       await file.truncate(bytes.length);
       for (let start = 0, end = 0; start < bytes.length; start = end += BLOCK_BYTES) {

@@ -148,8 +148,8 @@ export class PackIndex {
       : { bits: MIN_INDEX_BITS, salt: randomBytes(SALT_BYTES) };
     const path = packIndexPath(this.#dir);
     const scratch = `${path}.new`;
-    await makeFolders(this.#dir, 0o750);
-    const file = await open(scratch, "w", 0o640);
+    await makeFolders(this.#dir, 0o700);
+    const file = await open(scratch, "w", 0o600);
     try {
       await writeExactly(file, encodeIndexHeader(shape), 0);
       const oldBuckets = 2 ** (shape.bits - 1);

@@ -33,7 +33,7 @@ export async function startInBackground(
   const log = await open(
     logPath,
     O_WRONLY | O_CREAT | O_APPEND | (isPrivate ? O_NOFOLLOW : 0),
-    isPrivate ? 0o600 : 0o640,
+    0o600,
   );
   const { size: logStart } = await log.stat();
   const child = spawn(

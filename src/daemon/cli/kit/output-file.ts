@@ -89,7 +89,8 @@ async function writeSparse(output: FileHandle, body: AsyncIterable<Uint8Array>):
 
 /**
  * Gives the file its name only when it is complete, so that a part never passes for the whole.
- * Zeros become holes, because most of a root filesystem is free space.
+ * Zeros become holes, because most of a root filesystem is free space. Only the user may read the
+ * file, because it has a guest's memory, disk or variables.
  * @param checkSize throws to refuse the content
  */
 export async function writeFileWhole(
@@ -102,7 +103,7 @@ export async function writeFileWhole(
   body.on("error", () => undefined);
   let output: FileHandle | undefined;
   try {
-    output = await open(partial, "wx");
+    output = await open(partial, "wx", 0o600);
     const size = await writeSparse(output, body).finally(() => output?.close());
     checkSize?.(size);
     await rename(partial, file);

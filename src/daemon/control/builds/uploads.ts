@@ -101,7 +101,7 @@ const PART = ".part";
 const ORIGIN = ".json";
 
 const writeOrigin = (path: string, origin: StoredUpload["origin"]): Promise<void> =>
-  writeFile(path + ORIGIN, JSON.stringify(origin), { mode: 0o640, flush: true });
+  writeFile(path + ORIGIN, JSON.stringify(origin), { mode: 0o600, flush: true });
 
 export class Uploads {
   readonly #deps: UploadDeps;
@@ -211,7 +211,7 @@ export class Uploads {
     let reservation = await space.reserve(RESERVE_BYTES, "upload");
     let file: FileHandle | undefined;
     try {
-      file = await open(part, "wx", 0o640);
+      file = await open(part, "wx", 0o600);
       let held = RESERVE_BYTES;
       for await (const bytes of body) {
         seen.update(bytes);

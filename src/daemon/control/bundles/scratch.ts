@@ -12,7 +12,7 @@ export interface StagedFile {
   readonly manifest: ChunkManifest;
 }
 
-const MODE = 0o640;
+const MODE = 0o600;
 
 /** Keeps the content of an existing file. */
 export const openScratchFile = (path: string): Promise<FileHandle> =>

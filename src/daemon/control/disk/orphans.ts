@@ -133,7 +133,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
   const remove = async (entry: LayoutEntry, orphan: Orphan, isMeant = false): Promise<Orphan> => {
     const path = join(dataDir, entry.folder, orphan.name);
     const trashDir = join(deps.workDir, "swept");
-    await makeFolders(trashDir, 0o750);
+    await makeFolders(trashDir, 0o700);
     const target = join(trashDir, String(++counter));
     try {
       deps.assertRemovable?.();

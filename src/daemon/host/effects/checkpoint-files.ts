@@ -18,9 +18,9 @@ async function withFile<T>(path: string, use: (file: FileHandle) => Promise<T>):
 }
 
 async function openToWrite(path: string, mode: "create" | "repair"): Promise<FileHandle> {
-  if (mode === "repair") return chmod(path, 0o640).then(() => open(path, "r+"));
-  await makeFolders(dirname(path), 0o750);
-  return open(path, "wx", 0o640);
+  if (mode === "repair") return chmod(path, 0o600).then(() => open(path, "r+"));
+  await makeFolders(dirname(path), 0o700);
+  return open(path, "wx", 0o600);
 }
 
 export const createCheckpointFiles = (
@@ -62,7 +62,7 @@ export const createCheckpointFiles = (
   },
   replace: commitFile,
   async link(from, to) {
-    await makeFolders(dirname(to), 0o750);
+    await makeFolders(dirname(to), 0o700);
     return linkOrCopy(from, to).then(
       () => true,
       (error: unknown) => {

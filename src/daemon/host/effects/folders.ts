@@ -9,7 +9,7 @@ import { linkOrCopy } from "./file-copy.ts";
 /** Two writes of one file would share its scratch file. */
 const writing = new KeyedLock();
 
-const MODE = 0o640;
+const MODE = 0o600;
 /** ext4, XFS and Btrfs flush a new file's name with the file. */
 const writeInPlace = (path: string, text: string): Promise<void> =>
   promisify(writeFile)(path, text, { mode: MODE, flush: true });

@@ -19,7 +19,7 @@ export class FileOutput implements ChunkOutput {
   }
 
   static async create(path: string, sync: boolean): Promise<FileOutput> {
-    return new FileOutput(path, await open(path, "wx+", 0o640), sync);
+    return new FileOutput(path, await open(path, "wx+", 0o600), sync);
   }
 
   /**

@@ -32,7 +32,7 @@ const readNumber = async (path: string): Promise<number | undefined> =>
 
 /** Replaces the file, which may be a link to that of the sandbox's earlier folder. */
 const writeNumber = (path: string, value: number): Promise<void> =>
-  replaceFile(path, String(value), { mode: 0o640, flush: "none" });
+  replaceFile(path, String(value), { mode: 0o600, flush: "none" });
 
 const sumBytes = (parts: readonly StoredPart[]): number =>
   parts.reduce((sum, { bytes, markBytes }) => sum + bytes + markBytes, 0);
@@ -81,7 +81,7 @@ export class CommandLog {
     if (last === undefined) return log;
     try {
       log.#offset = (await readNumber(join(dir, OFFSET_FILE))) ?? 0;
-      log.#file = await open(join(dir, partName(last.start)), "a", 0o640);
+      log.#file = await open(join(dir, partName(last.start)), "a", 0o600);
       log.#end = last.start + last.bytes;
       await dropLostMarks(dir, last).catch(() => undefined);
       return log;
@@ -195,7 +195,7 @@ export class CommandLog {
 
   async #beginPart(start: number): Promise<StoredPart> {
     const [earlier, part] = [this.#file, { start, bytes: 0, markBytes: 0 }];
-    this.#file = await open(this.#path(partName(start)), "a", 0o640);
+    this.#file = await open(this.#path(partName(start)), "a", 0o600);
     this.#parts.push(part);
     this.#lastMark = undefined;
     await earlier?.close();
@@ -207,7 +207,7 @@ export class CommandLog {
     if (this.#lastMark?.source !== source || Math.abs(atMs - this.#lastMark.atMs) >= MARK_MS) {
       // The line break comes first, to end a line that a full disk has cut off.
       const line = `\n${part.bytes} ${source} ${Math.round(atMs)};`;
-      await appendFile(this.#path(marksName(part.start)), line, { mode: 0o640 });
+      await appendFile(this.#path(marksName(part.start)), line, { mode: 0o600 });
       part.markBytes += line.length;
       this.#lastMark = { source, atMs };
     }

@@ -157,7 +157,7 @@ const encodeIndex = ({ sizeBytes, files }: Disk): string =>
 
 /** Links the files into the folder. An overlay without a path is created. @returns the new paths */
 async function addFiles(dir: string, { sizeBytes, files }: Disk): Promise<string[]> {
-  await mkdir(join(dir, OVERLAYS), { mode: 0o750 }).catch(ignoreExisting);
+  await mkdir(join(dir, OVERLAYS), { mode: 0o700 }).catch(ignoreExisting);
   const added = files.filter(({ path, name }) => path !== join(dir, name));
   await allEnded(
     added.map(({ path, name }) =>
@@ -188,7 +188,7 @@ const flushAll = (paths: readonly string[]) => allEnded(paths.map(syncFolder));
 
 /** Creates a disk within a folder that its owner has yet to complete. Flushes nothing. */
 export async function createDiskFolder(dir: string, disk: Disk): Promise<Disk> {
-  await mkdir(dir, { mode: 0o750 });
+  await mkdir(dir, { mode: 0o700 });
   return replaceDiskFiles(dir, disk);
 }
 
@@ -196,7 +196,7 @@ export async function createDiskFolder(dir: string, disk: Disk): Promise<Disk> {
 export async function replaceDiskFiles(dir: string, disk: Disk): Promise<Disk> {
   await allEnded<unknown>([
     addFiles(dir, disk),
-    writeFile(join(dir, DISK_INDEX), encodeIndex(disk), { mode: 0o640 }),
+    writeFile(join(dir, DISK_INDEX), encodeIndex(disk), { mode: 0o600 }),
   ]);
   return {
     sizeBytes: disk.sizeBytes,
@@ -219,7 +219,7 @@ export async function commitDisk(dir: string, disk: Disk): Promise<void> {
   if (existsSync(dir)) {
     const [index, scratch] = [join(dir, DISK_INDEX), join(dir, `${DISK_INDEX}.new`)];
     const added = await addFiles(dir, disk);
-    await writeFile(scratch, encodeIndex(disk), { mode: 0o640 });
+    await writeFile(scratch, encodeIndex(disk), { mode: 0o600 });
     await flushAll([scratch, ...added, ...new Set(added.map((path) => dirname(path)))]);
     await rename(scratch, index);
     return syncFolder(dir);

@@ -67,7 +67,7 @@ export class LayerMacs {
   /** @returns the function that stops the work */
   async start(queues: WorkQueues): Promise<() => Promise<void>> {
     // A VM gets its right to the folder when it starts. On a full disk, each write tries again.
-    await makeFolders(this.dir, 0o750).catch(() => undefined);
+    await makeFolders(this.dir, 0o700).catch(() => undefined);
     this.#queues = {
       hashing: queues.start({
         name: "layer-mac-hashing",
@@ -166,7 +166,7 @@ export class LayerMacs {
     if (computed === undefined) return;
     const paths = await this.#listLacking(digest, request);
     const versions = await Promise.all(paths.map((path) => settleLayerVersion(path, clock)));
-    await makeFolders(this.dir, 0o750);
+    await makeFolders(this.dir, 0o700);
     for (const { name, writtenNs } of versions) {
       // No QEMU can guess this name, so the key is still secret after a failure.
       const scratch = join(this.dir, `${Buffer.from(random.bytes(16)).toString("hex")}.new`);

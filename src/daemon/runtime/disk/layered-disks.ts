@@ -250,7 +250,7 @@ export class LayeredDisks {
   async noteWriter({ dir }: DiskLocation, process: ProcessId): Promise<void> {
     const text = JSON.stringify({ ...process, boot: await bootMark() });
     await replaceFile(join(dir, WRITER), text, {
-      mode: 0o640,
+      mode: 0o600,
       flush: "none",
       scratch: join(dir, `.${WRITER}`),
     });

@@ -76,5 +76,5 @@ export function writeMacFile(
   const time = Buffer.alloc(TIME_BYTES);
   time.writeBigInt64LE(writtenNs);
   const bytes = Buffer.concat([time, key, Buffer.from(digestToHex(digest), "hex"), macs]);
-  return replaceFile(path, bytes, { mode: 0o640, flush: "file", scratch });
+  return replaceFile(path, bytes, { mode: 0o600, flush: "file", scratch });
 }

@@ -163,7 +163,7 @@ export function mergeToLayer(
   to: string,
 ): Promise<FileManifest> {
   return FileReader.withAll(io, [...files, ...(mask?.files ?? [])], sizeBytes, async (readers) => {
-    const file = await open(to, "wx", 0o640);
+    const file = await open(to, "wx", 0o600);
     try {
       const writer = new LayerWriter(io, file, sizeBytes);
       for (let index = 0; index < countTables(sizeBytes); index++) {
@@ -200,7 +200,7 @@ export function mergeToRaw(
   mode: "over" | "new",
 ): Promise<void> {
   return FileReader.withAll(io, files, sizeBytes, async (readers) => {
-    const file = await open(to, mode === "new" ? "wx" : "r+", 0o640);
+    const file = await open(to, mode === "new" ? "wx" : "r+", 0o600);
     try {
       if (mode === "new") await file.truncate(sizeBytes);
       for (let index = 0; index < countTables(sizeBytes); index++) {

@@ -48,4 +48,4 @@ export function emptyOverlay(sizeBytes: number): Buffer {
 }
 
 export const writeOverlay = (path: string, sizeBytes: number): Promise<void> =>
-  writeFile(path, emptyOverlay(sizeBytes), { mode: 0o640 });
+  writeFile(path, emptyOverlay(sizeBytes), { mode: 0o600 });

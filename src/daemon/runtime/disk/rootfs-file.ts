@@ -67,7 +67,7 @@ export async function copyRootfs(
 ): Promise<void> {
   const { sizeBytes, onDemand } = await findRootfs(path);
   if (onDemand === undefined || source === undefined) return copySparse(path, to, signal);
-  const file = await open(to, "w", 0o640);
+  const file = await open(to, "w", 0o600);
   try {
     await file.truncate(sizeBytes);
     for await (const { at, bytes } of source.readAll(onDemand, signal)) {

@@ -20,7 +20,7 @@ const callRecordPath = (instanceDir: string): string => join(dirname(instanceDir
  */
 export async function keepCall(instanceDir: string, pid: number): Promise<void> {
   const record = { pid, start_ticks: (await startTicks(pid)) ?? "" };
-  await writeFile(callRecordPath(instanceDir), JSON.stringify(record), { mode: 0o640 }).catch(
+  await writeFile(callRecordPath(instanceDir), JSON.stringify(record), { mode: 0o600 }).catch(
     () => undefined,
   );
 }

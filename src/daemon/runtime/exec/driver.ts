@@ -321,7 +321,7 @@ export class ExecDriver implements RuntimeDriver {
     }
     await rm(work, { recursive: true, force: true });
     const from = join(work, "snapshot");
-    await makeFolders(from, 0o750);
+    await makeFolders(from, 0o700);
     for (const { name, path } of input.files) {
       signal.throwIfAborted();
       if (!FILE_NAME.test(name))

@@ -110,7 +110,7 @@ export class ExecSandboxes {
     this.#starting.add(sandboxId);
     const instance = toInstance(sandboxId, dir);
     try {
-      await mkdir(instance.dir, { mode: 0o750 });
+      await mkdir(instance.dir, { mode: 0o700 });
       await markSandboxFolder(dir, "exec");
       const generation = 1;
       const record: SandboxRecord = {
@@ -214,7 +214,7 @@ export class ExecSandboxes {
       const work = workFolder(dir);
       const target = join(work, "snapshot");
       await rm(work, { recursive: true, force: true });
-      await makeFolders(target, 0o750);
+      await makeFolders(target, 0o700);
       await writeSandbox(own, { ...record, busy: true });
       try {
         const options = { signal, dir: instance.dir, onLine: this.#logLines(sandboxId) };

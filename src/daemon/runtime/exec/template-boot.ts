@@ -50,7 +50,7 @@ export async function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> 
   const work = workFolder(boot.dir);
   const instance = toInstance(`boot-${basename(boot.dir)}`, work);
   await clearAway(boot, work);
-  await makeFolders(instance.dir, 0o750);
+  await makeFolders(instance.dir, 0o700);
   const stop = () => executable.call("stop", { instance }, { dir: instance.dir });
   try {
     return await bootAndFreeze(boot, work);
@@ -123,7 +123,7 @@ async function bootAndFreeze(boot: TemplateBoot, work: string): Promise<DriverSn
   const responded = clock.monotonic();
   boot.onStep(`ready ${Math.round(responded - began)} ms after the boot; taking the snapshot`);
   const target = join(work, "snapshot");
-  await mkdir(target, { mode: 0o750 });
+  await mkdir(target, { mode: 0o700 });
   const frozen = await executable
     .call("snapshot", { instance, snapshot: { dir: target }, live: false }, options)
     .catch(wrap("snapshot_failed", "the guest could not be snapshotted"));

@@ -22,7 +22,7 @@ export const PAGE_BYTES = 4_096;
 /** As many as QEMU's launcher passes on. */
 export const MAX_PACKS = 8;
 /** Nobody writes to a layer's own files after their creation. */
-export const LAYER_MODE = 0o440;
+export const LAYER_MODE = 0o400;
 
 export const MEMORY_FILES = {
   full: "memory",

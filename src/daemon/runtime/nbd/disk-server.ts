@@ -78,10 +78,10 @@ const openDescriptor = promisify(openFile);
 
 /** Takes one step through libuv's pool, since each step wakes the main thread. */
 async function createEmptyFile(path: string): Promise<void> {
-  const create = () => openDescriptor(path, "w", 0o640);
+  const create = () => openDescriptor(path, "w", 0o600);
   const descriptor = await create().catch(async (error: unknown) => {
     if (!isNoFile(error)) throw error;
-    await makeFolders(dirname(path), 0o750);
+    await makeFolders(dirname(path), 0o700);
     return create();
   });
   closeSync(descriptor);
@@ -260,7 +260,7 @@ export class DiskServer {
 
   async #replace(): Promise<Connection> {
     this.#closing.signal.throwIfAborted();
-    await makeFolders(join(this.#dir, SERVER_FILES.guests), 0o750);
+    await makeFolders(join(this.#dir, SERVER_FILES.guests), 0o700);
     // Two servers would share the guests, and only one would have the daemon.
     await this.#endServers();
     await this.#spawn();
@@ -273,7 +273,7 @@ export class DiskServer {
       (await readFile(logPath, "utf8").catch(() => "")).trim().slice(-2_000);
     const output = await readOutput();
     if (output !== "") this.#deps.log.warn("the last disk server has written an error", { output });
-    const errors = await open(logPath, "w", 0o640);
+    const errors = await open(logPath, "w", 0o600);
     const args = [...NODE_OPTIONS, this.#deps.entry ?? ENTRY, this.source.dir, this.#identity];
     try {
       const child = spawn(process.execPath, args, {

@@ -16,7 +16,7 @@ export async function writeFirmware(state: FileHandle, path: string): Promise<bo
   const at = buffer.indexOf(BLOCK_NAME);
   const bytes = at < 0 ? 0 : Number(buffer.readBigUInt64BE(at + BLOCK_NAME.length));
   if (bytes === 0 || bytes > MAX_FIRMWARE_BYTES) return false;
-  const file = await open(path, "w", 0o640);
+  const file = await open(path, "w", 0o600);
   await file.truncate(bytes).finally(() => file.close());
   return true;
 }

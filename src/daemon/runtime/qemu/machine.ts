@@ -85,7 +85,7 @@ export async function startMachine(
   try {
     if (statePath !== undefined) state = await open(statePath, "r");
     // QEMU may not create the file, but gives it its size.
-    if (vm.memory?.share === true) await writeFile(join(dir, vm.memory.path), "", { mode: 0o640 });
+    if (vm.memory?.share === true) await writeFile(join(dir, vm.memory.path), "", { mode: 0o600 });
     const { firmware } = VM_FILES;
     const hasFirmware = state !== undefined && (await writeFirmware(state, join(dir, firmware)));
     const options = {
@@ -236,7 +236,7 @@ async function receiveState(dir: string): Promise<StateReceiver> {
   const written = new Promise<void>((resolve, reject) => {
     server.once("error", reject);
     server.once("connection", (socket) => {
-      pipeline(socket, createWriteStream(join(dir, VM_FILES.state), { mode: 0o640 })).then(
+      pipeline(socket, createWriteStream(join(dir, VM_FILES.state), { mode: 0o600 })).then(
         resolve,
         reject,
       );

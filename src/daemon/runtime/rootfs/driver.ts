@@ -184,7 +184,7 @@ export function createRootfsDriver(options: {
         const { templateId } = record;
         const rootfsPath = rootfsFrom(join(sandboxesDir, sandboxId), record.rootfsPath ?? "");
         const state = `${JSON.stringify({ sandbox_id: sandboxId, snapshot_id: snapshotId })}\n`;
-        const write = (to: string) => writeFile(to, state, { mode: 0o640, flush: true });
+        const write = (to: string) => writeFile(to, state, { mode: 0o600, flush: true });
         return publish({ templateId, snapshotId, rootfsPath, dir }, VERSIONS, write);
       }),
     rollback: ({ sandboxId, snapshot }, options = {}) =>
@@ -269,7 +269,7 @@ async function publish(
   const { rootfsPath, dir } = input;
   const bytes = await fileSize(rootfsPath);
   if (bytes <= 0) throw new AppError("snapshot_failed", "the root filesystem is missing");
-  await makeFolders(dir, 0o750);
+  await makeFolders(dir, 0o700);
   try {
     await writeState(join(dir, STATE));
     await writeRecord(join(dir, SNAPSHOT), { rootfs_path: rootfsPath, rootfs_bytes: bytes });

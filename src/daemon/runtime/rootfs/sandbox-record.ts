@@ -25,12 +25,12 @@ export type SandboxRecord = z.output<typeof sandboxSchema>;
 
 /** Writes the record atomically, so that a crash never leaves half of it. */
 export const writeRecord = (path: string, record: unknown): Promise<void> =>
-  replaceFile(path, `${JSON.stringify(record)}\n`, { mode: 0o640, flush: "file" });
+  replaceFile(path, `${JSON.stringify(record)}\n`, { mode: 0o600, flush: "file" });
 
 export async function writeSandboxRecord(dir: string, record: SandboxRecord): Promise<void> {
   const mark = join(dir, PAUSED_MARK);
   if (record.isPaused !== undefined) await rm(mark, { force: true });
-  if (record.isPaused === true) await writeFile(mark, "", { mode: 0o640 });
+  if (record.isPaused === true) await writeFile(mark, "", { mode: 0o600 });
   await writeRecord(join(dir, SANDBOX_FILE), record);
 }
 

@@ -120,7 +120,7 @@ export class CheckContext {
   async instance(): Promise<Instance> {
     const id = `check-${++this.#count}`;
     const instance = toInstance(id, join(this.dir, "instances", id));
-    await makeFolders(instance.dir, 0o750);
+    await makeFolders(instance.dir, 0o700);
     this.#instances.push(instance);
     return instance;
   }
@@ -175,7 +175,7 @@ export class CheckContext {
   /** Takes a snapshot and then renames its folder, as the daemon does. */
   async freeze(instance: Instance, live: boolean): Promise<Frozen> {
     const dir = join(this.dir, "snapshots", `${++this.#count}`);
-    await makeFolders(`${dir}.new`, 0o750);
+    await makeFolders(`${dir}.new`, 0o700);
     const request = { instance, snapshot: { dir: `${dir}.new` }, live };
     const response = await this.executable.call("snapshot", request, { dir: instance.dir });
     await measureFiles(`${dir}.new`, response.files);

@@ -181,7 +181,7 @@ async function copyBelow(
     Array.from({ length: count }, (_, at) => index + at),
   );
   const zeros = Buffer.alloc(CLUSTER);
-  const file = await open(to, "wx", 0o640);
+  const file = await open(to, "wx", 0o600);
   try {
     await file.truncate(above.sizeBytes);
     for (const indexes of slices(hidden, STEP_CHUNKS)) {

@@ -180,8 +180,8 @@ export class LiveDrives implements VmDrives {
       await qmp.execute("block-job-cancel", { device, force: true });
     while ((await listJobs()).length > 0 && clock.monotonic() < until) await clock.sleep(POLL_MS);
     for (const name of EARLIER_FILES) await rm(join(vm.dir, name), { force: true });
-    await makeFolders(join(vm.dir, VM_FILES.scratch), 0o750);
-    await writeFile(join(vm.dir, EARLIER_VM), "", { mode: 0o640 });
+    await makeFolders(join(vm.dir, VM_FILES.scratch), 0o700);
+    await writeFile(join(vm.dir, EARLIER_VM), "", { mode: 0o600 });
   }
 
   /** Returns the path by which QEMU can open the file. */

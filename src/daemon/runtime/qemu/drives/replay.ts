@@ -113,7 +113,7 @@ export function replayJournal(
   signal: AbortSignal,
 ): Promise<Disk> {
   return retryBoot({ ...deps, signal }, async (attempt) => {
-    await mkdir(input.dir, { mode: 0o750 });
+    await mkdir(input.dir, { mode: 0o700 });
     try {
       return await bootAndReplay(deps, input, attempt, signal);
     } catch (error) {
@@ -147,7 +147,7 @@ async function bootAndReplay(
   ];
   // If the archives contain a file twice, the later one counts.
   const initrd = Buffer.concat([await readFile(assets.initramfs), makeCpio(added)]);
-  await writeFile(join(dir, INITRD), initrd, { mode: 0o640 });
+  await writeFile(join(dir, INITRD), initrd, { mode: 0o600 });
   const memoryMib = getMinMemoryMib(assets.record);
   const machine = { memoryMib, cpus: 1, cpu: "max", volumeDrives: drives.map(() => "") };
   const started = await startMachine(

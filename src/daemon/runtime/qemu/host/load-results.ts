@@ -64,7 +64,7 @@ export class LoadResults {
     );
     const text = `${JSON.stringify({ qemu_version: this.#version, loads: this.#loads })}\n`;
     await this.#lock
-      .run(FILE, () => replaceFile(this.#path, text, { mode: 0o640, flush: "none" }))
+      .run(FILE, () => replaceFile(this.#path, text, { mode: 0o600, flush: "none" }))
       .catch((err: unknown) =>
         this.#log.warn("the result of a trial load was not stored", { err }),
       );

@@ -149,7 +149,7 @@ export async function chooseAccelerator(deps: ChoiceDeps, signal: AbortSignal): 
     const text = `${JSON.stringify({ key, ...outcome, format: FORMAT, cpu })}\n`;
     // A power cut must not make the host forget KVM, and a full disk must not keep it from its use.
     const flush = accelerator === "kvm" ? "file-and-folder" : "none";
-    await replaceFile(path, text, { mode: 0o640, flush }).catch((err: unknown) =>
+    await replaceFile(path, text, { mode: 0o600, flush }).catch((err: unknown) =>
       deps.log.warn("the result of the trial boot was not stored", { err }),
     );
   }

@@ -96,7 +96,7 @@ export function measureTscKhz(deps: TrialVmDeps & BootRetryDeps): Promise<number
   const machine = {
     args: [...machineArguments(MICROVM, "tcg", "max"), "-m", "16M", "-bios", firmware],
     access: { read: [firmware] },
-    prepare: (dir: string) => writeFile(join(dir, firmware), makeFirmware(), { mode: 0o640 }),
+    prepare: (dir: string) => writeFile(join(dir, firmware), makeFirmware(), { mode: 0o600 }),
   };
   return retryBoot(deps, (attempt) =>
     withTrialVm(deps, machine, async (vm, dir) => {

@@ -32,7 +32,7 @@ async function writeInitrd(machine: MachineConfig, initramfs: string, to: string
       content: makeMemoryTable(machine),
     },
   ]);
-  await writeFile(to, [archive, await readFile(initramfs)], { mode: 0o640 });
+  await writeFile(to, [archive, await readFile(initramfs)], { mode: 0o600 });
 }
 
 const EMULATED_PARAMETERS = [

@@ -47,8 +47,8 @@ export const VIRT: MachineType = {
   },
   async prepareOfflineMemory(machine, initramfs, dir) {
     const { address, content, deviceTree } = makeVirtFirmware(machine, await readFile(initramfs));
-    await writeFile(join(dir, BOOT_FILES.initrd), content, { mode: 0o640 });
-    await writeFile(join(dir, BOOT_FILES.deviceTree), deviceTree, { mode: 0o640 });
+    await writeFile(join(dir, BOOT_FILES.initrd), content, { mode: 0o600 });
+    await writeFile(join(dir, BOOT_FILES.deviceTree), deviceTree, { mode: 0o600 });
     return {
       // With `-initrd`, QEMU would put the file into the offline memory of a small guest.
       options: [

@@ -157,7 +157,7 @@ async function writeState(vmDir: string, to: string): Promise<void> {
   const state = await readingFile(join(vmDir, BACKING_FILES.state), async (path) =>
     joinStates(await readFile(path), saved),
   );
-  await writeFile(join(to, VM_FILES.state), state, { mode: 0o640 });
+  await writeFile(join(to, VM_FILES.state), state, { mode: 0o600 });
   await rm(devices);
 }
 

@@ -23,7 +23,7 @@ export async function writePlan(vmDir: string, runs: readonly LayerRun[]): Promi
     ...[run.page, run.count, run.pack, run.packPage],
     Number(mapped.has(run)),
   ]);
-  await writeFile(join(vmDir, VM_FILES.plan), new Uint32Array(steps), { mode: 0o640 });
+  await writeFile(join(vmDir, VM_FILES.plan), new Uint32Array(steps), { mode: 0o600 });
 }
 
 /** @throws Error unless the process has followed the plan, with exactly these files */

@@ -107,7 +107,7 @@ export async function withFilter(
 ): Promise<readonly [program: string, args: readonly string[]]> {
   if (rules === undefined) return command;
   const commands = toFirstCommands(rules + formatListeners(guestPorts.map(() => 0)), subnet);
-  await writeFile(join(dir, RULES_FILE), commands, { mode: 0o640 });
+  await writeFile(join(dir, RULES_FILE), commands, { mode: 0o600 });
   return [FILTER_PROGRAM, [command[0], ...command[1]]];
 }
 

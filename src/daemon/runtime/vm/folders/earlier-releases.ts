@@ -27,4 +27,4 @@ export const OWN_ORIGIN = "own-origin";
 
 /** With this mark, the state from which the VM started counts toward the sandbox's size. */
 export const markOwnOrigin = (vmDir: string): Promise<void> =>
-  writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o640 });
+  writeFile(join(vmDir, OWN_ORIGIN), "", { mode: 0o600 });

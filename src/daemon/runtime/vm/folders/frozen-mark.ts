@@ -29,7 +29,7 @@ export class FrozenMarks {
 
   async add(dir: string, process: ProcessId): Promise<void> {
     const path = toPath(dir, process);
-    await writeFile(path, "", { mode: 0o640 }).catch(() => this.#unwritten.add(path));
+    await writeFile(path, "", { mode: 0o600 }).catch(() => this.#unwritten.add(path));
     // A process's exit removes its mark, and that may have happened before this write.
     if (!(await isAlive(process).catch(() => true))) await this.delete(dir, process);
   }

@@ -62,7 +62,7 @@ export const beingDeleted = (sandboxId: string): AppError =>
 
 /** @throws AppError sandbox_already_exists, restore_failed */
 export async function createSandboxFolder(sandboxId: string, dir: string): Promise<void> {
-  await mkdir(dir, { mode: 0o750 }).catch((cause: unknown) => {
+  await mkdir(dir, { mode: 0o700 }).catch((cause: unknown) => {
     if ((cause as NodeJS.ErrnoException).code === "EEXIST") throw alreadyExists(sandboxId, cause);
     throw explainFailure("restore_failed", `sandbox ${sandboxId} could not get a folder`, cause);
   });
@@ -89,7 +89,7 @@ export const DRIVER_FILE = "driver";
 
 /** Not flushed, because that would slow down every start. `findDriver` copes with a lost file. */
 export const markSandboxFolder = (dir: string, driver: RuntimeDriver["name"]): Promise<void> =>
-  writeFile(join(dir, DRIVER_FILE), `${driver}\n`, { mode: 0o640 });
+  writeFile(join(dir, DRIVER_FILE), `${driver}\n`, { mode: 0o600 });
 
 /**
  * Returns the name of the driver that started the sandbox in `dir`, which may be a driver of a

@@ -23,7 +23,7 @@ export const isWorkFolder = (dir: string): boolean => dir.endsWith(".new");
 /** Creates an empty folder, and removes what an interrupted attempt has left there. */
 export async function resetFolder(dir: string): Promise<void> {
   await rm(dir, { recursive: true, force: true });
-  await makeFolders(dir, 0o750);
+  await makeFolders(dir, 0o700);
 }
 
 /** Flushes a file or a folder to the disk. */
@@ -46,7 +46,7 @@ export async function completeFolder(
   // Together, so that the filesystem can commit them in one transaction.
   await Promise.all(files.map((name) => flush(join(dir, name))));
   const text = `${JSON.stringify(await createRecord())}\n`;
-  await writeFileSynced(join(dir, recordFile), text, 0o640);
+  await writeFileSynced(join(dir, recordFile), text, 0o600);
   await flush(dir);
 }
 

@@ -219,7 +219,7 @@ export async function flattenSnapshotFolder(
   const beforeRemoval = async () => {
     const sizes = { ...record.sizes, [FLAT_DISK]: (await stat(join(dir, FLAT_DISK))).size };
     const flat: Stored = { ...record, format: record.memory_base === undefined ? 1 : 2, sizes };
-    await replaceFile(path, `${JSON.stringify(flat)}\n`, { mode: 0o640, flush: "file-and-folder" });
+    await replaceFile(path, `${JSON.stringify(flat)}\n`, { mode: 0o600, flush: "file-and-folder" });
     await keepOwner(dir, path);
   };
   return flattenInPlace(disks, snapshotDisk(dir), { signal, beforeRemoval });

@@ -134,7 +134,7 @@ export async function writeVmRecord(
   flushed: "none" | "file" = "none",
 ): Promise<void> {
   const text = JSON.stringify({ format: 1, boot: await bootMark(), ...record });
-  await replaceFile(join(dir, VM_RECORD), text, { mode: 0o640, flush: flushed });
+  await replaceFile(join(dir, VM_RECORD), text, { mode: 0o600, flush: flushed });
 }
 
 /** Flushes what the next daemon needs to find the sandbox after a power cut. */

@@ -50,7 +50,7 @@ async function fill(
   files: Files,
 ): Promise<void> {
   const hasMemory = files.some(({ name }) => name.startsWith(`${PAUSED}/`));
-  await makeFolders(hasMemory ? join(dir, PAUSED) : dir, 0o750);
+  await makeFolders(hasMemory ? join(dir, PAUSED) : dir, 0o700);
   const others = files.filter(({ name }) => !isLayerName(name));
   await allEnded(others.map(({ name, path }) => linkOrCopy(path, join(dir, name))));
   const record = await readVmRecord(dir);

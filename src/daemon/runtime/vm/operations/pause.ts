@@ -110,7 +110,7 @@ export async function pauseGuest(
   const programs = createHold(live, "optional");
   try {
     await rm(work, { recursive: true, force: true });
-    await mkdir(work, { mode: 0o750 });
+    await mkdir(work, { mode: 0o700 });
     // A start with `skipsDiskSync` has left this out.
     await flushVmRecord(vm.dir);
     signal.throwIfAborted();
@@ -163,7 +163,7 @@ export async function pauseDisk(live: LiveSandbox): Promise<void> {
     await checkSandboxDisk(hypervisor.layeredDisks, vm.dir, record);
     await Promise.all([flushVmRecord(vm.dir), flushDisk(vmDisk(vm.dir))]);
     signal.throwIfAborted();
-    await writeFile(marker, "", { mode: 0o640 });
+    await writeFile(marker, "", { mode: 0o600 });
     await flush(vm.dir);
   } catch (cause) {
     await rm(marker, { force: true });

@@ -118,7 +118,7 @@ export async function resumeFrom(resume: Resume, state: SavedState): Promise<Rep
   for (const dir of [dirs.next, dirs.gone]) await rm(dir, { recursive: true, force: true });
   let vm: PreparedVm | undefined;
   try {
-    await mkdir(dirs.next, { mode: 0o750 });
+    await mkdir(dirs.next, { mode: 0o700 });
     await linkCommandLog(dirs);
     await markOwnOrigin(dirs.next);
     await state.prepare(dirs.next);

@@ -92,7 +92,7 @@ async function withNextFolder<T>(
   work: (prepare: (config: RestoreConfig) => Promise<PreparedVm>) => Promise<T>,
 ): Promise<T> {
   for (const dir of [dirs.next, dirs.gone]) await rm(dir, { recursive: true, force: true });
-  await mkdir(dirs.next, { mode: 0o750 });
+  await mkdir(dirs.next, { mode: 0o700 });
   const started: PreparedVm[] = [];
   try {
     signal.throwIfAborted();

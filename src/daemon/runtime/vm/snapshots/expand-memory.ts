@@ -56,7 +56,7 @@ async function recordFullMemory(dir: string, bytes: number): Promise<void> {
   const full = { ...Object.fromEntries(others), [MEMORY_FILES.full]: bytes };
   const format = record["format"] === 2 ? 1 : record["format"];
   const text = `${JSON.stringify({ ...record, format, sizes: full })}\n`;
-  await replaceFile(path, text, { mode: 0o640, flush: "file-and-folder" });
+  await replaceFile(path, text, { mode: 0o600, flush: "file-and-folder" });
   await keepOwner(dir, path);
 }
 

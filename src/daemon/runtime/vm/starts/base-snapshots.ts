@@ -361,9 +361,9 @@ export class BaseSnapshots {
     if (await exists(dir)) log.warn("a base snapshot is damaged, and is made again", { problem });
     onStep("booting this node's base snapshot, which later images share");
     const rootfsPath = join(this.#deps.dir, PLACEHOLDER.name);
-    await makeFolders(this.#deps.dir, 0o750);
+    await makeFolders(this.#deps.dir, 0o700);
     // Never emptied: the base of another class may be booting from it.
-    await writeFile(rootfsPath, "", { flag: "a", mode: 0o640 });
+    await writeFile(rootfsPath, "", { flag: "a", mode: 0o600 });
     await truncate(rootfsPath, PLACEHOLDER.bytes);
     const booted = await bootTemplate({
       ...this.#deps,

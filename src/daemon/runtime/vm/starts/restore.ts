@@ -100,7 +100,7 @@ export async function startWarmVm(
   dir: string,
   signal: AbortSignal,
 ): Promise<WarmVm> {
-  await makeFolders(dir, 0o750);
+  await makeFolders(dir, 0o700);
   let vm: PreparedVm | undefined;
   try {
     const backing = await fillFolder(deps, config, dir);
@@ -144,7 +144,7 @@ export async function startSandbox(
   try {
     const pooled = await restorePooled(deps, input, began);
     if (pooled !== undefined) return pooled;
-    await mkdir(dir, { mode: 0o750 });
+    await mkdir(dir, { mode: 0o700 });
     return await restoreNew(deps, await deps.readConfig(), input, began);
   } catch (cause) {
     if (isTaken(cause)) throw alreadyExists(sandboxId, cause);
