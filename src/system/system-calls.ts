@@ -1,4 +1,4 @@
-/** The system calls on files that Node.js lacks, from the addon `native/host/file-calls`. */
+/** The system calls that Node.js lacks, from the addon `native/host/file-calls`. */
 import { loadAddon } from "./addons.ts";
 
 export type CallName =
@@ -11,7 +11,8 @@ export type CallName =
   | "removexattr"
   | "fcntl"
   | "linkat"
-  | "mknodat";
+  | "mknodat"
+  | "socket";
 /** A buffer is passed by its address, and must have the size that the call expects. */
 export type Argument = number | bigint | Buffer;
 type Addon = Partial<Record<CallName, (...args: Argument[]) => number>>;

@@ -146,7 +146,7 @@ it("a browser and a key continue at another node when theirs has died", async ()
   balancer.continueAt(1);
   await browser.send("/");
   await nodes[1].kill();
-  expect((await browser.send("/")).status).toBe(200);
+  expect((await browser.send("/sign-in")).status).toBe(200);
   expect(await browser.submit("/sign-in", { api_token: API_TOKEN })).toBe(303);
   expect(await inTurn(2, browser.isSignedIn)).toEqual([true, true]);
   const create = () => call("POST /v1/projects", { key: "three", body: { name: "later" } });

@@ -78,7 +78,7 @@ busybox cmp - /www/large && printf 'content-type: text/plain\\r\\n\\r\\nequal'`;
 
   it("responds on any port, by host name and by headers", async () => {
     const request = (headers: Record<string, string>) => fetchPort(node(), headers);
-    const byName = await request({ host: "8080-one.sandbox.example:1234" });
+    const byName = await request({ host: "8080-one.sandbox.localhost:1234" });
     expect(byName).toMatchObject({ status: 200, text: "hello from a sandbox\n" });
     const byHeaders = { "x-sandbox-id": "one", "x-sandbox-port": "8080" };
     expect(await request(byHeaders)).toEqual(byName);

@@ -73,13 +73,10 @@ it("keeps ended jobs, and with them their logs", async () => {
 
 it("resumes a project's event stream, unless an event that it sees is gone", () => {
   const events = createEventHub(manualClock(), random, ({ data }) => data);
-  const servicesFor = createServicesFor(
-    { ...createFakeService().services, events },
-    { tokens: [] },
-  );
+  const servicesFor = createServicesFor({ ...createFakeService().services, events });
   const start = events.lastId();
   const resume = (project: string | undefined, role: "use" | "write" = "write") =>
-    servicesFor({ trusted: true, caller: { actor: "token:a", role, project } })
+    servicesFor({ actor: "token:a", role, project })
       .events.since(start)
       ?.map(({ subject }) => subject);
   const flood = (data: Record<string, unknown>) =>

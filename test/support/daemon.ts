@@ -288,12 +288,17 @@ export class TestDaemon {
     }
   }
 
+  /** Sends the token of the daemon's `--api-token-file`, if the daemon has that flag. */
   async request(method: string, path: string, body?: unknown): Promise<ApiResponse> {
+    const tokenFile = this.#flags.find((_, at) => this.#flags[at - 1] === "--api-token-file");
+    const token = tokenFile && (await readFile(tokenFile, "utf8")).split("\n")[0];
     const response = await this.fetch(this.url, path, {
       method,
-      ...(body === undefined
-        ? {}
-        : { body: JSON.stringify(body), headers: { "content-type": "application/json" } }),
+      headers: {
+        ...(token && { authorization: `Bearer ${token}` }),
+        ...(body !== undefined && { "content-type": "application/json" }),
+      },
+      ...(body !== undefined && { body: JSON.stringify(body) }),
     });
     const text = await response.text();
     return { status: response.status, body: text === "" ? {} : (JSON.parse(text) as Row) };

@@ -2,7 +2,12 @@
 import { createHash, randomBytes, randomUUID } from "node:crypto";
 import { Registry } from "prom-client";
 import { createApp, type HttpApp } from "../../src/daemon/http/server/app.ts";
-import type { AppDeps, AuditRow, StoredResponse } from "../../src/daemon/http/kit/ports.ts";
+import type {
+  AppDeps,
+  AuditRow,
+  AuthConfig,
+  StoredResponse,
+} from "../../src/daemon/http/kit/ports.ts";
 import { AppError, type Clock, type Log, type Random } from "../../src/domain/index.ts";
 import { createFakeService, type FakeService } from "./fake-http-service.ts";
 
@@ -67,6 +72,27 @@ export function memoryIdempotency(): AppDeps["idempotency"] & { readonly keys: (
 export const tokenHash = (token: string): string =>
   createHash("sha256").update(token).digest("hex");
 
+/** A daemon's tokens: "right" of `api_token_file`, and the access token "reader" with the role read. */
+export const READER_AND_ADMIN: AuthConfig = {
+  tokens: [{ name: "ci", sha256: tokenHash("right") }],
+  issued: {
+    isRequired: () => true,
+    find: (secret_sha256) =>
+      secret_sha256 === tokenHash("reader")
+        ? {
+            token_id: "1",
+            name: "reader",
+            role: "read",
+            secret_sha256,
+            created_at: "",
+            created_by: "",
+          }
+        : undefined,
+    isActive: () => true,
+    used: () => undefined,
+  },
+};
+
 export interface HttpFixture {
   readonly app: HttpApp;
   readonly service: FakeService;
@@ -101,5 +127,12 @@ export function httpFixture(over: Partial<AppDeps> = {}): HttpFixture {
     allowedHosts: ["cp1.example"],
     ...over,
   };
-  return { app: createApp(deps), service, logs, audit, deps, idempotencyKeys: idempotency.keys };
+  const real = createApp(deps);
+  // A request without a listener has no connection whose owner could be found.
+  const app: HttpApp = {
+    ...real,
+    fetch: (request, bindings) =>
+      real.fetch(request, { isSocketUser: bindings?.incoming === undefined, ...bindings }),
+  };
+  return { app, service, logs, audit, deps, idempotencyKeys: idempotency.keys };
 }

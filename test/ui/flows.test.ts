@@ -64,9 +64,7 @@ test("a visitor can make changes after signing in, and the browser stores no tok
   const sha256 = createHash("sha256").update(token).digest("hex");
   await ui.site.close();
   ui.site = await serveUi("full", { tokens: [{ name: "api", sha256 }] });
-  const page = await open(`/ui/templates/${tplId("c")}`);
-  await page.getByRole("link", { name: "Delete" }).click();
-  await page.getByRole("dialog").getByRole("link", { name: "Sign in to delete template" }).click();
+  const page = await open(`/ui/templates/${tplId("c")}/delete`);
   await page.getByLabel("Token").fill("a-wrong-token");
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByRole("alert").getByText("The token is unknown.").waitFor();
@@ -86,8 +84,7 @@ test("a visitor can make changes after signing in, and the browser stores no tok
   await page.getByText("The template is being deleted.").waitFor();
   await page.getByRole("link", { name: "Sign out" }).click();
   await page.getByRole("button", { name: "Sign out" }).click();
-  await page.getByText("You are signed out").waitFor();
-  await page.getByRole("link", { name: "Sign in", exact: true }).waitFor();
+  await page.getByRole("heading", { name: "Sign in" }).waitFor();
   expect(names()).toEqual(["deleteTemplate"]);
 });
 

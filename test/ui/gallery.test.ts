@@ -3,6 +3,7 @@ import { chromium, type Browser, type Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { COLOUR_RULES, violations } from "../support/axe.ts";
 import { CHROMIUM, watchPage } from "../support/chromium.ts";
+import { READER_AND_ADMIN } from "../support/http-app.ts";
 import { layoutFaults } from "../support/layout-faults.ts";
 import {
   BUILDING_JOB,
@@ -15,7 +16,7 @@ import {
   type UiSite,
 } from "../support/ui-site.ts";
 
-const PAGES: readonly (readonly [string, SiteKind | "closed", string])[] = [
+const PAGES: readonly (readonly [string, SiteKind | "closed" | "reader", string])[] = [
   ["overview", "full", "/ui/"],
   ["overview-empty", "empty", "/ui/"],
   ["templates", "full", "/ui/templates"],
@@ -43,7 +44,7 @@ const PAGES: readonly (readonly [string, SiteKind | "closed", string])[] = [
   ["sandboxes-empty", "empty", "/ui/sandboxes"],
   ["sandboxes-no-match", "full", "/ui/sandboxes?label=a%3Db"],
   ["sandbox", "full", "/ui/sandboxes/sb-4c1f"],
-  ["sandbox-closed", "closed", "/ui/sandboxes/sb-4c1f"],
+  ["sandbox-of-reader", "reader", "/ui/sandboxes/sb-4c1f"],
   ["sandbox-fork", "full", "/ui/sandboxes/sb-4c1f/fork"],
   ["sandbox-timeout", "full", "/ui/sandboxes/sb-4c1f/timeout"],
   ["sandbox-files", "full", "/ui/sandboxes/sb-4c1f/files?path=/srv"],
@@ -102,13 +103,13 @@ const PAGES: readonly (readonly [string, SiteKind | "closed", string])[] = [
   ["doctor", "full", "/ui/doctor"],
   ["graphs-day", "full", "/ui/graphs?range=day"],
   ["sign-in", "closed", "/ui/sign-in"],
-  ["delete-closed", "closed", `/ui/templates/${tplId("c")}/delete`],
+  ["delete-of-reader", "reader", `/ui/templates/${tplId("c")}/delete`],
   ["help", "full", "/ui/help"],
   ["problem", "full", "/ui/jobs/none"],
 ];
 
 let browser: Browser;
-let sites: Record<SiteKind | "closed", UiSite>;
+let sites: Record<SiteKind | "closed" | "reader", UiSite>;
 /**
  * One browser page for all tests. Each site page is loaded once and then also shown dark and
  * narrow.
@@ -125,7 +126,12 @@ beforeAll(async () => {
     empty: await serveUi("empty"),
     two: await serveUi("two"),
     closed: await serveUi("full", { tokens: [{ name: "api", sha256: "00".repeat(32) }] }),
+    reader: await serveUi("full", READER_AND_ADMIN),
   };
+  await page.goto(`${sites.reader.url}/ui/sign-in`);
+  await page.getByLabel("Token").fill("reader");
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await page.getByRole("link", { name: "Sign out" }).waitFor();
 });
 afterAll(async () => {
   await browser.close();
@@ -133,6 +139,7 @@ afterAll(async () => {
   await sites.empty.close();
   await sites.two.close();
   await sites.closed.close();
+  await sites.reader.close();
 });
 
 async function shoot(name: string): Promise<void> {

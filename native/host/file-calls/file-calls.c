@@ -1,6 +1,6 @@
 /*
- * A Node-API addon with the system calls on files that Node.js lacks, for the client that serves a
- * host folder. It names no C library, so it fits that of every host.
+ * A Node-API addon with the system calls that Node.js lacks: those on files for the client that
+ * serves a host folder, and `socket` for netlink. It names no C library, so it fits that of every host.
  */
 #define _GNU_SOURCE
 #include <errno.h>
@@ -16,7 +16,7 @@ enum { MAX_ARGUMENTS = 6 };
 #define CALL(name) {#name, SYS_##name}
 static const struct { const char *name; long number; } CALLS[] = {
   CALL(fallocate), CALL(fcntl), CALL(linkat), CALL(mknodat), CALL(renameat2), CALL(utimensat),
-  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr),
+  CALL(getxattr), CALL(lgetxattr), CALL(setxattr), CALL(removexattr), CALL(socket),
 };
 
 /* Takes numbers, bigints and buffers. Returns the call's result, or the negated error number. */

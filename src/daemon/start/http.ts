@@ -122,7 +122,7 @@ export async function openListeners(
     sandboxApi,
     sandboxSockets: sockets,
     services,
-    servicesFor: createServicesFor(services, auth),
+    servicesFor: createServicesFor(services),
     webhooksOf: (project) =>
       project === undefined ? core.webhooks : projectWebhooks(core.webhooks, project),
     signIns: createPageSessions({ auth, clock, random }),
@@ -180,7 +180,12 @@ export async function openListeners(
     envd,
     guesses,
     revocations,
-    admit: createAdmit(auth, clock, services.nodeId),
+    admit: createAdmit({
+      auth,
+      clock,
+      nodeId: services.nodeId,
+      allowedHosts: config.allowed_hosts,
+    }),
     services,
     guests: gatewayGuests,
     relay,

@@ -2,10 +2,8 @@ import type { Caller } from "./roles.ts";
 
 /** Sign-ins on the page. Each has its own secret; the token is only compared, never kept. */
 export interface SignIns {
-  /** False when this daemon requires no token, so that anybody may change things. */
+  /** False while the daemon has no token. Only users of its socket then reach the page. */
   readonly required: boolean;
-  /** True when a token is required for reading, too. */
-  readonly requiredToRead: boolean;
   /**
    * @param from the caller's address, whose wrong tokens are counted
    * @returns the secret of the session and the token's name

@@ -6,12 +6,11 @@ export interface Access {
   /** False if this daemon needs no token. */
   readonly required: boolean;
   readonly mayChange: boolean;
-  readonly mayRead: boolean;
   /** Name of the token. Absent if the visitor is not signed in. */
   readonly name?: string;
   /** The visitor, as far as known. */
   readonly caller?: Caller | undefined;
-  /** Why a signed-in visitor may not do it. */
+  /** Why a visitor with a token may not do it. */
   readonly denial?: string;
 }
 

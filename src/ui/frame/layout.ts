@@ -46,32 +46,17 @@ export interface PageView {
 function visitor({ access, here }: PageContext): Html {
   if (!access.required || (access.mayChange && access.name === undefined)) return nothing;
   return access.name === undefined
-    ? html`<a
-        class="me"
-        href="${signInUrl(here)}"
-        title="${
-          access.mayRead
-            ? "Changes need a token, and so do the values of environment variables"
-            : "Pages need a token"
-        }"
-        >Sign in</a
-      >`
+    ? html`<a class="me" href="${signInUrl(here)}" title="Pages need a token">Sign in</a>`
     : html`<a class="me" href="/ui/sign-in" title="You are signed in as ${access.name}"
         >Sign out</a
       >`;
 }
 
-/**
- * Submit button of a form. Visitors who may not send it see why, or a link to the sign-in.
- */
+/** Submit button of a form. Visitors who may not send the form see why. */
 export const submitButton = (page: PageContext, verb: string, kind: string): Html =>
   page.access.mayChange
     ? html`<button type="submit" class="btn ${kind}">${verb}</button>`
-    : page.access.denial !== undefined
-      ? html`<span class="err">${page.access.denial}</span>`
-      : html`<a class="btn primary" href="${signInUrl(page.here)}"
-          >Sign in to ${verb.charAt(0).toLowerCase()}${verb.slice(1)}</a
-        >`;
+    : html`<span class="err">${page.access.denial ?? ""}</span>`;
 
 /** A customer works in a project, and an operator at a node. */
 const place = ({ access: { caller }, nodeId }: PageContext): Html =>

@@ -498,7 +498,6 @@ const NOTICES = {
   "project-resumed": "The project is resumed.",
   "project-deleted": "The project was deleted.",
   "selection-done": "Done for all that were selected.",
-  "signed-out": "You are signed out. You can still read everything but secret values.",
   "settings-saved": "Your settings were saved in this browser.",
 } as const;
 export type NoticeCode = keyof typeof NOTICES;

@@ -23,7 +23,7 @@ export function signInPage(page: PageContext, next: string, error?: AppError): H
     return html`<section class="card confirm">
       <h1>No sign-in needed</h1>
       <p class="lead">
-        ${page.nodeId} requires no token: everybody who gets here may change things.
+        ${page.nodeId} has no token yet, and admits the users of its host who may open its socket.
       </p>
       <p><a class="btn" href="/ui/">Overview</a></p>
     </section>`;
@@ -31,14 +31,9 @@ export function signInPage(page: PageContext, next: string, error?: AppError): H
   return html`<section class="card confirm">
     <h1>Sign in</h1>
     <p class="lead">
-      ${
-        !page.access.mayRead
-          ? html`${page.nodeId} requires a token from everybody.`
-          : html`${page.nodeId} shows everything to everybody who gets here, and changes things only
-            for those who have a token.`
-      }
-      Any access token is good (<code>templatecenter token create</code>), and so is the one in the
-      file that <code>api_token_file</code> of its configuration names.
+      ${page.nodeId} requires a token from everybody. Any access token is good (<code
+        >templatecenter token create</code
+      >), and so is the one in the file that <code>api_token_file</code> of its configuration names.
     </p>
     ${error === undefined ? nothing : html`<p class="err" role="alert">${sentence(error.message)}</p>`}
     <form method="post" action="/ui/sign-in">
@@ -57,9 +52,7 @@ export function signInPage(page: PageContext, next: string, error?: AppError): H
         />
       </div>
       <div class="acts">
-        <button type="submit" class="btn primary">Sign in</button>${
-          !page.access.mayRead ? nothing : html`<a class="btn" href="${next}">Go on reading</a>`
-        }
+        <button type="submit" class="btn primary">Sign in</button>
       </div>
     </form>
   </section>`;

@@ -73,9 +73,8 @@ function registerExport(app: Hono<UiEnv>, ui: Ui): void {
       });
     });
     app.get(`/${section}/:id/export/file`, async (c) => {
-      if (!c.get("access").mayChange) {
-        throw new AppError("unauthorized", "a bundle contains the whole template: sign in first");
-      }
+      const { mayChange, denial } = c.get("access");
+      if (!mayChange) throw new AppError("forbidden", denial);
       const { id } = find(c);
       const context = { ...callContext(c), signal: c.req.raw.signal };
       return bundleFiles.send(ui, id, context, {}, c.env?.outgoing);

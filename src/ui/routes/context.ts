@@ -76,10 +76,7 @@ export interface SandboxSockets {
 export interface UiDependencies {
   readonly services: Services;
   /** Returns the services with results redacted for a visitor. If absent, nothing is redacted. */
-  readonly servicesFor?: (visitor: {
-    readonly trusted: boolean;
-    readonly caller?: Caller;
-  }) => Services;
+  readonly servicesFor?: (visitor: Caller | undefined) => Services;
   /** Returns the webhooks of a project, or all of them. Absent if this server has none. */
   readonly webhooksOf?: (project: string | undefined) => WebhookService;
   readonly signIns: SignIns;
@@ -103,7 +100,6 @@ export interface UiEnv {
     /** Set by the HTTP layer. Absent if the page is served alone. */
     actor?: string;
     caller?: Caller;
-    trusted?: boolean;
     from?: string;
     failure?: unknown;
     /** What the audit row names, if the address does not. */

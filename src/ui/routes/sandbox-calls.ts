@@ -1,19 +1,17 @@
 /** Calls the sandbox API on behalf of the page's visitor. */
 import { AppError, isErrorCode, isAppError, mayWorkIn, reaches } from "../../domain/index.ts";
 import type { Caller, SandboxInfo } from "../../domain/index.ts";
-import { signInUrl } from "../frame/access.ts";
 import { html, type Html } from "../frame/html.ts";
 import { callContext } from "./actions.ts";
 import type { SandboxApi, Ui, UiContext } from "./context.ts";
 
 type Call = Omit<Parameters<SandboxApi["send"]>[1], "caller" | "from">;
 
-/** The visitor as the API knows callers. Everybody is an admin where no token is needed. */
+/** The visitor as the API knows callers. Without tokens, only admins reach the page. */
 export function identifyVisitor(c: UiContext): { readonly caller: Caller; readonly from: string } {
-  const { required, mayRead, caller } = c.get("access");
-  const anonymous: Caller = { actor: "anonymous", role: mayRead ? "read" : undefined };
+  const { required, caller } = c.get("access");
   const known: Caller = required
-    ? (caller ?? anonymous)
+    ? (caller ?? { actor: "anonymous" })
     : { actor: callContext(c).actor, role: "admin" };
   return { caller: known, from: c.get("from") ?? "" };
 }
@@ -60,7 +58,7 @@ export async function fetchLastKnownSandbox(
 
 /** The reason why the visitor may not work in the sandbox; undefined if that is allowed. */
 export function describeDenial(c: UiContext, box: SandboxInfo): Html | undefined {
-  const { required, caller, name } = c.get("access");
+  const { required, caller } = c.get("access");
   if (!required) return undefined;
   if (caller !== undefined && reaches(caller.role, "use")) {
     if (mayWorkIn(caller, box)) return undefined;
@@ -68,9 +66,5 @@ export function describeDenial(c: UiContext, box: SandboxInfo): Html | undefined
       ${caller.actor} did not start this sandbox. Working in it needs the role write.
     </p>`;
   }
-  return name === undefined
-    ? html`<p>
-        <a class="btn" href="${signInUrl(new URL(c.req.url).pathname)}">Sign in to work in it</a>
-      </p>`
-    : html`<p class="dim">This needs the role use.</p>`;
+  return html`<p class="dim">This needs the role use.</p>`;
 }

@@ -10,7 +10,7 @@ import type { SignIns } from "../../domain/index.ts";
 import { readNext, signInUrl, type Access } from "../frame/access.ts";
 import { actionRole, readingRole } from "./action-roles.ts";
 import { pagePath } from "./addresses.ts";
-import { readForm, withNotice } from "./actions.ts";
+import { readForm } from "./actions.ts";
 import type { Ui, UiContext, UiEnv } from "./context.ts";
 import { signInPage } from "../pages/sign-in.ts";
 import { cookieName } from "../frame/session.ts";
@@ -38,7 +38,7 @@ export function findVisitor(cookies: string, nodeId: string, signIns: SignIns): 
  */
 export function findAccess(c: UiContext, nodeId: string, signIns: SignIns): Access {
   const { required } = signIns;
-  if (!required) return { required, mayChange: true, mayRead: true };
+  if (!required) return { required, mayChange: true };
   const secret = readSecret(c, nodeId);
   const session = secret === "" ? undefined : signIns.findCaller(secret);
   const caller = session ?? c.get("caller");
@@ -49,12 +49,11 @@ export function findAccess(c: UiContext, nodeId: string, signIns: SignIns): Acce
     required,
     mayChange,
     caller,
-    mayRead: !signIns.requiredToRead || reaches(caller?.role, "read"),
     ...(name === undefined ? {} : { name }),
-    ...(mayChange || name === undefined
+    ...(mayChange || caller?.role === undefined
       ? {}
       : {
-          denial: `This needs the role ${need}, and ${name} has the role ${caller?.role ?? ""}.`,
+          denial: `This needs the role ${need}, and ${name ?? caller.actor} has the role ${caller.role}.`,
         }),
   };
 }
@@ -80,7 +79,7 @@ export function turnAway(c: UiContext, access: Access): Response | undefined {
   const isOpen = actionRole(c.req.method, pathname) === "open";
   if (!access.required || !isRead(c) || isOpen) return undefined;
   const need = readingRole(pathname);
-  if (need === "read" ? access.mayRead : reaches(access.caller?.role, need)) return undefined;
+  if (reaches(access.caller?.role, need)) return undefined;
   if (access.name !== undefined) {
     throw new AppError("forbidden", `this page needs the role ${need}`);
   }
@@ -139,6 +138,6 @@ export function registerSignIn(app: Hono<UiEnv>, ui: Ui): void {
     await readForm(c);
     signIns.signOut(readSecret(c, services.nodeId));
     deleteCookie(c, signInCookieName(services.nodeId), { path: "/ui", secure: isSecure(c) });
-    return c.redirect(withNotice("/ui/", "signed-out"), 303);
+    return c.redirect("/ui/sign-in", 303);
   });
 }

@@ -14,17 +14,14 @@ export interface VisitorServices {
 }
 
 type Dependencies = Parameters<typeof createStreamHub>[0] & {
-  readonly servicesFor?: (visitor: {
-    readonly trusted: boolean;
-    readonly caller?: Caller;
-  }) => Services;
+  readonly servicesFor?: (visitor: Caller | undefined) => Services;
 };
 
 export function createVisitorServices(deps: Dependencies): VisitorServices {
   const visitor = new AsyncLocalStorage<Services>();
   const hubs = new Map<Services, StreamHub>();
-  const servicesFor = ({ mayChange, caller }: Access): Services =>
-    deps.servicesFor?.({ trusted: mayChange, caller }) ?? deps.services;
+  const servicesFor = ({ required, caller }: Access): Services =>
+    required ? (deps.servicesFor?.(caller) ?? deps.services) : deps.services;
   return {
     services: mapServices(deps.services, (noun, name) =>
       Reflect.get((visitor.getStore() ?? deps.services)[noun], name),

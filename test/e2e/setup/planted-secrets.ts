@@ -60,7 +60,6 @@ async function configure(dataDir: string): Promise<string> {
     data_dir: dataDir,
     p2p_listen: "/ip4/127.0.0.1/tcp/0",
     exec_driver: await file("driver", driver),
-    api_token_file: await file("token", plant("API token")),
     tls_cert_file: await file("cert.pem", cert),
     tls_key_file: await file("key.pem", key),
     registry_auth_file: await file("auth.json", logins),
@@ -139,6 +138,7 @@ export function usePlantedSecrets(): void {
     const dataDir = join(dir, "data");
     const ca = await configure(dataDir);
     const flags = ["--config", join(dir, "config.toml"), "--log-level", "debug"];
+    flags.push("--api-token-file", await file("token", plant("API token")));
     daemon = await TestDaemon.make("exec", [...flags, "--log-format=journal"], {
       env,
       ca,

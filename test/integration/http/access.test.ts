@@ -359,11 +359,11 @@ describe("the page", () => {
   });
 });
 
-it("without access tokens, the token of the file works as it did", async () => {
+it("without access tokens, the token of the file is needed for reading too", async () => {
   isRequired = false;
   issued.clear();
-  expect((await send("/v1/templates")).status).toBe(200);
+  expect((await send("/v1/templates")).status).toBe(401);
   expect((await send("/v1/tokens")).status).toBe(401);
   expect((await send("/v1/tokens", FILE_TOKEN)).status).toBe(200);
-  expect((await send("/ui/", undefined, { headers: { accept: "text/html" } })).status).toBe(200);
+  expect((await send("/ui/", undefined, { headers: { accept: "text/html" } })).status).toBe(303);
 });

@@ -404,7 +404,7 @@ describe("a download", () => {
   });
 });
 
-it("needs a token for changes as everywhere, which may be in X-API-Key", async () => {
+it("needs a token as everywhere, which may be in X-API-Key", async () => {
   const guarded = httpFixture({ auth: { tokens: [{ name: "ci", sha256: tokenHash("right") }] } });
   const guardedRequest = createClient(guarded);
   const refused = await guardedRequest("POST /cube/template/from-image", image);
@@ -422,7 +422,7 @@ it("needs a token for changes as everywhere, which may be in X-API-Key", async (
       result: "ok",
     });
   }
-  expect((await guardedRequest("GET /cube/template")).code).toBe(200);
+  expect((await guardedRequest("GET /cube/template")).code).toBe(130_401);
 });
 
 it("numbers of a job are whole, and a failed one says why", async () => {

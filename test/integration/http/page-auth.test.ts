@@ -8,6 +8,7 @@ import { LIMITS } from "../../../src/domain/index.ts";
 import { createUi } from "../../../src/ui/index.ts";
 import { createFakeService, type FakeService } from "../../support/fake-http-service.ts";
 import {
+  READER_AND_ADMIN,
   httpFixture,
   realClock,
   realRandom,
@@ -20,7 +21,7 @@ import { bundleFiles, sandboxDeps } from "../../support/ui-site.ts";
 const TOKEN = "tc_right_0123456789";
 const SECRET = "hunter2-hunter2";
 const TPL = "tpl-000000000000000000000001";
-const auth = { tokens: [{ name: "ci", sha256: tokenHash(TOKEN) }] };
+const auth = { ...READER_AND_ADMIN, tokens: [{ name: "ci", sha256: tokenHash(TOKEN) }] };
 
 let service: FakeService;
 let fixture: HttpFixture;
@@ -38,7 +39,7 @@ beforeEach(async () => {
     storedRequest: () => ({ containers: [{ envs: [{ key: "DB_PASSWORD", value: SECRET }] }] }),
     givenValues: () => [SECRET],
   });
-  const servicesFor = createServicesFor(services, auth);
+  const servicesFor = createServicesFor(services);
   const common = {
     services,
     servicesFor,
@@ -76,41 +77,46 @@ const signIn = async (token: string, next = "") => {
   return opened.send({ api_token: token });
 };
 
-it("can be read without signing in, but shows a link for that instead of its buttons", async () => {
-  expect(await readText(`/ui/templates/${TPL}`)).toContain(
-    "Changes need a token, and so do the values of environment variables",
-  );
-  const requested = await readText(`/ui/templates/${TPL}/run`);
-  expect(requested).toContain("Sign in to run sandbox");
-  expect(requested).toContain(`/ui/sign-in?next=%2Fui%2Ftemplates%2F${TPL}%2Frun`);
+const signInAs = async (token: string) => readCookie(await signIn(token)).split(";")[0] ?? "";
+
+it("leads to the sign-in, and then shows the role read a reason instead of a button", async () => {
+  const path = `/ui/templates/${TPL}/run`;
+  const { status, headers } = await site.request(path, { headers: { accept: "text/html" } });
+  expect([status, headers.get("location")]).toEqual([
+    303,
+    `/ui/sign-in?next=${encodeURIComponent(path)}`,
+  ]);
+  const requested = await readText(path, await signInAs("reader"));
+  expect(requested).toContain("This needs the role use, and reader has the role read.");
   expect(requested).not.toMatch(/<button type="submit"/);
 });
 
-it("hides values of the environment in pages and their streams until the visitor signs in", async () => {
+it("hides values of the environment from the role read, in pages and their streams", async () => {
+  const reader = await signInAs("reader");
   const said = { status: "FAILED", error_message: `the guest wrote ${SECRET}` } as const;
   service.updateJob("job-1", said);
   const pages = [`/ui/templates/${TPL}`, "/ui/jobs/job-1"];
   for (const page of pages) {
-    const text = await readText(page);
+    const text = await readText(page, reader);
     expect(text).toContain("(hidden)");
     expect(text).not.toContain(SECRET);
   }
-  const pair = readCookie(await signIn(TOKEN)).split(";")[0] ?? "";
+  const pair = await signInAs(TOKEN);
   for (const page of pages) expect(await readText(page, pair)).toContain(SECRET);
   const streamed = async (cookie: string): Promise<string> => {
     const stop = new AbortController();
     const url = `${server.url}/ui/stream?topic=job:job-1`;
     const response = await fetch(url, { headers: { cookie }, signal: stop.signal });
-    const reader = response.body!.getReader();
+    const body = response.body!.getReader();
     let text = "";
     while (!text.includes("hx-partial")) {
-      text += Buffer.from((await reader.read()).value ?? []).toString();
+      text += Buffer.from((await body.read()).value ?? []).toString();
       if (text.includes("hello")) service.updateJob("job-1", said);
     }
     stop.abort();
     return text;
   };
-  expect(await streamed("")).not.toContain(SECRET);
+  expect(await streamed(reader)).not.toContain(SECRET);
   expect(await streamed(pair)).toContain(SECRET);
 });
 
@@ -157,7 +163,7 @@ it("accepts forms after signing in, and names the user in the audit log", async 
 
   const out = await openForm(site, "/ui/sign-in", pair);
   const left = await out.send();
-  expect(left.headers.get("location")).toBe("/ui/?notice=signed-out");
+  expect(left.headers.get("location")).toBe("/ui/sign-in");
   expect(readCookie(left)).toMatch(/Max-Age=0/);
   // A kept cookie is useless after signing out.
   expect((await (await openForm(site, "/ui/sign-in", pair)).send()).status).toBe(401);

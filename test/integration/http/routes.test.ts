@@ -254,7 +254,6 @@ describe("artifacts", () => {
   });
 
   it("has its own status code for a wrong token, a missing artifact and a missing file", async () => {
-    expect(describeProblem(await request(content))).toEqual([401, "artifact_token_invalid"]);
     expect(describeProblem(await request(`${content}?token=x`))).toEqual([
       401,
       "artifact_token_invalid",
@@ -598,12 +597,15 @@ describe("with tokens configured", () => {
   const cancel = (headers: Record<string, string>) =>
     request("/v1/jobs/job-1/cancel", { method: "POST", headers });
 
-  it("requires a token for changes over TCP, but not for reads and resolve", async () => {
+  it("requires a token over TCP, also for reads and resolve", async () => {
     await pool.close();
     await server.close(1_000);
     await serve({ auth });
-    expect((await request("/v1/jobs")).status).toBe(200);
-    expect((await request("/v1/resolve", { body: { template_id: TPL } })).status).toBe(200);
+    const resolve = { body: { template_id: TPL } };
+    expect((await request("/v1/jobs")).status).toBe(401);
+    expect((await request("/v1/resolve", resolve)).status).toBe(401);
+    const headers = { authorization: "Bearer tc_right" };
+    expect((await request("/v1/resolve", { ...resolve, headers })).status).toBe(200);
     const without = await cancel({});
     expect(describeProblem(without)).toEqual([401, "unauthorized"]);
     expect(without.headers["www-authenticate"]).toContain("Bearer");
@@ -616,9 +618,8 @@ describe("with tokens configured", () => {
     expect(fixture.audit.at(-2)).toMatchObject({ result: "unauthorized" });
     const hidden = await request("/v1/artifacts/rfs-1?include_token=true");
     expect(describeProblem(hidden)).toEqual([401, "unauthorized"]);
-    const trusted = await request("/v1/artifacts/rfs-1/content", {
-      headers: { authorization: "Bearer tc_right" },
-    });
-    expect(trusted.status).toBe(200);
+    const content = "/v1/artifacts/rfs-1/content";
+    expect(describeProblem(await request(content))).toEqual([401, "artifact_token_invalid"]);
+    expect((await request(content, { headers })).status).toBe(200);
   });
 });

@@ -110,7 +110,7 @@ describe("export", () => {
     expect((await response.arrayBuffer()).byteLength).toBe(1_000);
     expect(service.calls.map(({ name }) => name)).toEqual(["exportBundle"]);
     const closed = createUiApp("full", { tokens: [{ name: "api", sha256: "00".repeat(32) }] });
-    expect((await closed.app.request(path, HTML)).status).toBe(401);
+    expect((await closed.app.request(path, HTML)).status).toBe(303);
     expect(closed.service.calls).toEqual([]);
   });
 });

@@ -163,13 +163,13 @@ describe("pages about a sandbox", () => {
   test("ask for a sign-in where tokens exist, and show nothing from inside", async () => {
     const auth = { tokens: [{ name: "api", sha256: "00".repeat(32) }] };
     const { app } = createUiApp("full", auth);
-    const { text } = await textOfPage("/ui/sandboxes/sb-4c1f", app);
-    expect(text).toContain("Sign in to work in it");
-    expect(text).not.toContain("example.test");
-    expect(text).not.toContain("assets/terminal");
-    const files = await textOfPage("/ui/sandboxes/sb-4c1f/files", app);
-    expect(files.status).toBe(401);
-    expect(files.text).not.toContain("start.sh");
+    for (const path of ["/ui/sandboxes/sb-4c1f", "/ui/sandboxes/sb-4c1f/files"]) {
+      const { headers, text } = await textOfPage(path, app);
+      expect([headers.get("location"), text]).toEqual([
+        `/ui/sign-in?next=${encodeURIComponent(path)}`,
+        "",
+      ]);
+    }
   });
   test("change a sandbox only with the session's token", async () => {
     const { app, service } = createUiApp();

@@ -35,7 +35,7 @@ export interface TemporaryDaemon {
 
 async function writeConfig(dir: string, config: Config, reachable: readonly string[]) {
   const [path, tokenFile] = [join(dir, "config.toml"), join(dir, "token")];
-  // Without a token, every user of the host could control a daemon that root has started.
+  // With a token, the daemon admits nobody over TCP, not even a guest that reaches its port.
   await writeFile(tokenFile, randomBytes(24).toString("hex"), { mode: 0o600 });
   const settings = {
     ...Object.fromEntries(Object.entries(config).filter(([key]) => COPIED_KEYS.includes(key))),

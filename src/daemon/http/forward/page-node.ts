@@ -4,9 +4,8 @@
  */
 import type { Next } from "hono";
 import { getCookie, setCookie } from "hono/cookie";
-import { AppError } from "../../../domain/index.ts";
-import { isOpen, sha256 } from "../kit/callers.ts";
-import { listenerKind, type AppContext, type AppDeps } from "../kit/ports.ts";
+import { isOpen, needsTokenError, sha256 } from "../kit/callers.ts";
+import type { AppContext, AppDeps } from "../kit/ports.ts";
 import { findSharedAddress } from "../kit/shared-address.ts";
 
 /** Cookies ignore ports, and each port of a host may lead to other nodes. */
@@ -39,11 +38,8 @@ export async function keepPageNode(
   c: AppContext,
   next: Next,
 ): Promise<void> {
-  // The page of a node without tokens lets everybody do everything, but only on its own host.
-  if (listenerKind(c) === "member" && isOpen(auth) && c.get("caller").role !== "admin") {
-    const what = `node ${services.nodeId} has no API token, so no other node shows its page`;
-    throw new AppError("unauthorized", what);
-  }
+  // Without tokens the page has no sign-in, and lets each visitor do everything.
+  if (isOpen(auth) && c.get("caller").role !== "admin") throw needsTokenError(auth);
   await next();
   const address = findSharedAddress(c);
   if (address === undefined || getCookie(c, cookieName(address)) === services.nodeId) return;

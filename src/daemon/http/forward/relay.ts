@@ -4,7 +4,6 @@
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { isAppError } from "../../../domain/index.ts";
-import { assertMayAccessInside, mayChange } from "../middleware/auth.ts";
 import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
@@ -19,20 +18,15 @@ import { forwardingContext } from "./context.ts";
  * serves the request.
  */
 async function findTargetNode(
-  { services, auth }: Pick<AppDeps, "services" | "auth">,
+  { services }: Pick<AppDeps, "services">,
   relay: SandboxRelay,
   c: AppContext,
 ): Promise<string | string[] | undefined> {
-  const { target, inside, deletesTarget } = routePolicy(c);
+  const { target, deletesTarget } = routePolicy(c);
   switch (target) {
     case "local":
       return undefined;
     case "sandbox":
-      // The other node trusts this one, and would show everything.
-      if (inside !== undefined && !mayChange({ trusted: c.get("trusted") }, auth)) {
-        if (findLocalSandbox(services, targetParam(c)) === undefined)
-          assertMayAccessInside(c, auth);
-      }
       // Also for a sandbox of this node, which may have a duplicate.
       return findObjectNode(relay, target, targetParam(c), deletesTarget);
     case "volume":
@@ -59,7 +53,7 @@ function findNewNode(
 
 /** Forwards the request, unless this node serves it. @returns undefined in that case */
 export async function relayToNode(
-  deps: Pick<AppDeps, "relay" | "services" | "auth">,
+  deps: Pick<AppDeps, "relay" | "services">,
   c: AppContext,
 ): Promise<Response | undefined> {
   const { relay, services } = deps;

@@ -6,8 +6,9 @@ import type { IncomingMessage } from "node:http";
 import { isAppError, type Caller, type Clock } from "../../../domain/index.ts";
 import { createIdentify, createTokenCheck } from "../kit/callers.ts";
 import { callerHeader, parseForwardedCaller } from "../kit/forwarded-caller.ts";
-import { CALLER_HEADER, type AuthConfig, type ListenerKind } from "../kit/ports.ts";
-import { single } from "./target.ts";
+import { CALLER_HEADER, type AuthConfig, type Peer } from "../kit/ports.ts";
+import { createOtherSiteCheck } from "./other-sites.ts";
+import { single, type Target } from "./target.ts";
 
 export const TOKEN_HEADER = "x-sandbox-token";
 
@@ -24,9 +25,16 @@ export interface Admitted {
   readonly hasOwnApiKey?: boolean;
 }
 
-export type Admit = (request: IncomingMessage, listener: ListenerKind) => Admitted;
+export type Admit = (request: IncomingMessage, peer: Peer, target: Target) => Admitted;
 
-export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Admit {
+export function createAdmit(deps: {
+  readonly auth: AuthConfig;
+  readonly clock: Clock;
+  readonly nodeId: string;
+  readonly allowedHosts: readonly string[];
+}): Admit {
+  const { auth, clock, nodeId } = deps;
+  const isFromOtherSite = createOtherSiteCheck(deps.allowedHosts);
   const identify = createIdentify(auth, createTokenCheck(auth, clock));
   // Limits guesses by itself, because the keys of programs in sandboxes must lock nobody out.
   const apiKeys = createTokenCheck(auth, clock);
@@ -41,7 +49,8 @@ export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Adm
     }
   };
   /** @throws AppError unauthorized for a wrong token, too_many_requests, wire_invalid */
-  return ({ headers, socket }, listener) => {
+  return (request, { listener, isSocketUser }, target) => {
+    const { headers, socket } = request;
     if (listener === "member") {
       const header = single(headers[CALLER_HEADER]) ?? "";
       const { caller, from } = parseForwardedCaller(header);
@@ -49,7 +58,8 @@ export function createAdmit(auth: AuthConfig, clock: Clock, nodeId: string): Adm
     }
     const from = socket.remoteAddress ?? "unix";
     const token = single(headers[TOKEN_HEADER])?.trim();
-    const caller = identify(listener, (name) => (name === "x-api-key" ? token : undefined), from);
+    const peer = { listener, isSocketUser: isSocketUser && !isFromOtherSite(request, target) };
+    const caller = identify(peer, (name) => (name === "x-api-key" ? token : undefined), from);
     const hasOwnApiKey = isOwnKey(single(headers["x-api-key"]), from);
     return { caller, from, header: callerHeader({ caller, from, via: nodeId }), hasOwnApiKey };
   };

@@ -21,7 +21,7 @@ import type { Revocations } from "../kit/revocations.ts";
 import { hostName } from "../kit/host-name.ts";
 import { startRequest } from "../forward/client.ts";
 import { endToEndHeaders, joinUpgraded, pipeResponse, proxyRequest } from "../forward/proxy.ts";
-import { CALLER_HEADER, type ListenerKind } from "../kit/ports.ts";
+import { CALLER_HEADER, type ListenerKind, type Peer } from "../kit/ports.ts";
 import { TOKEN_HEADER, type Admit, type Admitted } from "./admission.ts";
 import { GuestDuplex } from "./duplex.ts";
 import {
@@ -40,9 +40,9 @@ export interface Gateway {
   /** Reports whether the request is for a sandbox. */
   takes(request: IncomingMessage): boolean;
   /** Serves a request that it `takes`. */
-  serve(request: IncomingMessage, response: ServerResponse, listener: ListenerKind): void;
+  serve(request: IncomingMessage, response: ServerResponse, peer: Peer): void;
   /** Takes a request for another protocol. @returns false if it is not for a sandbox */
-  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, listener: ListenerKind): boolean;
+  upgrade(request: IncomingMessage, socket: Duplex, head: Buffer, peer: Peer): boolean;
 }
 
 /** Serves envd's protocol for this node's sandboxes, and checks the callers itself. */
@@ -73,7 +73,7 @@ export interface GatewayDeps extends ReachDeps {
 function headersFor(
   { headers, socket }: IncomingMessage,
   { sandboxId, port }: Target,
-  { isNode, door: listener, admitted }: { isNode: boolean; door: ListenerKind; admitted: Admitted },
+  { isNode, listener, admitted }: { isNode: boolean; listener: ListenerKind; admitted: Admitted },
 ): OutgoingHttpHeaders {
   const { [TOKEN_HEADER]: _token, [CALLER_HEADER]: _caller, ...passed } = endToEndHeaders(headers);
   if (admitted.hasOwnApiKey === true) delete passed["x-api-key"];
@@ -95,7 +95,7 @@ function headersFor(
 
 interface Destination {
   readonly target: Target;
-  readonly door: ListenerKind;
+  readonly peer: Peer;
 }
 
 /** A connection towards the port, or the sandbox whose envd protocol this node serves. */
@@ -123,11 +123,12 @@ function createReach(deps: GatewayDeps) {
   const ports = new SandboxPorts(deps);
   return async (
     incoming: IncomingMessage,
-    { target, door: listener }: Destination,
+    { target, peer }: Destination,
     client: ServerResponse | Duplex,
   ): Promise<Reached> => {
     const { port } = target;
-    const admitted = deps.admit(incoming, listener);
+    const { listener } = peer;
+    const admitted = deps.admit(incoming, peer, target);
     const sandboxId = toReference(admitted.caller, target.sandboxId);
     const leave = await deps.relay?.gate?.enter(sandboxId);
     if (leave !== undefined) client.once("close", leave);
@@ -141,7 +142,7 @@ function createReach(deps: GatewayDeps) {
     if ("nodeId" in location) {
       leave?.();
       const connection = await ports.connectNode(sandboxId, location.nodeId);
-      const headers = headersFor(incoming, target, { isNode: true, door: listener, admitted });
+      const headers = headersFor(incoming, target, { isNode: true, listener, admitted });
       return { connection, headers };
     }
     const { sandbox } = location;
@@ -156,7 +157,7 @@ function createReach(deps: GatewayDeps) {
     deps.guests?.noteUse(sandbox.sandbox_id, client);
     const connection = await securePort(await ports.connect(sandbox, port), sandbox, port);
     deps.revocations.watch(recipient ?? { actor: "anonymous" }, connection, sandbox);
-    const headers = headersFor(incoming, target, { isNode: false, door: listener, admitted });
+    const headers = headersFor(incoming, target, { isNode: false, listener, admitted });
     return {
       connection,
       headers: withRequestHost(headers, sandbox, port),
@@ -242,7 +243,7 @@ export function createGateway(deps: GatewayDeps): Gateway {
 
   return {
     takes: (request) => (parseTarget(request, ownNames) ?? parseSignedFile(request)) !== undefined,
-    serve(request, response, listener) {
+    serve(request, response, peer) {
       const named = parseTarget(request, ownNames);
       if (named === undefined && request.method === "OPTIONS") {
         return sendPreflight(request, response);
@@ -250,15 +251,14 @@ export function createGateway(deps: GatewayDeps): Gateway {
       const target = named ?? { sandboxId: "", port: ENVD_PORT };
       const found = named === undefined ? findSigner(deps, request) : Promise.resolve(named);
       found
-        .then((to) => pass(request, response, { target: to, door: listener }))
+        .then((to) => pass(request, response, { target: to, peer }))
         .catch((error: unknown) => fail(response, error, target));
     },
-    upgrade(request, client, head, listener) {
+    upgrade(request, client, head, peer) {
       const target = parseTarget(request, ownNames);
       // Clients that offer HTTP/2 this way are served with what they have.
       if (target === undefined || target.port === ENVD_PORT) return false;
-      client.on("error", () => undefined);
-      change(request, { client, head }, { target, door: listener }).catch((error: unknown) =>
+      change(request, { client, head }, { target, peer }).catch((error: unknown) =>
         fail(closing(request, client), error, target),
       );
       return true;

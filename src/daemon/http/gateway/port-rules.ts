@@ -19,11 +19,18 @@ export const TRAFFIC_HEADER = "e2b-traffic-access-token";
 /** The name of that header at CubeSandbox. */
 export const CUBE_TRAFFIC_HEADER = "cube-traffic-access-token";
 
+const WITHOUT_TOKEN =
+  "A sandbox with --public-ports needs none. A daemon without tokens admits the users of its " +
+  "socket, but no page of another site, and no domain that is missing from allowed_hosts";
+
 /** @throws AppError unauthorized, forbidden */
 export function assertMayUsePorts(caller: Caller): void {
   if (reaches(caller.role, "use")) return;
   throw caller.actor === "anonymous"
-    ? new AppError("unauthorized", "ports of sandboxes need a token in X-Sandbox-Token")
+    ? new AppError(
+        "unauthorized",
+        `ports of sandboxes need a token in X-Sandbox-Token. ${WITHOUT_TOKEN}`,
+      )
     : new AppError("forbidden", `ports need the role use, and ${caller.actor} has less`);
 }
 
@@ -57,7 +64,10 @@ export function admitToPorts(
   }
   if (caller.actor === "anonymous") {
     const headers = "E2B-Traffic-Access-Token or X-Sandbox-Token";
-    throw new AppError("forbidden", `the ports of this sandbox need a token in ${headers}`);
+    throw new AppError(
+      "forbidden",
+      `the ports of this sandbox need a token in ${headers}. ${WITHOUT_TOKEN}`,
+    );
   }
   assertMayUsePorts(caller);
   assertMayWorkIn(caller, sandbox);

@@ -33,17 +33,25 @@ const targetAt = (sandboxId: string | undefined, port: string): Target | undefin
   return sandboxId === undefined || number === undefined ? undefined : { sandboxId, port: number };
 };
 
-/** @param ownNames names of the daemon, which may look like those of sandboxes */
+/** Reads a host name of the form `PORT-SANDBOX.DOMAIN`. */
+export function parsePortName(name: string): Target | undefined {
+  const [, digits = "", id] = NAME.exec(name) ?? [];
+  return targetAt(id, digits);
+}
+
+/**
+ * Incomplete headers do not count. Otherwise a sandbox's page could reach the API at its own origin.
+ * @param ownNames names of the daemon, which may look like those of sandboxes
+ */
 export function parseTarget(
   { headers }: Pick<IncomingMessage, "headers">,
   ownNames: ReadonlySet<string>,
 ): Target | undefined {
-  const sandboxId = single(headers[SANDBOX_HEADER]);
-  if (sandboxId !== undefined) return targetAt(sandboxId, single(headers[PORT_HEADER]) ?? "");
+  const given = targetAt(single(headers[SANDBOX_HEADER]), single(headers[PORT_HEADER]) ?? "");
+  if (given !== undefined) return given;
   // HTTP/2 has `:authority` instead.
   const host = hostName(headers.host ?? single(headers[":authority"]) ?? "");
-  const [, digits = "", id] = ownNames.has(host) ? [] : (NAME.exec(host) ?? []);
-  const named = targetAt(id, digits);
+  const named = ownNames.has(host) ? undefined : parsePortName(host);
   if (named !== undefined) return named;
   const port = single(headers[E2B_PORT_HEADER]) ?? String(ENVD_PORT);
   return targetAt(single(headers[E2B_SANDBOX_HEADER]), port);

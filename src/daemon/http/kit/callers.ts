@@ -9,7 +9,6 @@ import {
   AppError,
   LIMITS,
   accessTokenState,
-  reaches,
   projectField,
   type AccessToken,
   type Caller,
@@ -17,11 +16,14 @@ import {
   suspendedError,
   type Owned,
 } from "../../../domain/index.ts";
-import type { AuthConfig, ListenerKind } from "./ports.ts";
+import type { AuthConfig, Peer } from "./ports.ts";
 
 const WINDOW_MS = 60_000;
 /** Behind a load balancer all callers have one address, and any of them could block the token. */
 const UNGUESSABLE_CHARACTERS = 32;
+
+const SOCKET_USER: Caller = { actor: "anonymous", role: "admin" };
+const STRANGER: Caller = { actor: "anonymous" };
 
 export const sha256 = (text: string): Buffer => createHash("sha256").update(text).digest();
 
@@ -33,7 +35,7 @@ export function bound(map: Map<string, unknown>, max: number): void {
   }
 }
 
-/** True if callers over TCP are trusted without a token. */
+/** True while no token exists. The users of the Unix socket then need none over TCP either. */
 export const isOpen = ({ tokens, issued }: AuthConfig): boolean =>
   tokens.length === 0 && issued?.isRequired() !== true;
 
@@ -45,17 +47,20 @@ export function assertNotSuspended(auth: AuthConfig, owned: Owned): void {
   if (isSuspended(auth, owned)) throw suspendedError(owned.project);
 }
 
-/** The caller over TCP without a token. */
-export function anonymousCaller(auth: AuthConfig): Caller {
-  if (isOpen(auth)) return { actor: "anonymous", role: "admin" };
-  return auth.issued?.isRequired() === true
-    ? { actor: "anonymous" }
-    : { actor: "anonymous", role: "read" };
+/** The refusal of a caller who has shown no token. */
+export function needsTokenError(auth: AuthConfig): AppError {
+  if (!isOpen(auth)) {
+    const hint = "send Authorization: Bearer TOKEN, or use the unix socket";
+    return new AppError("unauthorized", "requests over TCP need a bearer token", {
+      meta: { hint },
+    });
+  }
+  const hint =
+    "run as the daemon's user, join the group of its socket, " +
+    "or ask the operator for a token of `templatecenter token create`";
+  const text = "without a token, the daemon admits only users of its host who may open its socket";
+  return new AppError("unauthorized", text, { meta: { hint } });
 }
-
-/** Reports whether the caller was identified and may change something. */
-export const isTrusted = ({ actor, role }: Caller): boolean =>
-  actor !== "anonymous" && reaches(role, "use");
 
 const tokenCaller = ({ name, token_id, role, project, templates }: AccessToken): Caller => ({
   actor: `token:${name}`,
@@ -187,15 +192,17 @@ export function tokenIn(header: (name: string) => string | undefined): string | 
 }
 
 /**
- * Identifies callers over TCP. Without any token in use, the header is ignored.
+ * Identifies the callers of the Unix socket and of TCP. While no token exists, the header is
+ * ignored, because E2B's clients must send some key.
  * @throws AppError project_suspended, and like `TokenCheck.identify`
  */
 export const createIdentify =
   (auth: AuthConfig, check: TokenCheck) =>
-  (listener: ListenerKind, header: (name: string) => string | undefined, from: string): Caller => {
-    if (listener === "unix") return { actor: "socket", role: "admin" };
-    const token = isOpen(auth) ? undefined : tokenIn(header);
-    const caller = token === undefined ? anonymousCaller(auth) : check.identify(token, from);
+  (peer: Peer, header: (name: string) => string | undefined, from: string): Caller => {
+    if (peer.listener === "unix") return { actor: "socket", role: "admin" };
+    if (isOpen(auth)) return peer.isSocketUser === true ? SOCKET_USER : STRANGER;
+    const token = tokenIn(header);
+    const caller = token === undefined ? STRANGER : check.identify(token, from);
     assertNotSuspended(auth, caller);
     return caller;
   };

@@ -125,7 +125,7 @@ export interface AuthToken {
 
 /** Tokens of the cluster, which come and go while the daemon runs. */
 export interface IssuedTokens {
-  /** True once a token was issued: requests over TCP need a token, also those that only read. */
+  /** True once a token was issued: requests over TCP need a token. */
   isRequired(): boolean;
   /** Also finds expired and revoked tokens. */
   find(sha256: string): AccessToken | undefined;
@@ -138,8 +138,8 @@ export interface IssuedTokens {
 
 export interface AuthConfig {
   /**
-   * Tokens of the configuration, with the role admin. If there are none, and none was issued, TCP
-   * needs no token. `listen` must then use a loopback address.
+   * Tokens of the configuration, with the role admin. If there are none, and none was issued, the
+   * users of the Unix socket need no token over TCP either.
    */
   readonly tokens: readonly AuthToken[];
   readonly issued?: IssuedTokens;
@@ -200,10 +200,7 @@ export interface AppDeps {
 }
 
 /** Returns the services as a caller may see them. */
-export type ServicesFor = (viewer: {
-  readonly trusted: boolean;
-  readonly caller?: Caller | undefined;
-}) => Services;
+export type ServicesFor = (caller: Caller | undefined) => Services;
 
 /** Passed to handlers: the dependencies, and the streams that end with the server. */
 export interface RouteDeps extends AppDeps {
@@ -215,9 +212,15 @@ export interface RouteDeps extends AppDeps {
   readonly document: () => string;
 }
 
-/** The server sets `listener`, @hono/node-server sets `incoming` and `outgoing`. */
-export interface Bindings {
-  readonly listener?: ListenerKind;
+/** What a listener knows about the other end of a connection. */
+export interface Peer {
+  readonly listener: ListenerKind;
+  /** A user of this host who may open the Unix socket. Checked over TCP, while no token exists. */
+  readonly isSocketUser?: boolean;
+}
+
+/** The server sets the fields of `Peer`, @hono/node-server sets `incoming` and `outgoing`. */
+export interface Bindings extends Partial<Peer> {
   readonly incoming?: IncomingMessage;
   readonly outgoing?: ServerResponse;
   /** Error with which the fast path has rejected the caller. */
@@ -231,8 +234,6 @@ export interface AppEnv {
     /** `socket`, `token:<name>` or `anonymous`. */
     actor: string;
     caller: Caller;
-    /** True over the unix socket, or with a token that allows changes. */
-    trusted: boolean;
     /** Id of the sandbox in the path, if the caller was checked against that sandbox. */
     sandboxId: string | undefined;
     /** Address of the caller, or `unix`. */
@@ -279,6 +280,11 @@ export const CLIENT_HOST_HEADER = "x-templatecenter-client-host";
 
 /** `unix` if the request came through the unix socket. */
 export const listenerKind = (c: AppContext): ListenerKind => c.env?.listener ?? "tcp";
+
+export const toPeer = (bindings: Bindings | undefined): Peer => ({
+  listener: bindings?.listener ?? "tcp",
+  isSocketUser: bindings?.isSocketUser,
+});
 
 /** Address of the caller, or `unix` for the unix socket. */
 export const callerAddress = (c: AppContext): string =>

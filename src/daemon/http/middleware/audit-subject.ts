@@ -53,10 +53,8 @@ export function findSubjectId(
   named = namedInPath(c),
 ): string | undefined {
   if (named === undefined) return undefined;
-  // Trusted, because only the id is read. The caller decides which project's name is meant.
-  const viewer = { trusted: true, caller: c.get("caller") };
   try {
-    return findId(servicesFor(viewer), named);
+    return findId(servicesFor(c.get("caller")), named);
   } catch (error) {
     if (isAppError(error)) return undefined;
     throw error;

@@ -5,15 +5,15 @@
  */
 import { timingSafeEqual } from "node:crypto";
 import { AppError, isAppError, reaches, type Caller } from "../../../domain/index.ts";
-import { isOpen, isTrusted, sha256, tokenIn, assertNotSuspended } from "../kit/callers.ts";
-import { isChange, routePolicy } from "../kit/route-table.ts";
-import { type TokenCipher, callerAddress, listenerKind } from "../kit/ports.ts";
-import type { AppContext, AppDeps, AuthConfig, ListenerKind } from "../kit/ports.ts";
+import { needsTokenError, sha256, tokenIn, assertNotSuspended } from "../kit/callers.ts";
+import { routePolicy } from "../kit/route-table.ts";
+import { type TokenCipher, callerAddress, toPeer } from "../kit/ports.ts";
+import type { AppContext, AppDeps, AuthConfig, Peer } from "../kit/ports.ts";
 import { forwardedCaller } from "../kit/forwarded-caller.ts";
 import { readVolumeToken } from "../kit/volume-tokens.ts";
 
 export type Identify = (
-  listener: ListenerKind,
+  peer: Peer,
   header: (name: string) => string | undefined,
   from: string,
 ) => Caller;
@@ -22,23 +22,12 @@ export type Identify = (
 export const equalSecrets = (a: string, b: string): boolean =>
   timingSafeEqual(sha256(a), sha256(b));
 
-/** Error for a caller without a token. */
-function needsToken(c: AppContext): AppError {
-  const hint = "send Authorization: Bearer TOKEN, or use the unix socket";
-  const text = isChange(c.req.method)
-    ? "changes over TCP need a bearer token"
-    : routePolicy(c).inside !== undefined
-      ? "the inside of a sandbox is only shown with a token"
-      : "requests over TCP need a bearer token";
-  return new AppError("unauthorized", text, { meta: { hint } });
-}
-
 /** @throws AppError unauthorized without a token, forbidden with one whose role is too small */
-function assertRole(c: AppContext, caller: Caller): void {
+function assertRole(c: AppContext, auth: AuthConfig, caller: Caller): void {
   const { role, projectRole = role } = routePolicy(c);
   const need = caller.project === undefined ? role : projectRole;
   if (need === "open" || reaches(caller.role, need)) return;
-  if (caller.actor === "anonymous") throw needsToken(c);
+  if (caller.actor === "anonymous") throw needsTokenError(auth);
   throw new AppError(
     "forbidden",
     `this needs the role ${need}, and ${caller.actor} has the role ${caller.role ?? "none"}`,
@@ -49,9 +38,8 @@ function assertRole(c: AppContext, caller: Caller): void {
 function admit(c: AppContext, auth: AuthConfig, caller: Caller): void {
   c.set("actor", caller.actor);
   c.set("caller", caller);
-  c.set("trusted", isTrusted(caller));
   assertNotSuspended(auth, caller);
-  assertRole(c, caller);
+  assertRole(c, auth, caller);
 }
 
 /**
@@ -65,21 +53,21 @@ function authenticate(
   identify: Identify,
   cipher?: TokenCipher,
 ): Promise<void> | undefined {
-  const listener = listenerKind(c);
+  const peer = toPeer(c.env);
   const from = callerAddress(c);
   c.set("actor", "anonymous");
   c.set("from", from);
   if (c.env?.authError !== undefined) throw c.env.authError;
-  const passed = listener === "member" ? forwardedCaller(c) : undefined;
+  const passed = peer.listener === "member" ? forwardedCaller(c) : undefined;
   if (passed !== undefined) {
     c.set("from", passed.from);
     c.set("via", passed.via);
   } else if (routePolicy(c).takesVolumeToken) {
     return readVolumeToken(c, cipher).then((header) =>
-      admit(c, auth, identify(listener, header, from)),
+      admit(c, auth, identify(peer, header, from)),
     );
   }
-  admit(c, auth, passed?.caller ?? identify(listener, (name) => c.req.header(name), from));
+  admit(c, auth, passed?.caller ?? identify(peer, (name) => c.req.header(name), from));
   return undefined;
 }
 
@@ -106,17 +94,4 @@ export function authenticateAnyToken(
       return authenticate(c, auth, identify, tokenCipher);
     });
   }
-}
-
-/** Reports whether the caller may make changes and see secrets. */
-export const mayChange = (caller: { trusted: boolean }, auth: AuthConfig): boolean =>
-  caller.trusted || isOpen(auth);
-
-/**
- * Processes, files and logs show everything that is in a sandbox, so reading them needs as much as
- * a change. @throws AppError unauthorized
- */
-export function assertMayAccessInside(c: AppContext, auth: AuthConfig): void {
-  if (mayChange({ trusted: c.get("trusted") }, auth)) return;
-  throw new AppError("unauthorized", "the inside of a sandbox is only shown with a token");
 }

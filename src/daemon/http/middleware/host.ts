@@ -33,11 +33,19 @@ const hintFor = (name: string): string =>
     ? `add "*.${name.slice("api.".length)}" to allowed_hosts for E2B's clients`
     : "use an IP address, localhost, or add the name to allowed_hosts";
 
+/** Returns a check for the names that no other web site can have: ours, and those of sandboxes. */
+export function createOwnNameCheck(allowedHosts: readonly string[]): (name: string) => boolean {
+  const names = new Set(["localhost", ...allowedHosts.map(hostName)]);
+  const domains = createSandboxDomains(allowedHosts);
+  return (name) =>
+    names.has(name) || name.endsWith(".localhost") || isIP(name) !== 0 || domains.has(name);
+}
+
 export type HostCheck = (listener: ListenerKind, hostHeader: string | undefined) => void;
 
 /** @returns a check that throws AppError host_not_allowed */
 export function createHostCheck(allowedHosts: readonly string[]): HostCheck {
-  const names = new Set(["localhost", ...allowedHosts.map(hostName)]);
+  const isOwnName = createOwnNameCheck(allowedHosts);
   const domains = createSandboxDomains(allowedHosts);
   // Cache of accepted Host values. Its size is limited, because anybody may send more.
   const passed = new Set<string>();
@@ -51,9 +59,7 @@ export function createHostCheck(allowedHosts: readonly string[]): HostCheck {
       const hint = "open the daemon by its address or a name of another domain";
       throw new AppError("host_not_allowed", what, { meta: { hint } });
     }
-    const isLocal = name.endsWith(".localhost") || isIP(name) !== 0;
-    const allowed = names.has(name) || isLocal || domains.isApi(name);
-    if (!allowed) {
+    if (!isOwnName(name)) {
       throw new AppError(
         "host_not_allowed",
         `host ${JSON.stringify(name.slice(0, 256))} is not a name of this daemon`,

@@ -19,7 +19,7 @@ export function checkOwnership(
   const caller = c.get("caller");
   const needsOwner = caller.role === "use" && ownership === "sandbox";
   if (target !== "sandbox" || (!needsOwner && caller.project === undefined)) return;
-  const { sandboxes } = servicesFor({ trusted: c.get("trusted"), caller });
+  const { sandboxes } = servicesFor(caller);
   const sandbox = sandboxes.get(targetParam(c), { all: true, unreachable: deletesTarget });
   assertMayWorkIn(caller, sandbox);
   c.set("sandboxId", sandbox.sandbox_id);

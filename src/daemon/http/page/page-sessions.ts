@@ -50,9 +50,6 @@ export function createPageSessions(deps: {
     get required() {
       return !isOpen(auth);
     },
-    get requiredToRead() {
-      return auth.issued?.isRequired() === true;
-    },
     signIn(given, from) {
       const token = given.trim();
       const caller = check.identify(token, from);

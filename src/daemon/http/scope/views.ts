@@ -1,8 +1,7 @@
 /** Chooses what a caller's handlers get instead of the real services. */
-import type { Caller, Services } from "../../../domain/index.ts";
+import { reaches, type Caller, type Services } from "../../../domain/index.ts";
 import { bound } from "../kit/callers.ts";
-import type { AppContext, AuthConfig, RouteDeps, ServicesFor } from "../kit/ports.ts";
-import { mayChange } from "../middleware/auth.ts";
+import type { AppContext, RouteDeps, ServicesFor } from "../kit/ports.ts";
 import { createProjectServices } from "./project-services.ts";
 import { projectUploads } from "./project-uploads.ts";
 import { projectWebhooks } from "./project-webhooks.ts";
@@ -11,7 +10,7 @@ import { withoutValues } from "./redaction.ts";
 const MAX_VIEWS = 1_000;
 
 /** Callers who see the same get the same object, by which caches tell them apart. */
-export function createServicesFor(services: Services, auth: AuthConfig): ServicesFor {
+export function createServicesFor(services: Services): ServicesFor {
   const views = new Map<string, Services>();
   const cached = (key: string, create: () => Services): Services => {
     const view = views.get(key) ?? create();
@@ -25,8 +24,8 @@ export function createServicesFor(services: Services, auth: AuthConfig): Service
     return cached(`${key} ${project}`, () => createProjectServices(create(), project));
   };
   // This is the only place that decides who sees the values of variables and annotations.
-  return ({ trusted, caller }) => {
-    if (!mayChange({ trusted }, auth)) {
+  return (caller) => {
+    if (!reaches(caller?.role, "use")) {
       return inProject("no values", caller, () => withoutValues(services));
     }
     if (caller?.role !== "use") return inProject("all values", caller, () => services);
@@ -39,7 +38,7 @@ export function createServicesFor(services: Services, auth: AuthConfig): Service
 /** Limits the dependencies that reach stored objects to what the request's caller may see. */
 export function scopeDeps<Deps extends RouteDeps>(deps: Deps, c: AppContext): Deps {
   const caller = c.get("caller");
-  const services = deps.servicesFor({ trusted: c.get("trusted"), caller });
+  const services = deps.servicesFor(caller);
   const { project } = caller;
   if (project === undefined) return services === deps.services ? deps : { ...deps, services };
   return {

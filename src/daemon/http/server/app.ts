@@ -12,7 +12,7 @@ import { cubeApiErrorResponse, isForCubeApi, registerCubeApi } from "../cube-api
 import { logFailure } from "../middleware/access-log.ts";
 import { createGetPath, isForE2b, unknownRouteResponse, registerE2b } from "../e2b/e2b.ts";
 import { e2bErrorResponse } from "../e2b/error-response.ts";
-import { createIdentify, createTokenCheck } from "../kit/callers.ts";
+import { createIdentify, createTokenCheck, isOpen } from "../kit/callers.ts";
 import { createHostCheck } from "../middleware/host.ts";
 import { createHttpMetrics } from "../middleware/metrics.ts";
 import { traceGuestResponses, traceRequests } from "../middleware/tracing.ts";
@@ -39,7 +39,7 @@ import {
   type FindPolicy,
 } from "../kit/route-table.ts";
 import { ROUTES } from "../v1/all.ts";
-import { createResolve, isResolve, findAuthError } from "../v1/resolve.ts";
+import { createResolve, isResolve, identifyReader } from "../v1/resolve.ts";
 import { createServicesFor, scopeDeps } from "../scope/views.ts";
 import { createEventStreams } from "../kit/streams.ts";
 
@@ -50,12 +50,14 @@ export interface HttpApp {
   /** Decides when the listeners hand a request to the application. */
   readonly gate: Gate;
   readonly findPolicy: FindPolicy;
+  /** True while no token exists, so that listeners must find the users of the Unix socket. */
+  isOpen(): boolean;
 }
 
 /** Creates the application without listening. */
 export function createApp(given: AppDeps): HttpApp {
   const streams = createEventStreams({ clock: given.clock });
-  const servicesFor = createServicesFor(given.services, given.auth);
+  const servicesFor = createServicesFor(given.services);
   let text: string | undefined;
   const document = () => (text ??= JSON.stringify(openApiDocument(given.version)));
   const deps: RouteDeps = { ...given, streams, servicesFor, scope: scopeDeps, document };
@@ -78,7 +80,7 @@ export function createApp(given: AppDeps): HttpApp {
   };
   app.onError(onError);
   const identify = createIdentify(deps.auth, createTokenCheck(deps.auth, clock));
-  const resolve = createResolve(deps, { checkHost, identify, metrics });
+  const resolve = createResolve(deps, { checkHost, metrics });
   if (deps.tracer !== undefined) app.use(traceRequests(deps.tracer));
   if (deps.awaitResponse !== undefined) app.use(traceGuestResponses(deps.awaitResponse));
   app.use(requestSteps(deps, { checkHost, identify, metrics, onError }));
@@ -97,13 +99,13 @@ export function createApp(given: AppDeps): HttpApp {
     streams,
     gate: createGate(deps, metrics),
     findPolicy: createFindPolicy(app),
+    isOpen: () => isOpen(deps.auth),
     fetch(request, bindings) {
       if (!isResolve(request)) return app.fetch(request, bindings);
-      const authError = findAuthError(deps, identify, request, bindings);
+      const caller = identifyReader(deps, identify, request, bindings);
       // The middleware sends the error response, and writes it to log and audit trail.
-      return authError === undefined
-        ? resolve(request, bindings)
-        : app.fetch(request, { ...bindings, authError });
+      if (caller instanceof Error) return app.fetch(request, { ...bindings, authError: caller });
+      return resolve(request, bindings, caller);
     },
   };
 }

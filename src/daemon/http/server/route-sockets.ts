@@ -43,8 +43,10 @@ async function serve(socket: WebSocket, request: IncomingMessage, server: Server
       for (const stream of [serverEnd, clientEnd, body]) stream.destroy();
     },
   });
-  const { remoteAddress } = request.socket;
-  server.emit("connection", Object.assign(serverEnd, { remoteAddress }));
+  // The server identifies the caller by these addresses.
+  const { remoteAddress, remotePort, localAddress, localPort } = request.socket;
+  const ends = { remoteAddress, remotePort, localAddress, localPort };
+  server.emit("connection", Object.assign(serverEnd, ends));
   const response = await sendRequest(clientEnd, {
     method: "POST",
     path: request.url,

@@ -23,8 +23,9 @@ import type { Gateway } from "../gateway/gateway.ts";
 import { serveWithoutUpgrade } from "./plain-request.ts";
 import { createRouteSockets, type RouteSockets } from "./route-sockets.ts";
 import type { Certificate } from "../../host/tls-certificate.ts";
-import type { Bindings, ListenerKind } from "../kit/ports.ts";
+import type { Bindings, ListenerKind, Peer } from "../kit/ports.ts";
 import type { SandboxSockets } from "../page/sandbox-sockets.ts";
+import { createSocketUserCheck, type CheckSocketUser } from "./socket-users.ts";
 import { createTlsListener, type TlsListener } from "./tls-listener.ts";
 import { OPEN, type RoutePolicy } from "../kit/route-table.ts";
 
@@ -45,6 +46,8 @@ const SOCKET_MODE = 0o660;
 const PROBE_MS = 1_000;
 const IDLE_CHECK_MS = 25;
 
+const ignore = (): void => undefined;
+
 export interface ListenerDeps {
   readonly app: HttpApp;
   /** Takes the requests for sandboxes. */
@@ -53,6 +56,8 @@ export interface ListenerDeps {
   readonly sockets?: SandboxSockets;
   /** Takes the WebSockets of the API. Members forward those as plain requests. */
   readonly routeSockets?: RouteSockets;
+  /** Only the listener for TCP needs this. */
+  readonly checkSocketUser?: CheckSocketUser;
   readonly clock: Clock;
 }
 
@@ -87,7 +92,11 @@ export interface Listening {
 
 /** @throws AppError config_invalid with the cause when the address or the socket can't be used */
 export async function listen(given: ListenOptions): Promise<Listening> {
-  const options = { ...given, routeSockets: createRouteSockets(given.app.findPolicy, given.clock) };
+  const options = {
+    ...given,
+    routeSockets: createRouteSockets(given.app.findPolicy, given.clock),
+    checkSocketUser: createSocketUserCheck(given),
+  };
   let { certificate } = options;
   const secure = certificate === undefined ? undefined : createSecureListener(options, certificate);
   const tcp = secure?.server ?? createListener(options, "tcp");
@@ -178,42 +187,60 @@ function createSecureListener(deps: ListenerDeps, certificate: Certificate): Tls
   return secure;
 }
 
+/** Calls `serve` at once, unless the groups of the connection's user have to be read. */
+function withPeer(
+  { app, checkSocketUser }: ListenerDeps,
+  listener: ListenerKind,
+  { socket }: IncomingMessage,
+  serve: (peer: Peer) => void,
+): void {
+  const isSocketUser = listener === "tcp" && app.isOpen() && (checkSocketUser?.(socket) ?? false);
+  if (typeof isSocketUser === "boolean") return serve({ listener, isSocketUser });
+  void isSocketUser.then((result) => {
+    if (!socket.destroyed) serve({ listener, isSocketUser: result });
+  });
+}
+
 function withUpgrades(server: Server, deps: ListenerDeps, listener: ListenerKind): Server {
   const { gateway, sockets, routeSockets } = deps;
   // The listener's own server may expect TLS.
   const inMemory = limitHeadersBySize(createServer(OPTIONS, requestListener(deps, listener)));
   return server.on("upgrade", (request: IncomingMessage, socket: Duplex, head: Buffer) => {
-    if (gateway?.upgrade(request, socket, head, listener) === true) return;
-    if (sockets?.upgrade(request, socket, head) === true) return;
-    if (routeSockets?.upgrade(request, socket, head, inMemory) === true) return;
-    serveWithoutUpgrade(server, request, socket, head);
+    // The server has removed its own listener. A connection can offer an upgrade many times.
+    socket.off("error", ignore).on("error", ignore);
+    withPeer(deps, listener, request, (peer) => {
+      if (gateway?.upgrade(request, socket, head, peer) === true) return;
+      if (sockets?.upgrade(request, socket, head) === true) return;
+      if (routeSockets?.upgrade(request, socket, head, inMemory) === true) return;
+      serveWithoutUpgrade(server, request, socket, head);
+    });
   });
 }
 
-function requestListener(
-  { app, gateway, clock }: ListenerDeps,
-  listener: ListenerKind,
-): RequestListener {
-  const handle = getRequestListener(
-    (request, env) => app.fetch(request, Object.assign(env, { listener }) as Bindings),
-    {
-      // Only malformed requests get here, with an invalid target or Host.
-      errorHandler: (error) =>
-        problem(
-          new AppError("invalid_request", "the request line or Host is malformed", {
-            cause: error,
-          }),
-          "",
-        ),
-    },
-  );
-  return (request, response) => {
+const createHandler = (app: HttpApp, peer: Peer) =>
+  getRequestListener((request, env) => app.fetch(request, Object.assign(env, peer) as Bindings), {
+    // Only malformed requests get here, with an invalid target or Host.
+    errorHandler: (error) =>
+      problem(
+        new AppError("invalid_request", "the request line or Host is malformed", {
+          cause: error,
+        }),
+        "",
+      ),
+  });
+
+function requestListener(deps: ListenerDeps, listener: ListenerKind): RequestListener {
+  const { app, gateway, clock } = deps;
+  const handleSocketUser = createHandler(app, { listener, isSocketUser: true });
+  const handleOther = createHandler(app, { listener });
+  const enter = (request: IncomingMessage, response: ServerResponse, peer: Peer): void => {
+    const handle = peer.isSocketUser === true ? handleSocketUser : handleOther;
     const isForPort = gateway?.takes(request) === true;
     const path = request.url?.split("?", 1)[0] ?? "";
     const policy = isForPort ? OPEN : app.findPolicy(request.method ?? "GET", path);
     const serve = () => {
       if (isForPort) {
-        gateway.serve(request, response, listener);
+        gateway.serve(request, response, peer);
         return undefined;
       }
       // The other member has set the limits.
@@ -224,6 +251,8 @@ function requestListener(
     };
     app.gate.enter({ request, response, path, isForPort, policy }, listener, serve);
   };
+  return (request, response) =>
+    withPeer(deps, listener, request, (peer) => enter(request, response, peer));
 }
 
 function start(server: Server, where: { host: string; port: number } | { path: string }) {

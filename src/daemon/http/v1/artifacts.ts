@@ -9,7 +9,7 @@ import {
   type LogFields,
 } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
-import { equalSecrets, mayChange } from "../middleware/auth.ts";
+import { equalSecrets } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { evaluateRange } from "../kit/range.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
@@ -50,14 +50,11 @@ const info = route(
       },
     },
   },
-  async ({ services, auth }, c, { query }) => {
+  async ({ services }, c, { query }) => {
     const found = services.artifacts.get(param(c));
     const provenance_status = await services.artifacts.provenanceStatus(found.artifact_id);
     const artifact = { ...found, provenance_status };
     if (query.include_token !== true) return json(artifact);
-    if (!mayChange({ trusted: c.get("trusted") }, auth)) {
-      throw new AppError("unauthorized", "the download token needs a bearer token");
-    }
     if (!reaches(c.get("caller").role, "write")) {
       throw new AppError("forbidden", "the download token is only shown with the role write");
     }
@@ -84,8 +81,7 @@ const packages = route(
 );
 
 /**
- * Returns the token for opening the artifact. Callers with the unix socket or a bearer token need
- * none.
+ * Returns the token for opening the artifact. Callers with the role write need none.
  * @throws AppError artifact_token_invalid
  */
 function authorizeDownload(
@@ -96,7 +92,7 @@ function authorizeDownload(
 ): string {
   const expected = deps.services.artifacts.downloadToken(id);
   const given = query ?? c.req.header("x-cube-artifact-token");
-  const isAllowed = c.get("trusted") && reaches(c.get("caller").role, "write");
+  const isAllowed = reaches(c.get("caller").role, "write");
   if (given === undefined && isAllowed) return expected;
   if (expected !== "" && !equalSecrets(given ?? "", expected)) {
     throw new AppError("artifact_token_invalid", `the token for artifact ${id} is not valid`);

@@ -127,7 +127,7 @@ export const attachmentRoute = route(
     },
   },
   async (deps, c) => {
-    const guests = requireGuests(deps, c);
+    const guests = requireGuests(deps);
     const body = new AttachmentBody(borrowBody(c));
     const request = await readRequest(deps, body);
     // Only the program: its arguments may be secrets.

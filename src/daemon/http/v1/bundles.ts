@@ -1,13 +1,7 @@
 /** Routes that export templates and snapshots as one file, and import them. */
 import { z } from "@hono/zod-openapi";
-import {
-  AppError,
-  parseTemplateId,
-  MAX_COPIES,
-  type ImportRequest,
-} from "../../../domain/index.ts";
+import { parseTemplateId, MAX_COPIES, type ImportRequest } from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
-import { mayChange } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
 import { ImportedView } from "./schemas.ts";
@@ -16,12 +10,6 @@ import { streamBundle } from "../kit/upload.ts";
 import { callContext } from "./templates.ts";
 
 async function send(deps: RouteDeps, c: AppContext, kind: string): Promise<Response> {
-  if (!mayChange({ trusted: c.get("trusted") }, deps.auth)) {
-    throw new AppError(
-      "unauthorized",
-      "a bundle contains the whole template, so it needs a bearer token",
-    );
-  }
   const id = kind === "snapshot" ? deps.services.snapshots.get(param(c)).snapshot_id : param(c);
   if (c.req.method === "HEAD") {
     deps.services.templates.get(id);

@@ -12,7 +12,7 @@ type Read<T> = (files: GuestFiles, absolutePath: string) => Promise<T>;
  * ends the lease, and need not wait for the guest's end.
  */
 async function begin<T>(deps: RouteDeps, c: AppContext, boots: boolean, work: () => Promise<T>) {
-  const guests = requireGuests(deps, c);
+  const guests = requireGuests(deps);
   const { sandbox_id, status, main, lease } = deps.services.sandboxes.get(param(c));
   const runsNoCommand = status === "STOPPED" || main?.pending === true || lease !== undefined;
   const release = runsNoCommand ? await guests.lease(sandbox_id, { boots }) : undefined;
@@ -28,7 +28,7 @@ async function begin<T>(deps: RouteDeps, c: AppContext, boots: boolean, work: ()
 /** Reads a stopped sandbox's files from its disk, and its mounts and relative paths through a leased guest. */
 function beginRead<T>(deps: RouteDeps, c: AppContext, path: string, read: Read<T>) {
   const work = async () =>
-    read(await requireGuests(deps, c).readAccess(param(c)), await resolvePath(deps, c, path));
+    read(await requireGuests(deps).readAccess(param(c)), await resolvePath(deps, c, path));
   return begin(deps, c, !path.startsWith("/"), work).catch((error: unknown) => {
     if (!isAppError(error) || error.meta["needs_guest"] !== true) throw error;
     return begin(deps, c, true, work);
@@ -67,6 +67,6 @@ export async function changeFiles(
   change: (guest: GuestAccess, absolutePath: string) => Promise<unknown>,
 ): Promise<void> {
   const work = async () =>
-    change(await requireGuests(deps, c).fileAccess(param(c)), await resolvePath(deps, c, path));
+    change(await requireGuests(deps).fileAccess(param(c)), await resolvePath(deps, c, path));
   (await begin(deps, c, false, work)).end();
 }

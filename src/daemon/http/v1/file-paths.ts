@@ -15,7 +15,7 @@ export const pathSchema = z
 /** Gives a path the meaning that it has in a command. A relative path needs a running guest. */
 export async function resolvePath(deps: RouteDeps, c: AppContext, path: string): Promise<string> {
   if (path.startsWith("/")) return path;
-  const guests = requireGuests(deps, c);
+  const guests = requireGuests(deps);
   const { user, workingDir } = guests.defaults(deps.services.sandboxes.get(param(c)).sandbox_id);
   if (!/^~(\/|$)/.test(path)) return posix.join("/", workingDir, path);
   const accounts = await (await guests.access(param(c))).accounts();

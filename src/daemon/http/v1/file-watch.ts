@@ -76,7 +76,7 @@ export const watchRoute = route(
     },
   },
   async (deps, c, { query }) => {
-    const guest = await requireGuests(deps, c).fileAccess(param(c));
+    const guest = await requireGuests(deps).fileAccess(param(c));
     const path = await resolvePath(deps, c, query.path);
     if ((await guest.stat(path)).type !== "folder") throw invalidField("/path", "must be a folder");
     const watch = await guest.folders.watch(path, {

@@ -30,7 +30,7 @@ const folder = route(
   },
   async (deps, c, { query: { path } }) => {
     c.set("object", path);
-    const guests = requireGuests(deps, c);
+    const guests = requireGuests(deps);
     const sandbox = deps.services.sandboxes.get(param(c));
     const { sandbox_id, status } = sandbox;
     // A client connects again and again, which must not resume the sandbox.
@@ -64,7 +64,7 @@ const volume = route(
   },
   async (deps, c, { query }) => {
     c.set("object", query.volume);
-    const guest = await requireGuests(deps, c).access(param(c), { resumes: false });
+    const guest = await requireGuests(deps).access(param(c), { resumes: false });
     const mount = deps.services.sandboxes
       .get(param(c))
       .volumes?.find(({ name }) => name === query.volume);

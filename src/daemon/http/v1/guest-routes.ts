@@ -6,7 +6,6 @@ import { isFlushed, sendParts } from "../kit/bulk-body.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { API_HEADERS } from "../kit/response.ts";
 import { ownsConnection, writtenResponse } from "../kit/written-body.ts";
-import { assertMayAccessInside } from "../middleware/auth.ts";
 
 export const BYTES = "application/octet-stream";
 export const LINES = "application/x-ndjson";
@@ -14,8 +13,7 @@ export const LINES = "application/x-ndjson";
 export const ALIVE_MS = 15_000;
 export const guestRoute = { inside: "guest", queue: "sandbox" } as const;
 
-export function requireGuests(deps: RouteDeps, c: AppContext) {
-  assertMayAccessInside(c, deps.auth);
+export function requireGuests(deps: RouteDeps) {
   if (deps.guests === undefined) throw new AppError("driver_unsupported");
   return deps.guests;
 }

@@ -44,7 +44,7 @@ export const leaseRoute = route(
   },
   async (deps, c) => {
     const { sandbox_id } = deps.services.sandboxes.get(param(c));
-    const release = await requireGuests(deps, c).lease(sandbox_id, { boots: true });
+    const release = await requireGuests(deps).lease(sandbox_id, { boots: true });
     onResponseEnd(c, () => void release());
     const ended = new AbortController();
     void awaitBodyEnd(c)

@@ -29,7 +29,7 @@ const signal = route(
     responses: { 204: { description: "the signal was sent" } },
   },
   async (deps, c, { body }) => {
-    (await requireGuests(deps, c).access(param(c))).signalMain(body.signal);
+    (await requireGuests(deps).access(param(c))).signalMain(body.signal);
     return new Response(null, { status: 204 });
   },
 );

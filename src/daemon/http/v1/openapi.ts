@@ -1,6 +1,5 @@
 /** Generates openapi.json from the table of routes. */
 import { OpenAPIHono, z } from "@hono/zod-openapi";
-import { REDACTED } from "../../../domain/index.ts";
 import { BODY_PROTOCOL } from "../../../system/body-socket.ts";
 import type { ResponseSpec, Route, RouteSpec } from "../kit/route.ts";
 import { ROUTES } from "./all.ts";
@@ -129,10 +128,8 @@ export function openApiDocument(version: string): Record<string, unknown> {
     type: "http",
     scheme: "bearer",
     description:
-      "Access token. Requests over TCP need a token once the cluster has any. With only " +
-      "`api_token_file`, reads work without a token, but show the values of environment " +
-      "variables and annotations as " +
-      `"${REDACTED}".`,
+      "Access token. Requests over TCP need a token once the cluster or `api_token_file` has any. " +
+      "Until then, the daemon admits only the users of its host who may open its Unix socket.",
   });
   app.openAPIRegistry.registerComponent("securitySchemes", "apiKey", {
     type: "apiKey",

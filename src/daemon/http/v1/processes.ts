@@ -55,7 +55,7 @@ const start = route(
   async (deps, c, { body }) => {
     // Only the program: its arguments may be secrets.
     c.set("object", body.command[0] ?? "");
-    const guests = requireGuests(deps, c);
+    const guests = requireGuests(deps);
     const detach = body.main === true ? guests.attach(param(c)) : undefined;
     if (detach !== undefined) onResponseEnd(c, () => detach());
     return outputResponse(deps, c, await guests.start(param(c), body));
@@ -74,7 +74,7 @@ const list = route(
     tag,
     responses: { 200: { description: "the processes", schema: listSchema(Process) } },
   },
-  async (deps, c) => json({ items: await requireGuests(deps, c).listProcesses(param(c)) }),
+  async (deps, c) => json({ items: await requireGuests(deps).listProcesses(param(c)) }),
 );
 
 const attach = route(
@@ -90,7 +90,7 @@ const attach = route(
     responses: streamed,
   },
   async (deps, c) =>
-    outputResponse(deps, c, await requireGuests(deps, c).process(param(c), readPid(c))),
+    outputResponse(deps, c, await requireGuests(deps).process(param(c), readPid(c))),
 );
 
 const input = route(
@@ -108,7 +108,7 @@ const input = route(
     responses: { 204: { description: "the process has read the input, or has ended" } },
   },
   async (deps, c, { query }) => {
-    const process = await requireGuests(deps, c).process(param(c), readPid(c));
+    const process = await requireGuests(deps).process(param(c), readPid(c));
     for await (const part of borrowBody(c)) if (!(await process.write(part))) break;
     if (query.end === true) process.endInput();
     return new Response(null, { status: 204 });
@@ -129,7 +129,7 @@ const change = route(
     responses: { 204: { description: "the signal or the new size was sent" } },
   },
   async (deps, c, { body }) => {
-    const process = await requireGuests(deps, c).process(param(c), readPid(c));
+    const process = await requireGuests(deps).process(param(c), readPid(c));
     if (body.terminal !== undefined) process.resize(body.terminal);
     if (body.signal !== undefined) process.signal(body.signal, { group: true });
     return new Response(null, { status: 204 });
@@ -154,7 +154,7 @@ const kill = route(
     },
   },
   async (deps, c) => {
-    await requireGuests(deps, c).kill(param(c), readPid(c));
+    await requireGuests(deps).kill(param(c), readPid(c));
     return new Response(null, { status: 204 });
   },
 );
@@ -177,7 +177,7 @@ const top = route(
     },
   },
   async (deps, c) =>
-    json({ items: await (await requireGuests(deps, c).access(param(c))).listAllProcesses() }),
+    json({ items: await (await requireGuests(deps).access(param(c))).listAllProcesses() }),
 );
 
 const startMain = route(
@@ -202,7 +202,7 @@ const startMain = route(
     },
   },
   async (deps, c) => {
-    const process = await requireGuests(deps, c).startPendingMain(param(c));
+    const process = await requireGuests(deps).startPendingMain(param(c));
     const config = /\breturn=representation\b/i.test(c.req.header("prefer") ?? "")
       ? unlessMissing("sandbox_not_found", () => readConfigAndState(deps, c))
       : undefined;

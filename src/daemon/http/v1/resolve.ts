@@ -2,7 +2,7 @@
  * Serves resolve requests, which precede every sandbox start, as fast as possible: it bypasses the
  * middleware chain, makes the same checks with plain calls, and writes the headers once.
  */
-import { AppError, type Services } from "../../../domain/index.ts";
+import type { Caller, Services } from "../../../domain/index.ts";
 import { problem } from "../kit/response.ts";
 import {
   checkDeclaredLength,
@@ -12,12 +12,12 @@ import {
   parseBody,
 } from "../kit/body.ts";
 import { logFailure } from "../middleware/access-log.ts";
-import type { Identify } from "../middleware/auth.ts";
 import type { HostCheck } from "../middleware/host.ts";
 import type { HttpMetrics } from "../middleware/metrics.ts";
 import { chooseRequestId } from "../middleware/request-id.ts";
-import { isTrusted } from "../kit/callers.ts";
-import type { Bindings, RouteDeps } from "../kit/ports.ts";
+import { needsTokenError } from "../kit/callers.ts";
+import type { Identify } from "../middleware/auth.ts";
+import { toPeer, type Bindings, type RouteDeps } from "../kit/ports.ts";
 import { noQuery, type Route } from "../kit/route.ts";
 import { addRoute } from "../kit/route-table.ts";
 import { Resolved, SandboxRequestBody } from "./schemas.ts";
@@ -49,7 +49,11 @@ const HEADERS: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-export type ResolveHandler = (request: Request, bindings?: Bindings) => Promise<Response>;
+export type ResolveHandler = (
+  request: Request,
+  bindings: Bindings | undefined,
+  caller: Caller,
+) => Promise<Response>;
 
 /**
  * Uses the headers that Node.js has parsed. In tests without a listener it reads those of the
@@ -92,24 +96,17 @@ function createResolveCache(deps: RouteDeps): (text: string, view: Services) => 
   };
 }
 
-/**
- * Returns the error for a caller who may not read. The others go on without further checks, and
- * nobody is identified while tokens are not required for reading.
- */
-export function findAuthError(
+/** Returns the caller, or the error for a caller who may not read. */
+export function identifyReader(
   { auth }: Pick<RouteDeps, "auth">,
   identify: Identify,
   request: Request,
   bindings: Bindings | undefined,
-): Error | undefined {
-  const listener = bindings?.listener ?? "tcp";
-  if (listener !== "tcp" || auth.issued?.isRequired() !== true) return undefined;
+): Caller | Error {
   const from = bindings?.incoming?.socket.remoteAddress ?? "";
   try {
-    const { role } = identify(listener, (name) => readHeader(request, bindings, name), from);
-    return role === undefined
-      ? new AppError("unauthorized", "requests over TCP need a bearer token")
-      : undefined;
+    const caller = identify(toPeer(bindings), (name) => readHeader(request, bindings, name), from);
+    return caller.role === undefined ? needsTokenError(auth) : caller;
   } catch (error) {
     return error as Error;
   }
@@ -118,7 +115,7 @@ export function findAuthError(
 /** Serves requests that match `isResolve`, without the middleware chain. */
 export function createResolve(
   deps: RouteDeps,
-  parts: { checkHost: HostCheck; identify: Identify; metrics: HttpMetrics },
+  parts: { checkHost: HostCheck; metrics: HttpMetrics },
 ): ResolveHandler {
   const { clock, log, random } = deps;
   const resolveText = createResolveCache(deps);
@@ -128,7 +125,7 @@ export function createResolve(
     if (header("transfer-encoding") !== undefined) return countedBody(request).then(decodeBody);
     return request.arrayBuffer().then((bytes) => decodeBody(new Uint8Array(bytes)));
   };
-  return async (request, bindings) => {
+  return async (request, bindings, caller) => {
     const started = clock.monotonic();
     const header = (name: string) => readHeader(request, bindings, name);
     const requestId = chooseRequestId(header("x-request-id"), random);
@@ -136,9 +133,7 @@ export function createResolve(
     let response: Response;
     try {
       parts.checkHost(listener, header("host"));
-      const from = bindings?.incoming?.socket.remoteAddress ?? "";
-      const caller = parts.identify(listener, header, from);
-      const view = deps.servicesFor({ trusted: isTrusted(caller), caller });
+      const view = deps.servicesFor(caller);
       const text = await readText(request, header);
       const headers = { ...HEADERS, "x-request-id": requestId };
       response = new Response(resolveText(text, view), { headers });

@@ -25,7 +25,7 @@ export const Config = named(
 
 /** @throws AppError sandbox_not_found, sandbox_unavailable */
 export function readConfigAndState(deps: RouteDeps, c: AppContext) {
-  const config = requireGuests(deps, c).readConfig(param(c));
+  const config = requireGuests(deps).readConfig(param(c));
   return { ...config, sandbox: deps.services.sandboxes.get(param(c)) };
 }
 
@@ -73,7 +73,7 @@ const many = route(
     },
   },
   (deps, c, { query }) => {
-    const guests = requireGuests(deps, c);
+    const guests = requireGuests(deps);
     const read = (sandbox_id: string) => {
       const [sandbox] = deps.services.sandboxes.listLocal(sandbox_id);
       // The service also finds names.

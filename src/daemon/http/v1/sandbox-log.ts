@@ -75,7 +75,7 @@ function toStream(chunks: AsyncGenerator<Uint8Array, void>, onEnd: () => void) {
 async function openLog(deps: RouteDeps, c: AppContext, query: LogQuery) {
   const { follow = false, events = false, kernel = true, tail, from = 0, since_ms = 0 } = query;
   const { clock, services, streams } = deps;
-  const guests = requireGuests(deps, c);
+  const guests = requireGuests(deps);
   const { sandbox_id: id, created_at } = services.sandboxes.get(param(c), { all: true });
   const reader = new LogReader({
     clock,

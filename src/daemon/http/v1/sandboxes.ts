@@ -7,6 +7,7 @@ import {
   httpRuleProblems,
   isAppError,
   mayWorkIn,
+  reaches,
   networkConfigSchema,
   resizeSandboxSchema,
   sandboxSettingsSchema,
@@ -14,7 +15,6 @@ import {
   ownerFilterSchema,
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
-import { mayChange } from "../middleware/auth.ts";
 import type { AppContext, RouteDeps } from "../kit/ports.ts";
 import { flag, param, route, type Route } from "../kit/route.ts";
 import { egressRoutes } from "./egress.ts";
@@ -133,9 +133,8 @@ const list = route(
 );
 
 /** The sandbox's own tokens, for callers who may work in it. */
-async function tokensFor({ guests, auth }: RouteDeps, c: AppContext, sandbox: SandboxInfo) {
-  const isAllowed =
-    mayChange({ trusted: c.get("trusted") }, auth) && mayWorkIn(c.get("caller"), sandbox);
+async function tokensFor({ guests }: RouteDeps, c: AppContext, sandbox: SandboxInfo) {
+  const isAllowed = reaches(c.get("caller").role, "use") && mayWorkIn(c.get("caller"), sandbox);
   if (!isAllowed || guests === undefined || sandbox.status === "DELETED") return {};
   try {
     const { envd, traffic } = await guests.tokens(sandbox.sandbox_id, c.get("caller"));

@@ -65,7 +65,7 @@ const tunnel = route(
     if (port === undefined)
       throw new AppError("invalid_request", "a port is a number from 1 to 65535");
     c.set("object", String(port));
-    const guests = requireGuests(deps, c);
+    const guests = requireGuests(deps);
     const guest = await guests.access(param(c));
     const routes =
       from === "outside" ? listInboundRoutes(guests.readConfig(param(c)).networks) : undefined;

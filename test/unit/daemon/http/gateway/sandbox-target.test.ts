@@ -20,6 +20,10 @@ test.each([
     { "e2b-sandbox-id": "other", "e2b-sandbox-port": "1", host: "3000-named.example.com" },
     { sandboxId: "named", port: 3000 },
   ],
+  [
+    { "x-sandbox-id": "a", host: "80-named.localhost" },
+    { sandboxId: "named", port: 80 },
+  ],
 ])("%j leads to a sandbox", (headers, target) => {
   expect(parseTarget({ headers }, own)).toEqual(target);
 });

@@ -1,4 +1,4 @@
-/** Callers without a token see that there are values, but not the values themselves. */
+/** Callers with the role read see that there are values, but not the values themselves. */
 import { beforeAll, describe, expect, it } from "vitest";
 import type { HttpApp } from "../../../../../src/daemon/http/server/app.ts";
 import { createServicesFor } from "../../../../../src/daemon/http/scope/views.ts";
@@ -16,7 +16,7 @@ import {
   jobRecord,
 } from "../../../../support/catalog-services.ts";
 import { aReplica, withMethods } from "../../../../support/fake-http-service.ts";
-import { tokenHash } from "../../../../support/http-app.ts";
+import { READER_AND_ADMIN } from "../../../../support/http-app.ts";
 import { templateValue } from "../../../../support/storage.ts";
 
 const SECRETS = ["env-hunter2", "note-hunter2", "image-hunter2", "field-hunter2"];
@@ -44,7 +44,7 @@ const said = "the guest wrote: connecting with env-hunter2";
 
 let app: HttpApp;
 let open: HttpApp;
-/** The services for callers without a token. */
+/** The services for callers with the role read. */
 let shown: () => Services;
 let publish: () => Promise<unknown>;
 
@@ -108,9 +108,8 @@ beforeAll(async () => {
     }),
   };
   const changed = withMethods(services, { events, jobs, templates });
-  const auth = { tokens: [{ name: "ci", sha256: tokenHash("right") }] };
-  shown = () => createServicesFor(services, auth)({ trusted: false });
-  app = api({ services: changed, auth }).app;
+  shown = () => createServicesFor(services)({ actor: "token:reader", role: "read" });
+  app = api({ services: changed, auth: READER_AND_ADMIN }).app;
   open = api({ services: changed }).app;
 });
 
@@ -159,9 +158,9 @@ describe.each<[string, unknown?]>([
 ])("%s", (path, body) => {
   const found = (text: string) => SECRETS.filter((secret) => text.includes(secret));
 
-  it("redacts values without a token, and keeps their names", async () => {
+  it("redacts values for the role read, and keeps their names", async () => {
     const [hidden, whole] = [
-      await read(app, path, undefined, body),
+      await read(app, path, "reader", body),
       await read(open, path, undefined, body),
     ];
     expect(found(hidden)).toEqual([]);
@@ -172,7 +171,7 @@ describe.each<[string, unknown?]>([
     }
   });
 
-  it("shows them with a token", async () => {
+  it("shows them to an admin", async () => {
     expect(found(await read(app, path, "right", body))).not.toEqual([]);
   });
 });
@@ -184,7 +183,7 @@ const own = {
 };
 
 it.each<[string, () => Promise<string>]>([
-  ["the resolved request", () => read(app, "/v1/resolve", undefined, own)],
+  ["the resolved request", () => read(app, "/v1/resolve", "reader", own)],
   [
     "the rendered request",
     async () => JSON.stringify(shown().templates.renderRequest("tpl-1", own)),
