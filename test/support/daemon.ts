@@ -74,6 +74,8 @@ export interface Surroundings {
   readonly main?: string;
   /** Path at which the daemon sees its data folder, by a bind mount in its own mount namespace. */
   readonly seenAt?: string;
+  /** A command that executes its further arguments, which are the daemon's command. */
+  readonly wrapper?: readonly string[];
   /** The folder of a cgroup in which the daemon runs. */
   readonly cgroup?: string;
   /**
@@ -175,6 +177,7 @@ export class TestDaemon {
     const { seenAt = this.dataDir, env = {}, cgroup, hasOwnSession = false } = this.#around;
     const args = ["daemon", "--data-dir", seenAt, "--listen", "127.0.0.1:0"];
     const own = [
+      ...(this.#around.wrapper ?? []),
       "/usr" in this.mounts ? "/usr/bin/node" : process.execPath,
       this.#main,
       ...args,
