@@ -63,6 +63,7 @@ function templateValue(index: number): TemplateRecord {
     instance_type: "cubebox",
     version: "v1",
     kind: "template",
+    shared: false,
     status: "READY",
     artifact_id: `rfs-${String(index).padStart(24, "0")}`,
     image_info: image,

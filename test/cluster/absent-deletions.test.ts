@@ -201,6 +201,7 @@ it("only its owner deletes a project's sandbox, which frees the quota", async ()
     });
     return { ...(JSON.parse((await response.text()) || "{}") as Row), status: response.status };
   };
+  await cli(a, `tpl share ${template_id}`);
   for (const name of ["shop", "other"])
     await call(admin, "POST", "/v1/projects", { name, max_sandboxes: 1 });
   const createToken = (name: string, role: string, project?: string) =>

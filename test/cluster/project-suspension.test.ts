@@ -88,6 +88,7 @@ beforeAll(async () => {
   operator = await Customer.operator(a);
   const redo = { redo_mode: "NODES", distribution_scope: ["b", "c"] };
   expect(await operator.job("/v1/templates/web/redo", redo)).toMatchObject({ status: "READY" });
+  await operator.json("PUT", "/v1/templates/web/sharing", { shared: true });
   await operator.json("POST", "/v1/projects", { name: "acme" });
   acme = await operator.issue({ project: "acme", role: "write" });
   const mounts = [{ name: "data", path: "/data" }];

@@ -17,6 +17,7 @@ beforeAll(async () => {
   ({ daemon: a } = await startWebDaemon());
   b = await startMember(a, "b");
   operator = await Customer.operator(a);
+  await operator.json("PUT", "/v1/templates/web/sharing", { shared: true });
   const customer = async (project: string) => {
     await operator.json("POST", "/v1/projects", { name: project });
     return (await operator.issue({ role: "write", project })).at(b);

@@ -55,6 +55,7 @@ export function useQuotaCluster() {
     const job = await first.submit(image({ display_name: "web" }));
     for (const node of nodes)
       expect(await node.ended(job.job_id)).toMatchObject({ status: "READY" });
+    await first.request("PUT", "/v1/templates/web/sharing", { shared: true });
     const made = await first.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
     adminToken = String(made.body["token"]);
   });

@@ -56,6 +56,7 @@ beforeAll(async () => {
   const create = ["tpl", "create-from-image", "--image", reference, "--on-demand", "--wait"];
   create.push("--copies", "1", "--writable-layer-size", "64Mi", "--cpu", "1000", "--memory", "128");
   await cli(holder, ...create, "--name", "web", "--expose-port", "8080");
+  await cli(holder, "tpl", "share", "web");
   await cli(holder, "project", "create", "shop");
   const { body } = await holder.request("POST", "/v1/cluster/join-tokens", {});
   await cold.request("POST", "/v1/cluster/join", { token: body["token"] });

@@ -156,6 +156,7 @@ test("a domain that the node allows opens no other site of that private server",
 });
 
 test("a project's list of domains binds a sandbox, whose own list only narrows it", async () => {
+  await run("tpl share web");
   await run(`project create acme ${RULES}`);
   const token = (await operate(daemon, "token create --project acme --role write")).trim();
   // Tokens count only over TCP, which the daemon has inside its namespace.

@@ -17,6 +17,7 @@ beforeAll(async () => {
   main = await buildExecutable();
   [a, b, c] = await startWebCluster();
   await asOperator(a, "tpl redo web --node b --wait");
+  await asOperator(a, "tpl share web");
   await asOperator(c, "project create acme");
   const made = await asOperator(c, "token create --role write --project acme --json");
   token = String((JSON.parse(made) as Row)["token"]);

@@ -183,6 +183,7 @@ it("a project's suspension stops the instance's process, also across a crash", a
   });
   await daemon.ended(job_id);
   const operator = await Customer.operator(daemon);
+  await operator.json("PUT", `/v1/templates/${template_id}/sharing`, { shared: true });
   await operator.json("POST", "/v1/projects", { name: "unpaid" });
   const unpaid = await operator.issue({ project: "unpaid", role: "write" });
   const sandbox = await unpaid.json("POST", "/v1/sandboxes", { template_id });

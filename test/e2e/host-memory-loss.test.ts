@@ -37,6 +37,7 @@ it("keeps the disk of a sandbox whose memory cannot be saved at a shutdown", asy
 });
 
 it("keeps the disk of a sandbox whose project is above its quota at a shutdown", async () => {
+  await cli(daemon, "tpl share web");
   await cli(daemon, "project create acme");
   const { body } = await daemon.request("POST", "/v1/tokens", { project: "acme", role: "write" });
   const started = await daemon.fetch(daemon.url, "/v1/sandboxes", {

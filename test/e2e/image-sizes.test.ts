@@ -149,6 +149,8 @@ it("a node that is no holder estimates the own size", async () => {
 
 // Last, because the first token closes the API to callers without one.
 it("a project's sizes do not depend on the equal images of others", async () => {
+  for (const { template_id } of await daemon.items("/v1/templates"))
+    await cli(daemon, "tpl share", String(template_id));
   await cli(daemon, "project create acme --allow-address", registry.host);
   const made = await cli(daemon, "token create --role write --project acme --json");
   const connection = [
@@ -171,7 +173,7 @@ it("a project's sizes do not depend on the equal images of others", async () => 
     JSON.parse(await run("artifact", "info", "--json", String(own?.["artifact_id"]))),
   ).toMatchObject({ disk_bytes: 22 * MIB });
   expect(ownBytes(shared).filter((bytes) => bytes !== undefined)).toEqual([]);
-  await run("pull", ...images.slice(0, 2));
+  await run("pull", "--pull", "always", ...images.slice(0, 2));
   const both = (await list()).filter(({ project }) => project === "acme");
   expect(ownBytes(both)).toEqual([about(2), about(4)]);
 });

@@ -125,6 +125,7 @@ it("gives each owner its own name and artifact for one image", async () => {
   const reference = image["source_image_ref"];
   const shared = await pull(reference, operator, named);
   const findApp = async () => (await acme.json("GET", "/v1/templates/app"))["template_id"];
+  await operator.json("PUT", "/v1/templates/app/sharing", { shared: true });
   expect(await findApp()).toBe(shared["template_id"]);
 
   const first = await pull(reference, acme, named);

@@ -91,6 +91,7 @@ async function createObjects(): Promise<void> {
 beforeAll(async () => {
   [{ daemon }, receiver] = await Promise.all([startWebDaemon(), startReceiver()]);
   operator = await Customer.operator(daemon);
+  await operator.json("PUT", "/v1/templates/web/sharing", { shared: true });
   const private_addresses = [new URL(receiver.url).host];
   await operator.json("POST", "/v1/projects", { name: PROJECT, private_addresses });
   await operator.json("POST", "/v1/projects", { name: "other", private_addresses });

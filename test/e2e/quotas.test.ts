@@ -24,6 +24,7 @@ beforeAll(async () => {
   ({ daemon } = await startWebDaemon(["--storage-thresholds", "1,100,100"]));
   const made = await daemon.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
   admin = callsWith([daemon], String(made.body["token"]));
+  await operate(daemon, "tpl share web");
   acme = await addCustomer([daemon], admin, "acme", {
     max_sandboxes: 1,
     max_disk_bytes: 100 * MIB,

@@ -36,6 +36,7 @@ async function run(name: string, more: Row = {}): Promise<void> {
 beforeAll(async () => {
   ({ daemon: a } = await startWebDaemon());
   b = await startMember(a, "b");
+  await a.request("PUT", "/v1/templates/web/sharing", { shared: true });
   const made = await b.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
   admin = callsWith([b], String(made.body["token"]));
   acme = await addCustomer([b, a], admin, "acme", {});

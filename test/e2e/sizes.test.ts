@@ -111,6 +111,7 @@ test("a larger class of machine has memory above the gap at 3 GiB, and a batch h
 test("quotas count the size at the start, and what a resize adds", async () => {
   const made = await post("/v1/tokens", { role: "admin", name: "admin" });
   const admin = callsWith([daemon], String(made.body["token"]));
+  await operate(daemon, "tpl share web");
   const acme = await addCustomer([daemon], admin, "acme", { max_memory_mib: 512, max_cpus: 2 });
   const run = (memory: string) =>
     acme.call(0, "POST", "/v1/sandboxes", { template_id: "web", name: "one", memory });

@@ -75,6 +75,7 @@ describe("a sandbox with sleep_after_s", () => {
   });
 
   it("gets the setting of its template, or else of its project", async () => {
+    await cli("template", "share", "web");
     await cli("project", "create", "acme", "--sleep-after", "10m");
     const created = await cli("token", "create", "--project", "acme", "--role", "use", "--json");
     const { token } = JSON.parse(created) as { token: string };

@@ -204,6 +204,8 @@ test("a project reaches a variant only while its template is shared", async () =
   const headers = { authorization: `Bearer ${String(body["token"])}` };
   const read = async () =>
     (await fetch(`${x86.url}/v1/templates/${template_id}`, { headers })).status;
+  expect(await read()).toBe(404);
+  await succeed(x86, "tpl", "share", "web");
   expect(await read()).toBe(200);
   await succeed(x86, "tpl", "unshare", "web");
   expect(await read()).toBe(404);

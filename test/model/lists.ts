@@ -129,10 +129,7 @@ function compareSources(lists: Lists, model: Model): string[] {
           kind: [listed.kind, source.kind],
           status: [listed.status === "READY" || [listed.status, listed.last_error], true],
           label: [listed.labels["model"], source.label],
-          shared: [
-            listed.shared ?? (listed.kind === "template" && !listed.project),
-            source.isShared,
-          ],
+          shared: [listed.shared === true, source.isShared],
           protected: [listed.protected, source.isProtected],
           durable: [listed.durable, source.isDurable],
           sleep: [listed.sleep_after_s, source.sleepAfterS],

@@ -117,6 +117,17 @@ it("accepts each token within its role, project and templates", async () => {
     "twice",
     undefined,
   ]);
-  expect(await list("templates", zetaCi, "display_name")).toEqual(["common", "lazy", "web"]);
+  // Projects had sandboxes of `web`, and only the operator had used `lazy`.
+  await expect.poll(() => list("templates", zetaCi, "display_name")).toEqual(["common", "web"]);
   expect((await send("sandboxes", acmeSdk, { template_id: "private" })).status).toBe(403);
+});
+
+it("lists the template that no project had used, until the operator decides", async () => {
+  const readSharing = async () =>
+    (await a.cli(["doctor"])).stdout.split("\n").find((line) => /^warn +sharing /.test(line));
+  const log = () => nodes.map(({ output }) => output).join("");
+  await expect.poll(log).toMatch(/"name":"lazy".*tpl share|tpl share.*"name":"lazy"/);
+  expect(await readSharing()).toMatch(/had used them: lazy \(tpl-\w+\)$/);
+  expect(await a.cli(["tpl", "unshare", "lazy"])).toMatchObject({ code: 0 });
+  expect(await readSharing()).toBeUndefined();
 });

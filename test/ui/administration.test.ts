@@ -37,19 +37,19 @@ test("a project's limits are changed and lifted, and the project is deleted", as
   expect((await daemon.request("GET", "/v1/projects/shop")).status).toBe(404);
 });
 
-test("a template is kept from projects, shared again, and gets a default of sleep", async () => {
+test("a template is shared, kept from projects again, and gets a default of sleep", async () => {
   await page.goto(`${daemon.url}/ui/templates/api`);
-  await confirmAction(page, "Stop sharing", "Stop sharing");
-  await page.getByText("no longer shared").waitFor();
-  expect(await daemon.get("/v1/templates/api")).toMatchObject({ shared: false });
   await confirmAction(page, "Share", "Share");
   await page.getByText("All projects may now run").waitFor();
+  expect(await daemon.get("/v1/templates/api")).toMatchObject({ shared: true });
+  await confirmAction(page, "Stop sharing", "Stop sharing");
+  await page.getByText("no longer shared").waitFor();
   await followLink(page, "Change");
   await fillForm(page, { "Sleep after": "5m" });
   await pressButton(page, "Save");
   await page.getByText("after 5m without use").waitFor();
   expect(await daemon.get("/v1/templates/api")).toMatchObject({
-    shared: true,
+    shared: false,
     sleep_after_s: 300,
   });
 });

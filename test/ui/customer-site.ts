@@ -19,6 +19,7 @@ export function useCustomerSite() {
     site.layout = await sharedFolder("demo-image", async (dir) => {
       await assembleDemoImage(dir);
     });
+    await site.daemon.request("PUT", "/v1/templates/web/sharing", { shared: true });
     await site.daemon.request("POST", "/v1/projects", {
       name: "acme",
       max_sandboxes: 5,

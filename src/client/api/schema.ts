@@ -241,7 +241,7 @@ export interface Routes {
   "GET /v1/images": {
     request: {
       query?: {
-        /** a reference such as debian:13, or a template's id */
+        /** a reference or a template's id; also finds the operator's shared images */
         name?: string | undefined;
       };
     };
@@ -355,7 +355,7 @@ export interface Routes {
     };
     response: Template;
   };
-  /** Let all projects run a template, or end the sharing */
+  /** Let all projects run a template, or the image of that name, or end the sharing */
   "PUT /v1/templates/{id}/sharing": {
     request: {
       params: {
@@ -9041,7 +9041,7 @@ export type Template = {
   display_name: string;
   /** the project that owns this object */
   project?: string;
-  /** all projects may run the template; default: true only for a template without a project */
+  /** all projects may run the template; absent for a snapshot */
   shared?: boolean;
   labels: Record<string, string>;
   /** image: the template is listed by /v1/images; empty: the template is the root filesystem of the daemon's temporary guests */

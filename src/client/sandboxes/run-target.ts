@@ -95,6 +95,7 @@ export async function findRunTarget(
     return { templateId: await expandId(client, "template", typed) };
   }
   const mayBeTemplate = splitLocalImage(typed) === undefined && /^[\w.:/-]+$/.test(typed);
+  let hint: unknown = "list the templates: templatecenter images";
   try {
     const found = mayBeTemplate
       ? await client.call("GET /v1/templates/{id}", { params: { id: typed } })
@@ -105,6 +106,7 @@ export async function findRunTarget(
     if (found !== undefined && !isImage) return { templateId: found.template_id };
   } catch (error) {
     if (!isAppError(error, "template_not_found")) throw error;
+    hint = error.meta["hint"] ?? hint;
   }
   const snapshotId = await findSnapshotId(client, typed);
   if (snapshotId !== undefined) return { templateId: snapshotId };
@@ -115,7 +117,7 @@ export async function findRunTarget(
     if (!isAppError(error) || !mayBeTemplate || isBuiltinImage(typed) || /[./]/.test(typed))
       throw error;
     const text = `there is no template ${typed}, and as an image: ${error.message}`;
-    const meta = { hint: "list the templates: templatecenter images", ...error.meta };
+    const meta = { hint, ...error.meta };
     throw new AppError(error.code, text, { meta });
   }
 }

@@ -23,7 +23,8 @@ import { limitFreeMemory } from "../host/allocator.ts";
 import { limitHeapGrowth } from "../host/heap.ts";
 import { openListeners } from "./http.ts";
 import type { Listening } from "../http/server/server.ts";
-import type { DaemonDeps } from "./deps.ts";
+import { startSharingUpgrade } from "../control/templates/sharing-upgrade.ts";
+import { forModule, type DaemonDeps } from "./deps.ts";
 import { openState, type Closers } from "./state.ts";
 import { keepUploads } from "../control/builds/upload-copies.ts";
 import { openApiTokens } from "./api-tokens.ts";
@@ -146,6 +147,13 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
   metrics.watch({ catalog, services, cluster: { ...cluster, hasQuorum }, clock });
   metrics.watchQueues(() => queues.status());
   await core.work(opened);
+  const sharingUpgrade = await startSharingUpgrade({
+    ...forModule(state, "sharing"),
+    hasProjects: () => services.projects.list().length > 0,
+    sandboxes: services.sandboxes,
+    sandboxHistory,
+  });
+  opened.push(async () => void sharingUpgrade.stop());
   opened.push(guardDisk(state, runtime, work, disk.evictions, core.fullMeter));
   bucket?.start(opened);
   const { requestLog } = runtime;

@@ -50,14 +50,14 @@ export interface Shareable extends Owned {
   readonly shared?: boolean | undefined;
 }
 
-/** Like `projectField`, for `shared`. */
-export const sharingField = (
-  template: Pick<Shareable, "shared"> | undefined,
-): { shared?: boolean } => (template?.shared === undefined ? {} : { shared: template.shared });
+/** Reports whether all projects may run the template. Snapshots are never shared. */
+export const isShared = ({ kind, shared }: Shareable): boolean =>
+  kind === "template" && shared === true;
 
-/** Reports whether all projects may run it. The operator's templates are shared by default. */
-export const isShared = ({ kind, project, shared }: Shareable): boolean =>
-  kind === "template" && (shared ?? project === undefined);
+/** Is part of every refusal of a name, so that none shows whether a private template exists. */
+export const SHARING_HINT =
+  "a project has only its own templates and images, and those that their owner has shared " +
+  "with `templatecenter tpl share`";
 
 /** Reports whether the caller may learn that the template or snapshot exists. */
 export const maySeeTemplate = (caller: Owned | undefined, template: Shareable): boolean =>

@@ -100,8 +100,10 @@ export const templateRecordSchema = z.looseObject({
   status: z.enum(TEMPLATE_STATUSES),
   display_name: shortTextSchema.optional(),
   project: ownerSchema,
-  /** All projects may run it. Read it with `isShared`, because the default depends on the owner. */
+  /** All projects may run it. New templates store false, because 0.5.0 shares by default. */
   shared: z.boolean().optional(),
+  /** When an upgrade has ended that default for the template, and the record's `updated_at` then. */
+  made_private: z.looseObject({ at: timestampSchema, updated_at: timestampSchema }).optional(),
   /** Snapshots only: the access token that started the sandbox. */
   origin_token_id: shortTextSchema.optional(),
   labels: stringMapSchema.optional(),
@@ -177,9 +179,7 @@ export const templateInfoSchema = z.object({
   shared: z
     .boolean()
     .optional()
-    .describe(
-      "all projects may run the template; default: true only for a template without a project",
-    ),
+    .describe("all projects may run the template; absent for a snapshot"),
   labels: stringMapSchema,
   ...templatePurposeSchema.shape,
   protected: z.boolean(),

@@ -12,6 +12,8 @@ export interface StatusService {
   readonly checkPrograms?: () => Promise<readonly Finding[]>;
   /** Checks the keys that encrypt the cluster's secrets. */
   readonly checkKeys?: () => Promise<readonly SecretKeyStatus[]>;
+  /** Reports the templates that an upgrade has made private. */
+  readonly checkSharing?: () => readonly Finding[];
   /** Checks the node's proxies, authorities and local ranges, and the way to the server of that URL. */
   readonly checkOutgoing?: (url?: string) => Promise<readonly Finding[]>;
   /**

@@ -136,7 +136,11 @@ export interface TemplateService {
   ensureEmptyImage(context: CallContext): Promise<string>;
   /** Lists the images of the caller's project, or those without a project. Newest first. */
   listImages(context: CallContext): ImageInfo[];
-  /** @param name a reference, or a template's id @throws AppError image_not_found */
+  /**
+   * Finds an image of the caller's project, or else a shared image of the operator.
+   * @param name a reference, or a template's id
+   * @throws AppError image_not_found
+   */
   getImage(name: string, context: CallContext): Promise<ImageInfo>;
   /** @throws AppError image_not_found, invalid_image_reference, no_quorum */
   nameImage(name: string, target: string, context: CallContext): Promise<ImageInfo>;

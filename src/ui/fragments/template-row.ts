@@ -47,6 +47,7 @@ export function templateRow(template: TemplateInfo, job: JobInfo | undefined, no
   const notes = [
     failureNote(template.status === "FAILED" ? template.last_error : ""),
     ownerNote(template),
+    template.shared === true ? "shared" : undefined,
     template.on_demand === true ? (template.image_state ?? "on demand") : undefined,
     ...labelNotes("templates", template.labels),
   ];

@@ -55,6 +55,7 @@ export function useRestrictedProject(members: readonly string[] = []): void {
       await joinMember(a, nodes[id], id);
     }
     operator = await Customer.operator(a);
+    await operator.json("PUT", "/v1/templates/web/sharing", { shared: true });
     await operator.json("POST", "/v1/projects", { name: "acme" });
     customer = await operator.issue({ role: "write", project: "acme" });
   });

@@ -17,6 +17,7 @@ export function useSmallDiskNode(flags: string[] = []): void {
   beforeAll(async () => {
     disk = await SmallDisk.make(1_024 * MIB);
     ({ daemon } = await startWebDaemon(flags, { dataDir: disk.path }));
+    await daemon.request("PUT", "/v1/templates/web/sharing", { shared: true });
     const made = await daemon.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
     admin = callsWith([daemon], String(made.body["token"]));
   });

@@ -34,6 +34,7 @@ export function useTwoProjects(): void {
     }
     const job = await a.submit({ ...(await tinyTemplate(dir)), display_name: "web" });
     for (const node of nodes) await node.ended(job.job_id);
+    await a.request("PUT", "/v1/templates/web/sharing", { shared: true });
     const made = await a.request("POST", "/v1/tokens", { role: "admin", name: "admin" });
     admin = callsWith(nodes, String(made.body["token"]));
     const settings = { private_addresses: ["127.0.0.1"] };

@@ -88,7 +88,7 @@ function addTemplate(model: Model, template: NewTemplate): void {
     kind: "template",
     memory: [EMPTY],
     memoryMib: 128,
-    isShared: project === OPERATOR,
+    isShared: false,
     isProtected: false,
     isOnDemand,
     nodes: isOnDemand ? [] : [...NODES],
@@ -137,6 +137,22 @@ function planFromImage(context: Context, caller: string, isOnDemand: boolean): A
   };
 }
 
+function planShared(context: Context): Action<string> {
+  const action = planFromImage(context, OPERATOR, false);
+  return {
+    ...action,
+    async send(api, cluster) {
+      const id = await action.send(api, cluster);
+      await api.send("PUT /v1/templates/{id}/sharing", { params: [id], body: { shared: true } });
+      return id;
+    },
+    apply(model, id) {
+      action.apply(model, id);
+      model.sources[context.newKey]!.isShared = true;
+    },
+  };
+}
+
 /** Begins every sequence, so that each project has a template to run. */
 export const createFirstTemplate: Operation = {
   name: "create the shared template",
@@ -145,7 +161,7 @@ export const createFirstTemplate: Operation = {
   plan: (context) =>
     Object.values(context.model.sources).some(({ isShared }) => isShared)
       ? undefined
-      : planFromImage(context, OPERATOR, false),
+      : planShared(context),
 };
 
 const defineFromImage = (name: string, isOnDemand: boolean, routes: string[]): Operation => ({

@@ -1,14 +1,11 @@
-/** Shows the projects of objects. Output about objects without one stays as it was released. */
+/** Shows the projects of objects. */
 import { isShared, type Owned, type Shareable } from "../../../domain/core.ts";
 import { table } from "./table.ts";
 
 export function ownerLines(template: Shareable): (readonly [string, string])[] {
-  const { project, shared } = template;
-  if (project === undefined && shared === undefined) return [];
-  return [
-    ["project", project ?? ""],
-    ["shared", isShared(template) ? "yes" : "no"],
-  ];
+  const { kind, project } = template;
+  const owner = project === undefined ? [] : [["project", project] as const];
+  return kind === "snapshot" ? owner : [...owner, ["shared", isShared(template) ? "yes" : "no"]];
 }
 
 /** Formats a table with one row for each owner, and a last column PROJECT if any has a project. */

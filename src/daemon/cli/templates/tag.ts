@@ -166,10 +166,10 @@ export function registerTemplateEdits(group: Command, context: CliContext): void
   registerSleepAfter(group, context);
   registerDurable(group, context);
   for (const [name, shared, description] of [
-    ["share", true, "let all projects run a template and build on it"],
-    ["unshare", false, "keep a template from all projects but its own"],
+    ["share", true, "let all projects run a template or image, and build on it"],
+    ["unshare", false, "make a template or image private to its owner again"],
   ] as const) {
-    withJson(group.command(name).argument("<template>", "id or name"))
+    withJson(group.command(name).argument("<template>", "id or name, or the name of an image"))
       .description(description)
       .action((id: string, flags: { json?: boolean }, command: Command) =>
         edit(command, flags.json, (client) =>

@@ -4,6 +4,7 @@ import {
   AppError,
   formatBytes,
   isAppError,
+  isShared,
   replicaState,
   durationText,
 } from "../../../domain/core.ts";
@@ -160,6 +161,7 @@ export function registerTemplateList(list: Command, context: CliContext): void {
 function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
   const head = ["TEMPLATE_ID", "NAME", "STATUS", "CREATED_AT", "IMAGE_INFO"];
   const more = wide ? ["VERSION", "JOB_ID", "LAST_ERROR", "SIZE", "ON_DISK"] : [];
+  const showsSharing = items.some(isShared);
   const rows = items.map((one) => [
     one.template_id,
     one.display_name,
@@ -167,8 +169,9 @@ function templateTable(items: readonly TemplateInfo[], wide: boolean): string {
     one.created_at,
     one.image_info,
     ...(wide ? [one.version, one.job_id, one.last_error, ...sizeCells(one)] : []),
+    ...(showsSharing ? [isShared(one) ? "yes" : "no"] : []),
   ]);
-  return tableWithProjects([...head, ...more], rows, items);
+  return tableWithProjects([...head, ...more, ...(showsSharing ? ["SHARED"] : [])], rows, items);
 }
 
 /** The size that sandboxes see, and what it takes on the disk. */

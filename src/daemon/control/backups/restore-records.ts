@@ -18,10 +18,12 @@ import {
   type JobRecord,
   type LogicalValues,
   type Restored,
+  type TemplateRecord,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
+import { isUndecided, listRecordedUses } from "../templates/sharing-upgrade.ts";
 
 export interface RecordDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   readonly nodes: Pick<Nodes, "all">;
@@ -91,11 +93,19 @@ export async function restoreRecords(
   const nodes = deps.nodes.all();
   // Templates precede tags and artifacts, which are deleted when no template belongs to them.
   const whole = [...saved.template].filter(([, { status }]) => status !== "CREATING");
+  // The upgrade of a template's sharing may run before the jobs and tags that show its use are here.
+  const usedByProjects = new Set(
+    listRecordedUses(saved.template.values(), saved.job.values(), saved.tag.values()),
+  );
+  const withUse = (template: TemplateRecord) =>
+    isUndecided(template) && usedByProjects.has(template.template_id)
+      ? { ...template, shared: true }
+      : template;
   const added = await writeAll(
     deps,
     "template",
     whole,
-    ifMissing((one) => restoredTemplate(one, nodes)),
+    ifMissing((one) => restoredTemplate(withUse(one), nodes)),
   );
   const tags = await writeAll(deps, "tag", [...saved.tag], restoredTag);
   const ids = new Set(whole.map(([id]) => id));

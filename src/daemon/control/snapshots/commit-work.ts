@@ -338,6 +338,8 @@ async function define(
     status: "PENDING",
     ...(display_name === undefined ? {} : { display_name }),
     ...projectField(made.owner),
+    // Whoever has shared the parent, or a template of this name, has not shared the sandbox's data.
+    shared: false,
     labels,
     origin_sandbox_id: job.sandbox_id ?? "",
     origin_node_id: facts.nodeId,

@@ -21,10 +21,12 @@ import { toBuildKey } from "./unchanged-builds.ts";
 /** The image has the template's files and size, and expires when it is unused. */
 export async function ensureIdleImage(
   deps: BuildRequestDeps,
-  { template_id, project, artifact_id = "", request }: TemplateRecord,
+  { template_id, artifact_id = "", request }: TemplateRecord,
   context: CallContext,
 ): Promise<ImageTemplate> {
   const { records } = deps;
+  // A project that runs a shared template gets an image of its own.
+  const project = context.caller?.project;
   const config = records.get("artifact", artifact_id)?.image_config;
   if (config === undefined)
     throw new AppError("artifact_not_ready", `template ${template_id} has no root filesystem`);

@@ -9,6 +9,7 @@ import {
   type TemplateService,
   isAppError,
   isImage,
+  isShared,
   timestampNow,
   withoutSourceName,
   type RemoveImageOptions,
@@ -52,20 +53,27 @@ export class ImageNames {
       .flatMap((one) => this.#describe(one));
   }
 
-  async get(text: string): Promise<ImageInfo> {
-    const known = this.#find(text);
+  /** Also finds the operator's shared images, which a project may run but not change. */
+  getUsable = (text: string): Promise<ImageInfo> => this.#get(text, { includesShared: true });
+
+  async #get(text: string, { includesShared = false } = {}): Promise<ImageInfo> {
+    const known = this.#find(text, includesShared);
     if (known !== undefined) return known;
     await this.#deps.catchUp();
-    const image = this.#find(text);
+    const image = this.#find(text, includesShared);
     if (image !== undefined) return image;
     throw new AppError("image_not_found", `there is no image ${text}`);
   }
 
-  #find(text: string): ImageInfo | undefined {
+  #find(text: string, includesShared: boolean): ImageInfo | undefined {
     const { records, imageTable, normalizeReference } = this.#deps;
     const name = { project: this.#project, image: normalizeReference(text) };
-    const found = imageTable.find(name).template ?? records.get("template", text);
-    return found && isOwnTemplate(found, this.#project) ? this.#describe(found)[0] : undefined;
+    const { template: found = records.get("template", text) } = imageTable.find(
+      includesShared ? imageTable.resolve(name) : name,
+    );
+    if (found === undefined) return undefined;
+    const isUsable = includesShared && isShared(found) && isOwnTemplate(found, undefined);
+    return isUsable || isOwnTemplate(found, this.#project) ? this.#describe(found)[0] : undefined;
   }
 
   async name(text: string, target: string): Promise<ImageInfo> {
@@ -75,14 +83,14 @@ export class ImageNames {
       throw new AppError("invalid_image_reference", "a name must be REPOSITORY or REPOSITORY:TAG");
     // Another node may just have given the name to another image.
     await this.#deps.catchUp();
-    const { template_id: templateId, names } = await this.get(target);
+    const { template_id: templateId, names } = await this.#get(target);
     if (!names.includes(name.image)) {
       const at = timestampNow(clock);
       const change = { id: random.uuid(), actor: this.#context.actor, at, templateId };
       const requestedAt = chooseRequestTime(records, name, [at]);
       await writeImageName(records, name, { ...change, requestedAt });
     }
-    return this.get(templateId);
+    return this.#get(templateId);
   }
 
   async remove(
@@ -90,7 +98,7 @@ export class ImageNames {
     { force = false, all_names = force }: RemoveImageOptions,
   ): Promise<RemovedImage> {
     await this.#deps.catchUp();
-    const { template_id, names, is_booted } = await this.get(text);
+    const { template_id, names, is_booted } = await this.#get(text);
     const reference = this.#deps.normalizeReference(text);
     // Clients remove by id whatever has no container, and a template usually has none.
     if (is_booted && !names.includes(reference)) {

@@ -11,6 +11,7 @@ import {
   isActiveJob,
   isImage,
   isInService,
+  isShared,
   qualifiedName,
   readPurpose,
 } from "../../../domain/index.ts";
@@ -100,9 +101,17 @@ export class ImageTable {
     };
   }
 
+  /** For a project that has no image of this name, the name means the operator's shared image. */
+  resolve(name: ImageName): ImageName {
+    if (name.project === undefined || this.find(name).template !== undefined) return name;
+    const operators = { project: undefined, image: name.image };
+    const { template } = this.find(operators);
+    return template !== undefined && isShared(template) ? operators : name;
+  }
+
   /** Returns the template of a name that stands for no image of that name's registry. */
   findGiven(name: ImageName): TemplateRecord | undefined {
-    const { template, isGiven } = this.find(name);
+    const { template, isGiven } = this.find(this.resolve(name));
     // `docker pull` of 0.4.0 has stored some names as `docker tag` does.
     return isGiven && template && findSourceName(template) !== name.image ? template : undefined;
   }

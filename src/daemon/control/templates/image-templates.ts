@@ -16,6 +16,7 @@ import {
   isAppError,
   isImage,
   listDecidingNodes,
+  maySeeTemplate,
   nodeCapabilities,
   readPlatform,
   splitLocalImage,
@@ -30,6 +31,7 @@ import {
 } from "../../../domain/index.ts";
 import type { TemplateQuota } from "../quotas/template-quota.ts";
 import { type Nodes } from "../records/nodes.ts";
+import type { ImageName } from "./image-name-records.ts";
 import { findSourceName } from "./image-origin.ts";
 import { isOwnTemplate } from "./image-table.ts";
 import { type PulledNameDeps, choosePullTime, movePulledName } from "./pulled-names.ts";
@@ -174,12 +176,13 @@ export async function ensureImageTemplate(
   const key = toImageKey(reference, settings);
   // The key leaves this size out, so that the template stays in use when the limits change.
   const defaultSize = deps.templateQuota.defaultSize(project);
-  const find = () => {
+  const find = (source: ImageName = name) => {
     // A digest also means the images that were pulled by a tag.
-    const byTag = reference.includes("@") ? imageTable.listFromSource(name) : [];
+    const byTag = reference.includes("@") ? imageTable.listFromSource(source) : [];
     const keys = new Set([key, ...byTag.map((one) => toImageKey(findSourceName(one), settings))]);
     return [...keys]
-      .flatMap((one) => listUsable(templates, one, project))
+      .flatMap((one) => listUsable(templates, one, source.project))
+      .filter((one) => maySeeTemplate(name, one))
       .filter(
         (one) =>
           !reference.includes("@sha256:") ||
@@ -200,7 +203,8 @@ export async function ensureImageTemplate(
   const isChecked = isLocal && context.caller?.role !== "use";
   const { pull = isChecked ? "always" : "missing" } = request;
   const findKnown = async (): Promise<ImageTemplate | undefined> => {
-    const { template, isGiven, pulledDigest } = imageTable.find(name);
+    const source = imageTable.resolve(name);
+    const { template, isGiven, pulledDigest } = imageTable.find(source);
     const given = (isGiven && template ? [templates.get(template.template_id)] : []).filter(
       hasPlatform,
     );
@@ -208,7 +212,7 @@ export async function ensureImageTemplate(
       return templates.ensureIdleImage(template, context);
     const isPulled = (one: TemplateInfo) =>
       pulledDigest === undefined || one.image?.digest === pulledDigest;
-    for (const known of given.length > 0 ? given : find().filter(isPulled)) {
+    for (const known of given.length > 0 ? given : find(source).filter(isPulled)) {
       const config = records.get("artifact", known.artifact_id)?.image_config;
       if (config !== undefined) return { ...describe(known), ...describeImage(config) };
     }

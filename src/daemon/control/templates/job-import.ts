@@ -58,6 +58,7 @@ export async function defineImported(
       return {
         ...wanted,
         ...projectField(job),
+        shared: false,
         status: "PENDING",
         labels: wanted.labels ?? {},
         artifact_id: artifact.artifact_id,

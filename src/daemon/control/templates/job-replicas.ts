@@ -26,7 +26,6 @@ import {
   projectField,
   qualifiedName,
   readPurpose,
-  sharingField,
   sleepField,
   isBuiltinImage,
   isRegistryImage,
@@ -124,7 +123,7 @@ export async function defineTemplate(
       labels: request.labels ?? {},
       ...madeFor,
       ...projectField(job),
-      ...sharingField(current ?? findNamesake(records, job, request.display_name)),
+      shared: (current ?? findNamesake(records, job, request.display_name))?.shared === true,
       ...sleepField(current ?? findNamesake(records, job, request.display_name)),
       ...durableFields(current ?? findNamesake(records, job, request.display_name)),
       // This step may be repeated, and users may have labelled, renamed or protected it since.

@@ -40,6 +40,7 @@ import {
 } from "./image-name-records.ts";
 import { findSourceName } from "./image-origin.ts";
 import { isNamedAfterSource } from "./image-parents.ts";
+import { withSharing } from "./sharing-upgrade.ts";
 import { findTag } from "./template-names.ts";
 
 export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "records"> {
@@ -154,8 +155,9 @@ export function createTemplateEdits(
         ...(seconds !== undefined && { checkpoint_every_s: seconds }),
       })),
     share: (idOrName, shared) =>
-      edit(deps, idOrName, ({ kind, template_id: id }) => {
-        if (kind === "template") return { shared };
+      replace(deps, idOrName, (template) => {
+        const { kind, template_id: id } = template;
+        if (kind === "template") return withSharing(template, shared);
         const why = "has the memory of a sandbox, and can't be shared: commit a template instead";
         throw new AppError("invalid_request", `snapshot ${id} ${why}`);
       }),
@@ -166,7 +168,9 @@ export function createTemplateEdits(
 function assertMayTag(tag: Owned, template: TemplateInfo): void {
   if (maySeeTemplate(tag, template)) return;
   const what = `${template.template_id} is neither shared nor a template of the project`;
-  throw new AppError("invalid_request", `${what} ${JSON.stringify(tag.project)}`);
+  throw new AppError("invalid_request", `${what} ${JSON.stringify(tag.project)}`, {
+    meta: { hint: `share it first: templatecenter tpl share ${template.template_id}` },
+  });
 }
 
 /** Reports whether the record's display name is that of the tag. */
@@ -195,11 +199,17 @@ async function assertServes({ records, templates }: TagDeps, idOrName: string): 
   );
 }
 
-/** @throws AppError template_not_found, template_attempt_in_progress while it is being deleted */
-async function edit(
-  { records, templates, clock }: TagDeps,
+const edit = (
+  deps: TagDeps,
   idOrName: string,
   change: (template: TemplateRecord) => Partial<TemplateRecord>,
+) => replace(deps, idOrName, (template) => ({ ...template, ...change(template) }));
+
+/** @throws AppError template_not_found, template_attempt_in_progress while it is being deleted */
+async function replace(
+  { records, templates, clock }: TagDeps,
+  idOrName: string,
+  change: (template: TemplateRecord) => TemplateRecord,
 ): Promise<TemplateInfo> {
   const { template_id, variant_of: id = template_id } = templates.get(idOrName);
   const at = timestampNow(clock);
@@ -207,7 +217,7 @@ async function edit(
     if (current?.status === "DELETING") {
       throw new AppError("template_attempt_in_progress", `${id} is being deleted`);
     }
-    return current && { ...current, ...change(current), updated_at: at };
+    return current && { ...change(current), updated_at: at };
   });
   return templates.get(written?.template_id ?? absent(records, id));
 }

@@ -8,6 +8,7 @@ import {
   type JobService,
   type RedoRequest,
   type TemplateService,
+  maySee,
   newJobId,
   newTemplateId,
   normalizeFromImage,
@@ -181,6 +182,8 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
         request,
         { context, signal },
       );
+      // A project can neither follow the job of a shared image, nor give that job a login.
+      if (!maySee(context.caller, records.get("template", image.template_id) ?? {})) return image;
       const redo = async (login: RedoRequest) =>
         (await service.redo(image.template_id, login, context)).job_id;
       return withReturnJob(deps, image, { request, signal, redo });
@@ -188,7 +191,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     ensureEmptyImage: (context) =>
       emptyImages.run(context.caller?.project ?? "", () => ensureEmptyImage(buildDeps, context)),
     listImages: (context) => images(context).list(),
-    getImage: (name, context) => images(context).get(name),
+    getImage: (name, context) => images(context).getUsable(name),
     nameImage: (name, target, context) => images(context).name(name, target),
     removeImage: (name, options, context) => images(context).remove(name, options),
     async reserveBuild(context, about) {

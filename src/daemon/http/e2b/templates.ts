@@ -1,6 +1,5 @@
 /** Finds templates and snapshots for E2B's clients, and shows them in their form. */
 import {
-  AppError,
   splitName,
   toGuestSpec,
   type Services,
@@ -76,9 +75,8 @@ export function lookUpTemplate(services: Services, text: string): TemplateInfo |
 
 /** @throws AppError template_not_found */
 export function findTemplate(services: Services, text: string): TemplateInfo {
-  const found = lookUpTemplate(services, text);
-  if (found !== undefined) return found;
-  throw new AppError("template_not_found", `template ${JSON.stringify(text)} not found`);
+  // The service words the refusal, because a project's has a hint.
+  return lookUpTemplate(services, text) ?? services.templates.get(text);
 }
 
 /** Sizes of the template's guests; zeros while its first build runs. */

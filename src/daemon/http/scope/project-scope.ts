@@ -4,6 +4,7 @@
  */
 import {
   AppError,
+  SHARING_HINT,
   isAppError,
   maySee,
   maySeeTemplate,
@@ -79,7 +80,7 @@ export class ProjectScope {
     const found = this.findTemplate(idOrName);
     if (found !== undefined) return found;
     const text = `template ${JSON.stringify(idOrName.trim())} not found`;
-    throw new AppError("template_not_found", text);
+    throw new AppError("template_not_found", text, { meta: { hint: SHARING_HINT } });
   }
 
   /** @throws AppError template_not_found */

@@ -4,6 +4,7 @@
 import {
   ANNOTATIONS,
   AppError,
+  SHARING_HINT,
   type ArtifactService,
   type BuildTemplateRequest,
   type CopyStep,
@@ -12,6 +13,7 @@ import {
   type SwarmView,
   type TemplateService,
   findArtifactId,
+  isAppError,
   mapStages,
   maySee,
   templateSeenBy,
@@ -57,6 +59,13 @@ function scopeResolve(scope: ProjectScope, request: SandboxRequest): SandboxRequ
   return wanted.trim() === "" ? request : { ...request, template_id: scope.templateId(wanted) };
 }
 
+/** The name that a registry does not deliver may have meant a private image of the operator. */
+function addSharingHint(error: unknown): never {
+  if (!isAppError(error, "image_not_found") && !isAppError(error, "registry_unauthorized"))
+    throw error;
+  throw new AppError(error.code, error.message, { meta: { hint: SHARING_HINT, ...error.meta } });
+}
+
 export function projectTemplates(scope: ProjectScope): Partial<TemplateService> {
   const { project, templateId } = scope;
   const { templates, jobs } = scope.services;
@@ -93,14 +102,14 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
       return templates.create(request, context);
     },
     createFromImage: (request, context) => templates.createFromImage(request, context),
-    ensureForImage: (...call) => templates.ensureForImage(...call),
+    ensureForImage: (...call) => templates.ensureForImage(...call).catch(addSharingHint),
     ensureEmptyImage: (context) => templates.ensureEmptyImage(context),
     listImages: (...call) => templates.listImages(...call),
     getImage: (...call) => templates.getImage(...call),
     nameImage: (...call) => templates.nameImage(...call),
     removeImage: (...call) => templates.removeImage(...call).catch(scope.withoutOtherUsers),
     checkLogin: (...call) => templates.checkLogin(...call),
-    inspectImage: (...call) => templates.inspectImage(...call),
+    inspectImage: (...call) => templates.inspectImage(...call).catch(addSharingHint),
     reserveBuild: (context, about) => templates.reserveBuild(context, about),
     async build(request, context, reserved) {
       // The service checks who owns a reserved job, which this node may not know yet.

@@ -116,7 +116,11 @@ const list = route(
     role: "use",
     ...local,
     summary: "The caller's converted and built images, newest first, or only the image of one name",
-    query: z.strictObject({ name: name.optional() }),
+    query: z.strictObject({
+      name: name
+        .optional()
+        .describe("a reference or a template's id; also finds the operator's shared images"),
+    }),
     responses: { 200: { description: "the images", schema: listSchema(Image) } },
   },
   async ({ services: { templates } }, c, { query }) =>

@@ -1,5 +1,5 @@
 import { z } from "@hono/zod-openapi";
-import { defaultSleepAfterS, durableDefaultFields } from "../../../domain/index.ts";
+import { defaultSleepAfterS, durableDefaultFields, isAppError } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { param, route, type Route } from "../kit/route.ts";
 import {
@@ -156,13 +156,22 @@ const share = route(
     role: "write",
     target: "local",
     ownership: "none",
-    summary: "Let all projects run a template, or end the sharing",
+    summary: "Let all projects run a template, or the image of that name, or end the sharing",
     tag: "templates",
     body: z.strictObject({ shared: z.boolean() }),
     responses: template,
   },
-  async ({ services }, c, { body }) =>
-    json(await services.templates.share(param(c), body.shared, callContext(c))),
+  async ({ services: { templates } }, c, { body }) => {
+    const share = (id: string) => templates.share(id, body.shared, callContext(c));
+    try {
+      return json(await share(param(c)));
+    } catch (error) {
+      if (!isAppError(error, "template_not_found")) throw error;
+      const image = await templates.getImage(param(c), callContext(c)).catch(() => undefined);
+      if (image === undefined) throw error;
+      return json(await share(image.template_id));
+    }
+  },
 );
 
 const sleep = route(
