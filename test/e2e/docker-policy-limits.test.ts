@@ -151,6 +151,19 @@ test("neither networks nor binds open a container's way out", async () => {
   await docker(`run --rm -v ${dir}/app:/app ${BOX} cat /app/Dockerfile`);
 });
 
+test("pulls, logins and Dockerfiles reach only allowed registries, and no path of the host", async () => {
+  await restartApi(...ELSEWHERE);
+  const image = `localhost:${web.port}/text`;
+  await expectRefusal(`pull ${image}`, "--allow-out 127.0.0.1");
+  await expectRefusal(`login -u name -p word localhost:${web.port}`, "--allow-out 127.0.0.1");
+  writeDockerfile(`COPY --from=${image} / /`);
+  await expectRefusal("build app", "--allow-out 127.0.0.1");
+  expect(takeConnections()).toBe(0);
+  expect(await docker(`pull ${BOX}`)).toContain("up to date");
+  writeDockerfile(`COPY --from=docker-archive:${dir}/box.tar / /`);
+  await expectRefusal("build app", "docker load");
+});
+
 test.each([
   ["--secret MISSING", "secret MISSING not found"],
   ["--secret OPEN=1x", "--secret: the variable must be the name of a variable"],

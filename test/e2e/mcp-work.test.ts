@@ -1,6 +1,7 @@
 /** The files, background commands and restrictions of `templatecenter mcp`, with real guests. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { Row, TestDaemon } from "../support/daemon.ts";
+import { startFakeRegistry } from "../support/fake-registry.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { connectMcp } from "./setup/mcp-client.ts";
@@ -155,6 +156,32 @@ test("an agent widens its server's options through no argument, snapshot, fork o
   await expect(same.run(box, "true")).rejects.toThrow("private network");
   for (const { sandbox_id } of [withSecret, open, box, copy])
     await daemon.request("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
+});
+
+test("with --allow-out, an agent gets only --image, converted images and allowed registries", async () => {
+  const registry = await startFakeRegistry();
+  onTestFinished(() => registry.stop());
+  const image = `http://${registry.host}/text/of/the/agent`;
+  const closed = await connect("--allow-out", "a.test");
+  await expect(closed.call("create_sandbox", { image })).rejects.toThrow("--allow-out 127.0.0.1");
+  const ruled = await connect("--http", `deny localhost:${registry.host.split(":")[1]}`);
+  const byName = { image: image.replace("127.0.0.1", "localhost") };
+  await expect(ruled.call("create_sandbox", byName)).rejects.toThrow("HTTP rule");
+  expect(registry.seen).toEqual([]);
+
+  for (const flags of [
+    ["--allow-out", "127.0.0.1"],
+    ["--allow-out", "a.test", "--image", image],
+  ]) {
+    const { call } = await connect(...flags);
+    await expect(call("create_sandbox", { image })).rejects.not.toThrow("--allow-out");
+    expect(registry.seen.splice(0).map(({ path }) => path)).toContain(
+      "/v2/text/of/the/agent/manifests/latest",
+    );
+  }
+
+  const builtin = { image: "builtin:busybox", memory: "128m" };
+  expect(await closed.sh(await closed.call("create_sandbox", builtin), "echo up")).toBe("up\n");
 });
 
 test("with the role use, the default is a template of the token, and no snapshot is offered", async () => {

@@ -103,3 +103,32 @@ test("the tools reach neither other sandboxes nor more than the token allows", a
   const { call } = await connect("--server", daemon.url, "--token", String(body["token"]));
   await expect(call("create_sandbox")).rejects.toThrow("role");
 });
+
+test("an agent starts no snapshot, commit or path of the user, unless --image names it", async () => {
+  await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "work" });
+  const { body } = await daemon.request("POST", "/v1/sandboxes/work/snapshots", {
+    display_name: "saved",
+  });
+  const id = String(body["snapshot_id"]);
+  const commit = ["tpl", "commit", "work", "--name", "committed"];
+  expect(await daemon.cli(commit)).toMatchObject({ code: 0 });
+  await daemon.request("PUT", "/v1/tags/saved-tag", { template_id: id });
+  await waitFor("the commit", async () => {
+    const { body } = await daemon.request("GET", "/v1/templates/committed");
+    return body["status"] === "READY";
+  });
+
+  const { client, call } = await connect();
+  expect(client.getInstructions()).toContain("without a download: web.");
+  const paths = ["oci:", " oci-archive:", "docker-archive:"].map((kind) => kind + daemon.dataDir);
+  for (const image of [id, "saved-tag", "committed", ...paths])
+    await expect(call("create_sandbox", { image }), image).rejects.toThrow("server's --image");
+  await expect(call("create_sandbox", { image: id.slice(0, 12) })).rejects.toThrow("whole id");
+
+  const named = await connectMcp(daemon, "--image", id, "--name", "n");
+  const { snapshot_id: image } = await named.call(
+    "snapshot_sandbox",
+    await named.call("create_sandbox"),
+  );
+  await expect(call("create_sandbox", { image })).rejects.toThrow("another MCP server");
+});

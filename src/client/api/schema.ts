@@ -4345,6 +4345,13 @@ export type CreateSnapshotRequest = {
   copies?: number | undefined;
   /** the snapshot is deleted after no sandbox on any node has used it for this many seconds */
   expire_after_s?: number | undefined;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string | undefined;
+  } | undefined;
 };
 
 export type CreateTemplateRequest = {
@@ -5013,6 +5020,21 @@ export type ImageTemplateRequest = {
   platform?: string | undefined;
   registry_username?: string | undefined;
   registry_password?: string | undefined;
+  /** for an image that somebody else has named, such as an agent: rules, written like a sandbox's, that each request to a registry must pass. The node's denials for guests then apply too */
+  pull_rules?: {
+    /** addresses, networks and domains that may be reached; everything else is denied */
+    allow_out?: ReadonlyArray<string> | undefined;
+    http?: ReadonlyArray<{
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string | undefined;
+      scheme?: "http" | "https" | undefined;
+      /** default: all methods */
+      methods?: ReadonlyArray<string> | undefined;
+      /** * stands for any characters, also for /; default: all paths */
+      path?: string | undefined;
+    }> | undefined;
+  } | undefined;
   /** when to check the image at its source. Default: missing for a registry's image; always for a local image, except with the role `use`. An unchanged image keeps its template */
   pull?: "missing" | "always" | "never" | undefined;
   /** the id and the layers that docker's clients see for a loaded image */
@@ -5052,6 +5074,21 @@ export type InspectImageRequest = {
   platform?: string | undefined;
   registry_username?: string | undefined;
   registry_password?: string | undefined;
+  /** for an image that somebody else has named, such as an agent: rules, written like a sandbox's, that each request to a registry must pass. The node's denials for guests then apply too */
+  pull_rules?: {
+    /** addresses, networks and domains that may be reached; everything else is denied */
+    allow_out?: ReadonlyArray<string> | undefined;
+    http?: ReadonlyArray<{
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string | undefined;
+      scheme?: "http" | "https" | undefined;
+      /** default: all methods */
+      methods?: ReadonlyArray<string> | undefined;
+      /** * stands for any characters, also for /; default: all paths */
+      path?: string | undefined;
+    }> | undefined;
+  } | undefined;
 };
 
 export type Job = {
@@ -5104,6 +5141,21 @@ export type Job = {
     [field: string]: unknown;
   };
   name_requested_at?: string;
+  /** for an image that somebody else has named, such as an agent: rules, written like a sandbox's, that each request to a registry must pass. The node's denials for guests then apply too */
+  pull_rules?: {
+    /** addresses, networks and domains that may be reached; everything else is denied */
+    allow_out?: Array<string>;
+    http?: Array<{
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string;
+      scheme?: "http" | "https";
+      /** default: all methods */
+      methods?: Array<string>;
+      /** * stands for any characters, also for /; default: all paths */
+      path?: string;
+    }>;
+  };
   names_images?: boolean;
   template_spec_fingerprint?: string;
   source_image_ref?: string;
@@ -5142,6 +5194,13 @@ export type Job = {
   };
   snapshot_copies?: number;
   snapshot_expire_after_s?: number;
+  /** the client program that manages the object; this grants no access */
+  snapshot_owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string;
+  };
   sandbox_gen?: number;
   from_id?: string;
   commit?: Record<string, unknown>;
@@ -6019,6 +6078,21 @@ export type RegistryLogin = {
   /** `<token>` for an identity token, `<registry-token>` for a bearer token */
   registry_username: string;
   registry_password: string;
+  /** for an image that somebody else has named, such as an agent: rules, written like a sandbox's, that each request to a registry must pass. The node's denials for guests then apply too */
+  pull_rules?: {
+    /** addresses, networks and domains that may be reached; everything else is denied */
+    allow_out?: ReadonlyArray<string> | undefined;
+    http?: ReadonlyArray<{
+      action: "allow" | "deny";
+      /** default: all hosts */
+      host?: string | undefined;
+      scheme?: "http" | "https" | undefined;
+      /** default: all methods */
+      methods?: ReadonlyArray<string> | undefined;
+      /** * stands for any characters, also for /; default: all paths */
+      path?: string | undefined;
+    }> | undefined;
+  } | undefined;
 };
 
 export type RemovedImage = {
@@ -8528,6 +8602,13 @@ export type Snapshot = {
   display_name: string;
   /** the project that owns this object */
   project?: string;
+  /** the client program that manages the object; this grants no access */
+  owner?: {
+    /** such as docker or mcp */
+    client: string;
+    /** tells instances of that client apart */
+    id?: string;
+  };
   /** access token that started the sandbox */
   origin_token_id?: string;
   origin_sandbox_id: string;

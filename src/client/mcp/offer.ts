@@ -4,12 +4,15 @@ import {
   formatHttpRule,
   matchesPattern,
   reaches,
+  splitLocalImage,
   toSecretVariable,
 } from "../../domain/index.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
 import type { Secret } from "../api/schema.ts";
 import { allowsSecret } from "../sandboxes/policy.ts";
 import type { McpOptions } from "./options.ts";
+import { type ServerIdentity, createIdentity } from "./owners.ts";
+import { isWithheld } from "./start-source.ts";
 
 /** A client waits for the instructions before anything else. */
 const MAX_WAIT_MS = 10_000;
@@ -19,6 +22,8 @@ export interface Offer {
   /** Undefined if the daemon has not responded. */
   readonly role?: Role;
   readonly defaultImage: string;
+  /** What the user has named, by `--image` or in a token with the role `use`. */
+  readonly named: readonly string[];
   /** Templates and converted images that the token may run. */
   readonly ready: readonly string[];
   readonly secrets: readonly Secret[];
@@ -26,23 +31,36 @@ export interface Offer {
 
 const shorten = (image: string): string => image.replace(/^docker\.io\/(library\/)?/, "");
 
-async function listReady(client: Client, patterns: readonly string[]): Promise<string[]> {
+const listExact = (patterns: readonly string[]) => patterns.filter((text) => !text.includes("*"));
+
+async function listReady(
+  client: Client,
+  server: ServerIdentity,
+  patterns: readonly string[],
+): Promise<string[]> {
   const [templates, images] = await Promise.all([
     client.call("GET /v1/templates", { query: { kind: "template" } }),
     client.call("GET /v1/images", {}).catch(() => ({ items: [] })),
   ]);
   const mayRun = (name: string) => patterns.some((pattern) => matchesPattern(pattern, name));
-  const usable = templates.items.filter(({ status }) => status.endsWith("READY"));
+  const withheld = new Set(
+    templates.items.flatMap((template) =>
+      isWithheld(server, template) ? template.template_id : [],
+    ),
+  );
+  const usable = templates.items.filter(
+    ({ template_id, status }) => status.endsWith("READY") && !withheld.has(template_id),
+  );
   const names = [
     // These may be tags.
-    ...patterns.filter((pattern) => !pattern.includes("*")),
+    ...listExact(patterns),
     ...usable
       .filter(({ purpose, display_name }) => purpose === undefined && display_name !== "")
       .filter(({ template_id, display_name }) => mayRun(template_id) || mayRun(display_name))
       .map(({ display_name }) => display_name),
     ...images.items
-      .filter(({ template_id }) => mayRun(template_id))
-      .flatMap(({ names }) => names.map(shorten)),
+      .filter(({ template_id }) => mayRun(template_id) && !withheld.has(template_id))
+      .flatMap(({ names }) => names.filter((name) => !splitLocalImage(name)).map(shorten)),
   ];
   return [...new Set(names)];
 }
@@ -52,10 +70,11 @@ export async function readOffer(given: Client, options: McpOptions): Promise<Off
   const client = withCallOptions(given, { signal: AbortSignal.timeout(MAX_WAIT_MS) });
   const { image, isImageChosen, policy } = options;
   const caller = await client.call("GET /v1/caller").catch(() => undefined);
-  if (caller === undefined) return { defaultImage: image, ready: [], secrets: [] };
+  if (caller === undefined) return { defaultImage: image, named: [image], ready: [], secrets: [] };
   const role = caller.role as Role;
+  const patterns = role === "use" ? (caller.templates ?? []) : ["*"];
   const [ready, secrets] = await Promise.all([
-    listReady(client, role === "use" ? (caller.templates ?? []) : ["*"]).catch((): string[] => []),
+    listReady(client, createIdentity(options.name), patterns).catch((): string[] => []),
     client.call("GET /v1/secrets").catch(() => ({ items: [] })),
   ]);
   // The role use cannot convert the usual default.
@@ -63,6 +82,7 @@ export async function readOffer(given: Client, options: McpOptions): Promise<Off
   return {
     role,
     defaultImage: keepsImage ? image : (ready[0] ?? image),
+    named: [image, ...listExact(patterns)],
     ready,
     secrets: secrets.items.filter(
       ({ name, project, hosts }) =>
@@ -114,7 +134,8 @@ export function formatInstructions(offer: Offer, options: McpOptions): string {
     shared.length > 0 &&
       `The user's own files are at ${shared.join(", ")}. Changes there reach the user at once. Forks and snapshots do not copy these files: all sandboxes share them.`,
     describeSecrets(offer, options),
-    policy.allowOut && `Sandboxes can reach only ${formatList(policy.allowOut)}.`,
+    policy.allowOut &&
+      `Sandboxes, and downloads of other images, can reach only ${formatList(policy.allowOut)}.`,
     policy.rules &&
       `The first of these rules that matches an HTTP request decides: ${policy.rules.map(formatHttpRule).join("; ")}.`,
     keep ? "" : "Sandboxes are deleted when this server ends, unless they were created with keep.",

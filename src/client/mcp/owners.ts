@@ -1,4 +1,5 @@
 /** Decides which sandboxes an MCP server uses, so that its agent harms no other work. */
+import { randomBytes } from "node:crypto";
 import { AppError, type ManagingClient, type SandboxInfo, readOwner } from "../../domain/index.ts";
 
 const MCP_CLIENT = "mcp";
@@ -10,6 +11,11 @@ export interface ServerIdentity {
   /** The user has chosen the id, so a later server can have the same id. */
   readonly isNamed: boolean;
 }
+
+export const createIdentity = (name: string | undefined): ServerIdentity => ({
+  id: name ?? randomBytes(12).toString("hex"),
+  isNamed: name !== undefined,
+});
 
 type Owned = Pick<SandboxInfo, "owner" | "labels">;
 

@@ -1,5 +1,4 @@
 /** The sandboxes and snapshots of one MCP server, which end with it. */
-import { randomBytes } from "node:crypto";
 import { AppError, errorText, isAppError, parseSecretUse, readOwner } from "../../domain/index.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import { toContainerRequest } from "../../domain/core.ts";
@@ -8,16 +7,25 @@ import type { CliIo } from "../api/io.ts";
 import { listAll } from "../api/pages.ts";
 import { applyPolicy, findPolicyExcess, isRestrictive } from "../sandboxes/policy.ts";
 import { NEVER_ABORTED } from "../sandboxes/processes/remote-process.ts";
+import { toPullRules } from "../sandboxes/pull-rules.ts";
 import { findRunTarget } from "../sandboxes/run-target.ts";
 import { AgentCommands } from "./commands.ts";
 import { AgentFiles } from "./files.ts";
 import { ForwardedPorts } from "./forwarded-ports.ts";
 import { type Offer, describeImages, mayWrite } from "./offer.ts";
 import type { McpOptions } from "./options.ts";
-import { MCP_LABEL, type ServerIdentity, assertMayUse, chooseOwner, mayUse } from "./owners.ts";
+import {
+  MCP_LABEL,
+  type ServerIdentity,
+  assertMayUse,
+  chooseOwner,
+  createIdentity,
+  mayUse,
+} from "./owners.ts";
 import { PendingWork } from "./pending-work.ts";
 import { SharedFolders } from "./shared-folders.ts";
 import { SnapshotRenewals } from "./snapshot-renewals.ts";
+import { assertMayName, assertMayStart } from "./start-source.ts";
 import { SandboxTimeouts } from "./timeouts.ts";
 import type { ToolCall } from "./tool-call.ts";
 import { Workspace } from "./workspace.ts";
@@ -67,10 +75,7 @@ export class McpSession {
     this.#patientClient = withCallOptions(client, { silenceMs: 0 });
     this.#options = options;
     this.#offer = offer;
-    this.#identity = {
-      id: options.name ?? randomBytes(12).toString("hex"),
-      isNamed: options.name !== undefined,
-    };
+    this.#identity = createIdentity(options.name);
     this.commands = new AgentCommands(io.clock, client, (id) => this.open(id));
     this.files = new AgentFiles(io, client);
     this.ports = new ForwardedPorts(io, client);
@@ -183,8 +188,12 @@ export class McpSession {
     return this.#track(async () => {
       const { snapshot_id } = await this.#patientClient.call("POST /v1/sandboxes/{id}/snapshots", {
         params: { id },
-        // For a server that is killed before it has deleted the snapshot.
-        body: keep ? {} : { expire_after_s: deleteAfter },
+        body: {
+          // A later server may start the snapshot of a server that was killed.
+          owner: chooseOwner(this.#identity, true),
+          // For a server that is killed before it has deleted the snapshot.
+          ...(!keep && { expire_after_s: deleteAfter }),
+        },
       });
       if (!keep) {
         this.#snapshots.add(snapshot_id);
@@ -269,10 +278,14 @@ export class McpSession {
     const { image, secrets = [] } = wanted;
     const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
     const io = { ...this.#io, isTty: false, err: (line: string) => call.report(line.trim()) };
+    const isUsersChoice = this.#offer.named.includes(image);
+    if (!isUsersChoice) assertMayName(image);
     const target = await findRunTarget({ ...io, interrupted: call.signal }, this.#client, image, {
       flags: {},
       size,
+      rules: isUsersChoice ? undefined : toPullRules(this.#options.policy),
     });
+    if (!isUsersChoice) await assertMayStart(this.#client, this.#identity, image, target);
     // The agent starts its own commands, and the image's command does not run.
     const { main: _main, ...fields } = toContainerRequest(target, size);
     const { guest, labels } = this.#folders.startFields;

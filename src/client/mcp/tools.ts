@@ -54,14 +54,16 @@ export function registerTools(
         .string()
         .min(1)
         .optional()
-        .describe(`OCI image, template, or snapshot_id; default: ${offer.defaultImage}`),
+        .describe(
+          `OCI image, template, or a snapshot_id of snapshot_sandbox; default: ${offer.defaultImage}`,
+        ),
       cpus: z.number().int().positive().optional(),
       memory: z.string().optional().describe("such as 512m or 4g"),
       env: z.record(z.string(), z.string()).optional(),
       secrets: z
         .array(z.string())
         .optional()
-        .describe("stored secrets, each NAME or NAME=VARIABLE"),
+        .describe("further variables for the secrets that the user allows, each NAME=VARIABLE"),
       keep,
     },
     async (input, call) => ({ sandbox_id: await session.create(input, call) }),

@@ -1,6 +1,6 @@
 /** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
 import { AppError, isAppError, isBuiltinImage, splitLocalImage } from "../../domain/core.ts";
-import type { ImageTemplate } from "../../domain/index.ts";
+import type { ImageTemplate, PullRules } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { followJob, requireReady } from "../api/job-follow.ts";
 import { absoluteReference, registryPassword, withPathHint } from "./image-source.ts";
@@ -20,6 +20,7 @@ interface WantedImage {
   readonly flags: ImageFlags & { readonly quiet?: boolean };
   /** The size of the sandbox, as its request has it. */
   readonly size?: { readonly cpus?: string | number; readonly memory?: string };
+  readonly rules?: PullRules | undefined;
 }
 
 /** Returns the fields of an image's request that the flags give. */
@@ -42,7 +43,7 @@ export async function prepareImage(
   io: CliIo,
   client: Client,
   reference: string,
-  { flags, size }: WantedImage,
+  { flags, size, rules }: WantedImage,
 ): Promise<ImageTemplate> {
   const { quiet = false } = flags;
   const body = {
@@ -50,6 +51,7 @@ export async function prepareImage(
     ...(await readImageFlags(io, flags)),
     cpus: size?.cpus?.toString(),
     memory: size?.memory,
+    pull_rules: rules,
   };
   const waiting = {
     clock: io.clock,

@@ -257,7 +257,10 @@ export const configSchema = z.strictObject({
     ),
   guest_network_deny: destinations(false)
     .default([])
-    .describe("addresses and networks that no guest reaches, each with an optional :PORT"),
+    .describe(
+      "addresses and networks that no guest reaches, nor the pulls and webhooks of projects, " +
+        "each with an optional :PORT",
+    ),
   guest_subnet: guestSubnetSchema
     .default(DEFAULT_GUEST_SUBNET)
     .describe(

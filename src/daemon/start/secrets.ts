@@ -15,6 +15,8 @@ import { readCertificates } from "../host/certificates.ts";
 import type { Config } from "../host/config.ts";
 import { readTextFile } from "../../system/text-file.ts";
 import type { AuthToken } from "../http/kit/ports.ts";
+import { guardRequest } from "../proxy/request-guard.ts";
+import type { NodeDenials } from "../proxy/request-rules.ts";
 
 const isLoopback = (host: string): boolean =>
   host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
@@ -56,7 +58,8 @@ export async function sourceOptions(
   > &
     TrustConfig &
     ProxyConfig &
-    PolicyConfig,
+    PolicyConfig &
+    NodeDenials,
   environment: Readonly<Record<string, string | undefined>> = process.env,
 ): Promise<SourceOptions> {
   const { registry_ca_file: caFile, registry_auth_file: authFile } = config;
@@ -70,6 +73,7 @@ export async function sourceOptions(
     },
     trust: trustPaths(environment, config),
     proxies: readProxies(config, environment),
+    createGuard: (limits) => (request) => guardRequest({ ...limits, node: config }, request),
     policy: imagePolicy(config),
     async readBusybox(architecture) {
       const { readGuestBusybox } = await import("../runtime/guest/guest-busybox.ts");

@@ -10,7 +10,6 @@ import {
   isAppError,
   type Clock,
   type Log,
-  type ProjectReach,
   withTimeLimit,
 } from "../../domain/index.ts";
 import type { Post, PostResult } from "../control/webhooks/ports.ts";
@@ -21,18 +20,18 @@ import {
   NO_TLS_ERRORS,
   errorCode,
 } from "../../system/tls-failures.ts";
-import { guardServer } from "../images/source/address-guard.ts";
 import { createRoute } from "../images/source/proxy-route.ts";
 import { serverTrustPaths, type TrustConfig } from "../images/source/search-paths.ts";
 import { parseRetryAfter } from "../images/source/retry.ts";
 import { TrustStore } from "../images/source/trust.ts";
+import { type Limits, guardRequest } from "../proxy/request-guard.ts";
 
 const { responseMs } = WEBHOOK_LIMITS;
 const ERROR_CHARACTERS = 200;
 
 export interface WebhookClient {
-  /** Never rejects. @param reach limits the receiver's address */
-  post(request: Post, reach?: ProjectReach): Promise<PostResult>;
+  /** Never rejects. */
+  post(request: Post, limits?: Limits): Promise<PostResult>;
   close(): Promise<void>;
 }
 
@@ -60,12 +59,14 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
   /** By the way and the addresses that a connection may have, because connections are reused. */
   const pools = new Map<string, Map<SecureContext | undefined, Dispatcher>>();
 
-  const agentFor = async (url: URL, reach: ProjectReach | undefined) => {
+  const agentFor = async (url: URL, limits: Limits | undefined) => {
     const { protocol, host } = url;
     const proxy = findProxy(readProxies(config, environment), url);
-    const lookup = await guardServer(reach, url, proxy !== undefined);
-    const limits = lookup && [reach?.name, reach?.private_addresses];
-    const poolKey = JSON.stringify([protocol, proxy?.setting, limits]);
+    const usesProxy = proxy !== undefined;
+    const lookup = limits && (await guardRequest(limits, { url, method: "POST", usesProxy }));
+    const { name, private_addresses, network } = limits?.reach ?? {};
+    const guarded = lookup && [name, private_addresses, network, url.port];
+    const poolKey = JSON.stringify([protocol, proxy?.setting, guarded]);
     const routes = pools.get(poolKey) ?? new Map<SecureContext | undefined, Dispatcher>();
     pools.set(poolKey, routes);
     const mayUseTls = protocol === "https:" || proxy !== undefined;
@@ -82,11 +83,11 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
   };
   const send = async (
     { url, headers, body }: Post,
-    reach: ProjectReach | undefined,
+    limits: Limits | undefined,
     signal: AbortSignal,
   ): Promise<PostResult> => {
     const to = new URL(url);
-    const agent = await agentFor(to, reach);
+    const agent = await agentFor(to, limits);
     const response = await agent.request({
       origin: to.origin,
       path: to.pathname + to.search,
@@ -105,8 +106,8 @@ export function createWebhookClient(deps: WebhookClientDeps): WebhookClient {
     return { error, retryAfterMs: parseRetryAfter(retryAfter, clock.now()) };
   };
   return {
-    async post(request, reach) {
-      const post = (signal: AbortSignal) => send(request, reach, signal).catch(describeFailure);
+    async post(request, limits) {
+      const post = (signal: AbortSignal) => send(request, limits, signal).catch(describeFailure);
       const result = await withTimeLimit(post, { clock, ms: responseMs });
       return result ?? { error: `no response within ${responseMs / 1_000} s` };
     },

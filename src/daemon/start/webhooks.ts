@@ -1,8 +1,9 @@
 /** Joins the webhooks to this node's state, its metrics and the network. */
-import { errorText } from "../../domain/index.ts";
+import { type Owned, errorText } from "../../domain/index.ts";
 import { findReach } from "../control/records/project-reach.ts";
 import { SandboxHistory } from "../control/webhooks/sandbox-history.ts";
 import { startWebhooks, type Webhooks } from "../control/webhooks/webhooks.ts";
+import { assertMayRequest } from "../proxy/request-guard.ts";
 import { forModule } from "./deps.ts";
 import type { Runtime } from "./runtime.ts";
 import type { Closers, State } from "./state.ts";
@@ -36,16 +37,21 @@ export async function openWebhooks(
   const deps = forModule(state, "webhooks");
   const { log } = deps;
   let client: WebhookClient | undefined;
+  const findLimits = (owner: Owned | undefined) => ({
+    node: config,
+    reach: findReach(records, owner),
+  });
   const webhooks = await startWebhooks({
     ...deps,
     sandboxes,
     meter: metrics.webhooks,
+    assertMayCall: (owner, url) => assertMayRequest(findLimits(owner), new URL(url)),
     async post(request) {
       try {
         // Loaded at the first event, because the HTTP client would slow every start.
         const { createWebhookClient } = await import("./webhook-client.ts");
         client ??= createWebhookClient({ config, environment: process.env, version, clock, log });
-        return await client.post(request, findReach(records, request));
+        return await client.post(request, findLimits(request));
       } catch (error) {
         return { error: errorText(error) };
       }

@@ -7,7 +7,7 @@ import type { Project } from "./project.ts";
 
 export type ProjectReach = Pick<
   Project,
-  "name" | "image_paths" | "private_addresses" | "registry_logins"
+  "name" | "image_paths" | "private_addresses" | "registry_logins" | "network"
 >;
 
 /** The parts of a URL that name its server. */
@@ -19,7 +19,10 @@ interface Server {
 }
 
 /** Reports whether the operator has listed the server by its name, whatever address that has. */
-export function isListedServer({ private_addresses = [] }: ProjectReach, server: Server): boolean {
+export function isListedServer(
+  { private_addresses = [] }: Pick<ProjectReach, "private_addresses">,
+  server: Server,
+): boolean {
   const port = server.port || (server.protocol === "https:" ? "443" : "80");
   const names = [server.hostname, `${server.hostname}:${port}`];
   return private_addresses.some((listed) => names.includes(listed.toLowerCase()));

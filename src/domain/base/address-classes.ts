@@ -60,6 +60,14 @@ function parseAddress(text: string): Network | undefined {
   return offset === undefined ? address : toV4Address(address.address.slice(offset, offset + 4));
 }
 
+/** Writes the IPv4 address that an IPv6 address stands for, and drops brackets and zones. */
+export function normalizeAddress(text: string): string {
+  const found = parseAddress(text);
+  return found !== undefined && isV4Network(found)
+    ? found.address.slice(12).join(".")
+    : text.replace(/^\[|\]$|%.*$/g, "");
+}
+
 /**
  * An IPv6 address that stands for an IPv4 address has the class of that address.
  * @returns undefined when the text is no IP address, such as a host name

@@ -1,8 +1,27 @@
 /** The configuration of an image, for clients that translate Dockerfiles. */
 import { z } from "zod";
+import { networkConfigSchema } from "../base/network-schema.ts";
 import { platformSchema } from "../base/platform-schema.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import { healthCheckSchema } from "../guest/commands/health-check.ts";
+import { MAX_HTTP_RULES, httpRuleSchema } from "../guest/egress/http-rule.ts";
+
+export const pullRulesSchema = z
+  .strictObject({
+    allow_out: networkConfigSchema.shape.allow_out.describe(
+      "addresses, networks and domains that may be reached; everything else is denied",
+    ),
+    http: z
+      .array(httpRuleSchema.omit({ name: true, headers: true, hidden_values: true }))
+      .max(MAX_HTTP_RULES)
+      .optional(),
+  })
+  .describe(
+    "for an image that somebody else has named, such as an agent: rules, written like a " +
+      "sandbox's, that each request to a registry must pass. The node's denials for guests " +
+      "then apply too",
+  );
+export type PullRules = z.infer<typeof pullRulesSchema>;
 
 export const inspectImageSchema = z.strictObject({
   image: z
@@ -16,6 +35,7 @@ export const inspectImageSchema = z.strictObject({
   ),
   registry_username: shortTextSchema.optional(),
   registry_password: z.string().max(4_096).optional(),
+  pull_rules: pullRulesSchema.optional(),
 });
 export type InspectImageRequest = z.infer<typeof inspectImageSchema>;
 

@@ -1,5 +1,6 @@
 /** Ports that read OCI images and build root filesystems from them. */
 import type { ProjectReach } from "../access/project-reach.ts";
+import type { PullRules } from "./image-inspection.ts";
 import type { PackTicket } from "../base/chunk-layout.ts";
 import type { ChunkManifest } from "../base/chunk-manifest.ts";
 import type { ImageExtras } from "./image-inspection.ts";
@@ -94,6 +95,7 @@ export interface ImageSource {
       credentials: RegistryCredentials;
       signal: AbortSignal;
       reach?: ProjectReach | undefined;
+      rules?: PullRules | undefined;
     },
   ) => Promise<void>;
   /** Returns a manifest that was read lately, for another node's `fetchManifest`. */
@@ -131,6 +133,8 @@ export interface ImageSource {
       listedBy?: string;
       /** Limits paths, addresses and saved logins. Absent for the operator's images. */
       reach?: ProjectReach | undefined;
+      /** Further limits of the requests to registries. */
+      rules?: PullRules | undefined;
       /** Longest wait of a request for a registry that responds with 429. Default: two minutes. */
       maxWaitMs?: number | undefined;
       /** Gets each change of that wait until the image is closed, and undefined at its end. */

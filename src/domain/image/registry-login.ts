@@ -1,6 +1,7 @@
 /** Logins that callers give for a registry. */
 import { z } from "zod";
 import { shortTextSchema, textSchema } from "../base/schema-fields.ts";
+import { pullRulesSchema } from "./image-inspection.ts";
 
 /**
  * Usernames that make the password a token, so that tokens take the same protected paths as
@@ -16,5 +17,6 @@ export const registryLoginSchema = z.strictObject({
       `\`${TOKEN_USERS.identity}\` for an identity token, \`${TOKEN_USERS.registry}\` for a bearer token`,
     ),
   registry_password: textSchema.min(1),
+  pull_rules: pullRulesSchema.optional(),
 });
 export type RegistryLogin = z.infer<typeof registryLoginSchema>;

@@ -1,9 +1,11 @@
 /** Schemas of a job's record, of its progress fact, and of its API view. */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
 import { ownerSchema } from "../access/project.ts";
 import { JOB_OPERATIONS, JOB_PHASES, JOB_STATUSES } from "./job.ts";
 import { spanContextSchema, traceIdSchema } from "../base/tracing.ts";
 import { textSchema, shortTextSchema, timestampSchema } from "../base/schema-fields.ts";
+import { pullRulesSchema } from "../image/image-inspection.ts";
 import { createFromImageSchema, storageRequestSchema } from "./request-schema.ts";
 import { templatePurposeSchema } from "./template-purpose.ts";
 import { WAIT_REASONS } from "./job-wait.ts";
@@ -48,6 +50,7 @@ export const jobRecordSchema = z.looseObject({
   ...templatePurposeSchema.shape,
   /** Pulls only: a name that has moved since this time does not go to the job's template. */
   name_requested_at: timestampSchema.optional(),
+  pull_rules: pullRulesSchema.optional(),
   /** BUILD only: its tags are also names of images. */
   names_images: z.boolean().optional(),
   template_spec_fingerprint: shortTextSchema.optional(),
@@ -85,6 +88,7 @@ export const jobRecordSchema = z.looseObject({
   /** Snapshots only: the number of nodes that should hold it. */
   snapshot_copies: z.number().int().positive().optional(),
   snapshot_expire_after_s: z.number().int().positive().optional(),
+  snapshot_owner: managingClientSchema.optional(),
   /** Rollbacks only: the sandbox's generation afterwards. */
   sandbox_gen: z.number().int().nonnegative().optional(),
   /** Rollbacks only: the snapshot or template that the sandbox was started from before. */

@@ -3,6 +3,8 @@
  * own node carries out operations on it, as jobs. Pure.
  */
 import { z } from "zod";
+import { managingClientSchema } from "../access/managing-client.ts";
+import { readOwner } from "../access/owner-labels.ts";
 import { projectField } from "../access/ownership.ts";
 import { ownerSchema } from "../access/project.ts";
 import { groupBy } from "../base/groups.ts";
@@ -51,6 +53,7 @@ export const createSnapshotSchema = z.strictObject({
     .describe(
       "the snapshot is deleted after no sandbox on any node has used it for this many seconds",
     ),
+  owner: managingClientSchema.optional(),
 });
 export type CreateSnapshotRequest = z.infer<typeof createSnapshotSchema>;
 
@@ -64,6 +67,7 @@ export const snapshotInfoSchema = z.object({
   status: text,
   display_name: text,
   project: ownerSchema,
+  owner: managingClientSchema.optional(),
   origin_token_id: text.optional().describe("access token that started the sandbox"),
   origin_sandbox_id: text,
   origin_node_id: text,
@@ -173,6 +177,7 @@ export function snapshotInfo(
   refs: { readonly count: number; readonly sandboxes: readonly string[] },
   options: { readonly includeRequest?: boolean } = {},
 ): SnapshotInfo {
+  const owner = readOwner(record);
   return {
     snapshot_id: record.template_id,
     instance_type: record.instance_type,
@@ -180,6 +185,7 @@ export function snapshotInfo(
     status: record.status,
     display_name: record.display_name ?? "",
     ...projectField(record),
+    ...(owner && { owner }),
     ...(record.origin_token_id === undefined ? {} : { origin_token_id: record.origin_token_id }),
     origin_sandbox_id: record.origin_sandbox_id ?? "",
     origin_node_id: record.origin_node_id ?? "",
@@ -232,6 +238,8 @@ const requestPayload = (job: JobRecord): string =>
           job.snapshot_mode ?? "",
           job.snapshot_copies,
           job.snapshot_expire_after_s,
+          job.snapshot_owner?.client,
+          job.snapshot_owner?.id,
         ]
       : [job.sandbox_id ?? "", job.resource_id, ...(job.asked_nodes ?? [])],
   );

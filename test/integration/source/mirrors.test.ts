@@ -76,6 +76,14 @@ describe("a mirror", () => {
     expect(registry.seen).toEqual([]);
   });
 
+  it("gets no request of a project or an agent whose rules deny it", async () => {
+    const pull = await withMirror();
+    const network = { allow_internet_access: false };
+    for (const limits of [{ reach: { name: "acme", network } }, { rules: { allow_out: [] } }])
+      await expect(pull(limits)).rejects.toMatchObject({ code: "address_not_allowed" });
+    expect([...mirror.seen, ...registry.seen]).toEqual([]);
+  });
+
   it("gets no request for another registry, or for an image that the policy refuses", async () => {
     await (
       await configure({ registry_mirrors: `http://${mirror.host}` })

@@ -94,6 +94,7 @@ async function start(nodeId: string, all = [nodeId], sandboxes: SandboxInfo[] = 
     members: { nodes: () => all, others: () => [] } as unknown as Members,
     liveness: { isUp: () => true },
     isInTouch: () => true,
+    assertMayCall: () => undefined,
     sandboxes: { list: () => sandboxes, ended: () => [] },
     meter: { attempted: () => undefined, dropped: () => undefined },
     async post({ body }) {

@@ -5,10 +5,12 @@ import {
   type ImageInfo,
   type ImageTemplateRequest,
   type JobInfo,
+  type PullRules,
   type RemoveImageOptions,
   type RemovedImage,
   isAppError,
   measureSharing,
+  splitLocalImage,
   toDockerHealthCheck,
   toPartedImage,
 } from "../../../domain/index.ts";
@@ -18,6 +20,7 @@ import { requireReady } from "../../api/job-follow.ts";
 import { watchJob } from "../../api/job-watch.ts";
 import { awaitRegistry, findWait, type Wait } from "../../api/registry-wait.ts";
 import { parsePlatform } from "../../sandboxes/platform.ts";
+import { toPullRules } from "../../sandboxes/pull-rules.ts";
 import type { Engine } from "../engine.ts";
 import { DockerError, ignoreErrors, toDockerError } from "../protocol/errors.ts";
 import type { Exchange, Query } from "../protocol/exchange.ts";
@@ -134,20 +137,36 @@ export async function getContainerImage(
   return { ...idle, identity: getIdentity(image) };
 }
 
-export const pullImage = (
+/** Without rules for containers, docker's client pulls as the user would. */
+export const findPullRules = ({ policy }: Engine): PullRules | undefined =>
+  (policy.allowOut ?? policy.rules) && toPullRules(policy);
+
+/** For a name from docker's client or a Dockerfile, to which dockerd opens no path either. */
+export function toRegistryRequest(engine: Engine, image: string) {
+  if (splitLocalImage(image.trim()) === undefined)
+    return { image, pull_rules: findPullRules(engine) };
+  const advice = "load the image with `docker load`, and use its name";
+  throw new DockerError(400, `${image} is a path of the daemon's host: ${advice}`);
+}
+
+export async function pullImage(
   engine: Engine,
   call: Query,
   image: string,
   login: object,
   progress?: PullProgress,
-) =>
-  convertImage(engine, call, { image, ...login }, progress).catch(async (error: unknown) => {
-    // The role `use` may not contact a registry, and many clients pull before each run.
-    const isUse = isAppError(error, "forbidden") && error.meta["role_needed"] === "write";
-    const known = isUse ? await findImage(engine.client, image) : undefined;
+): Promise<ImageInfo> {
+  const request = { ...toRegistryRequest(engine, image), ...login };
+  return convertImage(engine, call, request, progress).catch(async (error: unknown) => {
+    // Many clients pull before each run, also where the role or the rules allow no such request.
+    const isRefused =
+      (isAppError(error, "address_not_allowed") && request.pull_rules !== undefined) ||
+      (isAppError(error, "forbidden") && error.meta["role_needed"] === "write");
+    const known = isRefused ? await findImage(engine.client, image) : undefined;
     if (known === undefined) throw error;
     return known;
   });
+}
 
 /** After the head of the response, clients expect an error as its last line. */
 export async function withErrorLine(call: Exchange, work: () => Promise<void>): Promise<void> {

@@ -4,6 +4,7 @@ import { TOKEN_USERS } from "../../../domain/index.ts";
 import type { Engine } from "../engine.ts";
 import { DockerError } from "../protocol/errors.ts";
 import type { Exchange } from "../protocol/exchange.ts";
+import { findPullRules } from "./images.ts";
 
 const text = z.string().optional();
 const authSchema = z.object({
@@ -29,12 +30,20 @@ function toLogin({ username, password, identitytoken, registrytoken }: z.infer<t
 export const loginSchema = authSchema.transform((auth) => toLogin(auth) ?? {});
 
 /** The client saves the login itself, and sends it with each pull. */
-export async function checkLogin({ client }: Engine, call: Exchange): Promise<object> {
+export async function checkLogin(engine: Engine, call: Exchange): Promise<object> {
   const auth = await call.json(authSchema);
   const login = toLogin(auth);
   if (login === undefined)
     throw new DockerError(400, "a login needs a username and a password, or a token");
-  const body = { registry: auth.serveraddress || "docker.io", ...login };
-  await client.call("POST /v1/images/check-login", { body, signal: call.signal, silenceMs: 0 });
+  const body = {
+    registry: auth.serveraddress || "docker.io",
+    ...login,
+    pull_rules: findPullRules(engine),
+  };
+  await engine.client.call("POST /v1/images/check-login", {
+    body,
+    signal: call.signal,
+    silenceMs: 0,
+  });
   return { Status: "Login Succeeded", IdentityToken: "" };
 }

@@ -23,6 +23,7 @@ import {
   shortName,
   toDockerConfig,
   toFullName,
+  toRegistryRequest,
   withErrorLine,
 } from "../images/images.ts";
 import { checkLogin, loginSchema } from "../images/logins.ts";
@@ -148,9 +149,12 @@ export const imageRoutes: EngineRoutes = {
     ];
   },
   "POST /auth": checkLogin,
-  async "GET /distribution/*/json"({ client }, call, image) {
-    const body = { image, ...readJsonHeader(call, "x-registry-auth", loginSchema) };
-    const { digest, architecture } = await client.call("POST /v1/images/inspect", { body });
+  async "GET /distribution/*/json"(engine, call, image) {
+    const body = {
+      ...toRegistryRequest(engine, image),
+      ...readJsonHeader(call, "x-registry-auth", loginSchema),
+    };
+    const { digest, architecture } = await engine.client.call("POST /v1/images/inspect", { body });
     // The node reads only the first platform that the cluster runs.
     return { Descriptor: { digest }, Platforms: [{ architecture, os: "linux" }] };
   },

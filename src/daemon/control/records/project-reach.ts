@@ -3,8 +3,8 @@ import type { Owned, ProjectReach } from "../../../domain/index.ts";
 import type { Records } from "./records.ts";
 
 /**
- * Undefined for work without a project. A project whose record has not arrived here is allowed
- * nothing but public addresses.
+ * Undefined for work without a project. A project whose record has not arrived here reaches
+ * nothing, because its network rules are unknown.
  */
 export function findReach(
   records: Pick<Records, "get">,
@@ -12,5 +12,7 @@ export function findReach(
 ): ProjectReach | undefined {
   const name = owner?.project;
   if (name === undefined) return undefined;
-  return records.get("project", name)?.project ?? { name };
+  return (
+    records.get("project", name)?.project ?? { name, network: { allow_internet_access: false } }
+  );
 }

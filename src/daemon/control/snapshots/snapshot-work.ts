@@ -10,6 +10,7 @@ import {
   SCANNED_PER_TURN,
   abandonedDelivery,
   assertMayRollback,
+  completeOwner,
   errorText,
   toGuestSpec,
   isActiveJob,
@@ -224,7 +225,8 @@ export class SnapshotsWorker {
       ...(job.display_name === undefined ? {} : { display_name: job.display_name }),
       ...projectField(info),
       ...(info.token_id === undefined ? {} : { origin_token_id: info.token_id }),
-      labels: {},
+      // Labels also travel in bundles.
+      labels: completeOwner({ owner: job.snapshot_owner, labels: {} }).labels,
       origin_sandbox_id: sandboxId,
       origin_node_id: facts.nodeId,
       parent_id: parentId,

@@ -206,6 +206,7 @@ export function createSnapshots(
         ...(request.mode === "filesystem" ? { snapshot_mode: request.mode } : {}),
         ...(request.copies === undefined ? {} : { snapshot_copies: request.copies }),
         ...(request.expire_after_s ? { snapshot_expire_after_s: request.expire_after_s } : {}),
+        ...(request.owner && { snapshot_owner: request.owner }),
         ...(request.display_name ? { display_name: request.display_name } : {}),
       });
       return submit(job, context, async (nodeId) => {

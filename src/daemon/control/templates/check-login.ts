@@ -6,12 +6,12 @@ import type { Records } from "../records/records.ts";
 export const createLoginCheck =
   ({ checkLogin }: ImageSource, records: Records): TemplateService["checkLogin"] =>
   async (
-    { registry, registry_username: username, registry_password: password },
+    { registry, registry_username: username, registry_password: password, pull_rules: rules },
     { caller },
     signal,
   ) => {
     if (checkLogin === undefined)
       throw new AppError("registry_unavailable", "this node uses no registries");
     const reach = findReach(records, { project: caller?.project });
-    await checkLogin(registry, { credentials: { username, password }, reach, signal });
+    await checkLogin(registry, { credentials: { username, password }, reach, rules, signal });
   };

@@ -52,7 +52,7 @@ interface Templates extends Pick<TemplateService, "list" | "get" | "resolve" | "
   createFromImage(
     request: CreateFromImageRequest,
     context: CallContext,
-    madeFor: TemplatePurpose & Pick<JobRecord, "name_requested_at">,
+    madeFor: TemplatePurpose & Pick<JobRecord, "name_requested_at" | "pull_rules">,
   ): Promise<JobInfo>;
   ensureIdleImage(template: TemplateRecord, context: CallContext): Promise<ImageTemplate>;
 }
@@ -150,7 +150,7 @@ export async function ensureImageTemplate(
 ): Promise<ImageTemplate> {
   const { records, imageTable } = deps;
   const project = context.caller?.project;
-  const { image, registry_username, registry_password } = request;
+  const { image, registry_username, registry_password, pull_rules } = request;
   const reference = deps.normalizeReference(image);
   const name = { project, image: reference };
   // The policy is about sources, and a given name has no source.
@@ -231,7 +231,11 @@ export async function ensureImageTemplate(
   assertMayConvert(context, `${reference} must be ${step}`);
   // Also keeps a mistyped name from leaving a failed template.
   const login = { registry_username, registry_password };
-  const found = await templates.inspectImage({ image, platform, ...login }, context, signal);
+  const found = await templates.inspectImage(
+    { image, platform, ...login, pull_rules },
+    context,
+    signal,
+  );
   // Another node may just have moved the name.
   if (pull === "always" && !isLocal) await deps.catchUp();
   const { identity, same_as = "" } = request;
@@ -260,7 +264,7 @@ export async function ensureImageTemplate(
       ...toStorageOptions(nodes),
     },
     { ...context, joins: true },
-    { ...madeFor, name_requested_at: choosePullTime(deps, pulled) },
+    { ...madeFor, pull_rules, name_requested_at: choosePullTime(deps, pulled) },
   );
   return { template_id, job_id, ...size, ...describeImage(found) };
 }

@@ -31,6 +31,7 @@ export async function inspectImage(
     platform,
     registry_username: username = "",
     registry_password: password,
+    pull_rules: rules,
   }: InspectImageRequest,
   { project, signal, maxWaitMs }: InspectCall,
 ): Promise<ImageInspection> {
@@ -43,6 +44,7 @@ export async function inspectImage(
         source.resolve(image, {
           platform: toPlatform(architecture),
           reach: findReach(records, { project }),
+          rules,
           maxWaitMs,
           scratchDir: await scratchDir(id),
           ...(signal === undefined ? {} : { signal }),

@@ -467,6 +467,7 @@ export class JobRun {
         scratchDir: await this.#deps.scratchDir(jobId),
         signal,
         reach: findReach(this.#records, job),
+        rules: job?.pull_rules,
         ...(credentials === undefined ? {} : { credentials }),
         ...(listedBy === undefined ? {} : { listedBy }),
       }),

@@ -6,19 +6,16 @@ import {
   WEBHOOK_SECRET_PREFIX,
   tokenNameSchema,
   webhookView,
-  isListedServer,
   maySee,
   projectField,
   qualifiedName,
   splitName,
-  whyRefusedAddress,
   toOwnEventTypes,
   type E2bWebhookSettings,
   type Webhook,
   type WebhookService,
   type Owned,
 } from "../../../domain/index.ts";
-import { findReach } from "../records/project-reach.ts";
 import type { Records } from "../records/records.ts";
 import { newEventId, signedPost } from "./message.ts";
 import type { WebhookDeps } from "./ports.ts";
@@ -32,6 +29,11 @@ export interface ServiceDeps extends WebhookDeps {
   readonly records: Records;
   readonly templates: TemplateWatch;
   readonly progress: CollectProgress;
+  /**
+   * Refuses early what is certain. The addresses of names are checked at each delivery.
+   * @throws AppError address_not_allowed
+   */
+  readonly assertMayCall: (owner: Owned | undefined, url: string) => void;
 }
 
 const notFound = (name: string) =>
@@ -79,15 +81,6 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
     if (wantsTemplates({ events }) && !templates.isWatching) await templates.notePresent();
   };
 
-  /** Refuses early what is certain. Names are checked at each delivery. */
-  const assertMayCall = (owner: Owned | undefined, url: string): void => {
-    const reach = findReach(records, owner);
-    const server = new URL(url);
-    if (reach === undefined || isListedServer(reach, server)) return;
-    const why = whyRefusedAddress(reach, server.hostname);
-    if (why !== undefined) throw new AppError("address_not_allowed", `the receiver ${why}`);
-  };
-
   return {
     list: (project) =>
       progress(
@@ -109,7 +102,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
       const events = e2b === undefined ? (request.events ?? ["*"]) : eventsOf(e2b);
       const project = context.caller?.project;
       const name = qualifiedName(project, request.name);
-      assertMayCall({ project }, url);
+      deps.assertMayCall({ project }, url);
       const count = webhooks().filter((one) => one.project === project).length;
       if (count >= WEBHOOK_LIMITS.webhooks) {
         const text = `there are ${count} webhooks, which is the limit: remove one`;
@@ -145,7 +138,7 @@ export function createWebhookService(deps: ServiceDeps): WebhookService {
         const text = `the events and the secret of ${name} are changed at /e2b/events/webhooks`;
         throw new AppError("invalid_request", text);
       }
-      if (request.url !== undefined) assertMayCall(owner, request.url);
+      if (request.url !== undefined) deps.assertMayCall(owner, request.url);
       await prepareFor(request.e2b ? eventsOf(request.e2b) : (request.events ?? []));
       const webhook = await records.update(
         "webhook",

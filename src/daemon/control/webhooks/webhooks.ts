@@ -16,7 +16,7 @@ import { History } from "./history.ts";
 import { openLocalOutboxes, sharedOutboxes } from "./outboxes.ts";
 import { shareProgress } from "./progress.ts";
 import { SandboxWatch, type SandboxWatchDeps } from "./sandbox-watch.ts";
-import { createWebhookService } from "./service.ts";
+import { type ServiceDeps, createWebhookService } from "./service.ts";
 import { TemplateWatch, type TemplateWatchDeps } from "./template-watch.ts";
 import { WaitingEvents } from "./waiting-events.ts";
 
@@ -27,6 +27,7 @@ const STOP_MS = 1_000;
 export interface WebhooksDeps
   extends
     Omit<TemplateWatchDeps & SandboxWatchDeps, "webhooks" | "stopping">,
+    Pick<ServiceDeps, "assertMayCall">,
     NodeDeps<"records" | "hub" | "transport" | "members"> {
   readonly liveness: Pick<Liveness, "isUp">;
 }

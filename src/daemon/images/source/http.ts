@@ -4,8 +4,7 @@
  */
 import { BlockList, isIP, type LookupFunction } from "node:net";
 import type { SecureContext } from "node:tls";
-import { AppError, type ProjectReach } from "../../../domain/index.ts";
-import { guardServer } from "./address-guard.ts";
+import { AppError, type ProjectReach, type PullRules } from "../../../domain/index.ts";
 import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
 import { findProxy, type NamedProxy, type Proxies } from "../../host/outgoing/proxies.ts";
 import { LOGIN_STATUS, ProxyError, loginError } from "../../host/outgoing/proxy-error.ts";
@@ -14,6 +13,25 @@ import { TransientFailure } from "./retry.ts";
 import type { HttpTimeouts, Received, Transport, TransportOptions } from "./transport.ts";
 import { describeCause, unreachable } from "./unreachable.ts";
 
+export interface RequestLimits {
+  readonly reach?: ProjectReach | undefined;
+  readonly rules?: PullRules | undefined;
+  /** `host[:port]` of a mirror. The operator has chosen it, so it may have a private address. */
+  readonly mirror?: string | undefined;
+}
+
+export interface GuardedRequest {
+  readonly url: URL;
+  readonly method: string;
+  readonly usesProxy: boolean;
+}
+
+/**
+ * Returns the lookup for connections with the request's protocol and port, if they need one.
+ * @throws AppError address_not_allowed
+ */
+export type RequestGuard = (request: GuardedRequest) => Promise<LookupFunction | undefined>;
+
 export interface HttpOptions {
   /** Certificates to trust and to present; those of Node.js by default. */
   readonly secureContext?: SecureContext | undefined;
@@ -21,8 +39,8 @@ export interface HttpOptions {
   readonly insecureHosts: readonly string[];
   readonly timeouts?: Partial<HttpTimeouts> | undefined;
   readonly proxies?: Proxies | undefined;
-  /** Limits the addresses of the registry, its token server and its redirects. */
-  readonly reach?: ProjectReach | undefined;
+  /** Limits the requests to the registry, its token server and its redirects. */
+  readonly guard?: RequestGuard | undefined;
 }
 
 export interface HttpRequest {
@@ -117,7 +135,6 @@ export class HttpClient {
   async #once(url: URL, request: HttpRequest, isSameOrigin: boolean): Promise<HttpResponse> {
     const { authorization, signal, form, headFactor } = request;
     const proxy = findProxy(this.#options.proxies, url);
-    const transport = await this.#transportFor(url, proxy);
     const headers = {
       "user-agent": "templatecenter",
       ...request.headers,
@@ -128,6 +145,7 @@ export class HttpClient {
       form === undefined
         ? { method: request.method ?? "GET" }
         : ({ method: "POST", body: form.toString() } as const);
+    const transport = await this.#transportFor(url, sent.method, proxy);
     try {
       signal.throwIfAborted();
       const response = new RawResponse(
@@ -142,10 +160,10 @@ export class HttpClient {
     }
   }
 
-  async #transportFor(url: URL, proxy: NamedProxy | undefined): Promise<Transport> {
+  async #transportFor(url: URL, method: string, proxy: NamedProxy | undefined): Promise<Transport> {
     const isChecked = !this.isInsecure(url.host);
-    const lookup = await guardServer(this.#options.reach, url, proxy !== undefined);
-    const key = [isChecked, proxy?.setting, lookup === undefined].join();
+    const lookup = await this.#options.guard?.({ url, method, usesProxy: proxy !== undefined });
+    const key = [isChecked, proxy?.setting, lookup && url.protocol + url.port].join();
     const transport =
       this.#transports.get(key) ?? openTransport(this.#options, isChecked, proxy, lookup);
     this.#transports.set(key, transport);

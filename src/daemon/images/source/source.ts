@@ -33,6 +33,7 @@ import { limitStream } from "../../../formats/oci/digest.ts";
 import { openDockerLayer, readDockerArchive } from "./docker-archive.ts";
 import { FolderFiles } from "../../../formats/oci/file-set.ts";
 import type { FileSet } from "../../../formats/oci/file-set.ts";
+import type { RequestGuard, RequestLimits } from "./http.ts";
 import type { HttpTimeouts } from "./transport.ts";
 import type { ImageContent } from "./image.ts";
 import { SOURCE_LIMITS } from "../../../formats/oci/limits.ts";
@@ -67,6 +68,8 @@ export interface SourceOptions {
   readonly logins?: LoginPaths | undefined;
   readonly timeouts?: Partial<HttpTimeouts> | undefined;
   readonly proxies?: Proxies | undefined;
+  /** Needed wherever a pull has `reach` or `rules`. */
+  readonly createGuard?: ((limits: RequestLimits) => RequestGuard) | undefined;
   /** Absent: every image may be used. */
   readonly policy?: ImagePolicy | undefined;
   /** Returns the static busybox of which the built-in image is made. */
@@ -190,7 +193,13 @@ interface RemoteDeps extends SourceInput {
 async function openSession(
   { clock, random, log, options = {}, trust, manifests }: RemoteDeps,
   reference: RegistryReference,
-  { reach, signal, limits, ...given }: AccessOptions & { signal: AbortSignal; limits?: PullLimits },
+  {
+    reach,
+    rules,
+    signal,
+    limits,
+    ...given
+  }: AccessOptions & { signal: AbortSignal; limits?: PullLimits },
   isMirror: boolean,
 ): Promise<RegistrySession> {
   // Saved logins and client certificates are the operator's, and may open private repositories.
@@ -201,8 +210,6 @@ async function openSession(
   const paths = (mayLogIn ? options.logins : undefined) ?? { files: [] };
   // The request's login is meant for the registry alone.
   const credentials = isMirror ? undefined : given.credentials;
-  // The operator has chosen the mirror, so a project may reach its private address.
-  const listed = [...(reach?.private_addresses ?? []), ...(isMirror ? [reference.host] : [])];
   const origin = reference.repository === "" ? "that was given" : "given for this pull";
   return new RegistrySession({
     reference,
@@ -216,7 +223,7 @@ async function openSession(
       insecureHosts: options.insecureRegistries ?? [],
       timeouts: options.timeouts,
       proxies: options.proxies,
-      reach: reach && { ...reach, private_addresses: listed },
+      guard: options.createGuard?.({ reach, rules, mirror: isMirror ? reference.host : undefined }),
     },
     manifests,
     fetchManifest: given.fetchManifest,
