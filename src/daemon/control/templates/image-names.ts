@@ -53,27 +53,31 @@ export class ImageNames {
       .flatMap((one) => this.#describe(one));
   }
 
-  /** Also finds the operator's shared images, which a project may run but not change. */
-  getUsable = (text: string): Promise<ImageInfo> => this.#get(text, { includesShared: true });
-
-  async #get(text: string, { includesShared = false } = {}): Promise<ImageInfo> {
-    const known = this.#find(text, includesShared);
+  /** Also finds the operator's shared images. */
+  async get(text: string): Promise<ImageInfo> {
+    const known = this.#find(text);
     if (known !== undefined) return known;
     await this.#deps.catchUp();
-    const image = this.#find(text, includesShared);
+    const image = this.#find(text);
     if (image !== undefined) return image;
     throw new AppError("image_not_found", `there is no image ${text}`);
   }
 
-  #find(text: string, includesShared: boolean): ImageInfo | undefined {
+  async #getOwn(text: string): Promise<ImageInfo> {
+    const image = await this.get(text);
+    const template = this.#deps.records.get("template", image.template_id);
+    if (template === undefined || template.project === this.#project) return image;
+    const hint = "for an image of your own, pull it with --pull always, or build on it";
+    throw new AppError("forbidden", `${text} is the operator's shared image`, { meta: { hint } });
+  }
+
+  #find(text: string): ImageInfo | undefined {
     const { records, imageTable, normalizeReference } = this.#deps;
-    const name = { project: this.#project, image: normalizeReference(text) };
-    const { template: found = records.get("template", text) } = imageTable.find(
-      includesShared ? imageTable.resolve(name) : name,
-    );
+    const name = imageTable.resolve({ project: this.#project, image: normalizeReference(text) });
+    const found = imageTable.find(name).template ?? records.get("template", text);
     if (found === undefined) return undefined;
-    const isUsable = includesShared && isShared(found) && isOwnTemplate(found, undefined);
-    return isUsable || isOwnTemplate(found, this.#project) ? this.#describe(found)[0] : undefined;
+    const isOffered = isShared(found) && isOwnTemplate(found, undefined);
+    return isOffered || isOwnTemplate(found, this.#project) ? this.#describe(found)[0] : undefined;
   }
 
   async name(text: string, target: string): Promise<ImageInfo> {
@@ -83,14 +87,14 @@ export class ImageNames {
       throw new AppError("invalid_image_reference", "a name must be REPOSITORY or REPOSITORY:TAG");
     // Another node may just have given the name to another image.
     await this.#deps.catchUp();
-    const { template_id: templateId, names } = await this.#get(target);
+    const { template_id: templateId, names } = await this.#getOwn(target);
     if (!names.includes(name.image)) {
       const at = timestampNow(clock);
       const change = { id: random.uuid(), actor: this.#context.actor, at, templateId };
       const requestedAt = chooseRequestTime(records, name, [at]);
       await writeImageName(records, name, { ...change, requestedAt });
     }
-    return this.#get(templateId);
+    return this.get(templateId);
   }
 
   async remove(
@@ -98,7 +102,7 @@ export class ImageNames {
     { force = false, all_names = force }: RemoveImageOptions,
   ): Promise<RemovedImage> {
     await this.#deps.catchUp();
-    const { template_id, names, is_booted } = await this.#get(text);
+    const { template_id, names, is_booted } = await this.#getOwn(text);
     const reference = this.#deps.normalizeReference(text);
     // Clients remove by id whatever has no container, and a template usually has none.
     if (is_booted && !names.includes(reference)) {

@@ -191,7 +191,7 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
     ensureEmptyImage: (context) =>
       emptyImages.run(context.caller?.project ?? "", () => ensureEmptyImage(buildDeps, context)),
     listImages: (context) => images(context).list(),
-    getImage: (name, context) => images(context).getUsable(name),
+    getImage: (name, context) => images(context).get(name),
     nameImage: (name, target, context) => images(context).name(name, target),
     removeImage: (name, options, context) => images(context).remove(name, options),
     async reserveBuild(context, about) {
