@@ -105,6 +105,7 @@ export type * from "./guest/agent/guest-access.ts";
 export * from "./guest/agent/guest-users.ts";
 export * from "./guest/agent/links.ts";
 export * from "./guest/commands/main-command.ts";
+export * from "./guest/egress/network-change.ts";
 export * from "./guest/egress/network-rules.ts";
 export * from "./guest/egress/network-text.ts";
 export * from "./guest/network/node-network.ts";

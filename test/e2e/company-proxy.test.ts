@@ -106,7 +106,7 @@ test("network rules hold for names that only the proxy resolves", async () => {
   expect(await send("198.19.255.254 80", "GET / HTTP/1.1\\r\\nHost: localhost")).toContain("deny");
   await run("sandbox network box --deny-out 11.0.0.1");
   expect(await get("http://deb.example.test/")).toContain("403");
-  await run("sandbox network box --no-allow-internet-access --allow-out deb.example.test");
+  await run("sandbox network box --open --allow-out deb.example.test");
   web.seen.length = 0;
   expect(await get("http://deb.example.test/allowed")).toMatch(/^got /);
   for (const url of ["http://other.example.test/", "https://other.example.test/"]) await get(url);

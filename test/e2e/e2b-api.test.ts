@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { waitFor, type Row } from "../support/daemon.ts";
 import { GuestPair } from "../support/guest-pair.ts";
+import { cli } from "../support/web-cluster.ts";
 
 let pair: GuestPair;
 let template: string;
@@ -99,6 +100,47 @@ describe("a sandbox", () => {
       expect(gone).toMatchObject({ status: 404, body: { code: 404 } });
       expect((await send(index, `DELETE /sandboxes/${id}`)).status).toBe(404);
     }
+  });
+
+  it("hides the servers on its loopback, and so do its copies, wherever they run", async () => {
+    const [first, second] = [pair.node(0), pair.node(1)];
+    const start = async (more: Row) => String((await create(0, more))["sandboxID"]);
+    const id = await start({ network: { exposeLocalhostPorts: false }, mcp: {}, iam: null });
+    const serve = "busybox httpd -p 127.0.0.1:9229 -h /etc; busybox httpd -p 9230 -h /etc";
+    const readStatuses = (sandboxId: string) =>
+      Promise.all(
+        [9_229, 9_230].map(async (port) => {
+          const headers = { "e2b-sandbox-id": sandboxId, "e2b-sandbox-port": String(port) };
+          return (await second.fetch(second.url, "/hosts", { headers })).status;
+        }),
+      );
+    const expectHidden = async (sandboxId = id) =>
+      expect(await readStatuses(sandboxId)).toEqual([502, 200]);
+    await cli(first, `sandbox exec ${id} -- sh -c`, serve);
+    await expectHidden();
+    await send(0, `POST /sandboxes/${id}/pause`, {});
+    await send(0, `POST /sandboxes/${id}/connect`, { timeout: 600 });
+    await expectHidden();
+    const { body: forks } = await send(0, `POST /sandboxes/${id}/fork`, {});
+    const [{ sandbox: fork }] = forks as [{ sandbox: { sandboxID: string } }];
+    const { body: saved } = await send(0, `POST /sandboxes/${id}/snapshots`, {});
+    const templateID = (saved as Row)["snapshotID"];
+    const restored = await start({ templateID, network: { exposeLocalhostPorts: true } });
+    const { node_id } = await first.get(`/v1/sandboxes/${id}`);
+    const target = node_id === GuestPair.nodeId(0) ? 1 : 0;
+    await cli(first, `sandbox move ${id} ${GuestPair.nodeId(target)}`);
+    await pair.node(target).stop();
+    await pair.node(target).start();
+    await waitFor("the moved sandbox", async () => (await readStatuses(id))[1] === 200);
+    for (const copy of [id, fork.sandboxID, restored]) {
+      await expectHidden(copy);
+      await kill(copy);
+    }
+    const exposed = await start({ network: { exposeLocalhostPorts: true } });
+    await cli(first, `sandbox exec ${exposed} -- sh -c`, serve);
+    expect(await readStatuses(exposed)).toEqual([200, 200]);
+    await kill(exposed);
+    await first.request("DELETE", `/v1/snapshots/${String(templateID).split(":")[0]}`);
   });
 
   it("changes its end by requests to the other node", async () => {
@@ -293,6 +335,9 @@ describe("a request", () => {
     ["network.dnsServers", { network: { dnsServers: [] } }],
     ["network.allowOut[0]", { network: { allowOut: ["a.example"] } }],
     ["aFieldOfTomorrow", { aFieldOfTomorrow: 1 }],
+    ["allowSomething", { allowSomething: false }],
+    ["network.allowedPorts", { network: { allowedPorts: [] } }],
+    ["autoResume.limits", { autoResume: { enabled: false, limits: {} } }],
     ["timeout", { timeout: "soon" }],
   ])("for what is not offered is refused by the field's name: %s", async (field, more) => {
     const { status, body } = await send(0, "POST /v2/sandboxes", { templateID: "web", ...more });

@@ -179,7 +179,7 @@ describe("the command line", () => {
     ["sandbox run web -m lots", '-m "lots" must be'],
     ["sandbox run web --memory=lots", '--memory "lots" must be'],
     [
-      "sandbox run web --allow-out a.test",
+      "sandbox run web --allow-out a.test --deny-out 192.0.2.1",
       "--allow-out names a domain, which has no effect unless internet access is off or --deny-out has",
     ],
     ["run --pull often web", '--pull "often" must be one of missing, always, never'],

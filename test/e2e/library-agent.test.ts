@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { afterAll, beforeAll, expect, test } from "vitest";
 import { Client, type Process, type Sandbox } from "../../src/client/library/index.ts";
 import { waitFor } from "../support/daemon.ts";
 import { daemon, useCliNode } from "./setup/cli-node.ts";
@@ -274,9 +274,7 @@ test("a Dockerfile is built, fails with its output, or is cancelled", async () =
   );
 });
 
-test("an unknown option gives one warning, or is refused by the daemon", async () => {
-  const warn = vi.spyOn(process, "emitWarning").mockReturnValue();
-  onTestFinished(() => warn.mockRestore());
+test("an unknown option is refused, by the library or by the daemon", async () => {
   const network = await client.createNetwork("options");
   const secret = await client.createSecret("OPTIONS", {
     value: "a-test-value",
@@ -301,19 +299,17 @@ test("an unknown option gives one warning, or is refused by the daemon", async (
       "meta.errors",
       expect.arrayContaining([expect.objectContaining({ pointer: "/envs" })]),
     );
-  new Client({ url: daemon.url } as never);
-  await sandbox.exec("true", wrong);
-  await sandbox.exec("true", wrong);
-  await sandbox.files.readText("/etc/hosts", wrong);
-  await client.call("GET /v1/networks", wrong);
-  await network.delete(...([wrong] as unknown as []));
-  expect(warn.mock.calls.map(([text]) => text)).toEqual([
-    "new Client ignores the unknown option url; did you mean server?",
-    "sandbox.exec ignores the unknown option envs; did you mean env?",
-    ...["files.readText", "client.call", "network.delete"].map(
-      (call) => `${call} ignores the unknown option envs`,
-    ),
-  ]);
+  expect(() => new Client({ url: daemon.url } as never)).toThrow(
+    "new Client has no option url; did you mean server?",
+  );
+  await expect(sandbox.exec("true", wrong)).rejects.toThrow("no option envs; did you mean env?");
+  expect(() => sandbox.files.readStream("/etc/hosts", wrong)).toThrow("has no option envs");
+  for (const call of [
+    () => sandbox.files.readText("/etc/hosts", wrong),
+    () => client.call("GET /v1/networks", wrong),
+    () => network.delete(...([wrong] as unknown as [])),
+  ])
+    await expect(call(), String(call)).rejects.toThrow("has no option envs; leave it out");
 });
 
 test("commands and calls outlast a restart of the daemon, and a watch reports its end", async () => {

@@ -65,14 +65,14 @@ async function reaches(id: string, port = (server.address() as AddressInfo).port
 
 it("a sandbox has its template's rules, or its own, and they survive a restart", async () => {
   expect((await run("one")).body).toMatchObject({ network: closed });
-  expect((await run("two", { network: {} })).status).toBe(201);
+  expect((await run("two", { network: { replace: true } })).status).toBe(201);
   expect([await reaches("one"), await reaches("two")]).toEqual([false, true]);
   await daemon.kill();
   await daemon.start();
   expect([await reaches("one"), await reaches("two")]).toEqual([false, true]);
 });
 
-it("the rules of a running sandbox can be replaced, and hold after a rollback", async () => {
+it("the rules of a running sandbox can be removed and changed, and hold after a rollback", async () => {
   const put = (network: Row) => daemon.request("PUT", "/v1/sandboxes/one/network", network);
   expect(await put({})).toMatchObject({ status: 200, body: { sandbox_id: "one", network: {} } });
   expect(await reaches("one")).toBe(true);
@@ -86,6 +86,23 @@ it("the rules of a running sandbox can be replaced, and hold after a rollback", 
   expect(refused).toMatchObject({ status: 400, body: { errors: [{ pointer: "/deny_out/1" }] } });
 });
 
+it("a denial adds to the rules that exist, and a lone allow list denies the rest", async () => {
+  const other = "203.0.113.9";
+  const change = async (...flags: string[]) => {
+    expect((await daemon.cli(["sandbox", "network", "added", ...flags])).stderr).toBe("");
+    return reaches("added");
+  };
+  expect((await run("added", { network: { deny_out: [other] } })).status).toBe(201);
+  expect(await reaches("added")).toBe(false);
+  expect(await change("--open", "--allow-out", other)).toBe(false);
+  expect(await change("--deny-out", "203.0.113.10")).toBe(false);
+  expect(await change("--allow-out", "10.0.2.2")).toBe(true);
+  // Another name of the allowed address.
+  expect(await change("--deny-out", "127.0.0.1")).toBe(false);
+  expect(await change("--remove-rule", "127.0.0.1")).toBe(true);
+  await daemon.request("DELETE", "/v1/sandboxes/added");
+});
+
 it("what a sandbox would get is shown without starting one", async () => {
   const view = async (cube_network_config: Row) => {
     const path = `/v1/templates/${template_id}/render`;
@@ -96,7 +113,7 @@ it("what a sandbox would get is shown without starting one", async () => {
   expect(await view({ deny_out: ["0.0.0.0/0"] })).toMatchObject({ isolated: true });
   const few = await view({ allow_internet_access: false, allow_out: ["10.1.0.0/16"] });
   expect(few).toMatchObject({ isolated: false, allow_out: ["10.1.0.0/16"] });
-  expect(few).toMatchObject({ deny_out: ["0.0.0.0/0"] });
+  expect(few).toMatchObject({ deny_out: ["0.0.0.0/0", "10.0.2.2"] });
 });
 
 it("a guest does not reach another sandbox's host port, and its log says why", async () => {

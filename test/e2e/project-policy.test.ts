@@ -67,16 +67,22 @@ it("is set and shown by commands, and survives changes of other settings", async
     "create shop --no-allow-internet-access --allow-out *.example.com --max-disk-rate 20MiB",
   );
   await operator.json("PUT", "/v1/projects/shop", { max_sandboxes: 3 });
-  for (const network of [{ deny_out: ["example.com"] }, { allow_out: ["192.0.2.1"] }])
+  for (const network of [{ deny_out: ["example.com"] }, { deny_out: ["192.0.2.1"] }])
     expect(await operator.code("PUT", "/v1/projects/shop", { network })).toBe("invalid_request");
   expect((await cli("update shop --max-network-rate 1k")).stderr).toContain("--max-network-rate");
   expect((await cli("policy shop")).stdout).toMatch(
     /denies everything, except \*.example.com\n.*disk 20(.0)? MiB\/s/,
   );
+  expect(
+    (await cli("update shop --allow-out 192.0.2.0/24 --remove-rule *.example.com")).stdout,
+  ).toContain("denies everything, except 192.0.2.0/24\n");
+  expect((await cli("update shop --deny-out 198.51.100.1")).stdout).toContain(
+    "denies everything, except 192.0.2.0/24\n",
+  );
   const { stdout } = await cli("update shop --open-network --max-disk-rate none");
   expect(stdout).toMatch(/network:? +no rules\nceilings:? +none/);
   await waitFor("the rows of the audit trail", async () => {
     const rows = await operator.items("/v1/audit?subject=shop&action=PUT&result=ok");
-    return rows.length === 2;
+    return rows.length === 4;
   });
 });

@@ -54,7 +54,7 @@ test("the role use escapes a secret's rules neither by a fork, a header nor a sn
   });
   const copy = await user.run(snapshot_id, {
     idle: true,
-    egress: { rules: [{ action: "allow" }] },
+    egress: { rules: [{ action: "allow" }], replace: true },
   });
   for (const sandbox of [agent, fork, copy])
     expect(await request(sandbox, "/second.git/a")).toContain(DENIED);
@@ -65,7 +65,7 @@ test("the role use escapes a secret's rules neither by a fork, a header nor a sn
 test("new rules reach another node, and neither they nor a simultaneous value are lost", async () => {
   await cli(daemon, "sandbox move acme/agent b");
   await Promise.all([
-    secret.update({ rules: ["deny */first.git/*"] }),
+    secret.update({ rules: ["deny */first.git/*"], replace_rules: true }),
     secret.update({ labels: { team: "a" } }),
     secret.update({ value: "second" }),
   ]);
@@ -127,9 +127,9 @@ test("simultaneous additions keep each other and the headers, and removals are n
   expect(
     (await egress("--remove-http", "deny put *", "--remove-proxy")).match(/^removed .*/gm),
   ).toEqual(["removed the rule 'deny PUT *'", "removed the proxy http://me@localhost:1/"]);
-  expect((await egress("--proxy", "http://localhost:1")).match(/^removed the rule/gm)).toHaveLength(
-    5,
-  );
+  expect(await egress("--proxy", "http://localhost:1")).not.toContain("removed");
+  expect(await egress("--http", "deny PUT *")).not.toContain("removed");
+  expect((await egress("--clear")).match(/^removed the/gm)).toHaveLength(7);
 });
 
 test("the daemon refuses mistaken rules in every request that has rules", async () => {

@@ -39,7 +39,7 @@ test("a secret's rules hold in a sandbox whose own rules allow everything", asyn
   const { host } = web;
   const request = (path: string) => sh(requestFromGuest(web.port, "Authorization: $API_KEY", path));
   await attempt("secret update api-key --http", [`deny ${host}/*/billing`]);
-  expect(await attempt("sandbox egress one --http", ["allow *"])).toContain(
+  expect(await attempt("sandbox egress one --clear --http", ["allow *"])).toContain(
     `removed the rule 'deny ${host}/admin/*'\nwarning: no rule denies`,
   );
   expect(await request("/v1/Billing/")).toContain("the rule #1 of the secret api-key denies");

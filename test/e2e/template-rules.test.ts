@@ -91,14 +91,16 @@ describe("ids and normalisation", () => {
   });
 
   it("a domain in allow_out requires that the internet is closed", async () => {
-    const open = { cube_network_config: { allow_out: ["api.example.com"] } };
+    const open = {
+      cube_network_config: { allow_out: ["api.example.com"], deny_out: ["192.0.2.1"] },
+    };
     expect(await refused(open)).toEqual([
       400,
       "invalid_request",
       ["/cube_network_config/allow_out/0"],
     ]);
     const closed = { allow_out: ["api.example.com"], allow_internet_access: false };
-    const job = await made({ cube_network_config: closed });
+    const job = await made({ cube_network_config: { allow_out: closed.allow_out } });
     expect((await createRequest(job))["cube_network_config"]).toEqual(closed);
   });
 

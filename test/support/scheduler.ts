@@ -95,6 +95,7 @@ export async function simulateScheduler(
     startOn,
     listMembers: () => [],
     findTemplate: (id) => id,
+    readRequest: () => undefined,
     assertUsable: () => undefined,
     // A volume has the name of its node.
     findVolumeNode: async (name) => name,

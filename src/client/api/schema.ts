@@ -872,7 +872,7 @@ export interface Routes {
       items: Array<ForkedSandbox>;
     };
   };
-  /** Replace a running sandbox's network rules */
+  /** Change a running sandbox's network rules. What the request does not name stays, but an empty request removes all rules */
   "PUT /v1/sandboxes/{id}/network": {
     request: {
       params: {
@@ -902,7 +902,7 @@ export interface Routes {
     };
     response: Sandbox;
   };
-  /** Replace the HTTP rules and the upstream proxy of a running sandbox */
+  /** Add a list of HTTP rules to a running sandbox, or set its upstream proxy. An empty list removes the rules, and an empty request also the proxy */
   "PUT /v1/sandboxes/{id}/egress": {
     request: {
       params: {
@@ -3100,14 +3100,8 @@ export type BuildTemplateRequest = {
   /** memory of the build and of the template's sandboxes; default: 2000Mi */
   memory?: string | undefined;
   exposed_ports?: ReadonlyArray<number> | undefined;
-  cube_network_config?: {
-    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
-    allow_internet_access?: boolean | undefined;
-    /** addresses, networks and domains that may be reached, whatever deny_out says */
-    allow_out?: ReadonlyArray<string> | undefined;
-    /** addresses and networks that can't be reached */
-    deny_out?: ReadonlyArray<string> | undefined;
-  } | undefined;
+  /** network rules of the template's sandboxes, besides those of a parent template */
+  cube_network_config?: NetworkConfig | undefined;
   /** network rules of the steps */
   step_network?: {
     /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
@@ -3189,15 +3183,8 @@ export type ChangeProjectRequest = {
   max_networks?: number | null | undefined;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null | undefined;
-  /** rules that a destination must pass besides each guest's own rules; null: no rules */
-  network?: {
-    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
-    allow_internet_access?: boolean | undefined;
-    /** addresses, networks and domains that may be reached, whatever deny_out says */
-    allow_out?: ReadonlyArray<string> | undefined;
-    /** addresses and networks that can't be reached */
-    deny_out?: ReadonlyArray<string> | undefined;
-  } | null | undefined;
+  /** changes of the rules that a destination must pass besides each guest's own rules; null: no rules */
+  network?: NetworkConfig | null | undefined;
   /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
   max_disk_bytes_per_s?: number | null | undefined;
   /** highest disk_iops of each of the project's guests; null: no ceiling */
@@ -3566,6 +3553,8 @@ export type ChangedEgress = {
   request_host?: string;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: Array<number>;
+  /** the gateway does not reach servers that listen only on the guest's loopback; forks, snapshots and commits keep this */
+  hide_localhost?: boolean;
   /** token for the sandbox's ports, to send in E2B-Traffic-Access-Token; shown only to callers who may work in the sandbox */
   traffic_token?: string;
   /** token for envd's protocol at port 49983, to send in X-Access-Token; shown only to callers who may work in the sandbox */
@@ -4024,6 +4013,8 @@ export type CommitTemplateRequest = {
       /** addresses and networks that can't be reached */
       deny_out?: ReadonlyArray<string> | undefined;
     }> | undefined;
+    /** the gateway does not reach servers that listen only on the guest's loopback */
+    hide_localhost?: boolean | undefined;
     /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean | undefined;
     /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -4287,15 +4278,8 @@ export type CreateProjectRequest = {
   max_networks?: number | null | undefined;
   /** starts, copies and resumes within any 60 seconds; null: no limit */
   max_starts_per_minute?: number | null | undefined;
-  /** rules that a destination must pass besides each guest's own rules; null: no rules */
-  network?: {
-    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
-    allow_internet_access?: boolean | undefined;
-    /** addresses, networks and domains that may be reached, whatever deny_out says */
-    allow_out?: ReadonlyArray<string> | undefined;
-    /** addresses and networks that can't be reached */
-    deny_out?: ReadonlyArray<string> | undefined;
-  } | null | undefined;
+  /** changes of the rules that a destination must pass besides each guest's own rules; null: no rules */
+  network?: NetworkConfig | null | undefined;
   /** highest disk_bytes_per_s of each of the project's guests; null: no ceiling */
   max_disk_bytes_per_s?: number | null | undefined;
   /** highest disk_iops of each of the project's guests; null: no ceiling */
@@ -4604,6 +4588,8 @@ export type CreateTemplateRequest = {
     /** addresses and networks that can't be reached */
     deny_out?: ReadonlyArray<string> | undefined;
   }> | undefined;
+  /** the gateway does not reach servers that listen only on the guest's loopback */
+  hide_localhost?: boolean | undefined;
   /** in a snapshot: the value with which the saved sandbox was started */
   default_network?: boolean | undefined;
   /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -4744,7 +4730,7 @@ export type EgressChange = {
 };
 
 export type EgressRules = {
-  /** the first rule that matches decides; a request without a match is allowed */
+  /** put before the present rules, which stay unless a new rule covers them. The first rule that matches decides; a request without a match is allowed */
   rules?: ReadonlyArray<{
     /** name in the request log; default: the rule's position */
     name?: string | undefined;
@@ -4770,6 +4756,8 @@ export type EgressRules = {
       server_name?: string | undefined;
     } | undefined;
   } | undefined;
+  /** true first removes the present rules and the proxy */
+  replace?: boolean | undefined;
 };
 
 export type FileChange = {
@@ -5449,12 +5437,16 @@ export type Network = {
 };
 
 export type NetworkConfig = {
-  /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
+  /** false denies every destination that this request's allow_out does not name; true lifts that denial, and keeps the others */
   allow_internet_access?: boolean | undefined;
-  /** addresses, networks and domains that may be reached, whatever deny_out says */
+  /** addresses, networks and domains that may be reached. Without deny_out and allow_internet_access, everything else is denied */
   allow_out?: ReadonlyArray<string> | undefined;
-  /** addresses and networks that can't be reached */
+  /** addresses and networks that can't be reached, besides those that are denied already */
   deny_out?: ReadonlyArray<string> | undefined;
+  /** entries to take out of allow_out and deny_out */
+  remove?: ReadonlyArray<string> | undefined;
+  /** true first removes all rules that the caller may lift */
+  replace?: boolean | undefined;
 };
 
 export type Node = {
@@ -6359,6 +6351,8 @@ export type RenderedRequest = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** the gateway does not reach servers that listen only on the guest's loopback */
+    hide_localhost?: boolean;
     /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
     /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -6620,6 +6614,8 @@ export type RenderedRequest = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** the gateway does not reach servers that listen only on the guest's loopback */
+    hide_localhost?: boolean;
     /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
     /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -7026,6 +7022,8 @@ export type ResolveResult = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** the gateway does not reach servers that listen only on the guest's loopback */
+    hide_localhost?: boolean;
     /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
     /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -7128,18 +7126,11 @@ export type RunBatchRequest = {
   labels?: Record<string, string> | undefined;
   /** environment variables of commands in the sandbox, added to those of the template */
   env?: Record<string, string> | undefined;
-  /** network rules that replace the template's rules; the role `use` can only add restrictions */
-  network?: {
-    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
-    allow_internet_access?: boolean | undefined;
-    /** addresses, networks and domains that may be reached, whatever deny_out says */
-    allow_out?: ReadonlyArray<string> | undefined;
-    /** addresses and networks that can't be reached */
-    deny_out?: ReadonlyArray<string> | undefined;
-  } | undefined;
-  /** secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests */
+  /** changes of the template's network rules; the role `use` can only add restrictions */
+  network?: NetworkConfig | undefined;
+  /** secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests, besides those of its snapshot */
   egress?: {
-    /** the first rule that matches decides; a request without a match is allowed */
+    /** put before the present rules, which stay unless a new rule covers them. The first rule that matches decides; a request without a match is allowed */
     rules?: ReadonlyArray<{
       /** name in the request log; default: the rule's position */
       name?: string | undefined;
@@ -7165,6 +7156,8 @@ export type RunBatchRequest = {
         server_name?: string | undefined;
       } | undefined;
     } | undefined;
+    /** true first removes the present rules and the proxy */
+    replace?: boolean | undefined;
     secrets?: ReadonlyArray<{
       name: string;
       /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
@@ -7177,6 +7170,8 @@ export type RunBatchRequest = {
   request_host?: string | undefined;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: ReadonlyArray<number> | undefined;
+  /** the gateway does not reach servers that listen only on the guest's loopback; forks, snapshots and commits keep this */
+  hide_localhost?: boolean | undefined;
   /** ports that the sandbox's node forwards from 127.0.0.1, besides those of the template */
   ports?: ReadonlyArray<{
     port: number;
@@ -7404,18 +7399,11 @@ export type RunSandboxRequest = {
   labels?: Record<string, string> | undefined;
   /** environment variables of commands in the sandbox, added to those of the template */
   env?: Record<string, string> | undefined;
-  /** network rules that replace the template's rules; the role `use` can only add restrictions */
-  network?: {
-    /** false denies every destination that allow_out does not name, like 0.0.0.0/0 in deny_out */
-    allow_internet_access?: boolean | undefined;
-    /** addresses, networks and domains that may be reached, whatever deny_out says */
-    allow_out?: ReadonlyArray<string> | undefined;
-    /** addresses and networks that can't be reached */
-    deny_out?: ReadonlyArray<string> | undefined;
-  } | undefined;
-  /** secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests */
+  /** changes of the template's network rules; the role `use` can only add restrictions */
+  network?: NetworkConfig | undefined;
+  /** secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests, besides those of its snapshot */
   egress?: {
-    /** the first rule that matches decides; a request without a match is allowed */
+    /** put before the present rules, which stay unless a new rule covers them. The first rule that matches decides; a request without a match is allowed */
     rules?: ReadonlyArray<{
       /** name in the request log; default: the rule's position */
       name?: string | undefined;
@@ -7441,6 +7429,8 @@ export type RunSandboxRequest = {
         server_name?: string | undefined;
       } | undefined;
     } | undefined;
+    /** true first removes the present rules and the proxy */
+    replace?: boolean | undefined;
     secrets?: ReadonlyArray<{
       name: string;
       /** environment variable that gets the placeholder; default: the secret's name in capitals, with _ for dots and dashes */
@@ -7453,6 +7443,8 @@ export type RunSandboxRequest = {
   request_host?: string | undefined;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: ReadonlyArray<number> | undefined;
+  /** the gateway does not reach servers that listen only on the guest's loopback; forks, snapshots and commits keep this */
+  hide_localhost?: boolean | undefined;
   /** ports that the sandbox's node forwards from 127.0.0.1, besides those of the template */
   ports?: ReadonlyArray<{
     port: number;
@@ -8027,6 +8019,8 @@ export type Sandbox = {
   request_host?: string;
   /** ports that speak HTTPS; their certificates are not checked */
   https_ports?: Array<number>;
+  /** the gateway does not reach servers that listen only on the guest's loopback; forks, snapshots and commits keep this */
+  hide_localhost?: boolean;
   /** token for the sandbox's ports, to send in E2B-Traffic-Access-Token; shown only to callers who may work in the sandbox */
   traffic_token?: string;
   /** token for envd's protocol at port 49983, to send in X-Access-Token; shown only to callers who may work in the sandbox */
@@ -8483,6 +8477,8 @@ export type SandboxRequest = {
     /** addresses and networks that can't be reached */
     deny_out?: Array<string>;
   }>;
+  /** the gateway does not reach servers that listen only on the guest's loopback */
+  hide_localhost?: boolean;
   /** in a snapshot: the value with which the saved sandbox was started */
   default_network?: boolean;
   /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -8874,6 +8870,8 @@ export type Snapshot = {
       /** addresses and networks that can't be reached */
       deny_out?: Array<string>;
     }>;
+    /** the gateway does not reach servers that listen only on the guest's loopback */
+    hide_localhost?: boolean;
     /** in a snapshot: the value with which the saved sandbox was started */
     default_network?: boolean;
     /** in a snapshot: the saved sandbox's own rules, if that sandbox was cut off from the outside */
@@ -9254,7 +9252,7 @@ export type UpdateSecretRequest = {
   value?: string | undefined;
   /** the only hosts that get the value. If the list is empty, the value goes only to the hosts of HTTP rules in which a caller with the role `write` names the secret */
   hosts?: ReadonlyArray<string> | undefined;
-  /** rules for each request that would get the secret's value, whatever the sandbox's own rules allow. The first match decides, and a request without a match is allowed */
+  /** put before the present rules, which stay unless a new rule covers them; an empty list removes all rules */
   rules?: ReadonlyArray<{
     action: "allow" | "deny";
     /** default: all hosts */
@@ -9266,6 +9264,8 @@ export type UpdateSecretRequest = {
     path?: string | undefined;
   }> | undefined;
   labels?: Record<string, string> | undefined;
+  /** true first removes the present rules */
+  replace_rules?: boolean | undefined;
 };
 
 export type UsageReport = {

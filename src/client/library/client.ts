@@ -28,7 +28,7 @@ import type {
   Snapshot,
   Template,
 } from "./types.ts";
-import { BY_DAEMON, NO_OPTIONS, warnAboutOptions, withOptionWarnings } from "./unknown-options.ts";
+import { BY_DAEMON, NO_OPTIONS, assertKnownOptions, withOptionChecks } from "./unknown-options.ts";
 import { renameFields } from "../../domain/core.ts";
 
 /** The fields of a start that have other names in `run`. */
@@ -41,7 +41,7 @@ export class Client {
   #api: ApiClient | undefined;
 
   constructor(options: ClientOptions = {}) {
-    warnAboutOptions("new Client", options, ["server", "token", "tokenFile", "dataDir"]);
+    assertKnownOptions("new Client", options, ["server", "token", "tokenFile", "dataDir"]);
     this.#options = options;
   }
 
@@ -153,7 +153,7 @@ export class Client {
   }
 }
 
-withOptionWarnings("client", Client.prototype, {
+withOptionChecks("client", Client.prototype, {
   run: BY_DAEMON,
   getSandbox: [1, []],
   listSandboxes: BY_DAEMON,

@@ -6,7 +6,7 @@ import { preferAbortReason, readResponse, repeatOnOverload } from "./connection.
 import { openStream, readContent } from "./content.ts";
 import { download, upload } from "./copy.ts";
 import type { Files } from "./types.ts";
-import { BY_DAEMON, withOptionWarnings } from "./unknown-options.ts";
+import { BY_DAEMON, withOptionChecks } from "./unknown-options.ts";
 import { watchFolder } from "./watch.ts";
 
 export function toFiles(client: Client, id: string): Files {
@@ -71,7 +71,7 @@ export function toFiles(client: Client, id: string): Files {
     watch: (path, options) => watchFolder(client, id, path, options),
   };
   // The methods call each other, so only a copy warns.
-  return withOptionWarnings(
+  return withOptionChecks(
     "files",
     { ...files },
     {

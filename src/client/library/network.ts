@@ -3,7 +3,7 @@ import { qualifiedName } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type * as Api from "../api/schema.ts";
 import type { Network } from "./types.ts";
-import { BY_DAEMON, NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+import { BY_DAEMON, NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
 
 export function toNetwork(client: Client, { project, name }: Api.Network): Network {
   const network = qualifiedName(project, name);
@@ -27,7 +27,7 @@ export function toNetwork(client: Client, { project, name }: Api.Network): Netwo
     },
     delete: () => client.call("DELETE /v1/networks/{name}", { params }),
   };
-  return withOptionWarnings("network", calls, {
+  return withOptionChecks("network", calls, {
     info: NO_OPTIONS,
     connect: BY_DAEMON,
     disconnect: [1, []],

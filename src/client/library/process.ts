@@ -7,7 +7,7 @@ import { onAbort } from "./connection.ts";
 import { readContent } from "./content.ts";
 import { CommandOutput } from "./output.ts";
 import type { AttachOptions, ExecResult, Process } from "./types.ts";
-import { BY_DAEMON, NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+import { BY_DAEMON, NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
 
 /** An aborted call rejects after this time even if the daemon is away. The kill is still tried. */
 const KILL_WAIT_MS = 5_000;
@@ -131,7 +131,7 @@ export async function followProcess(
       );
     },
   };
-  return withOptionWarnings("process", process, {
+  return withOptionChecks("process", process, {
     wait: NO_OPTIONS,
     write: [1, []],
     endInput: NO_OPTIONS,

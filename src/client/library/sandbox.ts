@@ -12,7 +12,7 @@ import { forwardPort } from "./ports.ts";
 import { toRules } from "./rules.ts";
 import { toSnapshot } from "./snapshot.ts";
 import type { ForwardedPort, Sandbox } from "./types.ts";
-import { BY_DAEMON, NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+import { BY_DAEMON, NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
 import { awaitExitCode } from "../sandboxes/exit-code.ts";
 
 const ATTACH_OPTIONS = ["signal", "onText", "onStdout", "onStderr", "maxOutputBytes"];
@@ -97,7 +97,7 @@ export function toSandbox(client: Client, id: string): Sandbox {
       return deleteSandbox(client, id, true);
     },
   };
-  return withOptionWarnings("sandbox", sandbox, {
+  return withOptionChecks("sandbox", sandbox, {
     info: NO_OPTIONS,
     exec: [1, EXEC_OPTIONS],
     spawn: [1, [...EXEC_OPTIONS, "stdin"]],

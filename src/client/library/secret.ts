@@ -4,7 +4,7 @@ import type { Client } from "../api/client.ts";
 import type * as Api from "../api/schema.ts";
 import { toRules } from "./rules.ts";
 import type { Secret, SecretOptions } from "./types.ts";
-import { BY_DAEMON, NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+import { BY_DAEMON, NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
 
 export const toSecretRules = ({ rules }: Pick<SecretOptions, "rules">) =>
   rules && toRules(rules, parseSecretRule);
@@ -22,7 +22,7 @@ export function toSecret(client: Client, { project, name }: Api.Secret): Secret 
     listSandboxes: () => client.call("GET /v1/secrets/{name}/sandboxes", { params }),
     delete: () => client.call("DELETE /v1/secrets/{name}", { params }),
   };
-  return withOptionWarnings("secret", secret, {
+  return withOptionChecks("secret", secret, {
     info: NO_OPTIONS,
     update: BY_DAEMON,
     listSandboxes: NO_OPTIONS,

@@ -2,7 +2,7 @@
 import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type { Snapshot } from "./types.ts";
-import { NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+import { NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
 
 export function toSnapshot(client: Client, id: string): Snapshot {
   const params = { id };
@@ -18,5 +18,5 @@ export function toSnapshot(client: Client, id: string): Snapshot {
         });
     },
   };
-  return withOptionWarnings("snapshot", snapshot, { info: NO_OPTIONS, delete: NO_OPTIONS });
+  return withOptionChecks("snapshot", snapshot, { info: NO_OPTIONS, delete: NO_OPTIONS });
 }

@@ -2,7 +2,7 @@
 import { isAppError } from "../../domain/core.ts";
 import type { Client } from "../api/client.ts";
 import type { Template } from "./types.ts";
-import { NO_OPTIONS, withOptionWarnings } from "./unknown-options.ts";
+import { NO_OPTIONS, withOptionChecks } from "./unknown-options.ts";
 
 export function toTemplate(client: Client, id: string): Template {
   const params = { id };
@@ -18,5 +18,5 @@ export function toTemplate(client: Client, id: string): Template {
         });
     },
   };
-  return withOptionWarnings("template", template, { info: NO_OPTIONS, delete: NO_OPTIONS });
+  return withOptionChecks("template", template, { info: NO_OPTIONS, delete: NO_OPTIONS });
 }

@@ -313,7 +313,9 @@ export interface Secret {
   readonly name: string;
   info(): Promise<Api.Secret>;
   /** Keeps what is left out. New hosts need the value. */
-  update(options: Partial<SecretOptions>): Promise<Api.Secret>;
+  update(
+    options: Partial<SecretOptions> & Pick<Api.UpdateSecretRequest, "replace_rules">,
+  ): Promise<Api.Secret>;
   /** Lists the sandboxes of all nodes that use it. */
   listSandboxes(): Promise<Api.SecretUsers>;
   delete(): Promise<void>;

@@ -1,5 +1,5 @@
-/** Warns about options that have no effect. Refusing them would break released programs. */
-import { nearest } from "../../domain/core.ts";
+/** Refuses unknown options, because an ignored option may have been meant as a restriction. */
+import { AppError, nearest } from "../../domain/core.ts";
 
 /** The daemon gets all of the method's options, and refuses those that it does not know. */
 export const BY_DAEMON = "by daemon";
@@ -25,10 +25,11 @@ const MEANINGS = new Map([
   ["stdin", "input"],
 ]);
 
-/** A call in a loop warns once. */
-const warned = new Set<string>();
+/** These methods return no promise, and so throw. */
+const ITERATING = ["stream", "readStream"];
 
-export function warnAboutOptions(call: string, options: unknown, known: readonly string[]): void {
+/** @throws AppError invalid_request */
+export function assertKnownOptions(call: string, options: unknown, known: readonly string[]): void {
   // As a callback, a method also gets such arguments as an index, an array or an event.
   if (Object.prototype.toString.call(options) !== "[object Object]") return;
   for (const [name, value] of Object.entries(options as object)) {
@@ -37,14 +38,13 @@ export function warnAboutOptions(call: string, options: unknown, known: readonly
       call === "sandbox.exec" && name === "background"
         ? "sandbox.spawn"
         : (known.find((one) => one === MEANINGS.get(name)) ?? nearest(name, known));
-    const text = `${call} ignores the unknown option ${name}${meant ? `; did you mean ${meant}?` : ""}`;
-    if (!warned.has(text)) process.emitWarning(text, { code: "TEMPLATECENTER_UNKNOWN_OPTION" });
-    warned.add(text);
+    const advice = meant ? `did you mean ${meant}?` : "leave it out";
+    throw new AppError("invalid_request", `${call} has no option ${name}; ${advice}`);
   }
 }
 
 /** Wraps the object's methods in place. A method that the table lacks does not compile. */
-export function withOptionWarnings<T extends object>(
+export function withOptionChecks<T extends object>(
   noun: string,
   object: T,
   table: OptionsOf<T>,
@@ -54,7 +54,12 @@ export function withOptionWarnings<T extends object>(
     const [position, known] = entry;
     const method = Reflect.get(object, name) as Method;
     Reflect.set(object, name, function (this: unknown, ...args: never[]) {
-      warnAboutOptions(`${noun}.${name}`, args[position], known);
+      try {
+        assertKnownOptions(`${noun}.${name}`, args[position], known);
+      } catch (error) {
+        if (ITERATING.includes(name)) throw error;
+        return Promise.reject(error as AppError);
+      }
       return method.apply(this, args);
     });
   }

@@ -45,6 +45,8 @@ export interface BuildSettings extends StepFlags {
   readonly secret?: string[];
   /** Says how to allow a withheld secret, for a client without these flags. */
   readonly adviseSecret?: (name: string) => string;
+  /** The template gets none of its parent's network rules. */
+  readonly open?: true;
   readonly target?: string;
   readonly platform?: string;
   readonly cache: boolean;
@@ -291,6 +293,7 @@ function buildRequest(
     memory: flags.memory === undefined ? undefined : `${flags.memory}Mi`,
     exposed_ports: ports.size === 0 ? undefined : [...ports].slice(0, MAX_PORTS),
     distribution_scope: flags.node,
+    cube_network_config: flags.open && { replace: true },
     ...toStepOptions(flags),
   };
 }

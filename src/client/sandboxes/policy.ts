@@ -138,11 +138,15 @@ export async function applyPolicy<Request extends StartRequest>(
     findSecretExcess(policy, egress) ?? (egress?.rules && findRuleExcess(policy, egress));
   if (asked !== undefined) throw new AppError("forbidden", `the new sandbox ${asked}`);
   const saved = await readSnapshotEgress(client, id);
-  // Equal rules are not sent again, because the role use may not replace a snapshot's denials.
+  // Equal rules are not sent again, because the role use may add only denials to a snapshot's.
   const keepsRules = saved !== undefined && hasPolicyRules(policy, saved.rules);
-  const rules = egress?.rules ?? (keepsRules && !egress?.proxy ? undefined : toPolicyRules(policy));
+  const rules = egress?.rules ?? (keepsRules ? undefined : toPolicyRules(policy));
+  // The snapshot's other rules stay behind the new rules.
+  const sent = new Set(rules?.map(toRuleKey));
+  const others = saved?.rules?.filter((rule) => !sent.has(toRuleKey(rule))) ?? [];
   const kept =
-    findSecretExcess(policy, saved) ?? (rules ? undefined : findRuleExcess(policy, saved));
+    findSecretExcess(policy, saved) ??
+    findRuleExcess(policy, { rules: [...(rules ?? []), ...others] });
   if (kept !== undefined) throw new AppError("forbidden", `snapshot ${id} ${kept}`);
 
   const uses = [...(policy.secrets ?? []), ...(egress?.secrets ?? [])];

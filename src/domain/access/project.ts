@@ -5,6 +5,7 @@ import { shortTextSchema, textSchema, timestampSchema } from "../base/schema-fie
 import { durableDefaultFields } from "../base/durable-setting.ts";
 import { defaultSleepAfterS } from "../base/sleep-setting.ts";
 import { quotaSchema } from "./quota.ts";
+import { networkChangeSchema } from "../base/network-schema.ts";
 import { toPolicy, projectPolicySchema } from "./project-policy.ts";
 
 export const projectNameSchema = z
@@ -72,10 +73,17 @@ export type Project = z.infer<typeof projectSchema>;
 export const isRestricted = (project: Project | undefined): boolean =>
   project !== undefined && (project.suspended ?? toPolicy(project)) !== undefined;
 
-export const changeProjectSchema = settingsSchema;
+export const changeProjectSchema = settingsSchema.extend({
+  network: networkChangeSchema
+    .nullable()
+    .optional()
+    .describe(
+      "changes of the rules that a destination must pass besides each guest's own rules; null: no rules",
+    ),
+});
 export type ChangeProjectRequest = z.infer<typeof changeProjectSchema>;
 
-export const createProjectSchema = settingsSchema.extend({ name: projectNameSchema });
+export const createProjectSchema = changeProjectSchema.extend({ name: projectNameSchema });
 export type CreateProjectRequest = z.infer<typeof createProjectSchema>;
 
 export const projectListSchema = z.object({ items: z.array(projectSchema) });

@@ -13,8 +13,13 @@ import {
 import { httpProbeSchema } from "../guest/commands/container.ts";
 import { secretUsesSchema } from "../guest/egress/egress.ts";
 import { httpRuleProblems } from "../guest/egress/http-rule-checks.ts";
+import {
+  type NetworkRules,
+  changeSingleSet,
+  closeAllowList,
+} from "../guest/egress/network-change.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
-import { pickFields, withoutFields } from "../base/fields.ts";
+import { pickFields, withoutFields, withoutUndefined } from "../base/fields.ts";
 import type { FieldProblem } from "../base/errors.ts";
 import { changesFiles } from "./step-context.ts";
 import type { DriverCapability } from "../guest/driver/capabilities.ts";
@@ -167,7 +172,7 @@ export const restrictsSteps = (build: StepFields): boolean =>
 
 function* restrictionProblems(request: BuildTemplateRequest): Generator<FieldProblem> {
   if (!restrictsSteps(request)) return;
-  yield* networkProblems(request.step_network, "/step_network");
+  yield* networkProblems(closeAllowList(request.step_network), "/step_network");
   yield* httpRuleProblems(request.step_rules, "/step_rules");
   // The stored form of a restricted step has further secrets.
   const guards = Array.from({ length: hasStepOptions(request) ? 2 : 1 }, () => ({ name: "a" }));
@@ -229,6 +234,24 @@ export function findBuildParent({ stages }: Pick<BuildTemplateRequest, "stages">
     if (next === undefined) return image ?? template ?? SCRATCH;
     at = next;
   }
+}
+
+/**
+ * Gives a build the complete network rules of its steps and of its template.
+ * @param parent the rules of the template from which the result begins
+ * @throws AppError invalid_request
+ */
+export function withBuildNetworks(
+  request: BuildTemplateRequest,
+  parent: NetworkRules = {},
+): BuildTemplateRequest {
+  const change = closeAllowList(request.cube_network_config ?? {});
+  const rules = changeSingleSet(parent, change, "/cube_network_config");
+  return withoutUndefined({
+    ...request,
+    cube_network_config: Object.keys(rules).length === 0 ? undefined : rules,
+    step_network: closeAllowList(request.step_network),
+  });
 }
 
 /** Indexes of the stages that the last one needs, in their order. */

@@ -14,7 +14,7 @@ import { OCTAL_MODE } from "./file-mode.ts";
 import { httpProbeSchema } from "../guest/commands/container.ts";
 import { storageRequestSchema } from "../records/request-schema.ts";
 import { nameSchema } from "../records/tag.ts";
-import { networkConfigSchema } from "../base/network-schema.ts";
+import { networkChangeSchema, networkConfigSchema } from "../base/network-schema.ts";
 
 /** A script of a here-document may be long. Its bytes are counted when it runs. */
 const scriptText = z.string().max(LIMITS.argumentBytes);
@@ -232,7 +232,9 @@ export const buildTemplateSchema = z.strictObject({
     .optional()
     .describe("memory of the build and of the template's sandboxes; default: 2000Mi"),
   exposed_ports: z.array(z.number().int().min(1).max(65_535)).max(64).optional(),
-  cube_network_config: networkConfigSchema.optional(),
+  cube_network_config: networkChangeSchema
+    .optional()
+    .describe("network rules of the template's sandboxes, besides those of a parent template"),
   step_network: networkConfigSchema.optional().describe("network rules of the steps"),
   step_rules: egressRulesSchema.shape.rules.describe("HTTP rules of the steps"),
   step_hosts: guestOptionsSchema.shape.hosts.describe("added to /etc/hosts while the steps run"),

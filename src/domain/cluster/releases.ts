@@ -2,6 +2,7 @@
  * Says which releases may share a cluster: this release and the previous one. Stored forms that
  * were chosen for the sake of earlier releases are still written, because 0.5.0 reads these forms.
  */
+import { AppError } from "../base/errors.ts";
 
 /** Oldest and newest version of the protocols between nodes. */
 export const WIRE = { min: 1, max: 1 } as const;
@@ -34,6 +35,8 @@ export const FEATURES = [
   "mac_addresses",
   "subpaths",
   "project_restrictions",
+  "rule_changes",
+  "hidden_localhost",
 ] as const;
 
 /** Reports whether a node's fact is from before the previous release, which added this feature. */
@@ -44,6 +47,23 @@ export const isTooOld = ({ features }: { features?: readonly string[] | undefine
 export const enforcesRestrictions = (
   node: { readonly features?: readonly string[] | undefined } | undefined,
 ): boolean => node?.features?.includes("project_restrictions") === true;
+
+/** Reports whether a node adds a request's rules to those that exist. 0.5.0 replaces them. */
+export const changesRules = ({
+  features,
+}: {
+  readonly features?: readonly string[] | undefined;
+}): boolean => features?.includes("rule_changes") === true;
+
+/** @throws AppError upgrade_incomplete */
+export function assertChangesRules(node: {
+  readonly node_id: string;
+  readonly features?: readonly string[] | undefined;
+}): void {
+  if (changesRules(node)) return;
+  const text = `node ${node.node_id} runs a release that would drop the present rules: upgrade it, or send that node the complete rules`;
+  throw new AppError("upgrade_incomplete", text, { meta: { nodes: [node.node_id] } });
+}
 
 export const UNENFORCED_REASON =
   "runs a release that ignores the policies and suspensions of projects";

@@ -140,6 +140,10 @@ export const sandboxRequestSchema = z.looseObject({
       "rule sets inherited from earlier templates; a destination must pass every set, besides " +
         "cube_network_config",
     ),
+  hide_localhost: z
+    .boolean()
+    .optional()
+    .describe("the gateway does not reach servers that listen only on the guest's loopback"),
   default_network: z
     .boolean()
     .optional()

@@ -8,6 +8,8 @@ import { ANNOTATIONS } from "../template/create-request.ts";
 import { AppError } from "../base/errors.ts";
 import { labelProblems } from "../base/labels.ts";
 import { withoutFields } from "../base/fields.ts";
+import { ignoredSettingProblems } from "../template/ignored-settings.ts";
+import { networkProblems } from "../guest/egress/network-rules.ts";
 import { copiesProblems } from "../template/normalize.ts";
 import { containerProblems } from "../template/prepared.ts";
 import type { JobRecord } from "../records/job-schema.ts";
@@ -54,6 +56,10 @@ export const commitTemplateSchema = z.strictObject({
 });
 export type CommitTemplateRequest = z.infer<typeof commitTemplateSchema>;
 
+/** The sandbox's own rules may deny everything else, so a domain is no mistake. */
+const ruleProblems = ({ cube_network_config }: SandboxRequest) =>
+  networkProblems({ ...cube_network_config, allow_internet_access: false });
+
 /** @throws AppError invalid_request for labels, variables or sizes that a template cannot have */
 export const assertCommit = (request: CommitTemplateRequest): void =>
   assertNoProblems([
@@ -63,7 +69,7 @@ export const assertCommit = (request: CommitTemplateRequest): void =>
     ...(request.on_demand === true && request.mode !== "filesystem"
       ? [{ pointer: "/on_demand", detail: "is only for a commit without memory" }]
       : []),
-    ...[containerProblems, templateEgressProblems]
+    ...[containerProblems, templateEgressProblems, ignoredSettingProblems, ruleProblems]
       .flatMap((find) => find(request.create_request ?? {}))
       .map(({ pointer, detail }) => ({
         pointer: `/create_request${pointer}`,

@@ -3,11 +3,12 @@
  * templates do not keep it, and a guest has its own settings again when the policy is lifted.
  */
 import type { ProjectPolicy } from "../access/project-policy.ts";
+import type { ChangeProjectRequest } from "../access/project.ts";
 import { AppError } from "../base/errors.ts";
-import { invalidField } from "../base/field-problems.ts";
 import { capabilityAction, type DriverCapabilities } from "../guest/driver/capabilities.ts";
 import type { GuestSpec } from "../guest/driver/runtime-driver.ts";
-import { assertNetwork, toGuestNetwork } from "../guest/egress/network-rules.ts";
+import { changeSingleSet, extendAllowList } from "../guest/egress/network-change.ts";
+import { toGuestNetwork } from "../guest/egress/network-rules.ts";
 import { lowerLimits, toCeilings } from "../guest/resources/rate-ceilings.ts";
 
 export function withProjectPolicy(guest: GuestSpec, policy: ProjectPolicy | undefined): GuestSpec {
@@ -28,20 +29,18 @@ export function withProjectPolicy(guest: GuestSpec, policy: ProjectPolicy | unde
 }
 
 /**
- * Checks the rules of a request that sets a policy, and replaces empty rules with null.
+ * Gives a request the project's complete network rules in place of its change, or null for none.
+ * @param present the project's policy before the request
  * @throws AppError invalid_request
  */
-export function normalizePolicy<T extends ProjectPolicy>(request: T): T {
-  const { network } = request;
-  if (!network) return request;
-  assertNetwork(network, "/network");
-  if (toGuestNetwork(network).network !== undefined) return request;
-  if (!network.allow_out?.length) return { ...request, network: null };
-  // The operator would take such rules for an allow list.
-  throw invalidField(
-    "/network/allow_out",
-    "has no effect unless internet access is off or something is denied",
-  );
+export function normalizePolicy<T extends ChangeProjectRequest>(
+  request: T,
+  present: ProjectPolicy = {},
+): T {
+  if (!request.network) return request;
+  const before = { cube_network_config: present.network ?? undefined };
+  const network = changeSingleSet(before, extendAllowList(before, request.network), "/network");
+  return { ...request, network: toGuestNetwork(network).network === undefined ? null : network };
 }
 
 /** @throws AppError driver_unsupported */

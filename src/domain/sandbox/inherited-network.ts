@@ -1,15 +1,26 @@
 /**
- * Gives a sandbox other network rules than those of its template. The role `write` replaces the
- * rules. The role `use` can only narrow them: the rules that it did not choose stay in the request
+ * Decides which network rules of a sandbox a caller may change. The role `write` may change all of
+ * them. The role `use` can only narrow them: the rules that it did not choose stay in the request
  * as `inherited_network`, which forks, snapshots and commits copy.
  */
 import type { Caller } from "../access/roles.ts";
 import { AppError } from "../base/errors.ts";
+import { withoutFields, withoutUndefined } from "../base/fields.ts";
+import type { NetworkChange } from "../base/network-schema.ts";
 import { isWithin, isWithinAny, parseNetwork, parseNetworks } from "../base/networks.ts";
 import { isDomain } from "../guest/network/host-pattern.ts";
 import {
+  type NetworkRules,
+  applyNetworkChange,
+  assertNetworkChange,
+  extendAllowList,
+  findMissingRules,
+  withNetworkChange,
+} from "../guest/egress/network-change.ts";
+import {
   ALL_TRAFFIC,
   MAX_INHERITED_NETWORKS,
+  isClosed,
   toGuestNetwork,
   type NetworkConfig,
 } from "../guest/egress/network-rules.ts";
@@ -18,35 +29,61 @@ import type { SandboxRequest } from "../records/request-schema.ts";
 const deniesAnything = (config: NetworkConfig | undefined): config is NetworkConfig =>
   toGuestNetwork(config).network !== undefined;
 
+const toKey = (config: NetworkConfig | undefined): string => JSON.stringify(config);
+
 /** Whether the rules certainly deny all that an entry of `allow_out` names. */
 function deniesAll(config: NetworkConfig, wanted: string): boolean {
   const { allowOut = [], denyOut = [] } = toGuestNetwork(config).network ?? {};
-  const isClosed = denyOut.includes(ALL_TRAFFIC);
+  const deniesRest = denyOut.includes(ALL_TRAFFIC);
   const network = parseNetwork(wanted);
   // The addresses of domains are not known here.
-  if (network === undefined || allowOut.some(isDomain)) return isClosed && allowOut.length === 0;
+  if (network === undefined || allowOut.some(isDomain)) return deniesRest && allowOut.length === 0;
   const isPartlyAllowed = parseNetworks(allowOut).some(
     (one) => isWithin(one, network) || isWithin(network, one),
   );
-  return !isPartlyAllowed && (isClosed || isWithinAny(network, parseNetworks(denyOut)));
+  return !isPartlyAllowed && (deniesRest || isWithinAny(network, parseNetworks(denyOut)));
 }
 
-function narrow(spec: SandboxRequest, network: NetworkConfig, actor: string): SandboxRequest {
+/** Splits the rules into the sets that bind the role `use`, and the set that this role has chosen. */
+function splitRules(spec: SandboxRequest): { binding: NetworkConfig[]; chosen?: NetworkConfig } {
   const { inherited_network: earlier = [], cube_network_config: last } = spec;
-  const all = spec.network_narrowed === true ? earlier : [...earlier, last].filter(deniesAnything);
-  const inherited = [...new Map(all.map((one) => [JSON.stringify(one), one])).values()];
-  const denied = network.allow_out?.find((rule) => inherited.some((one) => deniesAll(one, rule)));
-  if (denied !== undefined || inherited.length > MAX_INHERITED_NETWORKS) {
-    const what =
-      denied === undefined
-        ? `the template has ${inherited.length} sets of network rules, and ${actor} cannot add another`
-        : `the template's network rules deny ${denied}, and ${actor} can only narrow them`;
-    throw new AppError("forbidden", `${what}: replacing them needs the role write`, {
+  if (spec.network_narrowed !== true) return { binding: [...earlier, last].filter(deniesAnything) };
+  return { binding: earlier, chosen: toKey(last) === toKey(earlier.at(-1)) ? undefined : last };
+}
+
+function narrow(
+  spec: SandboxRequest,
+  change: NetworkChange,
+  actor: string,
+  options: ChangeOptions,
+) {
+  const refuse = (what: string) =>
+    new AppError("forbidden", `${what}: lifting them needs the role write`, {
       meta: { role_needed: "write" },
     });
+  const { binding, chosen = {} } = splitRules(spec);
+  const denied = change.allow_out?.find((rule) => binding.some((set) => deniesAll(set, rule)));
+  if (denied !== undefined)
+    throw refuse(`the template's network rules deny ${denied}, and ${actor} can only narrow them`);
+  const notChosen = findMissingRules([chosen], change.remove ?? []);
+  if (findMissingRules(binding, notChosen).length < notChosen.length)
+    throw refuse(`${actor} cannot remove the template's network rules`);
+  const { cube_network_config: network, inherited_network: added } = applyNetworkChange(
+    { cube_network_config: chosen },
+    options.extendsAllowList ? extendAllowList({ cube_network_config: chosen }, change) : change,
+    options.parent,
+  );
+  const inherited = [...new Map([...added, ...binding].map((set) => [toKey(set), set])).values()];
+  if (inherited.length > MAX_INHERITED_NETWORKS) {
+    const what = `the template has ${binding.length} sets of network rules`;
+    throw refuse(`${what}, and ${actor} cannot add another`);
   }
+  // A domain is valid only in a set that denies everything else.
+  const allow_out = network.allow_out?.filter((rule) => isClosed(network) || !isDomain(rule));
   // Rules that deny nothing leave the template's, and the sandbox shows those.
-  const own = deniesAnything(network) ? network : (inherited.at(-1) ?? network);
+  const own = deniesAnything(network)
+    ? withoutUndefined({ ...network, allow_out })
+    : (inherited.at(-1) ?? network);
   return {
     ...spec,
     cube_network_config: own,
@@ -55,18 +92,46 @@ function narrow(spec: SandboxRequest, network: NetworkConfig, actor: string): Sa
   };
 }
 
+export interface ChangeOptions {
+  /** A lone `allow_out` extends the allow list, or begins one. Otherwise it only adds exceptions. */
+  readonly extendsAllowList?: boolean;
+  /** For the role `write`, `replace` returns to these rules, instead of to none. */
+  readonly base?: NetworkRules | undefined;
+  /** Pointer to the change in its request. */
+  readonly parent?: string;
+}
+
+function changeAll(
+  spec: SandboxRequest,
+  change: NetworkChange,
+  options: ChangeOptions,
+): SandboxRequest {
+  const { base, extendsAllowList, parent } = options;
+  if (change.replace === true && base !== undefined) {
+    const { cube_network_config, inherited_network } = base;
+    const reset = { ...spec, cube_network_config, inherited_network };
+    return changeAll(reset, { ...change, replace: false }, options);
+  }
+  const wanted = extendsAllowList ? extendAllowList(spec, change) : change;
+  return withNetworkChange(withoutFields(spec, "network_narrowed"), wanted, parent);
+}
+
 /**
  * @param spec the request of a running sandbox
- * @throws AppError forbidden when `allow_out` names what the caller cannot allow
+ * @throws AppError invalid_request; forbidden when the change names what the caller cannot lift
  */
 export function withChangedNetwork(
   spec: SandboxRequest,
-  network: NetworkConfig,
+  change: NetworkChange,
   caller: Caller | undefined,
+  options: ChangeOptions = {},
 ): SandboxRequest {
-  if (caller?.role === "use") return narrow(spec, network, caller.actor);
-  const { inherited_network: _inherited, network_narrowed: _narrowed, ...rest } = spec;
-  return { ...rest, cube_network_config: network };
+  const changed: SandboxRequest =
+    caller?.role === "use"
+      ? narrow(spec, change, caller.actor, options)
+      : changeAll(spec, change, options);
+  assertNetworkChange(change, options.parent, changed);
+  return changed;
 }
 
 /**
@@ -76,9 +141,9 @@ export function withChangedNetwork(
  */
 export function withStartNetwork(
   template: SandboxRequest,
-  network: NetworkConfig | undefined,
+  change: NetworkChange | undefined,
   caller: Caller | undefined,
 ): SandboxRequest {
-  const { network_narrowed: _narrowed, ...spec } = template;
-  return network === undefined ? spec : withChangedNetwork(spec, network, caller);
+  const spec = withoutFields(template, "network_narrowed");
+  return change ? withChangedNetwork(spec, change, caller, { parent: "/network" }) : spec;
 }

@@ -28,6 +28,7 @@ export interface MoveNeeds {
   readonly hasRestartPolicy?: boolean;
   /** The project has a policy, or is suspended. */
   readonly isRestricted?: boolean;
+  readonly hidesLocalhost?: boolean | undefined;
   /** The labels that the sandbox's start has asked for. */
   readonly labels: Readonly<Record<string, string>>;
   /** The nodes that its template is limited to; empty for all. */
@@ -77,6 +78,8 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   if (isTooOld(node)) return new AppError("upgrade_incomplete", tooOldText(`node ${node.node_id}`));
   if (needs.isRestricted === true && !enforcesRestrictions(node))
     return obstacle("upgrade_incomplete", UNENFORCED_REASON);
+  if (needs.hidesLocalhost === true && node.features?.includes("hidden_localhost") !== true)
+    return obstacle("upgrade_incomplete", "runs a release that would expose the guest's loopback");
   return node.drained && needs.isWanted !== true
     ? obstacle("no_capacity", "is drained")
     : undefined;

@@ -6,10 +6,12 @@
 import { z } from "zod";
 import { readOwner } from "../access/owner-labels.ts";
 import type { Caller } from "../access/roles.ts";
+import { AppError } from "../base/errors.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
+import type { NetworkChange } from "../base/network-schema.ts";
 import { type NetworkConfig, toGuestNetwork } from "../guest/egress/network-rules.ts";
 import type { SandboxRequest } from "../records/request-schema.ts";
-import { withChangedNetwork, withStartNetwork } from "./inherited-network.ts";
+import { type ChangeOptions, withChangedNetwork, withStartNetwork } from "./inherited-network.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
@@ -42,11 +44,12 @@ const withoutSuspension = (spec: SandboxRequest): SandboxRequest =>
 /** Changes a sandbox's own rules, which gives it no way out. @throws as `withChangedNetwork` */
 export const withOwnRules = (
   spec: SandboxRequest,
-  rules: NetworkConfig,
+  change: NetworkChange,
   caller: Caller | undefined,
+  options?: ChangeOptions,
 ): SandboxRequest =>
   withWayOut(
-    withChangedNetwork(withoutSuspension(spec), rules, caller),
+    withChangedNetwork(withoutSuspension(spec), change, caller, options),
     findSuspendedRules(spec) === undefined,
   );
 
@@ -90,6 +93,19 @@ export function withStartAccess(
     request;
   if (default_network === undefined) return spec;
   return withWayOut({ ...spec, default_network }, default_network);
+}
+
+/** Applies `hide_localhost`. The role `use` cannot expose what a snapshot or template hides. */
+export function withHiddenLocalhost(
+  template: SandboxRequest,
+  { hide_localhost }: Pick<RunSandboxRequest, "hide_localhost">,
+  caller: Caller | undefined,
+): SandboxRequest {
+  if (hide_localhost === true) return { ...template, hide_localhost };
+  if (hide_localhost === undefined || template.hide_localhost !== true) return template;
+  if (caller?.role !== "use") return withoutFields(template, "hide_localhost");
+  const text = "the template hides the guest's loopback: exposing it needs the role write";
+  throw new AppError("forbidden", text, { meta: { role_needed: "write" } });
 }
 
 /** Reports whether a sandbox's networks decide about its way out. */

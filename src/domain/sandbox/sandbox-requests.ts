@@ -4,7 +4,7 @@ import { managingClientSchema } from "../access/managing-client.ts";
 import { mountRequestsSchema } from "../guest/volumes/mount.ts";
 import { withoutFields, withoutUndefined } from "../base/fields.ts";
 import { platformSchema } from "../base/platform-schema.ts";
-import { egressSchema } from "../guest/egress/egress.ts";
+import { startEgressSchema } from "../guest/egress/egress.ts";
 import { guestOptionsSchema } from "../guest/agent/guest-options.ts";
 import { healthLogSchema } from "../guest/commands/health-check.ts";
 import { graceSchema, mainRequestSchema, toMainCommand } from "../guest/commands/main-command.ts";
@@ -24,7 +24,7 @@ import { sandboxLimitsSchema } from "../guest/resources/sandbox-limits.ts";
 import { volumeMountsSchema, volumeNameSchema } from "../guest/volumes/volume.ts";
 import { nodeLabelsSchema } from "../node/node-labels.ts";
 import { stringMapSchema } from "../base/schema-fields.ts";
-import { networkConfigSchema } from "../base/network-schema.ts";
+import { networkChangeSchema } from "../base/network-schema.ts";
 
 export const pauseSandboxSchema = z.strictObject({ mode: pauseModeSchema.optional() });
 export type PauseSandboxRequest = z.infer<typeof pauseSandboxSchema>;
@@ -125,14 +125,15 @@ export const runSandboxSchema = z.strictObject({
   env: environmentSchema
     .optional()
     .describe("environment variables of commands in the sandbox, added to those of the template"),
-  network: networkConfigSchema
+  network: networkChangeSchema
+    .optional()
+    .describe("changes of the template's network rules; the role `use` can only add restrictions"),
+  egress: startEgressSchema
     .optional()
     .describe(
-      "network rules that replace the template's rules; the role `use` can only add restrictions",
+      "secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests, besides " +
+        "those of its snapshot",
     ),
-  egress: egressSchema
-    .optional()
-    .describe("secrets, HTTP rules and an upstream proxy for the sandbox's outgoing requests"),
   public_ports: publicPorts.optional(),
   ...portFields,
   ports: publishedPortsSchema.optional(),

@@ -131,6 +131,13 @@ export const portFields = {
     .refine((ports) => !ports.includes(ENVD_PORT), `must not have envd's port ${ENVD_PORT}`)
     .optional()
     .describe("ports that speak HTTPS; their certificates are not checked"),
+  hide_localhost: z
+    .boolean()
+    .optional()
+    .describe(
+      "the gateway does not reach servers that listen only on the guest's loopback; forks, " +
+        "snapshots and commits keep this",
+    ),
 };
 
 export const sandboxSchema = z.looseObject({

@@ -1,11 +1,11 @@
 /** Starts, changes and deletes this node's sandboxes, and lists those of all nodes. */
 import type { EgressChange } from "../guest/egress/egress-change.ts";
-import type { EgressRules, LoggedRequest } from "../guest/egress/egress.ts";
+import type { EgressRules, EgressUpdate, LoggedRequest } from "../guest/egress/egress.ts";
 import type { CheckedRequest, RequestCheck } from "../guest/egress/egress-proxy.ts";
 import type { RecoveredSandbox, RecoverRequest } from "../sandbox/durable.ts";
 import type { CallContext } from "../access/call-context.ts";
 import type { DriverCapability } from "../guest/driver/capabilities.ts";
-import type { NetworkConfig } from "../guest/egress/network-rules.ts";
+import type { NetworkChange } from "../base/network-schema.ts";
 import type { SandboxStats } from "../guest/resources/sandbox-stats.ts";
 import type { ResizeSandboxRequest } from "../sandbox/guest-size.ts";
 import type { SandboxSummary } from "../sandbox/inventory.ts";
@@ -24,6 +24,12 @@ import type {
 } from "../sandbox/sandbox-requests.ts";
 import type { SandboxInfo, SandboxTimeoutRequest } from "../sandbox/sandbox.ts";
 
+/**
+ * With `e2b`, a lone allow list denies nothing, a removal of all network rules keeps those of the
+ * template, and new HTTP rules take the place of all rules that set headers.
+ */
+export type RuleDialect = "e2b";
+
 /** What a dialect needs from a start, besides what its client has requested. */
 export interface StartOptions {
   /** What the node's driver must be able to do. */
@@ -36,6 +42,7 @@ export interface StartOptions {
   readonly withTokens?: boolean;
   /** The sandbox's node calls its listeners of `onMonitoredStart`. */
   readonly isMonitored?: boolean;
+  readonly dialect?: RuleDialect;
 }
 
 /** A sandbox after a change of its HTTP rules or its proxy. */
@@ -140,17 +147,29 @@ export interface SandboxService {
   /** Changes when the sandbox ends. @throws AppError sandbox_not_found, wrong_status */
   setTimeout(id: string, request: SandboxTimeoutRequest): Promise<SandboxInfo>;
   /**
-   * Replaces the rules for what a running sandbox may reach.
+   * Changes the rules for what a running sandbox may reach. A request without any field removes
+   * the rules.
    * @throws AppError invalid_request, sandbox_not_found, wrong_status, sandbox_unavailable,
    *   driver_unsupported
    */
-  setNetwork(id: string, network: NetworkConfig, context: CallContext): Promise<SandboxInfo>;
+  setNetwork(
+    id: string,
+    change: NetworkChange,
+    context: CallContext,
+    dialect?: RuleDialect,
+  ): Promise<SandboxInfo>;
   /**
-   * Replaces the HTTP rules and the upstream proxy of a running sandbox.
+   * Adds to the HTTP rules of a running sandbox, or sets its upstream proxy. An empty list removes
+   * the rules, and a request without any field also the proxy.
    * @throws AppError secret_not_found, forbidden, driver_unsupported
    */
-  setEgress(id: string, rules: EgressRules, context: CallContext): Promise<ChangedEgress>;
-  /** Like `setEgress`, but keeps what the change does not name. */
+  setEgress(
+    id: string,
+    update: EgressUpdate,
+    context: CallContext,
+    dialect?: RuleDialect,
+  ): Promise<ChangedEgress>;
+  /** Like `setEgress`, for single rules. */
   changeEgress(id: string, change: EgressChange, context: CallContext): Promise<ChangedEgress>;
   /** Says whether a request of the sandbox would pass. @throws AppError driver_unsupported */
   checkRequest(id: string, request: CheckedRequest): Promise<RequestCheck>;

@@ -6,7 +6,9 @@ import { parseSizeBytes, storedSize } from "../records/artifact.ts";
 import { labelProblems } from "../base/labels.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, environmentProblems } from "../base/request-rules.ts";
 import { DEFAULT_COPIES, type CreateFromImageRequest } from "../records/request-schema.ts";
+import { closeAllowList } from "../guest/egress/network-change.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
+import { securityProblems } from "./ignored-settings.ts";
 import { assertNoProblems } from "../base/field-problems.ts";
 
 /**
@@ -15,7 +17,8 @@ import { assertNoProblems } from "../base/field-problems.ts";
  * @throws AppError invalid_request naming every invalid field
  */
 export function normalizeFromImage(request: CreateFromImageRequest): CreateFromImageRequest {
-  const problems = networkProblems(request.cube_network_config);
+  const network = closeAllowList(request.cube_network_config);
+  const problems = networkProblems(network);
   const writable = parseSizeBytes(request.writable_layer_size);
   if (writable === undefined) {
     problems.push({
@@ -46,6 +49,7 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
   }
   problems.push(
     ...environmentProblems(request.container_overrides?.envs, "/container_overrides/envs"),
+    ...securityProblems(request.container_overrides?.security_context, "/container_overrides"),
     ...labelProblems(request.labels),
   );
   const { on_demand, copies, ...others } = request;
@@ -55,6 +59,7 @@ export function normalizeFromImage(request: CreateFromImageRequest): CreateFromI
   return {
     ...rest,
     ...storedSizes(rest),
+    ...(network && { cube_network_config: network }),
     instance_type: request.instance_type?.trim() || "cubebox",
     network_type: request.network_type?.trim() || "tap",
     exposed_ports: [...new Set(request.exposed_ports ?? [])].sort((a, b) => a - b),

@@ -9,7 +9,9 @@ import { AppError, type FieldProblem } from "../base/errors.ts";
 import { newTemplateId, parseTemplateId } from "../base/ids.ts";
 import { labelProblems } from "../base/labels.ts";
 import { templateEgressProblems } from "../guest/egress/egress.ts";
+import { closeAllowList } from "../guest/egress/network-change.ts";
 import { networkProblems } from "../guest/egress/network-rules.ts";
+import { ignoredSettingProblems } from "./ignored-settings.ts";
 import { parseCpuMillis, parseMemoryMib } from "./normalize.ts";
 import type { Random } from "../base/effects.ts";
 import { CPU_DETAIL, MEMORY_DETAIL, environmentProblems } from "../base/request-rules.ts";
@@ -44,10 +46,12 @@ export function prepareRequest(request: CreateTemplateRequest, random: Random): 
   const { display_name = "", request_id, preferred_node_id, distribution_scope, ...rest } = request;
   const template_id = chooseTemplateId(request, random);
   const artifact_id = findArtifactId(request);
+  const network = closeAllowList(request.cube_network_config);
   assertNoProblems([
-    ...networkProblems(request.cube_network_config),
+    ...networkProblems(network),
     ...containerProblems(request),
     ...templateEgressProblems(request),
+    ...ignoredSettingProblems(request),
     ...labelProblems(request.labels),
     ...(artifact_id === "" ? [NO_ARTIFACT] : []),
   ]);
@@ -66,6 +70,7 @@ export function prepareRequest(request: CreateTemplateRequest, random: Random): 
     scope: distribution_scope ?? [],
     request: {
       ...rest,
+      ...(network && { cube_network_config: network }),
       template_id,
       instance_type: request.instance_type?.trim() || "cubebox",
       ...(request.containers === undefined

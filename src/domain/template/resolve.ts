@@ -2,6 +2,7 @@
  * Chooses the replica that a sandbox starts from and merges its request. Pure, and computed from
  * what this node knows: when its facts about a peer are outdated, that peer's health says so.
  */
+import { closeAllowList, withNetworkChange } from "../guest/egress/network-change.ts";
 import {
   type WithArchitectures,
   getArchitecture,
@@ -210,9 +211,10 @@ export function mergeRequest(request: SandboxRequest, template: SandboxRequest):
     { length: count },
     (_, index) => wanted[index] ?? own.containers?.[index] ?? null,
   );
+  const { cube_network_config: network, ...others } = request;
+  const merged = { ...own, ...others };
   return {
-    ...own,
-    ...request,
+    ...(network ? withNetworkChange(merged, closeAllowList(network)) : merged),
     annotations: { ...own.annotations, ...request.annotations },
     labels: { ...own.labels, ...request.labels },
     volumes: [...(request.volumes ?? []), ...(own.volumes ?? [])],

@@ -144,7 +144,10 @@ function registerForms(app: Hono<UiEnv>, ui: Ui): void {
       };
     },
     async submit(request, context, c) {
-      const { name } = await services.projects.change(c.req.param("name") ?? "", request, context);
+      // The form has shown all rules.
+      const network = request.network && { ...request.network, replace: true };
+      const settings = network ? { ...request, network } : request;
+      const { name } = await services.projects.change(c.req.param("name") ?? "", settings, context);
       return withNotice(projectPath(name), "project-saved");
     },
   });

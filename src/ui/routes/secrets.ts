@@ -138,7 +138,8 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
       };
     },
     async submit(request, _context, c) {
-      const secret = await services.secrets.update(c.req.param("name") ?? "", request);
+      const whole = { ...request, replace_rules: true };
+      const secret = await services.secrets.update(c.req.param("name") ?? "", whole);
       return withNotice(secretPath(secret), "secret-rules");
     },
   });

@@ -528,7 +528,11 @@ describe("artifact, sandbox, node, resolve", () => {
     expect((await run(`sandbox network s1 ${rules}`)).out).toBe(
       "sandbox_id: s1\nallow_out: 10.1.0.0/16, example.org\ndeny_out: everything else\n",
     );
-    expect((await run(`sandbox network s1 --open ${rules}`)).err).toContain("give it alone");
+    await run("sandbox network s1 --open --deny-out 10.1.0.1");
+    expect(fixture.service.calls.at(-1)?.argument).toEqual({
+      id: "s1",
+      network: { replace: true, deny_out: ["10.1.0.1"] },
+    });
     expect((await run("sandbox delete s1 sb-1")).out).toContain("sandbox deleted: sb-1\n");
     expect(JSON.parse((await run("sandbox list --json")).out)).toEqual({ items: [] });
   });

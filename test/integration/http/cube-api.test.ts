@@ -287,7 +287,7 @@ describe("a rebuild", () => {
     const all = await send(`POST /templates/${TPL}`);
     expect([all.status, all.body]).toEqual([202, { jobID: "job-2", ...job }]);
     expect(lastCall()).toMatchObject({ name: "redoTemplate", argument: { id: TPL } });
-    const body = { distribution_scope: ["node-a"], failed_only: true, wait: true, other: { a: 1 } };
+    const body = { distribution_scope: ["node-a"], failed_only: true, wait: true };
     expect((await send("POST /templates/web", body)).status).toBe(202);
     expect(lastCall()?.argument).toEqual({
       id: TPL,
@@ -299,6 +299,7 @@ describe("a rebuild", () => {
   });
   it("refuses what it cannot read, and a Dockerfile", async () => {
     expect((await send("POST /templates/web", { nodes: "a" })).status).toBe(400);
+    expect((await send("POST /templates/web", { allowInternetAccess: false })).status).toBe(400);
     expect((await send("POST /templates/web", { dockerfile: "FROM a" })).status).toBe(400);
     expect((await send("POST /templates/tpl-9", {})).status).toBe(404);
     expect(fixture.service.calls).toEqual([]);

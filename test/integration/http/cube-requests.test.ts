@@ -42,7 +42,7 @@ describe("a request for a template of an image", () => {
         dns_config: { servers: ["10.0.0.1"], searches: null },
         security_context: { run_as_user: 0 },
         volume_mounts: [{ name: "data", container_path: "/data", readonly: true }],
-        r_limit: { no_file: 0, no_proc: 10 },
+        r_limit: { no_file: 0, no_proc: 0 },
         probe: {
           probe_handler: { http_get: { path: "/health", port: 49_983, host: "", scheme: "HTTP" } },
           timeout_ms: 0,
@@ -130,6 +130,10 @@ describe("a request for a template of an image", () => {
     ["requestID is required", { requestID: " " }],
     ["source_image_ref", { source_image_ref: "" }],
     ["writable_layer_size", { writable_layer_size: null }],
+    ["cube_network_config.allowDns", { cube_network_config: { allowDns: false } }],
+    ["allowPublicTraffic", { cube_network_config: { allowPublicTraffic: false } }],
+    ["belongs into cube_network_config", { allow_internet_access: false }],
+    ["r_limit.no_proc", { container_overrides: { r_limit: { no_proc: 10 } } }],
     ["cube_network_config.rules", { cube_network_config: { rules: [{ name: "a" }] } }],
     [
       "probe.probe_handler.exec",

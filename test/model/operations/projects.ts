@@ -49,7 +49,8 @@ const changePolicy: Operation = {
       max_network_bytes_per_s: 2 ** 30,
     };
     const policy = dice.pick([undefined, { network }, ceilings, { network, ...ceilings }]);
-    const body = { network: null, max_disk_iops: null, max_network_bytes_per_s: null, ...policy };
+    const rules = policy && "network" in policy ? { ...network, replace: true } : null;
+    const body = { max_disk_iops: null, max_network_bytes_per_s: null, ...policy, network: rules };
     return {
       detail: `${name} ${JSON.stringify(body)}`,
       async run({ cluster, model }) {

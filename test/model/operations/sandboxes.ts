@@ -229,11 +229,7 @@ const setNetwork = onSandbox({
     return {
       body: { [isSdkRoute(route) ? "denyOut" : "deny_out"]: [denied] },
       refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
-      apply(sandbox) {
-        sandbox.deniedNetwork = denied;
-        // E2B's request replaces the HTTP rules too.
-        if (isSdkRoute(route)) delete sandbox.usesSecret;
-      },
+      apply: (sandbox) => (sandbox.deniedNetwork = denied),
     };
   },
 });

@@ -85,6 +85,7 @@ const addRule = onSandbox({
         params: [id],
         body: {
           rules: [{ action: "allow", host, headers: { authorization: `\${secrets.${SECRET}}` } }],
+          replace: true,
         },
       }),
     apply: (sandbox) => (sandbox.usesSecret = "allowed"),

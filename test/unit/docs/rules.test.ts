@@ -7,13 +7,14 @@ import { httpRuleOption } from "../../../src/daemon/cli/sandboxes/sandbox-egress
 import {
   type NetworkFlags,
   addNetworkFlags,
-  toNetworkConfig,
+  toNetworkChange,
 } from "../../../src/daemon/cli/sandboxes/sandbox-network.ts";
 import { loadConfig } from "../../../src/daemon/host/config.ts";
 import { createAddressCheck } from "../../../src/daemon/proxy/address-rules.ts";
 import { findRule } from "../../../src/daemon/proxy/http-rules.ts";
 import {
   type HttpRule,
+  closeAllowList,
   egressSchema,
   httpRuleProblems,
   isAppError,
@@ -48,7 +49,7 @@ function parseOptions(line: string) {
   const words = [...line.matchAll(/'([^']*)'|[^\s\\]+/g)].map(([word, quoted]) => quoted ?? word);
   const command = addNetworkFlags(new Command().exitOverride()).addOption(httpRuleOption());
   const flags = command.parse(words, { from: "user" }).opts<NetworkFlags & { http?: HttpRule[] }>();
-  return { network: toNetworkConfig(flags), egress: { rules: flags.http } };
+  return { network: closeAllowList(toNetworkChange(flags)), egress: { rules: flags.http } };
 }
 
 function acceptsDestination(list: string, entry: string): boolean {

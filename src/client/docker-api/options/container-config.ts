@@ -125,6 +125,9 @@ export type ContainerConfig = z.infer<typeof containerConfigSchema>;
 export const MEANINGLESS =
   /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode)$/i;
 
+/** Only below these folders does a masked or read-only path protect nothing but the kernel. */
+const isOwnPath = (path: unknown): boolean => !/^\/(proc|sys)(\/|$)/.test(String(path));
+
 /** Clients send most fields, with values that mean nothing. */
 export const isSet = (value: unknown): boolean =>
   typeof value === "object" && value !== null
@@ -190,6 +193,12 @@ export function checkOptions(config: ContainerConfig): string[] {
   ].map(([name, value]) => {
     if (!MEANINGLESS.test(name) || String(value).startsWith("container:"))
       throw unsupported(`the option ${name}`);
+    const path = /Paths$/i.test(name) ? [value].flat().find(isOwnPath) : undefined;
+    if (path !== undefined)
+      throw new DockerError(
+        400,
+        `${unsupported(`the path ${JSON.stringify(path)} in ${name}`).message}: mount it read-only, or leave it out of the container`,
+      );
     return `${name} has no effect: the container is a VM with its own kernel`;
   });
   const device = findRefusedDevice(host.Devices);

@@ -1,20 +1,20 @@
 /** The options that set a project's network rules and rate ceilings, and `project policy`, which shows them. */
 import type { Command } from "commander";
-import { AppError, formatLimits, formatNetworkRules, toCeilings } from "../../../domain/core.ts";
-import type { ProjectPolicy } from "../../../domain/index.ts";
-import { collect, withJson, type CliContext } from "../kit/context.ts";
+import { formatLimits, formatNetworkRules, toCeilings } from "../../../domain/core.ts";
+import type { ChangeProjectRequest, ProjectPolicy } from "../../../domain/index.ts";
+import { withJson, type CliContext } from "../kit/context.ts";
 import { positive } from "../kit/create-options.ts";
 import { orWord } from "../kit/quantities.ts";
 import { json, lines } from "../kit/table.ts";
 import { bytesPerSecond } from "../sandboxes/sandbox-limits.ts";
-import { toNetworkConfig, type NetworkFlags } from "../sandboxes/sandbox-network.ts";
+import { addRuleFlags, toNetworkChange, type NetworkFlags } from "../sandboxes/sandbox-network.ts";
 
 const NONE = "none";
 type Ceiling = number | typeof NONE | undefined;
 
 export interface PolicyFlags extends Pick<
   NetworkFlags,
-  "allowOut" | "denyOut" | "allowInternetAccess"
+  "allowOut" | "denyOut" | "allowInternetAccess" | "removeRule"
 > {
   readonly openNetwork?: boolean;
   readonly maxDiskRate?: Ceiling;
@@ -23,15 +23,8 @@ export interface PolicyFlags extends Pick<
 }
 
 export const withPolicyOptions = (command: Command): Command =>
-  command
-    .option(
-      "--allow-out <rule>",
-      "address, network or domain that its rules allow (repeat); new rules replace all earlier rules",
-      collect,
-    )
-    .option("--deny-out <rule>", "address or network that no guest may reach (repeat)", collect)
-    .option("--no-allow-internet-access", "deny everything that --allow-out does not name")
-    .option("--open-network", "have no network rules")
+  addRuleFlags(command)
+    .option("--open-network", "first remove all network rules")
     .option(
       "--max-disk-rate <size>",
       "most bytes that each guest reads and writes in a second: 20MiB, or none; a bare number is bytes",
@@ -50,12 +43,11 @@ export const withPolicyOptions = (command: Command): Command =>
 
 const toField = (ceiling: Ceiling) => (ceiling === NONE ? null : ceiling);
 
-export function toPolicyRequest(flags: PolicyFlags): ProjectPolicy {
-  const rules = toNetworkConfig(flags);
-  if (rules !== undefined && flags.openNetwork === true)
-    throw new AppError("invalid_request", "--open-network removes all rules: give no rule with it");
+export function toPolicyRequest(
+  flags: PolicyFlags,
+): Pick<ChangeProjectRequest, keyof ProjectPolicy> {
   return {
-    network: flags.openNetwork === true ? null : rules,
+    network: toNetworkChange({ ...flags, open: flags.openNetwork }),
     max_disk_bytes_per_s: toField(flags.maxDiskRate),
     max_disk_iops: toField(flags.maxDiskIops),
     max_network_bytes_per_s: toField(flags.maxNetworkRate),

@@ -185,9 +185,11 @@ function toNetworkConfig(request: OldRequest): Pick<SandboxRequest, "cube_networ
   const config = request.cube_network_config ?? request.cubevs_context;
   if (!config) return {};
   const { allowInternetAccess, allowOut, denyOut } = config;
+  // At CubeSandbox a lone allow list denies nothing, and the template must stay as it was.
+  const isLone = (allowOut?.length ?? 0) > 0 && (denyOut?.length ?? 0) === 0;
   return {
     cube_network_config: filled({
-      allow_internet_access: allowInternetAccess,
+      allow_internet_access: allowInternetAccess ?? (isLone || undefined),
       allow_out: allowOut,
       deny_out: denyOut,
     }),
@@ -208,6 +210,7 @@ export function notesOn(request: OldRequest): string[] {
     ...volumes,
     ...WITHOUT_COUNTERPART.filter((name) => isFilled(container[name])),
     ...(network?.rules?.length ? ["rules for single HTTP requests"] : []),
+    ...(network?.["allowPublicTraffic"] === false ? ["allowPublicTraffic"] : []),
     ...(network?.maskRequestHost ? ["maskRequestHost"] : []),
     ...((request.containers ?? []).length > 1 ? ["all containers but the first"] : []),
   ];

@@ -77,7 +77,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   "sandbox fork": SHARED.fork,
   "sandbox timeout": ["@ web 2h", "@ web none"],
   "sandbox resize": ["@ web --cpus 4", "@ web --memory 4g"],
-  "sandbox network": ["@ web", "@ web --no-allow-internet-access --allow-out pypi.org"],
+  "sandbox network": ["@ web", "@ web --allow-out pypi.org", "@ web --open --deny-out 203.0.113.7"],
   "sandbox egress": [
     "@ web --http 'allow GET api.example.com/v1/*' --http 'deny *'",
     "@ web --add-http 'deny api.example.com/v1/billing*'",

@@ -73,6 +73,7 @@ const INPUTS = new Map<string, readonly string[]>(
     secret: ["secret-file"],
     rules: ["http"],
     add_rules: ["add-http"],
+    remove: ["remove-rule"],
     remove_rules: ["remove-http"],
     proxy: ["set-proxy"],
     method: ["check"],

@@ -14,8 +14,10 @@ const RUN: Groups = {
   Files: "mount tmpfs read-only writable-layer-size shm-size disk-sync no-disk-sync",
   "Ports and networks":
     "publish-all publish-here public-ports network network-alias link hostname domainname " +
-    "add-host dns name-server",
-  "Outgoing traffic": "no-allow-internet-access allow-out deny-out http proxy",
+    "add-host dns name-server hide-localhost",
+  "Outgoing traffic":
+    "allow-out deny-out allow-internet-access no-allow-internet-access remove-rule open http " +
+    "proxy clear-http",
   Lifecycle: "restart on-timeout auto-resume sleep-after durable no-durable checkpoint-every",
   Limits: "max-cpus max-memory cpu-limit disk-rate disk-iops network-rate pids-limit ulimit",
   "Placement and labels": "count node node-label id label label-file",
@@ -30,7 +32,7 @@ const TEMPLATE: Groups = {
   Image: `platform writable-layer-size ${LOGIN} registry-password`,
   Network:
     "allow-internet-access no-allow-internet-access allow-out-cidr deny-out-cidr dns " +
-    "network-type with-cube-ca no-with-cube-ca",
+    "open network-type with-cube-ca no-with-cube-ca",
   "Storage and labels":
     "node instance-type on-demand no-on-demand copies expire-after label label-file",
   Request: "sandbox-id request-id",
@@ -42,8 +44,8 @@ const PROJECT: Groups = {
     "max-sandboxes max-memory max-cpus max-disk max-lifetime max-paused max-starts-per-minute " +
     "max-networks",
   "Policy of guests":
-    "allow-out deny-out no-allow-internet-access open-network max-disk-rate max-disk-iops " +
-    "max-network-rate",
+    "allow-out deny-out allow-internet-access no-allow-internet-access remove-rule open-network " +
+    "max-disk-rate max-disk-iops max-network-rate",
   Permissions: "allow-image-path allow-address allow-login",
   "Defaults of sandboxes": "sleep-after durable checkpoint-every",
   Output: "json help",

@@ -15,12 +15,12 @@ import {
   parseSecretUse,
 } from "../../../domain/core.ts";
 import type {
-  EgressRequest,
   EgressRules,
   HttpRule,
   LoggedRequest,
   RequestDecision,
   SandboxInfo,
+  StartEgress,
 } from "../../../domain/index.ts";
 import { type CliContext, collect, withJson } from "../kit/context.ts";
 import { json, lines, table } from "../kit/table.ts";
@@ -29,6 +29,7 @@ export interface EgressFlags {
   secret?: string[];
   http?: HttpRule[];
   proxy?: string;
+  clearHttp?: true;
 }
 
 /** The daemon checks rules too, but a mistake should show before a pull. */
@@ -63,13 +64,19 @@ export const addEgressFlags = (command: Command): Command =>
     .option("--proxy <url>", "HTTP or SOCKS5 proxy for its TCP connections");
 
 /** Undefined without any of the options. */
-export const toEgress = ({ secret, http, proxy }: EgressFlags): EgressRequest | undefined =>
-  (secret ?? http ?? proxy) === undefined
+export const toEgress = ({
+  secret,
+  http,
+  proxy,
+  clearHttp,
+}: EgressFlags): StartEgress | undefined =>
+  (secret ?? http ?? proxy ?? clearHttp) === undefined
     ? undefined
     : {
         secrets: secret?.map(parseSecretUse),
         rules: http,
         proxy: proxy === undefined ? undefined : { url: proxy },
+        replace: clearHttp,
       };
 
 export function egressRows({ egress }: SandboxInfo): [string, string][] {
@@ -123,7 +130,7 @@ export function reportRemoved(io: CliIo, { rules = [], proxy }: EgressRules): vo
 /** Undefined if the flags change nothing. */
 function sendChange(client: Client, id: string, flags: ChangeFlags) {
   const params = { id };
-  const whole = toEgress(flags) ?? (flags.clear && {});
+  const whole = toEgress({ ...flags, clearHttp: flags.clear });
   if (whole !== undefined)
     return client.call("PUT /v1/sandboxes/{id}/egress", { params, body: whole });
   const { addHttp, removeHttp, setProxy, removeProxy } = flags;
@@ -189,20 +196,20 @@ async function showCheck(
   if (!check.allowed) throw new ExitCode(1);
 }
 
-const REPLACING = ["http", "proxy", "clear"];
+const LIST_OPTIONS = ["http", "proxy", "clear"];
 const changeOption = (flags: string, description: string): Option =>
-  new Option(flags, description).conflicts([...REPLACING, "check"]);
+  new Option(flags, description).conflicts([...LIST_OPTIONS, "check"]);
 
 export function registerEgress(group: Command, context: CliContext): void {
   const { io } = context;
   addEgressFlags(withJson(group.command("egress")))
     .summary("show, check or change a sandbox's HTTP rules and its proxy")
     .description(
-      "show, check or change a sandbox's HTTP rules and its proxy; --http and --proxy each replace all rules and the proxy",
+      "show, check or change a sandbox's HTTP rules and its proxy; --http puts its rules before the present rules",
     )
     .argument("<sandbox>", "sandbox id or name")
     .argument("[url]", "for --check")
-    .option("--clear", "remove the rules and the proxy")
+    .option("--clear", "first remove the rules and the proxy")
     .addOption(
       changeOption("--add-http <rule>", "add a rule, and keep the rest (repeat)").argParser(
         addedRuleFlag,
@@ -222,7 +229,7 @@ export function registerEgress(group: Command, context: CliContext): void {
       new Option(
         "--check <method>",
         "as --check METHOD URL: name the rule that decides about the request; exit code 1 if it would fail",
-      ).conflicts(REPLACING),
+      ).conflicts(LIST_OPTIONS),
     )
     .action((id: string, url: string | undefined, flags: ChangeFlags, command: Command) => {
       if (flags.check === undefined && url !== undefined)

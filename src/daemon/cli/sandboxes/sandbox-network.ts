@@ -1,8 +1,8 @@
-/** `sandbox network`: shows or replaces the rules for what a running sandbox may reach. */
+/** `sandbox network`: shows or changes the rules for what a running sandbox may reach. */
 import type { Command } from "commander";
 import { parseLink } from "../../../client/sandboxes/link.ts";
 import { AppError, formatNetworkRules, formatNoWayOut } from "../../../domain/core.ts";
-import type { NetworkConfig, SandboxInfo } from "../../../domain/index.ts";
+import type { NetworkChange, SandboxInfo } from "../../../domain/index.ts";
 import { collect, withJson, type CliContext } from "../kit/context.ts";
 import { json, lines } from "../kit/table.ts";
 
@@ -14,30 +14,39 @@ export interface NetworkFlags {
   allowInternetAccess?: boolean;
   allowOut?: string[];
   denyOut?: string[];
+  removeRule?: string[];
+  open?: boolean;
 }
 interface Flags extends NetworkFlags {
-  open?: boolean;
   json?: boolean;
 }
 
-export const addNetworkFlags = (command: Command): Command =>
+/** The options that change the rules of a sandbox or a project. */
+export const addRuleFlags = (command: Command): Command =>
   command
-    .option("--allow-out <rule>", "address, network or domain it may reach (repeat)", collect)
-    .option("--deny-out <rule>", "address or network it may not reach (repeat)", collect)
-    .option("--no-allow-internet-access", "deny everything that --allow-out does not name");
+    .option(
+      "--allow-out <rule>",
+      "address, network or domain that may be reached; without --deny-out, all else is denied (repeat)",
+      collect,
+    )
+    .option("--deny-out <rule>", "address or network to deny as well (repeat)", collect)
+    .option("--allow-internet-access", "lift the denial of everything, and keep other denials")
+    .option("--no-allow-internet-access", "deny everything that --allow-out does not name")
+    .option("--remove-rule <rule>", "allowed or denied entry to remove (repeat)", collect);
+
+export const addNetworkFlags = (command: Command): Command =>
+  addRuleFlags(command).option(
+    "--open",
+    "first remove all network rules; the role use keeps those of the template",
+  );
 
 export function registerNetwork(group: Command, context: CliContext): void {
   addNetworkFlags(withJson(group.command("network")))
-    .description("show what a sandbox may reach, or replace all of its rules")
+    .description("show or change what a sandbox may reach; an option changes only what it names")
     .argument("<sandbox>", "sandbox id")
-    .option("--open", "remove all rules; the role use keeps those of the template")
     .action(async (id: string, flags: Flags, command: Command) =>
       context.withClient(command, async (client) => {
-        const rules = toNetworkConfig(flags);
-        if (rules !== undefined && flags.open === true) {
-          throw new AppError("invalid_request", "--open removes all rules: give it alone");
-        }
-        const body = rules ?? (flags.open === true ? {} : undefined);
+        const body = toNetworkChange(flags);
         const one = await (body === undefined
           ? client.call("GET /v1/sandboxes/{id}", { params: { id } })
           : client.call("PUT /v1/sandboxes/{id}/network", { params: { id }, body }));
@@ -61,19 +70,22 @@ export function toNetworks(flags: NetworkFlags) {
 }
 
 /** Undefined when no flag gives a rule. */
-export function toNetworkConfig(flags: NetworkFlags): NetworkConfig | undefined {
+export function toNetworkChange(flags: NetworkFlags): NetworkChange | undefined {
   if (flags.network?.includes("none") === true) {
-    if (flags.allowOut === undefined) return { allow_internet_access: false };
-    throw new AppError("invalid_request", "--network none allows nothing: leave out --allow-out");
+    const flag = flags.allowOut
+      ? "--allow-out"
+      : flags.allowInternetAccess && "--allow-internet-access";
+    if (!flag) return { allow_internet_access: false };
+    throw new AppError("invalid_request", `--network none allows nothing: leave out ${flag}`);
   }
-  const isClosed = flags.allowInternetAccess === false;
-  const hasRules = isClosed || flags.allowOut !== undefined || flags.denyOut !== undefined;
-  if (!hasRules) return undefined;
-  return {
-    ...(isClosed ? { allow_internet_access: false } : {}),
-    ...(flags.allowOut === undefined ? {} : { allow_out: flags.allowOut }),
-    ...(flags.denyOut === undefined ? {} : { deny_out: flags.denyOut }),
+  const change = {
+    allow_internet_access: flags.allowInternetAccess,
+    allow_out: flags.allowOut,
+    deny_out: flags.denyOut,
+    remove: flags.removeRule,
+    replace: flags.open,
   };
+  return Object.values(change).some((value) => value !== undefined) ? change : undefined;
 }
 
 /** Rows about a sandbox's network; empty without rules. */

@@ -60,7 +60,7 @@ import {
   addNetworkFlags,
   networkRows,
   registerNetwork,
-  toNetworkConfig,
+  toNetworkChange,
   toNetworks,
 } from "./sandbox-network.ts";
 import {
@@ -190,6 +190,7 @@ interface RunFlags
     LifecycleFlags,
     SizeFlags,
     CommandFlags {
+  hideLocalhost?: true;
   idle?: boolean;
   boot?: boolean;
   id?: string;
@@ -235,6 +236,8 @@ export function registerRun(
       addLifecycleFlags(withEnvFile(withLabelFile(addLimitFlags(addSizeFlags(withJson(run)))))),
     ),
   )
+    .option("--hide-localhost", "keep the gateway from servers that listen only on its loopback")
+    .option("--clear-http", "start without the HTTP rules and the proxy of the snapshot")
     .argument("[command...]", "the command and its arguments; the sandbox stops when it ends")
     .option(
       "-n, --count <number>",
@@ -285,9 +288,10 @@ export function registerRun(
             template_id,
             sandbox_id: flags.id,
             env: env === undefined ? undefined : Object.fromEntries(env),
-            network: toNetworkConfig(flags),
+            network: toNetworkChange(flags),
             labels: await readLabels(flags),
             public_ports: flags.publicPorts,
+            hide_localhost: flags.hideLocalhost,
             ...toVolumeFields(
               volumes.map((volume) => ({ ...volume, ...(takesImages && { create: {} }) })),
             ),
@@ -360,6 +364,7 @@ const sandboxText = (one: SandboxInfo): string =>
     ["trace_id", one.trace_id],
     ["ports", portsText(one)],
     ["public_ports", one.public_ports],
+    ["hide_localhost", one.hide_localhost],
     ["volumes", mountsText(one.volumes)],
     ["mounts", mountsText(one.mounts, "share")],
     ...sizeRows(one),

@@ -1,5 +1,5 @@
 /** `secret`: keys that sandboxes use without seeing them. */
-import { type Command, Option } from "commander";
+import type { Command } from "commander";
 import type { Client } from "../../../client/api/client.ts";
 import { plain } from "../../../client/api/plain-text.ts";
 import { AppError, formatHttpRule, parseSecretRule, qualifiedName } from "../../../domain/core.ts";
@@ -84,7 +84,7 @@ async function updateSecret(io: CliIo, client: Client, name: string, flags: Valu
   const mayKeepValue = rules !== undefined && (flags.host ?? flags.file) === undefined;
   const value = await (mayKeepValue ? readOptionalValue(io) : readValue(io, flags));
   const before = rules && (await client.call("GET /v1/secrets/{name}", { params }));
-  const body = { value, hosts: flags.host, rules };
+  const body = { value, hosts: flags.host, rules, replace_rules: flags.clearHttp };
   const secret = await client.call("PUT /v1/secrets/{name}", { params, body });
   const kept = new Set(secret.rules?.map(formatHttpRule));
   reportRemoved(io, { rules: before?.rules?.filter((rule) => !kept.has(formatHttpRule(rule))) });
@@ -156,10 +156,10 @@ export function registerSecrets(program: Command, context: CliContext): void {
   addSetter("update")
     .summary("set a new value, hosts or rules, also for running sandboxes")
     .description(
-      "set a new value, hosts or rules, also for running sandboxes; --http replaces all rules, and needs no value",
+      "set a new value, hosts or rules, also for running sandboxes; --http puts its rules before the present rules, and needs no value",
     )
     .option("--host <host>", "replaces its hosts (repeat)", collect)
-    .addOption(new Option("--clear-http", "remove its rules").conflicts("http"));
+    .option("--clear-http", "first remove its rules");
   withJson(group.command("info"))
     .description("show a secret's hosts and rules, and the sandboxes that use it")
     .argument("<name>")

@@ -37,6 +37,7 @@ export function registerBuild(group: Command, context: CliContext): void {
       collect,
     )
     .option("--ulimit <name=soft[:hard]>", "limit of the steps' commands (repeat)", collectUlimit)
+    .option("--open", "give the template none of the network rules of the template in FROM")
     .option("--target <stage>", "build this stage (default: the last one)")
     .option("--no-cache", "do every step again, even if its result is cached")
     .option("--label <key=value>", "label of the template (repeat for more)", pair)

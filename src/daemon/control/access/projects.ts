@@ -1,4 +1,5 @@
 /** Projects: creates and changes them by quorum, and finds them in this node's catalog. */
+import { isDeepStrictEqual } from "node:util";
 import {
   AppError,
   LIMITS,
@@ -9,6 +10,7 @@ import {
   type ProjectRecord,
   type ProjectService,
   enforcesRestrictions,
+  type ChangeProjectRequest,
   type ProjectPolicy,
   assertDriverEnforces,
   nodeCapabilities,
@@ -71,8 +73,8 @@ export function createProjects(deps: ProjectDeps): Projects {
     const text = `${subject} needs this release on all nodes: upgrade ${behind.join(", ")}`;
     throw new AppError("upgrade_incomplete", text, { meta: { nodes: behind } });
   };
-  const checkPolicy = <T extends ProjectPolicy>(given: T): T => {
-    const request = normalizePolicy(given);
+  const checkPolicy = <T extends ChangeProjectRequest>(given: T, present?: ProjectPolicy): T => {
+    const request = normalizePolicy(given, present);
     const policy = toPolicy(request);
     if (policy === undefined) return request;
     assertEnforced("a project's policy");
@@ -120,12 +122,14 @@ export function createProjects(deps: ProjectDeps): Projects {
     },
     async change(name, request) {
       await read(name);
-      const settings = checkPolicy(request);
-      const written = await records.update(
-        "project",
-        name,
-        (record) => record?.project && { project: { ...record.project, ...settings } },
-      );
+      let proposed: Project | undefined;
+      const written = await records.update("project", name, (record) => {
+        const { project } = record ?? {};
+        // A retried proposal finds its own earlier write, in which a removed rule is missing.
+        if (project === undefined || isDeepStrictEqual(project, proposed)) return undefined;
+        proposed = { ...project, ...checkPolicy(request, project) };
+        return { project: proposed };
+      });
       return written?.project ?? notFound(name);
     },
   };

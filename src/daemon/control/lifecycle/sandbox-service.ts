@@ -2,7 +2,11 @@
 import {
   AppError,
   assertMayWorkIn,
-  assertNetwork,
+  type EgressUpdate,
+  type HttpRule,
+  type RuleDialect,
+  assertNetworkChange,
+  originSnapshotId,
   splitName,
   isAppError,
   sandboxKeys,
@@ -11,6 +15,7 @@ import {
   type SandboxInfo,
 } from "../../../domain/index.ts";
 import type { SandboxRpc } from "../sandboxes/cluster/sandbox-rpc.ts";
+import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { EgressPolicies } from "../secrets/egress-policies.ts";
 import { RequestLog } from "../secrets/request-log.ts";
@@ -18,7 +23,7 @@ import type { CleanupPlans } from "../volumes/cleanup-plans.ts";
 import type { ReleasedContainers } from "./released/released-containers.ts";
 import type { SandboxStarts } from "./starts.ts";
 
-export interface SandboxServiceDeps {
+export interface SandboxServiceDeps extends NodeDeps<"records"> {
   readonly starts: SandboxStarts;
   readonly releasedContainers: ReleasedContainers;
   readonly egress: Pick<EgressPolicies, "plan" | "planChange" | "refresh" | "check">;
@@ -32,6 +37,17 @@ export interface SandboxServiceDeps {
 
 /** Its `run` starts the sandbox on this node. Only the scheduler calls it. */
 export type LocalSandboxService = Omit<SandboxService, "onMonitoredStart" | "move" | "recover">;
+
+/** A request without any field can only mean that no rules shall be left. */
+const orReplace = <Change extends object>(change: Change): Change | { replace: true } =>
+  Object.values(change).every((value) => value === undefined) ? { replace: true } : change;
+
+function findDroppedRules({ rules }: EgressUpdate, dialect: RuleDialect | undefined) {
+  if (rules === undefined) return undefined;
+  // E2B's clients have no other way to stop a key from being sent.
+  if (dialect === "e2b") return ({ headers }: HttpRule) => headers !== undefined;
+  return rules.length === 0 ? () => true : undefined;
+}
 
 export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxService {
   const { releasedContainers, sandboxes, sandboxRpc, starts, refuseWhenDraining } = deps;
@@ -115,19 +131,23 @@ export function createSandboxService(deps: SandboxServiceDeps): LocalSandboxServ
       refuseWhenDraining();
       return starts.fork(id, request);
     },
-    setEgress: (id, { rules = [], proxy }, { caller }) =>
-      applyEgress(id, (before, project) =>
-        deps.egress.plan(before, { rules, proxy }, { project, role: caller?.role }),
-      ),
+    setEgress(id, update, { caller }, dialect) {
+      const drops = findDroppedRules(update, dialect);
+      return applyEgress(id, (before, project) =>
+        deps.egress.plan(before, orReplace(update), { project, role: caller?.role }, { drops }),
+      );
+    },
     changeEgress: (id, change, { caller }) =>
       applyEgress(id, (before, project) =>
         deps.egress.planChange(before, change, { project, role: caller?.role }),
       ),
     checkRequest: async (id, request) => deps.egress.check(get(id).sandbox_id, request),
     listRequests: async (id) => deps.requestLog.list(get(id, { all: true })),
-    async setNetwork(id, network, { caller }) {
-      assertNetwork(network);
-      return sandboxes.setNetwork(id, { network, caller });
+    async setNetwork(id, change, { caller }, dialect) {
+      assertNetworkChange(change);
+      const base = dialect && deps.records.get("template", originSnapshotId(get(id)))?.request;
+      const options = { base, extendsAllowList: dialect !== "e2b" };
+      return sandboxes.setNetwork(id, { change: orReplace(change), caller, options });
     },
   };
 }

@@ -4,7 +4,7 @@ import {
   DEFAULT_GUEST_SUBNET,
   SUBNET_VERSION,
   assertMayRun,
-  assertNetwork,
+  assertNetworkChange,
   assertNoProblems,
   chooseDurability,
   completeOwner,
@@ -18,6 +18,7 @@ import {
   sleepField,
   withContainerFields,
   withEnvironment,
+  withHiddenLocalhost,
   withLimits,
   withPorts,
   withSize,
@@ -95,7 +96,7 @@ export class StartSources {
     this.#deps.refuseWhenDraining();
     assertNoProblems(labelProblems(request.labels));
     assertMayChoosePorts(request, caller);
-    if (request.network !== undefined) assertNetwork(request.network, "/network");
+    if (request.network !== undefined) assertNetworkChange(request.network, "/network");
     await volumeService.assertHere(request.volumes ?? [], caller?.project);
     const chosen = templates.resolve(
       {
@@ -150,5 +151,6 @@ function applyRequest(
     ports.map(({ port }) => port),
   );
   const sized = withSize(withEnvironment(published, env), request);
-  return withStartAccess(withLimits(sized, limits), request, caller);
+  const hidden = withHiddenLocalhost(sized, request, caller);
+  return withStartAccess(withLimits(hidden, limits), request, caller);
 }

@@ -13,10 +13,12 @@ import {
   type PlacementNeeds,
   type RunSandboxRequest,
   type SandboxInfo,
+  type SandboxRequest,
   type StartOptions,
-  assertNetwork,
+  assertNetworkChange,
   assertNoProblems,
   choosesSize,
+  closeAllowList,
   findCommonestNode,
   fitsNode,
   hasMemory,
@@ -35,7 +37,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Candidates } from "./candidates.ts";
 import { noMemoryError, type Loads } from "./loads.ts";
-import { type ListMembers, assertFieldsKnown } from "./new-fields.ts";
+import { type ListMembers, assertFieldsKnown, limitToRuleChangers } from "./new-fields.ts";
 import type { StartOnNode } from "./scheduler-rpc.ts";
 import type { Projects } from "../access/projects.ts";
 
@@ -50,6 +52,8 @@ export interface SchedulerDeps extends NodeDeps<"nodeId" | "random" | "log"> {
    * @throws AppError template_not_found, forbidden
    */
   readonly findTemplate: (idOrName: string, context: CallContext) => string;
+  /** Returns the stored request of a template or snapshot. */
+  readonly readRequest: (templateId: string) => SandboxRequest | undefined;
   /** @throws AppError as `TemplateService.resolve`, if no node can run the template */
   readonly assertUsable: (templateId: string, start: OwnStart) => void;
   /**
@@ -170,17 +174,22 @@ export class Scheduler {
   ): Promise<StartPlan> {
     const { nodeId: self, findTemplate, refuseWhenDraining } = this.#deps;
     refuseWhenDraining();
-    assertFieldsKnown(request, this.#deps.listMembers);
     assertNoProblems(labelProblems(request.labels));
-    if (request.network !== undefined) assertNetwork(request.network, "/network");
+    if (request.network !== undefined) assertNetworkChange(request.network, "/network");
     if (hasRestartPolicy(request) && request.delete_when !== undefined) {
       assertNoProblems([{ pointer: "/restart", detail: "cannot be combined with delete_when" }]);
     }
     const template_id = findTemplate(request.template_id, context);
+    const template = this.#deps.readRequest(template_id);
+    assertFieldsKnown(request, template, this.#deps.listMembers);
     const platform = this.#deps.candidates.checkArchitecture(template_id, readPlatform(request));
     const named = node === ANY_NODE ? undefined : node === "self" ? self : node;
     const nodeId = await this.#nodeWithVolumes(request, named, context);
-    const { among } = options;
+    const network = options.dialect === "e2b" ? request.network : closeAllowList(request.network);
+    const among = limitToRuleChangers(
+      { request, template, nodeId, among: options.among },
+      this.#deps.listMembers,
+    );
     const { project } = context.caller ?? {};
     if (nodeId !== undefined && among?.includes(nodeId) === false) {
       const text = `the volumes are on node ${nodeId}, but the request allows only ${among.join(", ")}`;
@@ -193,6 +202,7 @@ export class Scheduler {
         ...withoutFields(withServedLabel(request), "restart", "platform"),
         ...(platform !== undefined && { platform }),
         ...(hasRestartPolicy(request) && { restart: request.restart }),
+        ...(network !== undefined && { network }),
         template_id,
         ...(Object.keys(node_labels).length > 0 && { node_labels }),
       },

@@ -8,7 +8,6 @@ import {
   type CheckedRequest,
   type EgressChange,
   type EgressProxy,
-  type EgressRequest,
   type EgressRules,
   type HttpRule,
   type ProxyPolicy,
@@ -16,12 +15,14 @@ import {
   type SandboxRequest,
   type SecretRecord,
   type SecretUse,
+  type StartEgress,
   type StoredEgress,
   applyEgressChange,
   hasInnerWildcard,
   hideEgressValues,
   listHttpPorts,
   listSecretReferences,
+  putRulesFirst,
   storedEgressSchema,
   toAuthorityId,
   toSecretKey,
@@ -35,6 +36,19 @@ const MAX_RULES_BYTES = 65_536;
 
 type EncryptedRules = EgressRules & Pick<ProxyPolicy, "isNarrowed">;
 type Owner = Pick<Caller, "project"> & { readonly role?: Caller["role"] };
+
+interface UpdateOptions {
+  /** Pointer to the update in its request. */
+  readonly parent?: string;
+  /** Selects present rules that are removed first. */
+  readonly drops?: ((rule: HttpRule) => boolean) | undefined;
+}
+
+interface RulesChange {
+  readonly update: (present: EgressRules) => EgressRules;
+  readonly added: readonly HttpRule[];
+  readonly isOnlyDenying: boolean;
+}
 
 export interface EgressDeps extends SecretDeps {
   /** Absent where no connections are redirected. */
@@ -60,7 +74,7 @@ const toRulesPurpose = (project: string | undefined, { rules = [] }: EgressRules
   ...(rules.some(hasInnerWildcard) ? ["wildcards"] : []),
 ];
 
-const isOnlyDenying = ({ add_rules = [], remove_rules = [], proxy }: EgressChange): boolean =>
+const isDenial = ({ add_rules = [], remove_rules = [], proxy }: EgressChange): boolean =>
   remove_rules.length === 0 &&
   proxy === undefined &&
   add_rules.every(({ action }) => action === "deny");
@@ -78,7 +92,7 @@ export class EgressPolicies {
    */
   async withStartEgress(
     spec: SandboxRequest,
-    request: EgressRequest | undefined,
+    request: StartEgress | undefined,
     owner: Owner = {},
   ): Promise<SandboxRequest> {
     if ((spec.egress ?? request) === undefined) return spec;
@@ -92,64 +106,89 @@ export class EgressPolicies {
       );
     }
     const before = spec.egress && withoutFields(spec.egress, "is_changeable");
-    return { ...spec, egress: await this.plan(before, request ?? {}, owner) };
+    const egress = await this.plan(before, request ?? {}, owner, { parent: "/egress" });
+    return { ...spec, egress };
   }
 
   /**
-   * Adds the request's secrets. Its rules and proxy, if it has either, replace those before.
+   * Adds the request's secrets and rules. Its proxy takes the place of an earlier proxy.
    * @throws AppError secret_not_found, secret_key_missing, forbidden, invalid_request
    */
   async plan(
     before: StoredEgress | undefined,
-    { secrets: wanted = [], ...rules }: EgressRequest,
+    { secrets: wanted = [], replace, rules = [], proxy }: StartEgress,
     owner: Owner,
+    { parent = "", drops }: UpdateOptions = {},
   ): Promise<StoredEgress> {
-    const { project, role } = owner;
+    const { project } = owner;
     await this.refresh();
-    const isReplaced = (rules.rules ?? rules.proxy) !== undefined;
-    if (isReplaced && before !== undefined) assertMayReplace(before, owner);
     const added = await Promise.all(wanted.map((use) => this.#planSecret(use, project, before)));
     const secrets = [
       ...new Map(
         [...(before?.secrets ?? []), ...added].map((one) => [toSecretVariable(one), one]),
       ).values(),
     ];
-    if (!isReplaced) return this.#complete(before ?? {}, secrets, project, before);
-    const isNarrowed = role === "use";
-    await this.#assertNewRules(rules.rules ?? [], project, isNarrowed);
-    const stored = await this.#encryptRules({ ...rules, isNarrowed }, project);
-    return this.#complete({ ...stored, is_changeable: isNarrowed }, secrets, project, before);
+    const update = (present: EgressRules): EgressRules => ({
+      rules: putRulesFirst(
+        present.rules?.filter((rule) => !drops?.(rule)) ?? [],
+        rules,
+        `${parent}/rules`,
+      ),
+      proxy: proxy ?? present.proxy,
+    });
+    const dropsAny = drops !== undefined && before?.rules?.some(drops) === true;
+    const isOnlyDenying = !dropsAny && isDenial({ add_rules: rules, proxy });
+    let stored: Partial<StoredEgress> = before ?? {};
+    if (replace === true) stored = await this.#replaceRules(before, { rules, proxy }, owner);
+    else if (rules.length > 0 || proxy !== undefined || dropsAny)
+      stored = await this.#changeRules(before, { update, added: rules, isOnlyDenying }, owner);
+    return this.#complete(stored, secrets, project, before);
   }
 
-  /**
-   * Changes single rules or the proxy. To what another role has set, the role use only adds denials.
-   * @throws AppError as `plan`
-   */
+  /** Changes single rules or the proxy. @throws AppError as `plan` */
   async planChange(
     before: StoredEgress | undefined,
     change: EgressChange,
     owner: Owner,
   ): Promise<StoredEgress> {
+    await this.refresh();
+    const rulesChange = {
+      update: (present: EgressRules) => applyEgressChange(present, change),
+      added: change.add_rules ?? [],
+      isOnlyDenying: isDenial(change),
+    };
+    const stored = await this.#changeRules(before, rulesChange, owner);
+    return this.#complete(stored, before?.secrets ?? [], owner.project, before);
+  }
+
+  async #replaceRules(before: StoredEgress | undefined, rules: EgressRules, owner: Owner) {
+    if (before !== undefined) assertMayReplace(before, owner);
+    const isNarrowed = owner.role === "use";
+    await this.#assertNewRules(rules.rules ?? [], owner.project, isNarrowed);
+    const stored = await this.#encryptRules({ ...rules, isNarrowed }, owner.project);
+    return { ...stored, is_changeable: isNarrowed };
+  }
+
+  /** To what another role has set, the role use only adds denials. */
+  async #changeRules(
+    before: StoredEgress | undefined,
+    { update, added, isOnlyDenying }: RulesChange,
+    owner: Owner,
+  ) {
     const { project, role } = owner;
     const { isNarrowed = false, ...rules } = before
       ? await this.#decryptRules(before, project)
       : {};
-    const changed = applyEgressChange(rules, change);
+    const changed = update(rules);
     if (before === undefined || ((rules.rules ?? []).length === 0 && rules.proxy === undefined))
-      return this.plan(before, changed, owner);
+      return this.#replaceRules(before, changed, owner);
     const isChangeable = role === "use" && before.is_changeable === true;
-    if (role === "use" && !isChangeable && !isOnlyDenying(change))
+    if (role === "use" && !isChangeable && !isOnlyDenying)
       throw needsWrite("changing these HTTP rules or this proxy, except by adding a denial,");
-    await this.refresh();
     // What the role use has chosen stays limited, whoever adds to it.
-    await this.#assertNewRules(change.add_rules ?? [], project, isNarrowed);
+    await this.#assertNewRules(added, project, isNarrowed);
     const stored = await this.#encryptRules({ ...changed, isNarrowed }, project);
-    return this.#complete(
-      { ...stored, is_changeable: isChangeable },
-      before.secrets,
-      project,
-      before,
-    );
+    return { ...stored, is_changeable: isChangeable };
   }
 
   /** Resolves when the proxy listens, and applies the guest's present policy. */

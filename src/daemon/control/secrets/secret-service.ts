@@ -12,6 +12,7 @@ import {
   secretRuleProblems,
   splitName,
   timestampNow,
+  putRulesFirst,
   toSecretKey,
   withoutFields,
   withoutUndefined,
@@ -73,8 +74,11 @@ async function updateSecret(
   request: UpdateSecretRequest,
 ): Promise<SecretInfo> {
   const { records, clock, secretKeys } = deps;
-  const { value = await decryptSecret(deps, before), ...fields } = request;
+  const { value = await decryptSecret(deps, before), replace_rules, ...fields } = request;
   const known = describeSecret(before);
+  if (replace_rules === true) fields.rules ??= [];
+  else if (fields.rules?.length)
+    fields.rules = putRulesFirst(known.rules ?? [], fields.rules, "/rules");
   const info = {
     ...known,
     ...withoutUndefined(fields),
@@ -139,8 +143,9 @@ export function createSecretService(
     },
     async update(reference, request) {
       const before = await read(reference);
-      const { value, hosts, rules, labels } = request;
-      if (value === undefined && (hosts !== undefined || (rules ?? labels) === undefined)) {
+      const { value, hosts, rules, replace_rules, labels } = request;
+      const changesOthers = (rules ?? labels) !== undefined || replace_rules === true;
+      if (value === undefined && (hosts !== undefined || !changesOthers)) {
         const detail = "is required, unless only the rules or the labels change";
         assertNoProblems([{ pointer: "/value", detail }]);
       }

@@ -32,6 +32,8 @@ import {
   packRestrictions,
   restrictsSteps,
   toStepRulesPurpose,
+  withBuildNetworks,
+  withWayOut,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { CancelJob } from "../jobs/job-cancel.ts";
@@ -67,6 +69,14 @@ function withIds(request: BuildTemplateRequest, { templates }: BuildRequestDeps)
       ? stage
       : { ...stage, template: templates.get(stage.template).template_id },
   );
+}
+
+/** A template that is built on another template keeps that template's network rules. */
+function withParentRules(request: BuildTemplateRequest, { records }: BuildRequestDeps) {
+  const parentId = findBuildParent(request);
+  const isTemplate = request.stages.some(({ template }) => template === parentId);
+  const parent = isTemplate ? records.get("template", parentId)?.request : undefined;
+  return withBuildNetworks(request, parent && withWayOut(parent, true));
 }
 
 /** An image with a pinned digest stays that of its registry, from which the client has read it. */
@@ -203,7 +213,10 @@ export async function submitBuild(
   if (reserved !== undefined && (job === undefined || !maySee(context.caller, job))) {
     throw new AppError("job_not_found", `job ${reserved} not found`);
   }
-  const request = withIds({ ...(job && parseReservedBuild(job)), ...resolved }, deps);
+  const request = withParentRules(
+    withIds({ ...(job && parseReservedBuild(job)), ...resolved }, deps),
+    deps,
+  );
   const build = storedBuild(request);
   const asImage = request.as_image === true;
   const { on_demand = !asImage && deps.onDemandBuilds } = request;

@@ -1,11 +1,13 @@
 /** Translates CubeAPI's request for a sandbox, which extends that of E2B. */
 import { z } from "zod";
 import {
+  closeAllowList,
   inScope,
   sandboxTimeoutS,
   volumeMountsSchema,
   withoutFields,
   withoutUndefined,
+  type NetworkConfig,
   type NodeFact,
   type RunSandboxRequest,
 } from "../../../domain/index.ts";
@@ -85,8 +87,14 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
   const { timeout, ...common } = body;
   const { autoPause, resumes } = readLifecycle(body);
   const volumeMounts = toVolumeMounts(body.volumeMounts);
+  const { allowOut, denyOut } = body.network ?? {};
+  // Unlike in E2B's dialect, a lone allow list denies the rest.
+  const { allow_internet_access = body.allow_internet_access } = closeAllowList<NetworkConfig>({
+    allow_out: allowOut ?? undefined,
+    deny_out: denyOut ?? undefined,
+  });
   const request = e2b.toRunRequest(
-    { ...common, autoPause, autoResume: { enabled: resumes }, volumeMounts },
+    { ...common, allow_internet_access, autoPause, autoResume: { enabled: resumes }, volumeMounts },
     templateId,
   );
   return withoutUndefined({

@@ -1,6 +1,7 @@
 /**
  * Reads the fields of requests as CubeMaster did: in any spelling (`requestID`, `RequestID`,
- * `request_id`), with null, "" and 0 for what is not given, and ignoring unknown fields.
+ * `request_id`), with null, "" and 0 for what is not given. Unknown fields are ignored, except in
+ * the objects that restrict a sandbox.
  */
 import { invalidField } from "../../../domain/index.ts";
 
@@ -27,8 +28,14 @@ const isEmptyValue = (value: unknown): boolean =>
   value === false ||
   (typeof value === "object" && Object.values(value as object).every(isEmptyValue));
 
-/** @param others what happens to a field that is not in the table and has a non-empty value */
-export function fields(names: Names, others: "ignored" | "kept" | "refused" = "ignored"): Convert {
+/**
+ * @param others what happens to a field that is not in the table and has a non-empty value.
+ *   `strict` also refuses false and an empty list, which may be a restriction.
+ */
+export function fields(
+  names: Names,
+  others: "ignored" | "kept" | "refused" | "strict" = "ignored",
+): Convert {
   const known = new Map(Object.entries(names).map(([name, rule]) => [plain(name), rule]));
   return (value, pointer, ignored) => {
     // The request's schema rejects the field by name.
@@ -40,6 +47,7 @@ export function fields(names: Names, others: "ignored" | "kept" | "refused" = "i
       const path = `${pointer}/${name}`;
       if (rule === undefined) {
         if (others === "kept") read[name] = given;
+        else if (others === "strict") throw invalidField(path, "is not supported here");
         else if (others === "refused") notOffered()(given, path, ignored);
         else if (!isEmptyValue(given)) ignored.push(path);
         continue;

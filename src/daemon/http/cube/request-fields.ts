@@ -2,15 +2,30 @@
 import { ANNOTATIONS, invalidField } from "../../../domain/index.ts";
 import { each, fields, isFields, notOffered, type Convert, type Fields } from "./fields.ts";
 
-const network = fields({
-  allowInternetAccess: "allow_internet_access",
-  allowOut: "allow_out",
-  denyOut: "deny_out",
-  // Ports need a token, unless the sandbox is started with public ones.
-  allowPublicTraffic: false,
-  rules: ["rules", notOffered("is not supported in templates: give each sandbox its rules")],
-});
+/** A sandbox of CubeAPI has public ports unless its own request says otherwise. */
+const onlyPublic: Convert = (value, pointer) => {
+  if (value !== false) return undefined;
+  throw invalidField(pointer, "is not supported in templates: give it to each sandbox");
+};
+
+const network = fields(
+  {
+    allowInternetAccess: "allow_internet_access",
+    allowOut: "allow_out",
+    denyOut: "deny_out",
+    allowPublicTraffic: ["public", onlyPublic],
+    maskRequestHost: false,
+    rules: ["rules", notOffered("is not supported in templates: give each sandbox its rules")],
+  },
+  "strict",
+);
+const misplaced: Convert = (_value, pointer) => {
+  throw invalidField(pointer, "belongs into cube_network_config");
+};
 const NETWORK = {
+  allowInternetAccess: ["", misplaced],
+  allowOut: ["", misplaced],
+  denyOut: ["", misplaced],
   cube_network_config: ["cube_network_config", network],
   cubevs_context: ["cube_network_config", network],
 } as const;
@@ -86,7 +101,7 @@ const security: Convert = (value, pointer) => {
 };
 
 const limits: Convert = (value, pointer, ignored) => {
-  const read = fields({ no_file: "no_file" })(value, pointer, ignored);
+  const read = fields({ no_file: "no_file" }, "strict")(value, pointer, ignored);
   return isFields(read) && Object.keys(read).length === 0 ? undefined : read;
 };
 
@@ -100,7 +115,7 @@ const CONTAINER = {
     "dns_config",
     fields({ servers: "servers", searches: "searches", options: "options" }),
   ],
-  resources: ["resources", fields({ cpu: "cpu", mem: "mem", limit: "limit" })],
+  resources: ["resources", fields({ cpu: "cpu", mem: "mem", limit: "limit" }, "refused")],
   security_context: ["security_context", security],
   r_limit: ["r_limit", limits],
   probe: ["probe", probe],

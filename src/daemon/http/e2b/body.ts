@@ -1,24 +1,24 @@
 /**
- * Reads bodies of E2B's clients. An unsupported field is rejected by name if it is set, and
- * accepted if its value is empty, such as an empty list.
+ * Reads bodies of E2B's clients. An unsupported field is rejected by name, whatever its value:
+ * false or an empty list may be a restriction. Only null and a known default ask for nothing.
  */
+import { isDeepStrictEqual } from "node:util";
 import { z, type ZodType, type output } from "zod";
 import { AppError, invalidField } from "../../../domain/index.ts";
 import { parseBody, readBodyText } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 
-/** These fields count as set even when the list is empty. */
-const SET_WHEN_EMPTY: ReadonlySet<string> = new Set(["dnsServers"]);
-/** The keys of these objects are a request by themselves, as in `mcp: { time: {} }`. */
-const SET_BY_KEYS: ReadonlySet<string> = new Set(["mcp", "tokens"]);
+/** E2B's defaults of fields that are not supported, by their path in a request. */
+const DEFAULTS = new Map<string, readonly unknown[]>([
+  ["mcp", [{}]],
+  ["iam", [{}, { tokens: {} }]],
+  ["requireHealthyGuest", [false]],
+  ["randomizedPlaceholder", [false]],
+]);
 
-function isSet(name: string, value: unknown): boolean {
-  if (value === undefined || value === null || value === false || value === "") return false;
-  if (typeof value !== "object" || SET_WHEN_EMPTY.has(name)) return true;
-  const entries = Object.entries(value);
-  if (Array.isArray(value) || SET_BY_KEYS.has(name)) return entries.length > 0;
-  return entries.some(([key, inner]) => isSet(key, inner));
-}
+const isSet = (path: string, value: unknown): boolean =>
+  (value ?? null) !== null &&
+  DEFAULTS.get(path)?.some((known) => isDeepStrictEqual(value, known)) !== true;
 
 /** @throws AppError invalid_request naming the field */
 export const notOffered = (name: string, why = "is not supported here"): AppError =>
@@ -32,7 +32,7 @@ export function rejectUnknownFields(
 ): void {
   for (const [name, value] of Object.entries(given)) {
     if (known.includes(name)) continue;
-    if (isSet(name, value)) throw notOffered(`${parent}${name}`);
+    if (isSet(`${parent}${name}`, value)) throw notOffered(`${parent}${name}`);
   }
 }
 

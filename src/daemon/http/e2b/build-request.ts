@@ -8,7 +8,7 @@ import {
   type BuildStep,
   type BuildTemplateRequest,
 } from "../../../domain/index.ts";
-import { notOffered } from "./body.ts";
+import { notOffered, rejectUnknownFields } from "./body.ts";
 
 const DEFAULT_USER = "user";
 const text = z.string().max(LIMITS.argumentBytes);
@@ -178,6 +178,7 @@ export function toBuildRequest(body: StartBuild, inherited?: RunAs): BuildTempla
     done.push({ type: "workdir", path: "/", at: "base" });
   }
   for (const [index, step] of steps.entries()) {
+    rejectUnknownFields(step, Object.keys(stepSchema.shape), `steps/${index}/`);
     const [translated, next] = toBuildStep(step, runAs);
     const forced = step.force === true ? { force: true } : {};
     done.push({ ...translated, ...forced, at: `step ${index + 1}` });

@@ -4,7 +4,7 @@ import {
   ALL_TRAFFIC,
   type NetworkConfig,
   type RunSandboxRequest,
-  assertNetwork,
+  assertNetworkChange,
   environmentSchema,
   portFields,
   sandboxTimeoutS,
@@ -27,6 +27,7 @@ const networkSchema = z.looseObject({
   allowOut: rules.nullish(),
   denyOut: rules.nullish(),
   allowPublicTraffic: z.boolean().nullish(),
+  exposeLocalhostPorts: z.boolean().nullish(),
   maskRequestHost: z.literal("").or(portFields.request_host).nullish(),
   httpsPorts: portFields.https_ports.nullish(),
 });
@@ -66,13 +67,14 @@ export function toNetworkConfig(
   parent = "",
 ): NetworkConfig | undefined {
   const network = {
-    ...(allowInternet === undefined ? {} : { allow_internet_access: allowInternet }),
-    ...(allowOut ? { allow_out: allowOut } : {}),
-    ...(denyOut ? { deny_out: denyOut } : {}),
+    // Older SDKs always send true, which is E2B's default, and so asks for nothing.
+    ...(allowInternet === false ? { allow_internet_access: false } : {}),
+    ...(allowOut?.length ? { allow_out: allowOut } : {}),
+    ...(denyOut?.length ? { deny_out: denyOut } : {}),
   };
   if (Object.keys(network).length === 0) return undefined;
   try {
-    assertNetwork(network);
+    assertNetworkChange(network);
   } catch (error) {
     throw renameFields(error, { allow_out: `${parent}allowOut`, deny_out: `${parent}denyOut` });
   }
@@ -109,6 +111,7 @@ export function toRunRequest(body: CreateBody, templateId: string): RunSandboxRe
     ...(resumes ? { auto_resume_timeout_s: Math.max(timeoutS, MIN_AUTO_RESUME_TIMEOUT_S) } : {}),
     ...(isDiskOnly ? { timeout_pause_mode: "filesystem" } : {}),
     public_ports: network.allowPublicTraffic !== false,
+    ...(network.exposeLocalhostPorts === false ? { hide_localhost: true } : {}),
     ...(network.maskRequestHost ? { request_host: network.maskRequestHost } : {}),
     ...(network.httpsPorts?.length ? { https_ports: network.httpsPorts } : {}),
     ...(body.volumeMounts?.length ? { volumes: body.volumeMounts } : {}),

@@ -9,7 +9,7 @@ import { readBodyText } from "../kit/body.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
 import { callContext } from "../v1/templates.ts";
-import { readE2bBody, notOffered } from "./body.ts";
+import { readE2bBody, notOffered, rejectUnknownFields } from "./body.ts";
 import { cubeCompat, cubeJob } from "./cube-views.ts";
 import { readCount } from "./query.ts";
 import type { E2bDeps, E2bRoute } from "./route.ts";
@@ -42,13 +42,16 @@ const adopt: E2bRoute = {
   },
 };
 
-/** Fields of other clients are ignored: these have always been free to send any. */
 const redoSchema = z.looseObject({
   distribution_scope: z.array(z.string()).nullish(),
   nodes: z.array(z.string()).nullish(),
   failed_only: z.boolean().nullish(),
   failedOnly: z.boolean().nullish(),
   dockerfile: z.string().nullish(),
+  // CubeAPI passes these on to CubeMaster, and they change nothing about the template.
+  wait: z.unknown().optional(),
+  requestID: z.unknown().optional(),
+  template_id: z.unknown().optional(),
 });
 
 /**
@@ -61,6 +64,7 @@ async function redo({ services }: E2bDeps, c: AppContext): Promise<Response> {
   if (!body.success) throw notOffered("nodes", "must be a list of node ids or addresses");
   const { distribution_scope, nodes, failed_only, failedOnly, dockerfile } = body.data;
   if (dockerfile) throw notOffered("dockerfile", "is not built here: use templatecenter tpl build");
+  rejectUnknownFields(body.data, Object.keys(redoSchema.shape));
   const scope = distribution_scope ?? nodes ?? [];
   const request = {
     ...(scope.length === 0 ? {} : { distribution_scope: scope }),

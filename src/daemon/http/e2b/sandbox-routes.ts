@@ -5,6 +5,7 @@ import {
   MAX_FORKS,
   assertMayWorkIn,
   isErrorCode,
+  renameFields,
   sandboxTimeoutS,
   type ResumedSandbox,
   type ResumeSandboxRequest,
@@ -207,18 +208,32 @@ const fork: E2bRoute = {
 const network: E2bRoute = {
   method: "put",
   path: "/sandboxes/{id}/network",
+  changesRules: true,
   role: "use",
   target: "sandbox",
   ownership: "sandbox",
   async handle(deps, c) {
     const body = await readE2bBody(c, updateNetworkSchema);
-    const rules = toNetworkConfig(body, body.allow_internet_access) ?? {};
-    const egress = toEgressRules(body);
-    const { sandbox_id, egress: before } = sandboxFor(deps, c);
+    const rules = toNetworkConfig(body, body.allow_internet_access);
+    const { rules: httpRules = [], proxy } = toEgressRules(body) ?? {};
+    const { sandbox_id: id, egress: before } = sandboxFor(deps, c);
     assertNetworkRules(deps, "network");
-    if ((egress ?? before) !== undefined)
-      await deps.services.sandboxes.setEgress(sandbox_id, egress ?? {}, callContext(c));
-    await deps.services.sandboxes.setNetwork(sandbox_id, rules, callContext(c));
+    const { sandboxes } = deps.services;
+    const { allowOut, denyOut, rules: givenRules, allow_internet_access: internet } = body;
+    const egress = { rules: givenRules ? httpRules : undefined, proxy };
+    const namesEgress = (egress.rules ?? proxy) !== undefined;
+    const isEmpty = !namesEgress && (allowOut ?? denyOut ?? internet) === undefined;
+    if ((namesEgress || isEmpty) && (before ?? httpRules[0] ?? proxy) !== undefined)
+      await sandboxes.setEgress(id, egress, callContext(c), "e2b");
+    // These are the only ways in which E2B's clients can take back their own rules.
+    const replace = isEmpty || internet === true || (rules === undefined && denyOut !== undefined);
+    if (replace || rules !== undefined) {
+      await sandboxes
+        .setNetwork(id, { ...rules, replace }, callContext(c), "e2b")
+        .catch((error: unknown) => {
+          throw renameFields(error, { allow_out: "allowOut", deny_out: "denyOut" });
+        });
+    }
     return empty();
   },
 };

@@ -79,6 +79,7 @@ async function startSandbox(
       capabilities: wanted.network === undefined ? ["runsGuests"] : ["runsGuests", "networkRules"],
       withTokens: true,
       isMonitored: true,
+      dialect: "e2b",
       ...placement,
     })
     .catch((error: unknown) => {

@@ -72,6 +72,7 @@ export function infoView(services: Services, sandbox: SandboxInfo) {
       allowOut: network.allow_out ?? [],
       denyOut: network.deny_out ?? [],
       allowPublicTraffic: sandbox.public_ports === true,
+      ...(sandbox.hide_localhost === true && { exposeLocalhostPorts: false }),
       maskRequestHost: sandbox.request_host,
       httpsPorts: sandbox.https_ports,
       ...egressView(sandbox.egress),

@@ -19,7 +19,7 @@ const ptySchema = z.object({ size: sizeSchema.nullish() });
 export const selectorSchema = z.object({ pid: number.nullish(), tag: z.string().nullish() });
 export type Selector = z.infer<typeof selectorSchema>;
 
-const configSchema = z.object({
+const configSchema = z.strictObject({
   cmd: z.string().min(1, "must name a program"),
   args: z
     .array(z.string())
@@ -32,7 +32,8 @@ const configSchema = z.object({
   cwd: z.string().nullish(),
 });
 
-export const startSchema = z.object({
+/** A field of a later protocol might restrict the process, so it is refused. */
+export const startSchema = z.strictObject({
   process: configSchema,
   pty: ptySchema.nullish(),
   tag: z.string().nullish(),

@@ -3,7 +3,7 @@
  * node trusts this one, which has checked the caller.
  */
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
-import { isAppError } from "../../../domain/index.ts";
+import { assertChangesRules, isAppError } from "../../../domain/index.ts";
 import { requestMember } from "./client.ts";
 import { endToEndHeaders, pipeResponse } from "./proxy.ts";
 import { listenerKind, type AppContext, type AppDeps, type SandboxRelay } from "../kit/ports.ts";
@@ -71,6 +71,8 @@ export async function relayToNode(
   const nodes = [found ?? []].flat();
   if (nodes.length === 0) return undefined;
   leave?.();
+  if (routePolicy(c).changesRules === true)
+    for (const node of nodes) assertChangesRules(services.nodes.get(node));
   c.set("passedOn", true);
   const clientGone = new AbortController();
   outgoing.once("close", () => clientGone.abort());

@@ -5,6 +5,7 @@ import {
   AppError,
   isAppError,
   findSandbox,
+  listInboundRoutes,
   type Clock,
   type SandboxInfo,
 } from "../../../domain/index.ts";
@@ -101,7 +102,10 @@ export class SandboxPorts {
       const { guests } = this.#deps;
       if (guests !== undefined) {
         const guest = await guests.access(sandbox.sandbox_id);
-        return new GuestDuplex(guests.limitRate(sandbox.sandbox_id, await guest.connect(port)));
+        // An agent that cannot choose the route refuses. The host's port leads to the same address.
+        const routes = sandbox.hide_localhost === true ? listInboundRoutes() : undefined;
+        const connection = await guest.connect(port, { routes });
+        return new GuestDuplex(guests.limitRate(sandbox.sandbox_id, connection));
       }
     } catch (error) {
       if (!isAppError(error, "driver_unsupported")) throw error;

@@ -68,6 +68,8 @@ interface Handling {
   readonly takesVolumeToken?: true;
   /** The route deletes its sandbox or volume. While the target's node is down, any node does that. */
   readonly deletesTarget?: true;
+  /** The route adds to a sandbox's rules, which a node of 0.5.0 would replace instead. */
+  readonly changesRules?: true;
 }
 
 export type RoutePolicy = Access & Handling;

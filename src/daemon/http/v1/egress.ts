@@ -4,6 +4,7 @@ import {
   checkedRequestSchema,
   egressChangeSchema,
   egressRulesSchema,
+  egressUpdateSchema,
   httpRuleProblems,
   loggedRequestSchema,
   requestCheckSchema,
@@ -32,14 +33,17 @@ const changed = {
   ),
 };
 
-const replace = route(
+const update = route(
   {
     method: "put",
     path: "/v1/sandboxes/{id}/egress",
+    changesRules: true,
     replayable: false,
     ...ofSandbox,
-    summary: "Replace the HTTP rules and the upstream proxy of a running sandbox",
-    body: named("EgressRules", egressRulesSchema),
+    summary:
+      "Add a list of HTTP rules to a running sandbox, or set its upstream proxy. An empty list " +
+      "removes the rules, and an empty request also the proxy",
+    body: named("EgressRules", egressUpdateSchema),
     responses: { 200: changed },
   },
   async ({ services }, c, { body }) => {
@@ -94,4 +98,4 @@ const requests = route(
   async ({ services }, c) => json({ items: await services.sandboxes.listRequests(param(c)) }),
 );
 
-export const egressRoutes: readonly Route[] = [replace, change, check, requests];
+export const egressRoutes: readonly Route[] = [update, change, check, requests];

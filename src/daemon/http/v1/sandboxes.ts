@@ -8,7 +8,7 @@ import {
   isAppError,
   mayWorkIn,
   reaches,
-  networkConfigSchema,
+  networkChangeSchema,
   resizeSandboxSchema,
   sandboxSettingsSchema,
   stopSandboxSchema,
@@ -350,9 +350,12 @@ const network = route(
     role: "use",
     target: "sandbox",
     ownership: "sandbox",
-    summary: "Replace a running sandbox's network rules",
+    changesRules: true,
+    summary:
+      "Change a running sandbox's network rules. What the request does not name stays, but an " +
+      "empty request removes all rules",
     tag,
-    body: named("NetworkConfig", networkConfigSchema),
+    body: named("NetworkConfig", networkChangeSchema),
     responses: { 200: { description: "the sandbox; the rules are in force", schema: Sandbox } },
   },
   async ({ services }, c, { body }) =>

@@ -1,4 +1,4 @@
-/** Adds and removes single HTTP rules or the proxy, and says what a change has removed. */
+/** Adds and removes HTTP rules or the proxy, and says what a change has removed. */
 import { z } from "zod";
 import { AppError } from "../../base/errors.ts";
 import { withoutUndefined } from "../../base/fields.ts";
@@ -49,6 +49,27 @@ function removeRules(rules: readonly HttpRule[], texts: readonly string[]): Http
   return rules.filter((rule) => !removed.has(rule));
 }
 
+const isAllowance = ({ action }: HttpRule): boolean => action === "allow";
+
+/** @param later the rules after the allowance */
+function assertLiftsNothing(
+  allowance: HttpRule,
+  later: readonly HttpRule[],
+  pointer: string,
+): void {
+  const lifted = later.find(
+    (rule) => !isAllowance(rule) && coversRule(allowance, rule) && !coversRule(rule, allowance),
+  );
+  if (lifted === undefined) return;
+  const detail = `'${formatHttpRule(allowance)}' would lift '${formatHttpRule(lifted)}': remove that rule, or replace all rules`;
+  assertNoProblems([{ pointer, detail }]);
+}
+
+function assertFewEnough<Rule extends HttpRule>(rules: Rule[]): Rule[] {
+  if (rules.length <= MAX_HTTP_RULES) return rules;
+  throw new AppError("invalid_request", `a list may have ${MAX_HTTP_RULES} HTTP rules`);
+}
+
 /** A denial always takes effect. An allowance lifts only a rule to which it is an exception. */
 function addRule(before: readonly HttpRule[], rule: HttpRule, pointer: string): HttpRule[] {
   const text = formatHttpRule(rule);
@@ -57,14 +78,35 @@ function addRule(before: readonly HttpRule[], rule: HttpRule, pointer: string): 
   const equalAt = before.findIndex((one) => formatHttpRule(one) === text);
   const coveringAt = rules.findIndex((one) => coversRule(one, rule));
   const at = Math.min(...[equalAt, coveringAt, rules.length].filter((index) => index >= 0));
-  const lifted = rules
-    .slice(at)
-    .find((one) => one.action === "deny" && coversRule(rule, one) && !coversRule(one, rule));
-  if (lifted !== undefined) {
-    const detail = `'${text}' would lift '${formatHttpRule(lifted)}': remove that rule, or replace all rules`;
-    assertNoProblems([{ pointer, detail }]);
-  }
+  assertLiftsNothing(rule, rules.slice(at), pointer);
   return rules.toSpliced(at, 0, rule);
+}
+
+/**
+ * Puts an ordered list before the rules that exist. An earlier rule stays unless a new rule covers
+ * it, and an earlier denial stays ahead unless a new allowance is an exception to that denial.
+ * @throws AppError invalid_request
+ */
+export function putRulesFirst<Rule extends HttpRule>(
+  before: readonly Rule[],
+  added: readonly Rule[],
+  pointer: string,
+): Rule[] {
+  const allowances = added.filter(isAllowance);
+  const staysAhead = (rule: Rule, index: number): boolean =>
+    !isAllowance(rule) &&
+    allowances.length > 0 &&
+    ![...allowances, ...before.slice(0, index).filter(isAllowance)].some((allowance) =>
+      coversRule(rule, allowance),
+    );
+  const texts = new Set(added.map(formatHttpRule));
+  const isRepeated = (rule: Rule) => texts.has(formatHttpRule(rule));
+  const ahead = before.filter((rule, index) => !isRepeated(rule) && staysAhead(rule, index));
+  const behind = before.filter((rule) => !isRepeated(rule) && !ahead.includes(rule));
+  for (const [index, rule] of added.entries())
+    if (isAllowance(rule)) assertLiftsNothing(rule, behind, `${pointer}/${index}`);
+  const reached = behind.filter((rule) => !added.some((first) => coversRule(first, rule)));
+  return assertFewEnough([...ahead, ...added, ...reached]);
 }
 
 /** @throws AppError invalid_request */
@@ -77,9 +119,7 @@ export function applyEgressChange(
     (all: HttpRule[], rule, index) => addRule(all, rule, `/add_rules/${index}`),
     removeRules(before.rules ?? [], remove_rules),
   );
-  if (rules.length > MAX_HTTP_RULES)
-    throw new AppError("invalid_request", `a sandbox may have ${MAX_HTTP_RULES} HTTP rules`);
-  return withoutUndefined({ rules, proxy: proxy ?? undefined });
+  return withoutUndefined({ rules: assertFewEnough(rules), proxy: proxy ?? undefined });
 }
 
 /** Lists the rules and the proxy that are gone, without their values. */

@@ -69,6 +69,19 @@ export const toSecretVariable = ({ name, variable }: SecretUse): string =>
 export const egressSchema = egressRulesSchema.extend({ secrets: secretUsesSchema.optional() });
 export type EgressRequest = z.infer<typeof egressSchema>;
 
+/** A request that meets existing rules. */
+export const egressUpdateSchema = egressRulesSchema.extend({
+  rules: egressRulesSchema.shape.rules.describe(
+    "put before the present rules, which stay unless a new rule covers them. The first rule " +
+      "that matches decides; a request without a match is allowed",
+  ),
+  replace: z.boolean().optional().describe("true first removes the present rules and the proxy"),
+});
+export type EgressUpdate = z.infer<typeof egressUpdateSchema>;
+
+export const startEgressSchema = egressUpdateSchema.extend({ secrets: egressSchema.shape.secrets });
+export type StartEgress = z.infer<typeof startEgressSchema>;
+
 /** In a sandbox's stored request. The proxy trusts only `encrypted`, which has the whole rules. */
 export const storedEgressSchema = egressRulesSchema
   .extend({

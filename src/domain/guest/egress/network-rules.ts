@@ -27,7 +27,7 @@ const isAll = (rule: string): boolean => {
 };
 
 /** Whether everything is denied that no rule allows. */
-const isClosed = ({ allow_internet_access, deny_out = [] }: NetworkConfig): boolean =>
+export const isClosed = ({ allow_internet_access, deny_out = [] }: NetworkConfig): boolean =>
   allow_internet_access === false || deny_out.some(isAll);
 
 function findRuleProblem(list: "allow_out" | "deny_out", rule: string, closed: boolean): string {
@@ -113,16 +113,9 @@ export function toSingleRuleSet({ inherited = [], project, ...own }: GuestNetwor
   }
   throw new AppError(
     "driver_unsupported",
-    "this node's driver cannot combine a sandbox's network rules with its template's when one of " +
-      "them has allow_out: replacing the template's rules needs the role write",
+    "this node's driver cannot combine a sandbox's new network rules with its earlier rules when " +
+      "one of them has allow_out: replace all rules, which needs the role write",
   );
-}
-
-/** @throws AppError invalid_request naming every invalid rule */
-export function assertNetwork(config: NetworkConfig, parent = ""): void {
-  const errors = networkProblems(config, parent);
-  if (errors.length > 0)
-    throw new AppError("invalid_request", formatProblems(errors), { meta: { errors } });
 }
 
 /**

@@ -43,7 +43,18 @@ export const createSecretSchema = z.strictObject({
 export type CreateSecretRequest = z.infer<typeof createSecretSchema>;
 
 /** What is left out stays. New hosts need the value, so that only somebody who knows it can send it there. */
-export const updateSecretSchema = createSecretSchema.omit({ name: true }).partial();
+export const updateSecretSchema = createSecretSchema
+  .omit({ name: true })
+  .partial()
+  .extend({
+    rules: rules
+      .optional()
+      .describe(
+        "put before the present rules, which stay unless a new rule covers them; an empty list " +
+          "removes all rules",
+      ),
+    replace_rules: z.boolean().optional().describe("true first removes the present rules"),
+  });
 export type UpdateSecretRequest = z.infer<typeof updateSecretSchema>;
 
 export const secretSchema = z.object({

@@ -67,6 +67,8 @@ test("a snapshot brings no other secret, and keeps only rules that have the poli
     "snapshot snap-1 has",
   );
   await expect(apply(none, {}, show({ rules: [withKey("b")] }))).rejects.toThrow("may add");
+  const withOtherKey = show({ rules: [withKey("b")] });
+  await expect(apply({ rules: [DENY] }, {}, withOtherKey)).rejects.toThrow("other HTTP rules");
   expect(await apply({ rules: [DENY] }, {}, { rules: [DENY] })).toEqual({ template_id: "snap-1" });
   expect(await apply({ rules: [DENY] }, {}, { rules: [{ action: "allow" }] })).toMatchObject({
     egress: { rules: [DENY] },

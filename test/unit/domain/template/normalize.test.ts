@@ -65,8 +65,20 @@ describe("network rules", () => {
       normalizeFromImage(request({ cube_network_config: { allow_out: [rule], ...rest } })),
     );
   test("a domain in allow_out is refused while the internet is open", () => {
-    expect(allow("api.example.com")).toEqual(["/cube_network_config/allow_out/0"]);
+    expect(allow("api.example.com", { allow_internet_access: true })).toEqual([
+      "/cube_network_config/allow_out/0",
+    ]);
   });
+  test.each(["api.example.com", "192.0.2.1"])(
+    "a lone allow list with %s denies the rest",
+    (rule) => {
+      const stored = normalizeFromImage(request({ cube_network_config: { allow_out: [rule] } }));
+      expect(stored.cube_network_config).toEqual({
+        allow_internet_access: false,
+        allow_out: [rule],
+      });
+    },
+  );
   test("it is accepted with allow_internet_access=false or a deny-all", () => {
     expect(allow("api.example.com", { allow_internet_access: false })).toEqual([]);
     expect(allow("api.example.com", { deny_out: ["0.0.0.0/0"] })).toEqual([]);

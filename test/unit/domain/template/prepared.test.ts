@@ -1,5 +1,6 @@
 import { describe, expect, test } from "vitest";
 import {
+  ANNOTATIONS,
   AppError,
   prepareRequest,
   type CreateTemplateRequest,
@@ -59,12 +60,10 @@ describe("a prepared request", () => {
 
   test("with a domain needs a closed network", () => {
     const allow_out = ["api.example.com"];
-    expect(problems({ cube_network_config: { allow_out } })).toEqual([
+    expect(problems({ cube_network_config: { allow_out, deny_out: ["192.0.2.1"] } })).toEqual([
       "/cube_network_config/allow_out/0",
     ]);
-    expect(problems({ cube_network_config: { allow_out, allow_internet_access: false } })).toEqual(
-      [],
-    );
+    expect(problems({ cube_network_config: { allow_out } })).toEqual([]);
   });
 
   test("names its root filesystem by image or annotation, which is required", () => {
@@ -110,4 +109,17 @@ describe("a prepared request", () => {
       "mine",
     ]);
   });
+});
+
+test.each([
+  ["/network", { network: { allow_internet_access: false } }],
+  ["/limits/pids", { limits: { pids: 10 } }],
+  ["/containers/0/r_limit/no_proc", { containers: [{ r_limit: { no_proc: 10 } }] }],
+  [
+    "/containers/0/security_context/readonly_rootfs",
+    { containers: [{ security_context: { readonly_rootfs: true, no_new_privs: false } }] },
+  ],
+])("the restriction %s, which nothing would enforce, is refused", (pointer, fields) => {
+  const annotations = { [ANNOTATIONS.artifactId]: "rfs-1" };
+  expect(problems({ annotations, ...fields })).toEqual([pointer]);
 });

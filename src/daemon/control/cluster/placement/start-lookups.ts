@@ -20,7 +20,7 @@ interface LookupDeps extends NodeDeps<"nodeId" | "catalog" | "records"> {
 
 type StartLookups = Pick<
   SchedulerDeps,
-  "findTemplate" | "assertUsable" | "findVolumeNode" | "locateVolume"
+  "findTemplate" | "readRequest" | "assertUsable" | "findVolumeNode" | "locateVolume"
 >;
 
 export function createStartLookups(deps: LookupDeps): StartLookups {
@@ -31,6 +31,7 @@ export function createStartLookups(deps: LookupDeps): StartLookups {
       assertMayRun(caller, () => templateNames(catalog, template_id));
       return template_id;
     },
+    readRequest: (id) => deps.records.get("template", id)?.request,
     assertUsable(template_id, start) {
       try {
         templates.resolve({ template_id }, start);

@@ -173,6 +173,7 @@ export class Takeovers implements WorkKind {
       isRestricted: isRestricted(
         this.#deps.records.get("project", subject.sandbox?.info.project ?? "")?.project,
       ),
+      hidesLocalhost: subject.sandbox?.info.hide_localhost,
       labels: {},
       scope: [],
     };

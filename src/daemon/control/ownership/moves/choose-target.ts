@@ -51,6 +51,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     isWanted: order.isWanted,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
     isRestricted: isRestricted(deps.records.get("project", info?.project ?? "")?.project),
+    hidesLocalhost: info?.hide_localhost,
     labels: (isForced ? undefined : info?.node_labels) ?? {},
     scope: templateScope(template),
   };

@@ -1,9 +1,10 @@
 /** The rules for what a sandbox may reach: part of the request that started it. */
 import {
   type Caller,
+  type ChangeOptions,
   type ChangedEgress,
   type GuestSpec,
-  type NetworkConfig,
+  type NetworkChange,
   type SandboxInfo,
   type SandboxRequest,
   type StoredEgress,
@@ -47,6 +48,12 @@ export function networkFacts(
   };
 }
 
+interface NetworkOrder {
+  readonly change: NetworkChange;
+  readonly caller?: Caller;
+  readonly options?: ChangeOptions;
+}
+
 /**
  * Changes the rules of a running sandbox. They are stored first, so that a rollback or a snapshot
  * after a crash does not bring back the old ones.
@@ -55,10 +62,10 @@ export function networkFacts(
 export function changeNetwork(
   context: SandboxContext,
   sandbox: Sandbox,
-  { network, caller }: { readonly network: NetworkConfig; readonly caller?: Caller },
+  { change, caller, options }: NetworkOrder,
 ): Promise<SandboxInfo> {
   const { driver } = context;
-  const spec = withOwnRules(sandbox.requireRunning().spec, network, caller);
+  const spec = withOwnRules(sandbox.requireRunning().spec, change, caller, options);
   assertCapability(driver, "networkRules");
   const apply = async () =>
     driver.setNetwork(sandbox.id, toRestrictedGuest(context, spec, sandbox.info));

@@ -147,6 +147,7 @@ function describeStart(context: SandboxContext, input: RunInput): SandboxInfo {
     ...architectureField(effective),
     labels: {},
     ...pickFields(request, REQUEST_FIELDS),
+    ...pickFields(effective, ["hide_localhost"]),
     mounts: request.mounts?.length
       ? request.mounts.map((mount) => withoutFields(mount, "create"))
       : undefined,

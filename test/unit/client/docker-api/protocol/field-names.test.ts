@@ -47,6 +47,8 @@ test("the later spelling of a field wins unless it is null, and objects are merg
 test("options in another case get the same warnings and refusals", () => {
   const check = (hostconfig: object) => checkOptions(parse({ hostconfig }));
   expect(check({ capdrop: ["ALL"] })).toEqual([expect.stringContaining("has no effect")]);
+  expect(check({ maskedpaths: ["/proc/kcore"] })).toHaveLength(1);
+  expect(() => check({ readonlypaths: ["/proc/sys", "/work"] })).toThrow('the path "/work"');
   expect(() => check({ networkmode: "host" })).toThrow("the network host");
   expect(() => check({ pidmode: "container:other" })).toThrow("pidmode");
 });
