@@ -104,7 +104,7 @@ const compareSandboxes = (lists: Lists, model: Model): string[] =>
       policy: [listed.project_policy, model.projects[sandbox.project]?.policy],
       iops: [listed.limits?.disk_iops, model.projects[sandbox.project]?.policy?.max_disk_iops],
       ...(sandbox.deniedNetwork && {
-        network: [listed.network?.deny_out, [sandbox.deniedNetwork]],
+        network: [listed.network?.deny_out?.includes(sandbox.deniedNetwork), true],
       }),
       ...(isRunning(sandbox) && {
         timeout: [toTimeout(listed), sandbox.timeout],

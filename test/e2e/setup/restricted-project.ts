@@ -87,7 +87,8 @@ export const awaitPolicy = (id: string, policy: Row | undefined) =>
 
 /** Replaces the whole policy, and waits until these sandboxes have the new policy. */
 export async function setPolicy(policy: Row | undefined, ...ids: string[]): Promise<void> {
-  await operator.json("PUT", "/v1/projects/acme", { ...LIFTED, ...policy });
+  const network = policy?.["network"] ? { ...(policy["network"] as Row), replace: true } : null;
+  await operator.json("PUT", "/v1/projects/acme", { ...LIFTED, ...policy, network });
   for (const id of ids) await awaitPolicy(id, policy);
 }
 

@@ -49,7 +49,7 @@ function parseOptions(line: string) {
   const words = [...line.matchAll(/'([^']*)'|[^\s\\]+/g)].map(([word, quoted]) => quoted ?? word);
   const command = addNetworkFlags(new Command().exitOverride()).addOption(httpRuleOption());
   const flags = command.parse(words, { from: "user" }).opts<NetworkFlags & { http?: HttpRule[] }>();
-  return { network: closeAllowList(toNetworkChange(flags)), egress: { rules: flags.http } };
+  return { network: toNetworkChange(flags), egress: { rules: flags.http } };
 }
 
 function acceptsDestination(list: string, entry: string): boolean {
@@ -90,7 +90,7 @@ test.each(destinations.rows)("%s is taken by the lists that the page names", (_,
 
 const precedence = readTable("options");
 test.each(precedence.rows)("%s allows the addresses that the page shows", (options, ...shown) => {
-  const { network } = parseOptions(listCode(options).join(" "));
+  const network = closeAllowList(parseOptions(listCode(options).join(" ")).network);
   expect(networkProblems(network)).toEqual([]);
   const node = { mode: "open", allow: [], deny: [], hosts: [] } as const;
   const isAllowed = createAddressCheck(node, toGuestNetwork(network).network);
