@@ -1,6 +1,5 @@
 /** Creates, moves and removes the names in a served folder. */
 import {
-  type BigIntStats,
   closeSync,
   constants,
   fstatSync,
@@ -24,9 +23,10 @@ import {
   toStamp,
   toSystemPath,
 } from "./folder-tree.ts";
-import { type FuseRequest, errnoError, hasCode } from "./fuse-messages.ts";
+import { type FuseRequest, errnoError, hasCode, pack } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
 import { type OpenFiles, toOpenFlags } from "./open-files.ts";
+import type { Entry, ProtectedParts } from "./protected-parts.ts";
 import { AT_FDCWD, callSystem } from "./system-calls.ts";
 
 const { O_CREAT, O_EXCL, S_IFMT, S_IFIFO, S_IFREG, S_IFSOCK } = constants;
@@ -39,6 +39,7 @@ const toFileMode = (mode: number): number => mode & 0o7777 & ~SET_ID_BITS;
 interface EntryChangesDeps {
   readonly tree: FolderTree;
   readonly mounts: MountPoints;
+  readonly parts: ProtectedParts;
   readonly owners: FileOwners;
   readonly files: OpenFiles;
   readonly entries: FolderEntries;
@@ -52,15 +53,16 @@ export class EntryChanges {
   }
 
   createFile(folder: FileNode, request: FuseRequest, note: NoteState): Buffer[] {
-    const { files, entries } = this.#deps;
+    const { parts, files, entries } = this.#deps;
     const [given, mode, name] = [request.u32(), toFileMode(request.u32()), request.skip(8).name()];
     const flags = toOpenFlags(given);
     let fd: number | undefined;
     let node: FileNode, entry: Buffer;
     try {
-      fd = this.#change(folder, name, note, (at) =>
-        openSync(toPath(at, name), flags | O_CREAT | O_EXCL, mode),
-      );
+      fd = this.#change(folder, name, note, (at, created) => {
+        parts.assertCreatable(created);
+        return openSync(toPath(at, name), flags | O_CREAT | O_EXCL, mode);
+      });
       node = this.#finish(folder, name, request, mode);
       entry = entries.toEntry(folder, name, node);
     } catch (error) {
@@ -68,11 +70,17 @@ export class EntryChanges {
       // The guest took the name for free. This error makes it look the name up again.
       throw hasCode(error, "EEXIST") && !(given & O_EXCL) ? errnoError("ESTALE") : error;
     }
+    if (parts.isProtected(node)) {
+      // The agent has created a mount point. This handle reaches no file.
+      if (fd !== undefined) closeSync(fd);
+      return [entry, pack(0n, 0, 0)];
+    }
     return [entry, fd === undefined ? files.open(node, flags) : files.add(node, fd, flags)];
   }
 
   createUnnamed(folder: FileNode, request: FuseRequest): Buffer[] {
-    const { tree, files, entries } = this.#deps;
+    const { tree, parts, files, entries } = this.#deps;
+    parts.assertWritable(folder);
     const [flags, mode] = [toOpenFlags(request.u32()), toFileMode(request.u32())];
     const fd = tree.useFolder(folder, (at) => openSync(toPath(at), flags | O_TMPFILE, mode));
     let node: FileNode;
@@ -90,7 +98,10 @@ export class EntryChanges {
 
   createFolder(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
     const [mode, name] = [toFileMode(request.u32()), request.skip(4).name()];
-    this.#change(folder, name, note, (fd) => mkdirSync(toPath(fd, name), mode));
+    this.#change(folder, name, note, (fd, entry) => {
+      this.#deps.parts.assertCreatable(entry);
+      mkdirSync(toPath(fd, name), mode);
+    });
     return this.#deps.entries.toEntry(folder, name, this.#finish(folder, name, request, mode));
   }
 
@@ -99,24 +110,29 @@ export class EntryChanges {
     const [given, name] = [request.u32(), request.skip(12).name()];
     const [type, mode] = [given & S_IFMT, toFileMode(given)];
     if (![S_IFIFO, S_IFSOCK, S_IFREG].includes(type)) throw errnoError("EPERM");
-    this.#change(folder, name, note, (fd) =>
-      callSystem("mknodat", AT_FDCWD, toSystemPath(fd, name), type | mode, 0),
-    );
+    this.#change(folder, name, note, (fd, entry) => {
+      this.#deps.parts.assertUnrelated(entry);
+      callSystem("mknodat", AT_FDCWD, toSystemPath(fd, name), type | mode, 0);
+    });
     return this.#deps.entries.toEntry(folder, name, this.#finish(folder, name, request, mode));
   }
 
   createLink(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
     const [name, target] = [request.name(), Buffer.from(request.text(), "latin1")];
-    this.#change(folder, name, note, (fd) => symlinkSync(target, toPath(fd, name)));
+    this.#change(folder, name, note, (fd, entry) => {
+      this.#deps.parts.assertUnrelated(entry);
+      symlinkSync(target, toPath(fd, name));
+    });
     return this.#deps.entries.toEntry(folder, name, this.#finish(folder, name, request, 0o777));
   }
 
   createHardLink(folder: FileNode, request: FuseRequest, note: NoteState): Buffer {
-    const { tree, mounts, files, entries } = this.#deps;
+    const { tree, parts, files, entries } = this.#deps;
     const [node, name] = [tree.get(request.u64()), request.name()];
-    this.#change(folder, name, note, (to) =>
-      files.use(node, (fd, stats) => {
-        if (mounts.hides(node, stats)) throw errnoError("EACCES");
+    this.#change(folder, name, note, (to, entry) =>
+      files.use(node, (fd) => {
+        parts.assertWritable(node);
+        parts.assertUnrelated(entry);
         // This follows only the link in /proc, also if the file is a link itself.
         if (hasSystemCalls())
           callSystem(
@@ -137,18 +153,20 @@ export class EntryChanges {
   }
 
   rename(folder: FileNode, request: FuseRequest, note: NoteState, hasFlags: boolean): void {
-    const { tree, mounts, owners } = this.#deps;
+    const { tree, mounts, parts, owners } = this.#deps;
     const [target, flags] = [tree.get(request.u64()), hasFlags ? request.u32() : 0];
     const [name, newName] = [request.skip(hasFlags ? 4 : 0).name(), request.name()];
     // The remaining flag would create a device.
     if (flags & ~(RENAME.noReplace | RENAME.exchange)) throw errnoError("EINVAL");
-    if (flags === 0) mounts.release(target, newName);
     const moves = [{ parent: target, name: newName, pinned: mounts.findShown(folder, name) }];
     if (flags & RENAME.exchange)
       moves.push({ parent: folder, name, pinned: mounts.findShown(target, newName) });
-    this.#change(folder, name, note, (from) =>
+    this.#change(folder, name, note, (from, moved) =>
       this.#useWritable(target, (to) => {
-        const replaced = flags === 0 ? statEntry(to, newName) : undefined;
+        const replaced = { folder: target, name: newName, stats: statEntry(to, newName) };
+        parts.assertMovable(moved, replaced);
+        if (flags & RENAME.exchange) parts.assertMovable(replaced, moved);
+        if (flags === 0) mounts.release(target, newName);
         if (flags === 0) renameSync(toPath(from, name), toPath(to, newName));
         else
           callSystem(
@@ -159,7 +177,7 @@ export class EntryChanges {
             toSystemPath(to, newName),
             flags,
           );
-        owners.noteRemoval(replaced);
+        if (flags === 0) owners.noteRemoval(replaced.stats);
       }),
     );
     tree.remove(folder, name);
@@ -173,10 +191,13 @@ export class EntryChanges {
   }
 
   remove(folder: FileNode, name: string, note: NoteState, isFolder: boolean): void {
-    this.#deps.mounts.release(folder, name);
-    this.#change(folder, name, note, (fd, before) => {
+    const { mounts, parts, owners } = this.#deps;
+    this.#change(folder, name, note, (fd, entry) => {
+      if (isFolder) parts.assertRemovable(entry);
+      else parts.assertUnrelated(entry);
+      mounts.release(folder, name);
       (isFolder ? rmdirSync : unlinkSync)(toPath(fd, name));
-      this.#deps.owners.noteRemoval(before);
+      owners.noteRemoval(entry.stats);
     });
     this.#noteRemoval(folder, name);
   }
@@ -198,12 +219,12 @@ export class EntryChanges {
     folder: FileNode,
     name: string,
     note: NoteState,
-    work: (fd: number, before: BigIntStats | undefined) => T,
+    work: (fd: number, entry: Entry) => T,
   ): T | undefined {
     return this.#useWritable(folder, (fd) => {
-      const before = statEntry(fd, name);
-      const inode = BigInt.asUintN(64, before?.ino ?? 0n);
-      return (note(inode) ?? inode) === inode ? work(fd, before) : undefined;
+      const stats = statEntry(fd, name);
+      const inode = BigInt.asUintN(64, stats?.ino ?? 0n);
+      return (note(inode) ?? inode) === inode ? work(fd, { folder, name, stats }) : undefined;
     });
   }
 

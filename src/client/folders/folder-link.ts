@@ -16,6 +16,7 @@ import { DataGone } from "../api/data-watch.ts";
 import type { CliIo } from "../api/io.ts";
 import { plain } from "../api/plain-text.ts";
 import { toStatePath } from "../api/state-folder.ts";
+import { listReadOnlySources } from "./find-parts.ts";
 import { FolderLocks } from "./folder-locks.ts";
 import { FolderServer } from "./folder-server.ts";
 import { FolderState } from "./folder-state.ts";
@@ -43,6 +44,8 @@ export interface LinkDeps {
   readonly io: CliIo;
   readonly client: Client;
   readonly sandbox: Pick<SandboxInfo, "sandbox_id" | "created_at">;
+  /** All host folders of the sandbox, because a read-only folder restricts the others. */
+  readonly folders: readonly HostFolder[];
   readonly signal: AbortSignal;
   /** The guest may have the mount already, from the sandbox of which it is a fork or a snapshot. */
   readonly isCopy?: boolean;
@@ -107,18 +110,26 @@ const hasEnded = ({ client, sandbox }: LinkDeps): Promise<boolean> =>
       (error: unknown) => isAppError(error, "sandbox_not_found"),
     );
 
-async function readSettings({ client, sandbox }: LinkDeps, path: string, signal: AbortSignal) {
+async function readSettings(deps: LinkDeps, folder: HostFolder, signal: AbortSignal) {
+  const { client, sandbox } = deps;
   const request = { params: { id: sandbox.sandbox_id }, signal };
   const [info, { guest }] = await Promise.all([
     client.call("GET /v1/sandboxes/{id}", request),
     client.call("GET /v1/sandboxes/{id}/config", request),
   ]);
-  const folders = (guest?.folders ?? []).map((one) => one.path);
+  const started = guest?.folders ?? [];
+  // A `sandbox mount` without :ro must not lift what the sandbox's start has asked for.
+  const isReadOnly = ({ path, read_only }: HostFolder) =>
+    read_only === true || started.some((other) => other.path === path && other.read_only === true);
   return {
+    read_only: isReadOnly(folder),
     inner: [
-      ...listInnerPaths(info, guest, path),
-      ...folders.filter((one) => one.startsWith(`${path}/`)),
+      ...listInnerPaths(info, guest, folder.path),
+      ...started.map(({ path }) => path).filter((path) => path.startsWith(`${folder.path}/`)),
     ],
+    readOnlySources: listReadOnlySources(
+      deps.folders.map((other) => ({ ...other, read_only: isReadOnly(other) })),
+    ),
     checksPermissions: guest?.container !== undefined,
   };
 }
@@ -145,7 +156,7 @@ export async function serveFolder(deps: LinkDeps, folder: HostFolder): Promise<v
     if (isConfigured) server.dropCaches();
     else
       server.configure(
-        { ...(await readSettings(deps, folder.path, signal)), state },
+        { ...(await readSettings(deps, folder, signal)), state },
         deps.io.clock.now(),
         deps.isCopy,
       );

@@ -41,7 +41,7 @@ export class FolderServer {
 
   /** Takes what the sandbox's configuration adds. Call it before the first request. */
   configure(
-    settings: Pick<ServedFolder, "inner" | "checksPermissions" | "state">,
+    settings: Omit<ServedFolder, "source" | "path" | "is_file">,
     nowMs: number,
     isCopy = false,
   ): void {

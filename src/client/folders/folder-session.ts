@@ -4,6 +4,7 @@ import { ChangeJournal, type NoteState } from "./change-journal.ts";
 import { EntryChanges } from "./entry-changes.ts";
 import { FileAttributes } from "./file-attributes.ts";
 import { FileOwners } from "./file-owners.ts";
+import { findParts } from "./find-parts.ts";
 import { FolderEntries } from "./folder-entries.ts";
 import type { FolderState } from "./folder-state.ts";
 import { FolderSummaries } from "./folder-summaries.ts";
@@ -21,11 +22,14 @@ import { HostChanges } from "./host-changes.ts";
 import type { HostFolder } from "./host-folder.ts";
 import { MountPoints } from "./mount-points.ts";
 import { OpenFiles, toOpenFlags } from "./open-files.ts";
+import { ProtectedParts } from "./protected-parts.ts";
 
 export interface ServedFolder extends Omit<HostFolder, "path"> {
   readonly path?: string;
   /** The guest's paths of the mounts inside the folder. */
   readonly inner?: readonly string[];
+  /** See `listReadOnlySources`. */
+  readonly readOnlySources?: readonly string[];
   /** The guest's kernel checks owners and modes, as it does for a container. */
   readonly checksPermissions?: boolean;
   readonly state?: FolderState;
@@ -45,25 +49,50 @@ export class FolderSession {
   readonly #changes: Handlers;
 
   constructor(folder: ServedFolder, notify: (notice: Buffer) => void) {
-    const { source, path = "/", inner = [], checksPermissions, state } = folder;
+    const {
+      source,
+      path = "/",
+      inner = [],
+      readOnlySources = [],
+      checksPermissions,
+      state,
+    } = folder;
     const isReadOnly = (this.#isReadOnly = folder.read_only === true);
     const tree = (this.tree = new FolderTree(source, folder.is_file === true, checksPermissions));
     const mounts = new MountPoints(tree, state?.mountPoints);
-    for (const one of inner) mounts.expect(path, one);
+    const { covered, uncovered } = findParts(tree, { source, path }, inner, readOnlySources);
+    const parts = new ProtectedParts(tree, mounts, [...covered, ...uncovered]);
     const owners = new FileOwners(checksPermissions ? state?.owners : undefined);
-    const files = (this.files = new OpenFiles({ tree, mounts, owners, notify, isReadOnly }));
+    const files = (this.files = new OpenFiles({ tree, parts, owners, notify, isReadOnly }));
     const attributes = new FileAttributes(tree, files, owners);
     const entries = new FolderEntries(tree, mounts, attributes);
-    const names = new EntryChanges({ tree, mounts, owners, files, entries });
+    const names = new EntryChanges({ tree, mounts, parts, owners, files, entries });
     const summaries = new FolderSummaries(tree, mounts, attributes);
-    this.hostChanges = new HostChanges(tree, mounts, notify);
+    this.hostChanges = new HostChanges(tree, mounts, parts, notify);
+    mounts.expect(covered.map((part) => part.names));
     this.#journal = new ChangeJournal(isReadOnly ? undefined : state?.journal);
     this.#reads = {
-      [OPCODE.lookup]: (node, request) => entries.lookUp(node, request.name()),
-      [OPCODE.getattr]: (node) => attributes.get(node),
-      [OPCODE.access]: (node, request) => attributes.checkAccess(node, request.u32()),
-      [OPCODE.readlink]: entries.readLink,
-      [OPCODE.readdirplus]: (node, request) => entries.list(node, request),
+      [OPCODE.lookup](node, request) {
+        const name = request.name();
+        parts.assertVisible(node, name);
+        return entries.lookUp(node, name);
+      },
+      [OPCODE.getattr](node) {
+        parts.assertVisible(node);
+        return attributes.get(node);
+      },
+      [OPCODE.access](node, request) {
+        parts.assertVisible(node);
+        attributes.checkAccess(node, request.u32());
+      },
+      [OPCODE.readlink](node) {
+        parts.assertReadable(node);
+        return entries.readLink(node);
+      },
+      [OPCODE.readdirplus](node, request) {
+        parts.assertReadable(node);
+        return entries.list(node, request);
+      },
       [OPCODE.open]: (node, request) => files.open(node, toOpenFlags(request.u32())),
       [OPCODE.read]: (node, request) => files.read(node, request),
       [OPCODE.release]: (_node, request) => files.release([request.u64()]),
@@ -80,15 +109,18 @@ export class FolderSession {
       },
     };
     this.#changes = {
-      [OPCODE.setattr]: (node, request) => attributes.set(node, request),
+      [OPCODE.setattr](node, request) {
+        parts.assertWritable(node);
+        return attributes.set(node, request);
+      },
       [OPCODE.write]: (...call) => files.write(...call),
       [OPCODE.fallocate]: (node, request) => files.allocate(node, request),
       [OPCODE.create]: (node, request, note) =>
         tree.hold(node, () => {
-          const parts = names.createFile(node, request, note);
-          const summary = summaries.describe(node);
+          const response = names.createFile(node, request, note);
+          const summary = parts.isHidden(node) ? undefined : summaries.describe(node);
           if (summary !== undefined) notify(summary);
-          return parts;
+          return response;
         }),
       [OPCODE.tmpfile]: (node, request) => names.createUnnamed(node, request),
       [OPCODE.mkdir]: (...call) => names.createFolder(...call),

@@ -4,6 +4,7 @@ import { MAX_SEARCHED, findMoved, readNames } from "./folder-search.ts";
 import { type FileNode, type FolderTree, listNames, statEntry, toStamp } from "./folder-tree.ts";
 import { entryNotice, inodeNotice, lookUpNotice } from "./fuse-messages.ts";
 import type { MountPoints } from "./mount-points.ts";
+import type { ProtectedParts } from "./protected-parts.ts";
 
 /** The agent passes a notice through a pipe, in one piece. */
 const MAX_NOTICE_PATH = 4_000;
@@ -11,12 +12,19 @@ const MAX_NOTICE_PATH = 4_000;
 export class HostChanges {
   readonly #tree: FolderTree;
   readonly #mounts: MountPoints;
+  readonly #parts: ProtectedParts;
   readonly #notify: (notice: Buffer) => void;
   #hasRecovered = false;
 
-  constructor(tree: FolderTree, mounts: MountPoints, notify: (notice: Buffer) => void) {
+  constructor(
+    tree: FolderTree,
+    mounts: MountPoints,
+    parts: ProtectedParts,
+    notify: (notice: Buffer) => void,
+  ) {
     this.#tree = tree;
     this.#mounts = mounts;
+    this.#parts = parts;
     this.#notify = notify;
     tree.onUnknown = () => this.recover();
     tree.onEvent = (folder, name) => {
@@ -117,7 +125,10 @@ export class HostChanges {
     }
     tree.remove(folder, name);
     // A mount may have moved to this name by the time the guest gets the notice.
-    this.#notify(entryNotice(folder.id, name, !this.#mounts.isEmpty && known?.isFolder !== false));
+    if (!this.#parts.isHidden(folder))
+      this.#notify(
+        entryNotice(folder.id, name, !this.#mounts.isEmpty && known?.isFolder !== false),
+      );
     this.#notify(inodeNotice(folder.id));
     this.#compare(found, now);
     if (found === undefined || now === undefined) return;

@@ -3,14 +3,11 @@
  * way to it is invalidated, is missing, or gets another id. So these nodes are pinned: each keeps
  * its id when the host replaces its file, and exists without a file.
  */
-import { type BigIntStats, readFileSync, readlinkSync, renameSync, writeFileSync } from "node:fs";
-import { posix } from "node:path";
+import { type BigIntStats, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { z } from "zod";
 import { type PlaceEntry, findMoved } from "./folder-search.ts";
-import { type FileNode, type FolderTree, toPath } from "./folder-tree.ts";
+import type { FileNode, FolderTree } from "./folder-tree.ts";
 import { errnoError } from "./fuse-messages.ts";
-
-const MAX_LINKS = 40;
 
 interface Place {
   readonly parent: FileNode;
@@ -48,6 +45,8 @@ const pinsSchema = z.array(
 const isAt = (place: Partial<Place>, parent: FileNode, name: string): boolean =>
   place.parent === parent && place.name === name;
 
+const toPinPath = (names: readonly string[]): string => `/${names.join("/")}`;
+
 export class MountPoints {
   /** Called when a pinned node has got another place or file. */
   onChange: (node: FileNode) => void = () => undefined;
@@ -69,26 +68,32 @@ export class MountPoints {
     return this.#pins.size === 0;
   }
 
-  /** Takes the guest's paths of the served folder and of a mount, which may lead through links. */
-  expect(outer: string, inner: string): void {
-    const [top = "", path = ""] = [outer, inner].map((text) =>
-      Buffer.from(text).toString("latin1"),
-    );
-    let [done, rest]: [string[], string[]] = [[], posix.relative(top, path).split("/")];
-    for (let links = 0; links < MAX_LINKS;) {
-      const name = rest.shift();
-      if (!name || name === "..") return;
-      try {
-        const target = this.#tree.usePath(done, (fd) => readlinkSync(toPath(fd, name), "latin1"));
-        rest = posix.relative(top, posix.resolve(top, ...done, target, ...rest)).split("/");
-        done = [];
-        links++;
-      } catch {
-        // It is no link, or the guest has yet to create it.
-        done.push(name);
-        this.#wanted.add(`/${done.join("/")}`);
-      }
-    }
+  /** Takes the paths of the mount points, without links. */
+  expect(paths: readonly (readonly string[])[]): void {
+    for (const names of paths)
+      for (let end = 1; end <= names.length; end++)
+        this.#wanted.add(toPinPath(names.slice(0, end)));
+    // A guest could avoid the look-ups that pin. After a restart of the client, it has made them.
+    for (const names of this.isEmpty ? paths : [])
+      names.reduce<FileNode | undefined>((parent, name) => {
+        const stats = parent && this.#tree.tryStat(parent, name);
+        return stats && this.find(parent, name, stats);
+      }, this.#tree.root);
+  }
+
+  /** Returns the node that was pinned at this path, wherever it is now. */
+  findAtPath(names: readonly string[]): FileNode | undefined {
+    const path = toPinPath(names);
+    for (const pin of this.#pins.values()) if (pin.path === path) return pin.node;
+    return undefined;
+  }
+
+  /** Returns the pinned node of this file. Without a birth, a file may only have got its inode. */
+  findSame({ inode, birth }: Pick<FileNode, "inode" | "birth">): FileNode | undefined {
+    for (const node of this.#pins.keys())
+      if (node.inode === inode && node.birth === birth && (node.isFolder || birth !== 0n))
+        return node;
+    return undefined;
   }
 
   /** Returns the pinned node that the guest must get for this name. */
@@ -115,14 +120,6 @@ export class MountPoints {
       .flatMap(({ node, shown }) => [node, shown])
       .filter(({ parent }) => parent === folder)
       .map(({ name }) => name);
-
-  /** Whether the node is a masked file under a new name. A mount on a file cannot follow it. */
-  hides = (node: FileNode, stats: BigIntStats): boolean =>
-    !node.isPinned &&
-    stats.nlink === 1n &&
-    [...this.#pins.keys()].some(
-      (pinned) => pinned.birth !== 0n && this.#tree.isSame(pinned, stats),
-    );
 
   /** Whether the node's entry holds for as long as the guest runs. */
   isPermanent = (node: FileNode): boolean => this.#pins.get(node)?.path !== undefined;

@@ -26,7 +26,7 @@ import {
   pack,
   splitTime,
 } from "./fuse-messages.ts";
-import type { MountPoints } from "./mount-points.ts";
+import type { ProtectedParts } from "./protected-parts.ts";
 import { UTIME_OMIT, callSystem } from "./system-calls.ts";
 
 const { O_RDONLY, O_WRONLY, O_RDWR, O_APPEND } = constants;
@@ -63,7 +63,7 @@ interface OpenFile {
 
 interface OpenFilesDeps {
   readonly tree: FolderTree;
-  readonly mounts: MountPoints;
+  readonly parts: ProtectedParts;
   readonly owners: FileOwners;
   readonly notify: (notice: Buffer) => void;
   readonly isReadOnly: boolean;
@@ -173,11 +173,12 @@ export class OpenFiles {
 
   /** Opens no device or pipe of this machine. */
   #open(node: FileNode, flags: number, birthDigest?: bigint): number {
-    const { mounts, owners, isReadOnly } = this.#deps;
+    const { parts, owners, isReadOnly } = this.#deps;
     if (isReadOnly && flags & ACCESS_MODE) throw errnoError("EROFS");
+    if (flags & ACCESS_MODE) parts.assertWritable(node);
+    else parts.assertReadable(node);
     return this.use(node, (place, stats) => {
       if (!stats.isFile() && !stats.isDirectory()) throw errnoError("EPERM");
-      if (mounts.hides(node, stats)) throw errnoError("EACCES");
       if (birthDigest !== undefined && birthDigest !== digestBirth(toBirth(stats)))
         throw errnoError("ESTALE");
       const mode = Number(stats.mode);

@@ -128,6 +128,7 @@ export class SharedFolders {
       io: this.#io,
       client: this.#client,
       sandbox,
+      folders: this.#folders,
       signal: stop.signal,
       isCopy: (sandbox.forked_from ?? sandbox.snapshot_id) !== undefined,
     };

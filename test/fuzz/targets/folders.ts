@@ -68,7 +68,7 @@ const SAMPLES = [
 async function serve(source: string, pieces: readonly Buffer[]): Promise<number | undefined> {
   const server = new FolderServer({
     source,
-    inner: ["/file", "/up/secret"],
+    inner: ["/sub/covered", "/up/secret"],
     checksPermissions: true,
   });
   try {

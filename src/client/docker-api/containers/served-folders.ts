@@ -33,7 +33,7 @@ export class ServedFolders {
     const ended = new AbortController();
     setMaxListeners(0, ended.signal);
     this.#served.set(sandbox.sandbox_id, ended);
-    const link = { ...this.#deps, sandbox, signal: ended.signal };
+    const link = { ...this.#deps, sandbox, folders: binds, signal: ended.signal };
     for (const bind of binds) {
       const serving: Promise<unknown> = serveFolder(link, bind)
         .catch(warnUnserved(link, bind.path))

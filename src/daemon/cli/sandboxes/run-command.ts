@@ -144,14 +144,15 @@ function withOptionHint(error: unknown, [program = ""]: readonly string[]): unkn
 
 /** @param endsHere the sandbox is deleted when this process ends */
 async function serveFolders(
-  deps: LinkDeps,
+  deps: Omit<LinkDeps, "folders">,
   folders: readonly HostFolder[],
   endsHere: boolean,
 ): Promise<void> {
   if (folders.length === 0) return;
   if (!endsHere) return mountInBackground(deps.io, deps.client, deps.sandbox.sandbox_id, folders);
   const { serveFolder, warnUnserved } = await import("../../../client/folders/folder-link.ts");
-  for (const folder of folders) serveFolder(deps, folder).catch(warnUnserved(deps, folder.path));
+  for (const folder of folders)
+    serveFolder({ ...deps, folders }, folder).catch(warnUnserved(deps, folder.path));
 }
 
 /** @throws ExitCode with the command's exit code; AppError when it cannot be run */

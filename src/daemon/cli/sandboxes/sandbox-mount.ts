@@ -26,7 +26,13 @@ export function registerMount(group: Command, context: CliContext): void {
         const { serveFolder } = await import("../../../client/folders/folder-link.ts");
         const { whileDataLasts } = await import("../../../client/api/data-watch.ts");
         await whileDataLasts(io, client, (gone) => {
-          const link = { io, client, sandbox, signal: AbortSignal.any([io.interrupted, gone]) };
+          const link = {
+            io,
+            client,
+            sandbox,
+            folders,
+            signal: AbortSignal.any([io.interrupted, gone]),
+          };
           return Promise.all(folders.map((folder) => serveFolder(link, folder)));
         });
       }),
