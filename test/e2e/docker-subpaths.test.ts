@@ -1,7 +1,17 @@
 /** Containers that mount only a folder or file of a volume. */
-import { beforeAll, expect, test } from "vitest";
+import { once } from "node:events";
+import { type IncomingMessage, request } from "node:http";
+import { constants } from "node:os";
+import { join } from "node:path";
+import { Duplex } from "node:stream";
+import { text } from "node:stream/consumers";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { SubpathGuard } from "../../src/daemon/control/mounts/subpath-guard.ts";
+import { VolumeChannel } from "../../src/daemon/control/mounts/volume-channel.ts";
+import { waitFor } from "../support/daemon.ts";
 import { BOX, CURRENT_CLIENTS, DockerUser } from "../support/docker.ts";
-import { useDockerNode } from "./setup/docker-node.ts";
+import { createFields, fuseRequest, readFields } from "../support/fuse-requests.ts";
+import { daemon, useDockerNode } from "./setup/docker-node.ts";
 
 const user = new DockerUser();
 user.program = `${CURRENT_CLIENTS}/docker`;
@@ -17,6 +27,109 @@ test("a subpath cannot lead out of its volume", async () => {
   await expectFailure(`run --rm ${mount("out", "/data")} ${BOX}`, 125, "leads out of the volume");
   for (const subpath of ["a/../..", "/a"])
     await expectFailure(`create ${mount(subpath, "/data")} ${BOX}`, 1, "within the volume");
+});
+
+test("a link in a subpath stays inside its own folder", async () => {
+  await docker(
+    "exec owner sh -c",
+    `cd /all; busybox mkdir -p ann/v1 bob; echo ann >ann/v1/whose; echo bob >bob/whose
+busybox ln -s v1 ann/current; busybox ln -s ../bob ann/logs`,
+  );
+  expect(await docker(`run --rm ${mount("ann/current", "/d")} ${BOX} cat /d/whose`)).toBe("ann");
+  await expectFailure(`run --rm ${mount("ann/logs", "/d")} ${BOX}`, 125, "its own folder");
+});
+
+test("a subpath is not filled from a link that a container has left", async () => {
+  await docker("exec owner busybox ln -s ../bob /all/ann/.templatecenter-fill-complete");
+  await user.attempt(`run --rm ${mount("ann", "/data")} ${BOX} true`);
+  expect(await docker("exec owner cat /all/bob/whose")).toBe("bob");
+});
+
+test("a mount or option that would only seem to protect a part of a volume is refused", async () => {
+  await expectFailure(`create -v all:/all --tmpfs /all/bob:ro ${BOX}`, 1, "only a subpath");
+  await expectFailure(`create -v all:/all -v /dev/null:/all/key ${BOX}`, 1, "only a subpath");
+  const HostConfig = { Binds: ["all:/all"], MaskedPaths: ["/proc/kcore", "/all/bob"] };
+  const creation = request({
+    socketPath: user.socket,
+    method: "POST",
+    path: "/containers/create",
+    headers: { "content-type": "application/json" },
+  }).end(JSON.stringify({ Image: BOX, HostConfig }));
+  const [response] = (await once(creation, "response")) as [IncomingMessage];
+  expect(await text(response)).toContain("MaskedPaths cannot protect /all/bob");
+  await expectFailure(
+    `create -v all:/all ${mount("bob", "/all/bob")},ro ${BOX}`,
+    1,
+    "its writable folders as subpaths",
+  );
+});
+
+/** Sends requests to the guest with the disk, as a guest with a changed kernel could. */
+async function connect(guard?: SubpathGuard) {
+  const owner = await user.call("GET", "/sandboxes/owner");
+  const writable = request({
+    socketPath: join(daemon.dataDir, "templatecenter.sock"),
+    method: "POST",
+    path: `/v1/sandboxes/${String(owner["sandbox_id"])}/volume-server?volume=all`,
+    headers: { "content-type": "application/octet-stream" },
+  });
+  writable.flushHeaders();
+  const [readable] = (await once(writable, "response")) as [IncomingMessage];
+  const whole = new VolumeChannel(Duplex.from({ readable, writable }));
+  onTestFinished(() => whole.close());
+  const channel = guard?.confine(whole) ?? whole;
+  const send = async (...fields: Parameters<typeof fuseRequest>) => {
+    void channel.send(fuseRequest(...fields));
+    return Buffer.from((await channel.messages.next()).value as Uint8Array);
+  };
+  return {
+    lookUp: async (parent: bigint, name: string) =>
+      (await send("lookup", parent, name)).readBigUInt64LE(16),
+    errno: async (...fields: Parameters<typeof fuseRequest>) =>
+      0 - (await send(...fields)).readInt32LE(4),
+  };
+}
+
+test("no request of a subpath's guest reaches the rest of the volume", async () => {
+  const whole = await connect();
+  const [ann, bob] = [await whole.lookUp(1n, "ann"), await whole.lookUp(1n, "bob")];
+  const own = await whole.lookUp(await whole.lookUp(ann, "v1"), "whose");
+  const other = await whole.lookUp(bob, "whose");
+  // ext4 accepts an inode without its generation, and 2 is its root.
+  const forged = [bob, other, BigInt.asUintN(32, other), 2n];
+  for (const node of forged) expect(await whole.errno("getattr", node)).toBe(0);
+
+  const { lookUp, errno } = await connect(new SubpathGuard("ann"));
+  const { EACCES, ESTALE } = constants.errno;
+  expect(await errno("read", own, ...readFields(0n), 0, 0n, 0n)).toBe(0);
+  expect(await lookUp(1n, "bob")).toBe(ann);
+  expect(await errno("readdirplus", 1n, ...readFields(0n))).toBe(EACCES);
+  expect(await errno("create", 1n, ...createFields("new"))).toBe(EACCES);
+  expect(await errno("symlink", ann, ".templatecenter-fill-partial", "../bob")).toBe(EACCES);
+  expect(await errno("lookup", ann, "..")).not.toBe(0);
+  for (const node of forged)
+    expect([
+      await errno("read", node, ...readFields(0n)),
+      await errno("lookup", node, "whose"),
+      await errno("link", ann, node, "taken"),
+      await errno("rename", ann, node, "v1", "given"),
+    ]).toEqual([ESTALE, ESTALE, ESTALE, ESTALE]);
+  expect(await errno("rename", ann, 1n, "v1", "given")).toBe(ESTALE);
+});
+
+test("a container keeps its folder and its open file in a subpath through a restart of the daemon", async () => {
+  await docker(
+    `run -d --name keeper ${mount("ann", "/d")} ${BOX} sh -c`,
+    "cd /d/v1; exec 3>>log; echo before >&3; until [ -e /go ]; do sleep 0.1; done; echo after >&3; cat whose >&3",
+  );
+  const readLog = async () => (await user.attempt("exec owner cat /all/ann/v1/log")).stdout;
+  await waitFor("the first line", async () => (await readLog()) === "before");
+  await daemon.stop();
+  await daemon.start();
+  await user.follow(daemon);
+  await docker("exec keeper busybox touch /go");
+  await waitFor("the other lines", async () => (await readLog()) === "before\nafter\nann");
+  await docker("rm -f keeper");
 });
 
 test("a subpath must exist only at the start, is filled, and outlasts a pause and a restart", async () => {

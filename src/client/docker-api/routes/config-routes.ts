@@ -7,7 +7,7 @@ import {
   isAppError,
   listVolumeNames,
 } from "../../../domain/index.ts";
-import { toHostFolder } from "../../sandboxes/mounts.ts";
+import { assertCanHide, toHostFolder } from "../../sandboxes/mounts.ts";
 import { applyPolicy } from "../../sandboxes/policy.ts";
 import { isBindVolume, toBind } from "../containers/bind-volumes.ts";
 import {
@@ -19,7 +19,11 @@ import {
   type ContainerConfig,
 } from "../options/container-config.ts";
 import { assertMayBind } from "../containers/container-policy.ts";
-import { listMounts, type ContainerMount } from "../options/container-mounts.ts";
+import {
+  assertNoMaskedMount,
+  listMounts,
+  type ContainerMount,
+} from "../options/container-mounts.ts";
 import {
   checkClientDataSize,
   clientDataSchema,
@@ -87,6 +91,8 @@ async function resolveMounts(
     if (bind !== undefined && (name.endsWith("/docker.sock") || name === signatures.origin.socket))
       throw unsupported(`a bind of docker's socket ${name}`);
   }
+  assertCanHide(mounts);
+  assertNoMaskedMount(host, mounts);
   return {
     existing,
     volumes: mounts.filter(({ bind }) => bind === undefined),

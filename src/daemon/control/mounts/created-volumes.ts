@@ -6,6 +6,7 @@ import {
   KeyedLock,
   type MountRequest,
   type RunSandboxRequest,
+  assertNoHiddenVolumePart,
   chooseMountBytes,
   isAppError,
   qualifiedName,
@@ -58,13 +59,14 @@ export class CreatedVolumes {
   /**
    * Runs a start once its volumes exist. After a failure only new named volumes stay, which other
    * starts may have found meanwhile.
-   * @throws AppError forbidden, and as `VolumeService.create`
+   * @throws AppError invalid_request, forbidden, and as `VolumeService.create`
    */
   async provide<T>(
     request: RunSandboxRequest,
     context: CallContext,
     start: (request: RunSandboxRequest) => Promise<T>,
   ): Promise<T> {
+    assertNoHiddenVolumePart(request);
     if (request.mounts === undefined) return start(request);
     const { project, role } = context.caller ?? {};
     const missing = await this.#listMissing(request.mounts, project);

@@ -27,7 +27,7 @@ export const MAX_SILENCE_MS = 120_000;
 const RELEASE_ATTEMPTS = 10;
 export const RECONNECT = { firstMs: 50, maxMs: 1_000 };
 
-type Channel = Pick<VolumeChannel, "messages" | "send" | "close">;
+export type Channel = Pick<VolumeChannel, "messages" | "send" | "close">;
 
 interface RelayDeps {
   readonly clock: Pick<Clock, "after" | "sleep">;

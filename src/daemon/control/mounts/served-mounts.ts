@@ -20,6 +20,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
 import { MAX_SILENCE_MS, MountRelay, RECONNECT } from "./mount-relay.ts";
+import { SubpathGuard } from "./subpath-guard.ts";
 import type { VolumeChannel } from "./volume-channel.ts";
 import { type VolumeClientDeps, openVolumeChannel } from "./volume-client.ts";
 import { mayFill } from "../volumes/assign-disks.ts";
@@ -64,6 +65,8 @@ export class ServedMounts {
   readonly #relays = new Map<string, MountRelay[]>();
   /** By sandbox: relays without a link to the guest, which keep the locks of a paused sandbox. */
   readonly #detached = new Map<string, readonly MountRelay[]>();
+  /** By sandbox and path. A guard outlasts a pause, after which it would have to search for nodes. */
+  readonly #guards = new Map<string, Map<string, SubpathGuard>>();
   readonly #lock = new KeyedLock();
   /** Connects guests again after a pause, a move or a restart of the daemon. */
   readonly #queue: WorkQueue;
@@ -147,6 +150,7 @@ export class ServedMounts {
     const relays: MountRelay[] = [];
     this.#disconnect(id);
     this.#relays.set(id, relays);
+    if (!isMounted) this.#guards.delete(id);
     try {
       for (const mount of isMounted ? [] : mounts) {
         const fills = mode === "fill" && mayFill(info, mount);
@@ -197,13 +201,16 @@ export class ServedMounts {
   #attach(info: SandboxInfo, { links }: GuestAccess, mount: SandboxMount, channel?: VolumeChannel) {
     const { clock, log, sandboxes } = this.#deps;
     const { name, path, subpath, read_only } = mount;
-    const folder = { path, subpath, read_only, is_volume: true };
+    // The guard resolves the subpath, so the guest needs only a name.
+    const folder = { path, subpath: subpath && "subpath", read_only, is_volume: true };
+    const guard = this.#findGuard(info.sandbox_id, mount);
+    const confine = (opened: VolumeChannel) => guard?.confine(opened) ?? opened;
     return new MountRelay(
       {
         clock,
         key: createHash("sha256").update(`${info.sandbox_id} ${info.created_at} ${path}`).digest(),
         attach: (onRequest) => links.attachFolder(folder, this.#listInner(info, path), onRequest),
-        connect: () => this.#open(info, mount),
+        connect: () => this.#open(info, mount).then(confine),
         isStopping: () => sandboxes.isStopping(info.sandbox_id),
         isSuspended: () => this.#deps.projectSuspensions?.isSuspended(info) === true,
         onFailure(cause) {
@@ -211,8 +218,16 @@ export class ServedMounts {
           log.warn("a shared volume cannot be reached, so its sandbox gets I/O errors", fields);
         },
       },
-      channel,
+      channel && confine(channel),
     );
+  }
+
+  #findGuard(id: string, { path, subpath }: SandboxMount): SubpathGuard | undefined {
+    if (subpath === undefined) return undefined;
+    const guards = this.#guards.get(id) ?? new Map<string, SubpathGuard>();
+    const guard = guards.get(path) ?? new SubpathGuard(subpath);
+    this.#guards.set(id, guards.set(path, guard));
+    return guard;
   }
 
   /** Served mounts inside the path are left out, because they are mounted later. */
@@ -224,8 +239,9 @@ export class ServedMounts {
 
   #settleSessions(id: string): void {
     const relays = this.#detached.get(id);
-    if (relays === undefined || this.#isStopped) return this.#disconnect(id);
     const [info] = this.#deps.sandboxes.list([id]);
+    if (info === undefined || info.status === "STOPPED") this.#guards.delete(id);
+    if (relays === undefined || this.#isStopped) return this.#disconnect(id);
     if (info === undefined || info.status === "STOPPED" || listServedMounts(info).length === 0) {
       void Promise.all(relays.map((relay) => relay.release())).then(() => {
         if (this.#detached.get(id) === relays) this.#detached.delete(id);
@@ -240,6 +256,7 @@ export class ServedMounts {
   #leaveSessions(id: string): void {
     const relays = this.#relays.get(id) ?? [];
     this.#relays.delete(id);
+    this.#guards.delete(id);
     for (const relay of relays) relay.disconnect();
     this.#disconnect(id);
   }

@@ -3,10 +3,11 @@ import { posix } from "node:path";
 import { AppError, isAppError } from "../../../domain/index.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 
+export const FILL_PREFIX = ".templatecenter-fill-";
 /** The archive is unpacked here, so that a half-filled volume still counts as empty. */
-const PARTIAL = ".templatecenter-fill-partial";
+const PARTIAL = `${FILL_PREFIX}partial`;
 /** Has all the files. native/guest/mount-volumes uses both names too, and finishes the work. */
-const COMPLETE = ".templatecenter-fill-complete";
+const COMPLETE = `${FILL_PREFIX}complete`;
 
 /** Returns the subpath's folder in the guest, unless the folder is missing or behind a link. */
 export async function findFolder(
@@ -51,6 +52,8 @@ export async function fillIfEmpty(
     }
   }
   const folder = await guest.stat(complete);
+  // A sandbox's link could lead to another subpath, or to the files of the guest with the disk.
+  if (folder.type !== "folder" || folder.target !== undefined) return;
   // The sandbox with the disk may have written meanwhile.
   const written = new Set((await folders.list(root)).map(({ name }) => name));
   for (const { name, path } of await folders.list(complete))

@@ -124,7 +124,9 @@ export class AgentLinks implements GuestLinks {
       if (error === 0) continue;
       const subject = subpath === undefined ? path : `the volume's subpath ${subpath}`;
       const leavesVolume = subpath !== undefined && error === constants.errno.EXDEV;
-      const reason = leavesVolume ? "a link leads out of the volume" : describeErrno(error);
+      const reason = leavesVolume
+        ? "a link leads out of the volume, or out of its own folder; name the link's target as the subpath"
+        : describeErrno(error);
       throw new AppError("file_failed", `${subject} cannot be mounted: ${reason}`);
     }
   }

@@ -11,6 +11,7 @@ import {
   volumeMountSchema,
   type VolumeMount,
 } from "./volume.ts";
+import { AppError } from "../../base/errors.ts";
 import type { GuestOptions } from "../agent/guest-options.ts";
 
 export const MAX_MOUNTS = 32;
@@ -60,6 +61,15 @@ const mountRequestSchema = z.strictObject({
 });
 export type MountRequest = z.infer<typeof mountRequestSchema>;
 
+/** Whether a read-only subpath lies over its own files in a writable mount, which root could reach. */
+const coversWritable = (inner: SandboxMount, outer: SandboxMount): boolean =>
+  inner.name === outer.name &&
+  inner.read_only === true &&
+  outer.read_only !== true &&
+  inner.path.startsWith(`${outer.path}/`) &&
+  `/${inner.subpath ?? ""}` ===
+    `${outer.subpath === undefined ? "" : `/${outer.subpath}`}${inner.path.slice(outer.path.length)}`;
+
 export const mountRequestsSchema = z
   .array(mountRequestSchema)
   .max(MAX_MOUNTS)
@@ -67,6 +77,11 @@ export const mountRequestsSchema = z
   .refine(
     (all) => new Set(all.map(({ name }) => name)).size <= MAX_SANDBOX_VOLUMES,
     `must name at most ${MAX_SANDBOX_VOLUMES} volumes`,
+  )
+  .refine(
+    (all) => !all.some((inner) => all.some((outer) => coversWritable(inner, outer))),
+    "cannot make a part of a writable volume read-only, because root in the sandbox can unmount " +
+      "that part: mount the volume read-only, and its writable folders as subpaths",
   )
   .describe("volumes that other sandboxes may use at the same time; not together with `volumes`");
 
@@ -141,6 +156,32 @@ export function listInnerPaths(
   return [...new Set([...paths, ...writable_folders])]
     .filter((path) => path.startsWith(`${outer}/`))
     .sort();
+}
+
+/**
+ * A read-only tmpfs only serves to hide a folder. A guest may get a volume's whole disk, so nothing
+ * outside of the guest could enforce that.
+ * @throws AppError invalid_request
+ */
+export function assertNoHiddenVolumePart({
+  mounts,
+  volumes = [],
+  guest: { tmpfs = [], folders = [] } = {},
+}: WithMounts & { readonly guest?: GuestOptions | undefined }): void {
+  const all: readonly (Partial<SandboxMount> & { path: string })[] = [
+    ...(mounts ?? volumes),
+    ...folders,
+  ];
+  for (const { path } of tmpfs.filter(({ options }) => options?.split(",").includes("ro"))) {
+    const [outer] = all
+      .filter((other) => path.startsWith(`${other.path}/`))
+      .sort((a, b) => b.path.length - a.path.length);
+    if (outer?.name === undefined || outer.anonymous === true) continue;
+    throw new AppError(
+      "invalid_request",
+      `a read-only tmpfs cannot hide ${path} in the volume ${outer.name}, because root in the sandbox can unmount it: keep the folder in another volume, or mount only a subpath without the folder`,
+    );
+  }
 }
 
 /** An anonymous volume that a snapshot has saved together with its sandbox. */
