@@ -84,6 +84,8 @@ if lacks_kvm; then
 fi
 
 export HOME="$data" TEMPLATECENTER_LISTEN="${TEMPLATECENTER_LISTEN:-0.0.0.0:7330}"
+# A container's own address is private: whoever publishes the port decides who reaches it.
+export TEMPLATECENTER_ALLOW_PLAIN_HTTP="${TEMPLATECENTER_ALLOW_PLAIN_HTTP:-true}"
 if [ -z "${TEMPLATECENTER_API_TOKEN_FILE:-}" ]; then
   export TEMPLATECENTER_API_TOKEN_FILE="$data/api-token"
   $as_daemon sh -c '[ -s "$0" ] || od -An -tx1 -N32 /dev/urandom | tr -d " \n" >"$0"' "$data/api-token"

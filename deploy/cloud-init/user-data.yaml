@@ -17,13 +17,17 @@ write_files:
       # accept_sandbox_loss = true
 
       listen = "0.0.0.0:7330"
+      # For a private network behind a load balancer that serves HTTPS. Otherwise replace this line
+      # with tls_cert_file and tls_key_file.
+      allow_plain_http = true
       api_token_file = "/etc/templatecenter/api-token"
       # The names by which clients reach the hosts, such as that of a load balancer.
       # allowed_hosts = ["sandboxes.example.com"]
 
       # Keeps guests from the metadata service, which has this file with both secrets.
       guest_network = "internet"
-      # Emulation is not for untrusted code. With this line, a host without KVM runs no guests.
+      # Emulation is not for untrusted code. With this line, a host without KVM runs no guests
+      # at all. Without it, such a host emulates only those of the operator.
       # accelerator = "kvm"
 
   - path: /etc/templatecenter/cluster-secret

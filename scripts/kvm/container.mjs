@@ -59,6 +59,7 @@ async function applyFsGroup() {
 async function startPod(tokenGroup, options, ...command) {
   mkdirSync("/run/secret", { recursive: true });
   writeFileSync("/run/secret/token", "0".repeat(32), { mode: 0o440 });
+  host.useToken("0".repeat(32));
   chownSync("/run/secret/token", 0, tokenGroup);
   const variables = { ...environment, TEMPLATECENTER_API_TOKEN_FILE: "/secret/token" };
   const id = await output(
@@ -129,16 +130,21 @@ async function checkPrivilegedPod() {
   done("the kernel's kill has not ended the privileged pod");
 }
 
+async function startFirst() {
+  await compose("up", "-d", "first");
+  await waitFor("the daemon", host.isReady);
+  host.useToken((await inFirst("cat", "/var/lib/templatecenter/api-token")).trim());
+}
+
 async function check() {
   await startEngine();
   done("docker has loaded the image");
-  await compose("up", "-d", "first");
-  await waitFor("the daemon", host.isReady);
+  await startFirst();
   assert.match(
     await inFirst("templatecenter", "daemon", "status"),
     /^status: running\nnode_id: first\n/,
   );
-  assert.equal((await fetch(`${host.URL}/v1/gc`, { method: "POST" })).status, 401);
+  assert.equal((await fetch(`${host.URL}/v1/nodes`)).status, 401);
   const image = [
     "--image=oci:/image:demo",
     "--name=demo",
@@ -169,8 +175,7 @@ async function check() {
   await checkUnprivilegedPod();
   await checkPrivilegedPod();
 
-  await compose("up", "-d", "first");
-  await waitFor("the daemon", host.isReady);
+  await startFirst();
   process.env.JOIN_TOKEN = await inFirst("templatecenter", "cluster", "token");
   await compose("up", "-d");
   await waitFor("the second node", async () =>

@@ -21,10 +21,17 @@ export function done(what) {
   began = performance.now();
 }
 
+let authorization = {};
+
+/** Makes `callApi` send this token. */
+export function useToken(token) {
+  authorization = { authorization: `Bearer ${token}` };
+}
+
 export async function callApi(method, path, body) {
-  const headers = { "content-type": "application/json" };
-  const options = body === undefined ? {} : { headers, body: JSON.stringify(body) };
-  const response = await fetch(URL + path, { method, ...options });
+  const type = body === undefined ? {} : { "content-type": "application/json" };
+  const headers = { ...authorization, ...type };
+  const response = await fetch(URL + path, { method, headers, body: JSON.stringify(body) });
   const text = await response.text();
   assert.ok(response.ok, `${method} ${path}: ${text}`);
   return text === "" ? undefined : JSON.parse(text);

@@ -8,6 +8,7 @@ import { appendFile, mkdir, mkdtemp, readdir, rm, symlink, writeFile } from "nod
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { execa } from "execa";
+import { PROJECTS_MAY_EMULATE } from "../support/accelerator.ts";
 import { CLIENTS_DIR } from "../support/npm-clients.ts";
 import { skipTrial } from "../support/guest-daemon.ts";
 import { guestDir } from "../support/guest.ts";
@@ -91,6 +92,7 @@ export async function openHosts(
       NO_COLOR: "1",
       TEMPLATECENTER_GUEST_DIR: guestDir,
       TEMPLATECENTER_STORAGE_THRESHOLDS: "100,100,100",
+      ...PROJECTS_MAY_EMULATE,
     };
     const script = `cd; . ../variables; set -a -o pipefail; stty cols 120
       TEMPLATECENTER_P2P_LISTEN=/ip4/10.0.0.${number}/tcp/7331

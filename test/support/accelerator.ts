@@ -6,6 +6,9 @@ import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
 export const readRunAccelerator = () =>
   (process.env["TEMPLATECENTER_ACCELERATOR"] ?? "auto") as AcceleratorSetting;
 
+/** Lets the guests of projects run on a host without KVM. A host with KVM still uses it. */
+export const PROJECTS_MAY_EMULATE = { TEMPLATECENTER_ALLOW_WEAK_ISOLATION: "emulation" };
+
 /** Returns the variables of a daemon, without the run's accelerator if the daemon would refuse it. */
 export function toDaemonEnvironment(
   flags: readonly string[],
@@ -18,5 +21,10 @@ export function toDaemonEnvironment(
     (readSetting("architectures") ?? HOST_ARCHITECTURE) !== HOST_ARCHITECTURE;
   const wouldRefuse =
     readSetting("driver") === "exec" || (hasForeignGuests && readRunAccelerator() === "kvm");
-  return { ...process.env, ...(wouldRefuse && { TEMPLATECENTER_ACCELERATOR: undefined }), ...own };
+  return {
+    ...process.env,
+    ...PROJECTS_MAY_EMULATE,
+    ...(wouldRefuse && { TEMPLATECENTER_ACCELERATOR: undefined }),
+    ...own,
+  };
 }

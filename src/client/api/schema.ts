@@ -5487,6 +5487,13 @@ export type Node = {
     cgroup_controllers: Array<string>;
     /** the node's VMs can connect to its API, and that API needs no token */
     reaches_open_api?: boolean;
+    /** why the node runs no guests of projects; absent if it runs them */
+    project_refusals?: Array<{
+      /** absent if all guests are concerned */
+      architecture?: string;
+      cause: string;
+      remedy: string;
+    }>;
     /** the host does not allow guests to ping */
     lacks_ping?: boolean;
     /** says which address or route of the host overlaps guest_subnet */

@@ -18,6 +18,7 @@ const PUBLIC_KEYS: ReadonlySet<string> = new Set([
     "nested_virtualization",
   ],
   ...["architectures", "no_proxy", "accelerator", "cluster_secret_file", "peers"],
+  "allow_weak_isolation",
   ...["log_level", "log_format", "api_token_file", "tls_cert_file", "tls_key_file", "ca_file"],
   ...["envd_path", "insecure_registries", "registry_ca_file", "registry_auth_file"],
   ...[

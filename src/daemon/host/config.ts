@@ -20,6 +20,7 @@ import {
   MIN_CHUNK_CACHE_BYTES,
   NO_DEADLINE_MS,
   type StorageThresholds,
+  WEAK_ISOLATIONS,
   durationProblem,
   errorText,
   isProxyException,
@@ -45,6 +46,8 @@ import { isHttpUrl } from "./tracing/target.ts";
 
 const THRESHOLDS = /^\d{1,3}(,\d{1,3}){2}$/;
 const MIB = 1024 ** 2;
+
+const boolean = z.union([z.boolean(), z.stringbool()], "must be true or false");
 
 const list = z.union([
   z.array(z.string()),
@@ -210,8 +213,7 @@ export const configSchema = z.strictObject({
   remove_absent_after: duration("0s, 30m or 24h")
     .default("0s")
     .describe("a member that is down for this long is removed if no data is lost; 0s: never"),
-  accept_sandbox_loss: z
-    .union([z.boolean(), z.stringbool()], "must be true or false")
+  accept_sandbox_loss: boolean
     .default(false)
     .describe(
       "remove_absent_after gives up sandboxes that are not durable, but no volume or snapshot",
@@ -314,6 +316,13 @@ export const configSchema = z.strictObject({
       "kvm: wait while KVM does not work; emulation: never use KVM, not for untrusted code; auto: " +
         "emulate only if KVM has never worked here; see docs/start/hosts.md",
     ),
+  allow_weak_isolation: list
+    .pipe(z.array(z.enum(WEAK_ISOLATIONS)))
+    .default([])
+    .describe(
+      "what the guests of projects may run with: no-landlock, and emulation that accelerator = " +
+        "auto has fallen back to; not for untrusted code; see docs/operate/isolation.md",
+    ),
   kvm_trial_timeout: duration("10s or 1m", 1)
     .default("10s")
     .describe("time in which a trial guest must boot with KVM; busy or nested hosts may need more"),
@@ -346,6 +355,9 @@ export const configSchema = z.strictObject({
     .default("")
     .describe("PEM file with the certificate for HTTPS, and its chain; blank: plain HTTP"),
   tls_key_file: z.string().default("").describe("PEM file with the certificate's private key"),
+  allow_plain_http: boolean
+    .default(false)
+    .describe("listen beyond loopback without a certificate, as behind a proxy that serves HTTPS"),
   audit_rows: count(1_000, 100_000_000)
     .default(LIMITS.auditRows)
     .describe("rows of the audit trail that this node keeps; the oldest are dropped"),
@@ -442,8 +454,7 @@ export const configSchema = z.strictObject({
     .describe(
       "memory in MiB that new sandboxes leave free; auto: 256 MiB, but from 1 % to 5 % of the memory",
     ),
-  keep_guest_caches: z
-    .union([z.boolean(), z.stringbool()], "must be true or false")
+  keep_guest_caches: boolean
     .default(false)
     .describe(
       "guests keep unused files in their cache, also in saves, until the node's memory runs out",

@@ -37,7 +37,14 @@ import { endProcess } from "../host/process-id.ts";
 
 export interface DriverOptions extends Pick<
   QemuDriverDeps,
-  "accelerator" | "makeFileSystem" | "content" | "locks" | "workers" | "queues" | "keepsCaches"
+  | "accelerator"
+  | "allowedWeakIsolation"
+  | "makeFileSystem"
+  | "content"
+  | "locks"
+  | "workers"
+  | "queues"
+  | "keepsCaches"
 > {
   readonly requested: "auto" | "qemu" | "rootfs" | "exec";
   /** Absolute path of the exec driver's executable, or blank. */

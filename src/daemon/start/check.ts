@@ -13,7 +13,7 @@ import { readCertificate } from "../host/tls-certificate.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { readBytes, readTextFile } from "../../system/text-file.ts";
 import { readBucketCredentials, readBucketKey } from "./bucket-secrets.ts";
-import { readTokens, sourceOptions } from "./secrets.ts";
+import { checkTransport, readTokens, sourceOptions } from "./secrets.ts";
 import { spellKey } from "../host/config.ts";
 
 async function checkDataDir({ data_dir: path }: Config): Promise<void> {
@@ -58,7 +58,7 @@ export async function checkConfig(
 ): Promise<void> {
   const problems: string[] = [];
   const secrets = [readTokens, sourceOptions, readCertificate, checkImageKeys];
-  for (const check of [...secrets, checkDataDir, checkJoin, checkClusterSecret]) {
+  for (const check of [...secrets, checkTransport, checkDataDir, checkJoin, checkClusterSecret]) {
     try {
       await check(config);
     } catch (error) {

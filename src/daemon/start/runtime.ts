@@ -167,6 +167,7 @@ export async function openRuntime(state: HostState, opened: Closers): Promise<Ru
     guestDir: config.guest_dir,
     architectures: config.architectures,
     accelerator: config.accelerator,
+    allowedWeakIsolation: config.allow_weak_isolation,
     trialMs: config.kvm_trial_timeout_ms,
     cpu: config.guest_cpu,
     isNested: config.nested_virtualization === "on",

@@ -21,6 +21,18 @@ import type { NodeDenials } from "../proxy/request-rules.ts";
 const isLoopback = (host: string): boolean =>
   host === "localhost" || host === "::1" || (isIPv4(host) && host.startsWith("127."));
 
+/** @throws AppError config_invalid if tokens would cross a network unencrypted, and nobody has chosen that */
+export function checkTransport(config: Config): void {
+  const hasCertificate = config.tls_cert_file !== "" || config.tls_key_file !== "";
+  if (hasCertificate || config.allow_plain_http || isLoopback(config.listen.host)) return;
+  throw new AppError(
+    "config_invalid",
+    `listen = ${config.listen.host}: beyond loopback, plain HTTP would expose tokens and data: ` +
+      "set tls_cert_file and tls_key_file, or allow_plain_http = true if a proxy serves HTTPS or " +
+      "the network is trusted",
+  );
+}
+
 /**
  * Reads and hashes the API token, or both during a replacement. Without a token the API is open, which only loopback allows.
  * @throws AppError config_invalid

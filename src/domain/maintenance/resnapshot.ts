@@ -5,9 +5,11 @@
  * Each step follows from the current state alone, so any node can continue after a crash.
  */
 import { z } from "zod";
+import { getArchitecture } from "../base/architectures.ts";
 import { timestampSchema, shortTextSchema } from "../base/schema-fields.ts";
 import { scanCompat } from "../guest/compat/compat.ts";
 import { isActiveJob } from "../records/job.ts";
+import { refusesGuestsOf } from "../node/isolation.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { ReplicaStatus, TemplateRecord } from "../records/template-schema.ts";
 import type { JobRecord } from "../records/job-schema.ts";
@@ -123,6 +125,8 @@ function toCandidate(
   const replica = replicaOn(node.node_id);
   if (replica?.status !== "READY" || scanCompat(replica, node) !== "STALE") return undefined;
   if (!isRemakeable(template, node.node_id)) return undefined;
+  // The failure of such a boot would stop the rebuilding of all templates.
+  if (refusesGuestsOf(node, template ?? {}, getArchitecture(template?.request))) return undefined;
   const hasFailed = replica.redo?.phase === "FAILED";
   return { node_id: node.node_id, intervalMs: resnapshotIntervalMs(node), hasFailed };
 }

@@ -29,6 +29,8 @@ export interface Candidate {
   /** The node runs a release that cannot share a cluster with this release. */
   readonly isTooOld?: boolean;
   readonly ignoresRestrictions?: boolean;
+  /** See `findProjectRefusal`. */
+  readonly projectRefusal?: string | undefined;
   /** The node prefers another architecture than the sandbox's. */
   readonly isEmulated?: boolean;
   /** The node would run the sandbox without KVM, which another member has. */
@@ -44,6 +46,7 @@ export interface Candidate {
 
 export interface PlacementNeeds {
   readonly capabilities: readonly DriverCapability[];
+  readonly isOfProject?: boolean;
   /** The sandbox's project has a policy. */
   readonly isRestricted?: boolean;
   /** Labels that the node must have, with these values. */
@@ -90,6 +93,11 @@ const FILTERS: readonly Filter[] = [
     code: "driver_unsupported",
     reason: (node, needs) =>
       `has a driver that cannot ${capabilityAction(missingCapability(node, needs) ?? "runsGuests")}`,
+  },
+  {
+    passes: (node, needs) => needs.isOfProject !== true || node.projectRefusal === undefined,
+    code: "driver_unsupported",
+    reason: (node) => node.projectRefusal ?? "",
   },
   {
     passes: ({ replica }) => replica !== "none",

@@ -76,7 +76,7 @@ export class LongFleet {
   /** Creates the network, without hosts. It needs the namespaces of scripts/chaos.mjs. */
   static async create(dir: string): Promise<LongFleet> {
     const flags = Object.entries(SETTINGS).flatMap(([key, value]) => [`--${key}`, value]);
-    flags.push("--accept-sandbox-loss");
+    flags.push("--accept-sandbox-loss", "--allow-plain-http");
     for (const name of ["cluster-secret", "api-token"]) {
       await writeFile(join(dir, name), randomBytes(32).toString("hex"), { mode: 0o600 });
       flags.push(`--${name}-file`, join(dir, name));

@@ -52,14 +52,9 @@ async function checkServiceAndMetrics(release: Release): Promise<void> {
     assert.equal(await exec(token), "two");
     if (host === service) await assert.rejects(exec("wrong"), /token/);
   }
-  // From the first access token on, reading needs a token too.
-  await release.cli(0, "token create --role=read --name=first");
   for (const { status } of await release.listPods()) {
     const url = `http://${status.podIP}:7330`;
-    await waitFor(
-      "the need of a token",
-      async () => (await fetch(`${url}/v1/nodes`)).status === 401,
-    );
+    assert.equal((await fetch(`${url}/v1/nodes`)).status, 401);
     assert.match(
       await (await fetch(`${url}/metrics`)).text(),
       /^templatecenter_members\{.*alive.*\} 3$/m,

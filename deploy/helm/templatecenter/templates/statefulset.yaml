@@ -67,6 +67,9 @@ spec:
               value: /dns4/$(POD_NAME).$(MEMBERS_DOMAIN)/tcp/7331
             - name: TEMPLATECENTER_ALLOWED_HOSTS
               value: {{ include "templatecenter.allowedHosts" . | quote }}
+            # The Ingress serves HTTPS. A certificate in `config` is used in any case.
+            - name: TEMPLATECENTER_ALLOW_PLAIN_HTTP
+              value: {{ ne (toString .Values.config.allow_plain_http) "false" | quote }}
             - name: TEMPLATECENTER_API_TOKEN_FILE
               value: /run/secrets/templatecenter/api-token
             {{- with .Values.extraEnv }}

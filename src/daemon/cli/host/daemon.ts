@@ -46,6 +46,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--guest-network-allow <list>", "private destinations that guests may reach: ADDRESS[:PORT],…"],
   ["--guest-subnet <cidr>", "the /24 between each guest and this host (default 10.0.2.0/24)"],
   ["--accelerator <mode>", "auto (default), kvm, or emulation, which is not for untrusted code"],
+  ["--allow-weak-isolation <list>", "for the guests of projects: no-landlock, emulation"],
   [
     "--kvm-trial-timeout <duration>",
     "time in which a trial guest must boot with KVM (default 10s)",
@@ -54,6 +55,7 @@ const FLAGS: readonly [flags: string, description: string][] = [
   ["--log-format <format>", "auto, json, pretty or journal"],
   ["--otlp-endpoint <url>", "send traces to this OpenTelemetry collector (OTLP over HTTP)"],
   ["--api-token-file <file>", "file with the bearer token that HTTP over TCP requires"],
+  ["--allow-plain-http [boolean]", "listen beyond loopback without TLS"],
   ["--job-deadline <duration>", "longest time that a job may run (default 1h)"],
   [
     "--artifact-grace <duration>",

@@ -40,7 +40,8 @@ export function restrictGuest(
 ): GuestSpec {
   const policy = findPolicy(deps, owner);
   assertDriverEnforces(deps.driver, policy);
-  return withProjectPolicy(guest, policy);
+  const restricted = withProjectPolicy(guest, policy);
+  return owner.project === undefined ? restricted : { ...restricted, isOfProject: true };
 }
 
 /** Gives a running guest the rules and rates of `guest`. */

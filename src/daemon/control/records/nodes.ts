@@ -14,6 +14,7 @@ import {
   getArchitecture,
   inScope,
   readRetention,
+  refusesGuestsOf,
   runsArchitecture,
 } from "../../../domain/index.ts";
 import type { Liveness, Members } from "../../../gossip/index.ts";
@@ -118,18 +119,29 @@ export function targetNodes(
   throw new AppError("no_template_nodes", what, { meta: { hint: EMULATION_HINT } });
 }
 
+/** Leaves out the nodes that would not boot a project's template, unless no other node is left. */
+export function withoutRefusing(
+  nodes: readonly NodeFact[],
+  template: Pick<TemplateRecord, "project">,
+  architecture: string | undefined,
+): readonly NodeFact[] {
+  const willing = nodes.filter((node) => !refusesGuestsOf(node, template, architecture));
+  return willing.length > 0 ? willing : nodes;
+}
+
 /**
  * Returns the nodes that get the first replicas of a template: all in its scope, or its holders.
  * @throws AppError as `targetNodes`
  */
 export function firstNodes(
   nodes: readonly NodeFact[],
-  template: Pick<TemplateRecord, "distribution_scope" | "on_demand" | "copies">,
+  template: Pick<TemplateRecord, "distribution_scope" | "on_demand" | "copies" | "project">,
   artifact: ArtifactRecord | undefined,
   architecture = getArchitecture(artifact?.image_config),
 ): string[] {
   const targets = targetNodes(nodes, template.distribution_scope ?? [], architecture);
-  if (template.on_demand !== true) return targets;
-  const candidates = nodes.filter(({ node_id }) => targets.includes(node_id));
+  const named = nodes.filter(({ node_id }) => targets.includes(node_id));
+  const candidates = withoutRefusing(named, template, architecture);
+  if (template.on_demand !== true) return candidates.map(({ node_id }) => node_id);
   return firstHolders(template, artifact, candidates);
 }

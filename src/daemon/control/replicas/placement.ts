@@ -13,6 +13,7 @@ import {
   isCounted,
   isWritable,
   mayHoldTemplate,
+  refusesGuestsOf,
   runsArchitecture,
   snapshotStatus,
   statusFromHolders,
@@ -124,6 +125,7 @@ export class PlacementWorker {
       node?.warm,
       hasSpace,
       node?.architectures,
+      node?.isolation?.project_refusals,
     ]);
     if (this.#placedBy.get(nodeId) === now) return false;
     this.#placedBy.set(nodeId, now);
@@ -182,7 +184,7 @@ export class PlacementWorker {
     if (!isServing && !(isFrozen && template.status === "FAILED")) return undefined;
     if (sight.busy.has(template.template_id)) return undefined;
     if (template.on_demand === true) return this.#holderChange(template, sight);
-    const desired = placeTemplate(template, nodes, sight.all);
+    const desired = placeTemplate(template, this.#deps, sight.all);
     // The facts of a removed node disappear shortly after the node.
     const replicas = listReplicas(catalog, template.template_id).filter(
       (replica) => nodes.isMember(replica.node_id) && isCounted(template, replica),
@@ -289,6 +291,11 @@ const goneHolders = (
     .filter((id) => !heard.has(id) && nodes.wasRemoved(id, created_at))
     .sort();
 
+/** Reports whether the node would not boot the template of a project. */
+const refusesBoot = (template: TemplateRecord, node: NodeFact): boolean =>
+  template.kind === "template" &&
+  refusesGuestsOf(node, template, getArchitecture(template.request));
+
 /**
  * Reports whether a member should have the template: it is among the desired nodes already, or is
  * healthy, undrained and in its scope. A node that is down stays among them. The holders of an
@@ -296,16 +303,31 @@ const goneHolders = (
  */
 export const isPlacedOn = (template: TemplateRecord, node: NodeFact): boolean =>
   template.desired_nodes.includes(node.node_id) ||
-  (template.on_demand !== true && node.healthy && !node.drained && mayHoldTemplate(node, template));
+  (template.on_demand !== true &&
+    node.healthy &&
+    !node.drained &&
+    mayHoldTemplate(node, template) &&
+    !refusesBoot(template, node));
 
 /** Returns the members that should have the template, with those whose fact has not arrived. */
-function placeTemplate(template: TemplateRecord, nodes: Nodes, all: readonly NodeFact[]): string[] {
+function placeTemplate(
+  template: TemplateRecord,
+  { nodes, catalog }: PlacementDeps,
+  all: readonly NodeFact[],
+): string[] {
+  // A node keeps the replica that it has made before it began to refuse projects.
+  const hasRefused = (node: NodeFact) =>
+    refusesBoot(template, node) &&
+    catalog.get(node.node_id, "replica", template.template_id)?.value?.status === "FAILED";
   // A node may have stopped emulating the architecture. The files of a snapshot stay all the same.
   const unfit =
     template.kind === "snapshot"
       ? []
       : all
-          .filter((node) => !runsArchitecture(node, getArchitecture(template.request)))
+          .filter(
+            (node) =>
+              !runsArchitecture(node, getArchitecture(template.request)) || hasRefused(node),
+          )
           .map(({ node_id }) => node_id);
   const kept = template.desired_nodes.filter((id) => nodes.isMember(id));
   const more = all.filter((node) => isPlacedOn(template, node)).map((node) => node.node_id);

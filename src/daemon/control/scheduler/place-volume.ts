@@ -8,6 +8,7 @@ import {
   lacksKvm,
   nodeCapabilities,
   ownReference,
+  refusesGuestsOf,
   type CallContext,
   type CreateVolumeRequest,
   type ErrorCode,
@@ -49,9 +50,14 @@ function assertReachable(nodeId: string, node: NodeFact | undefined): void {
 
 /**
  * Lists the nodes to try: this node unless the request says otherwise, then those with KVM, then by
- * free disk space. Nodes that have reported a full disk come last, because they may free space.
+ * free disk space. Nodes that have reported a full disk come late, because they may free space.
+ * Nodes that would not run the sandboxes of the caller's project come last.
  */
-function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): string[] {
+function chooseNodes(
+  { nodes }: PlaceVolumeDeps,
+  wanted: string | undefined,
+  { caller }: CallContext,
+): string[] {
   if (wanted === "self" || wanted === nodes.self) return [nodes.self];
   if (wanted !== undefined && wanted !== ANY_NODE) {
     assertReachable(wanted, nodes.get(wanted));
@@ -67,7 +73,9 @@ function chooseNodes({ nodes }: PlaceVolumeDeps, wanted: string | undefined): st
   const full = toIds(able.filter(({ storage }) => isDiskFull(storage))).slice(0, MAX_FULL_NODES);
   // When no node takes it, this node's error says why.
   const first = wanted === undefined ? [nodes.self, ...open] : [...open, nodes.self];
-  return [...new Set([...first, ...full])];
+  const refusing = toIds(nodes.all().filter((node) => refusesGuestsOf(node, caller ?? {})));
+  const rank = (nodeId: string) => Number(refusing.includes(nodeId));
+  return [...new Set([...first, ...full])].sort((a, b) => rank(a) - rank(b));
 }
 
 /** Returns the node of the snapshot in `from`. @throws AppError volume_elsewhere */
@@ -94,7 +102,7 @@ export async function placeVolume(
   let refusal: unknown;
   const { from } = request;
   const wanted = from === undefined ? node : await findSourceNode(deps, from, node, context);
-  for (const nodeId of chooseNodes(deps, wanted)) {
+  for (const nodeId of chooseNodes(deps, wanted, context)) {
     try {
       return await deps.createOn(nodeId, request, context);
     } catch (error) {

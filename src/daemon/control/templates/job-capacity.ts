@@ -13,6 +13,7 @@ import {
   listDecidingNodes,
   nodeCapabilities,
   parseStoredBuild,
+  refusesGuestsOf,
   requiredCapability,
   runsArchitecture,
 } from "../../../domain/index.ts";
@@ -37,13 +38,17 @@ function findBuilders({ build, platform, architecture = platform }: JobRecord, n
     : listBuilders(architecture, nodes);
 }
 
+/** Reports whether the node would not run the steps of the job's project. */
+const refusesSteps = (job: JobRecord, node: NodeFact | undefined): boolean =>
+  job.build !== undefined && refusesGuestsOf(node ?? {}, job, job.architecture ?? job.platform);
+
 /** Nodes that could build it, according to their facts. */
 function othersFor(job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] {
   const build = parseStoredBuild(job);
   const builders = findBuilders(job, nodes);
   return nodes.all().filter((node) => {
     const { node_id, healthy, drained, storage } = node;
-    if (builders?.includes(node_id) === false) return false;
+    if (builders?.includes(node_id) === false || refusesSteps(job, node)) return false;
     const canBuild = build === undefined || nodeCapabilities(node)[requiredCapability(build)];
     const isThere = healthy && !drained && node_id !== nodes.self && canBuild;
     const hasCapacity = storage.mode !== "delete_only" && storage.free_bytes >= neededBytes;
@@ -51,10 +56,11 @@ function othersFor(job: JobRecord, nodes: Nodes, neededBytes = 0): NodeFact[] {
   });
 }
 
-/** Reports whether this node lacks the capacity or the architecture, and another may have both. */
+/** Reports whether this node lacks the capacity, architecture or isolation, and another may have them. */
 export const isLeftToOthers = (job: JobRecord, nodes: Nodes): boolean =>
   (job.no_room_on?.includes(nodes.self) === true ||
-    findBuilders(job, nodes)?.includes(nodes.self) === false) &&
+    findBuilders(job, nodes)?.includes(nodes.self) === false ||
+    refusesSteps(job, nodes.get(nodes.self))) &&
   othersFor(job, nodes).length > 0;
 
 /** Reports whether a run ended because there was too little disk space or memory. */

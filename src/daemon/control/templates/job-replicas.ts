@@ -106,7 +106,7 @@ export async function defineTemplate(
     ? before.desired_nodes
     : staysHere
       ? [builder]
-      : firstNodes(all, request, artifact);
+      : firstNodes(all, { ...request, ...projectField(job) }, artifact);
   const at = steps.now();
   const wasDefined = job.phases.some(({ phase }) => phase === "DISTRIBUTING");
   await records.update("template", job.template_id, (current) => {

@@ -28,7 +28,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listTemplateJobs } from "../jobs/find-jobs.ts";
 import { pendingJob } from "../jobs/job-record.ts";
-import { targetNodes, type Nodes } from "../records/nodes.ts";
+import { targetNodes, withoutRefusing, type Nodes } from "../records/nodes.ts";
 import { DELETE, UNCHANGED, listReplicas, type Records } from "../records/records.ts";
 
 export interface RedoDeps extends NodeDeps<"clock" | "random" | "catalog" | "records" | "nodes"> {
@@ -52,7 +52,8 @@ interface RedoSelection {
  */
 export function targetsOfRedo(
   nodes: Nodes,
-  template: Pick<TemplateRecord, "desired_nodes" | "on_demand" | "copies"> & Partial<Scoped>,
+  template: Pick<TemplateRecord, "desired_nodes" | "on_demand" | "copies" | "project"> &
+    Partial<Scoped>,
   replicas: readonly ReplicaStatus[],
   { mode, scope, artifact }: RedoSelection,
 ): string[] {
@@ -64,7 +65,8 @@ export function targetsOfRedo(
   const own = template.distribution_scope ?? [];
   const healthy = new Set(targetNodes(nodes.all(), [], architecture));
   const holding = template.desired_nodes.filter((node) => healthy.has(node));
-  const more = nodes.all().filter((node) => healthy.has(node.node_id) && inScope(node, own));
+  const named = nodes.all().filter((node) => healthy.has(node.node_id) && inScope(node, own));
+  const more = withoutRefusing(named, template, architecture);
   const all = more.map((node) => node.node_id);
   const ofOnDemand = holding.length > 0 ? [] : firstHolders(template, artifact, more);
   const added = template.on_demand === true ? ofOnDemand : all;

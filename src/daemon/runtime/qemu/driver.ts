@@ -9,6 +9,7 @@ import {
   withSubnetVersion,
 } from "../../../domain/index.ts";
 import { usableCores } from "../../host/effects/own-limits.ts";
+import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import type { Remote } from "../../../system/threads/remote.ts";
 import { canPing } from "../network/ping.ts";
 import { findSubnetConflict } from "../network/subnet-conflict.ts";
@@ -24,6 +25,7 @@ import type { FoundQemu } from "./host/host.ts";
 import { QemuHosts, type HostsDeps } from "./host/hosts.ts";
 import { probeKernel } from "./process/launcher.ts";
 import { findVms } from "./process/vm-process.ts";
+import { ProjectGuests, type IsolationSettings } from "./project-guests.ts";
 import type { QemuWorkerSetup } from "./worker.ts";
 
 /** Undefined when this file runs as TypeScript (under vitest), where a thread could not load it. */
@@ -34,7 +36,11 @@ const ENTRY = import.meta.url.endsWith(".js")
 const RESOURCE_LIMITS = { maxYoungGenerationSizeMb: 6 };
 
 export interface QemuDriverDeps
-  extends Omit<HostsDeps, "onTried">, WorkerPoolDeps, Pick<HostServiceDeps, "disks" | "proxy"> {
+  extends
+    Omit<HostsDeps, "onTried">,
+    WorkerPoolDeps,
+    IsolationSettings,
+    Pick<HostServiceDeps, "disks" | "proxy"> {
   readonly nodeNetwork?: NodeNetworkSource;
   readonly cgroups?: CgroupMode;
   /** Guests return their cache of files only when they are told to drop it. */
@@ -122,6 +128,7 @@ export async function openQemuDriver(
   const listeners = new Set<() => void>();
   const onTried = () => listeners.forEach((listener) => listener());
   const hosts = new QemuHosts({ ...deps, onTried }, found, closing.signal);
+  const projectGuests = new ProjectGuests(deps, kernel.landlock, hosts.find(HOST_ARCHITECTURE));
   const { subnet, mode } = deps.nodeNetwork?.current() ?? {};
   const describeConflict = () => {
     const subnet_conflict = mode === "isolated" ? undefined : findSubnetConflict(subnet);
@@ -141,6 +148,7 @@ export async function openQemuDriver(
       ...cgroups.status(),
       ...(canPing() === false && { lacks_ping: true }),
       ...describeConflict(),
+      ...projectGuests.describe(),
     }),
     isTrialFolder: (dir) =>
       dir.startsWith(`${join(deps.stateDir, "work")}/`) && hosts.all().some((one) => one.isTrying),
@@ -153,7 +161,7 @@ export async function openQemuDriver(
   const start = createStarter(deps, host, { ...deps, hosts, cgroups });
   const pool = new WorkerPool(deps, host, deps.workers.count, start);
   return {
-    driver: createWorkerDriver(pool, host, deps.layeredDisks),
+    driver: projectGuests.guard(createWorkerDriver(pool, host, deps.layeredDisks)),
     /** Describes QEMU without waiting for the trial boot. */
     detail: () => hosts.detail(),
     /** Why no guest can be started now. Undefined when guests can be started. */

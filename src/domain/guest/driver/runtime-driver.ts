@@ -54,6 +54,8 @@ export interface GuestSpec {
   readonly ceilings?: SandboxLimits;
   /** Its syncs do not reach the host's disk. Those of its volumes always do. */
   readonly skipsDiskSync?: boolean;
+  /** A driver refuses such a guest with driver_unsupported while it reports `project_refusals`. */
+  readonly isOfProject?: true;
   readonly exposedPorts: readonly number[];
   readonly probe?: GuestProbe;
   /** Runs while a template boots, and goes on in its sandboxes. The main process then idles. */

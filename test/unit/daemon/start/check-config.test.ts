@@ -62,6 +62,13 @@ test("the CA that guests should trust may be DER as well", async () => {
 describe("a configuration is refused", () => {
   test.each<[string, Record<string, string>, RegExp]>([
     ["without a token", { listen: "0.0.0.0:7330" }, /beyond loopback needs api_token_file/],
+    ...["0.0.0.0:7330", "[::]:7330", "192.0.2.1:80", "node.example.test:80"].map(
+      (listen): [string, Record<string, string>, RegExp] => [
+        `for plain HTTP at ${listen}`,
+        { listen, api_token_file: save(TOKEN) },
+        /^listen = .* tls_cert_file and tls_key_file, or allow_plain_http = true/,
+      ],
+    ),
     ["for a missing file", { api_token_file: "/gone" }, /api_token_file: \/gone does not exist/],
     ["for a folder", { registry_ca_file: tmpdir() }, /registry_ca_file: .* is a folder/],
     ["for three tokens", { api_token_file: save(`${TOKEN}\n`.repeat(3)) }, /3 lines/],
@@ -89,6 +96,16 @@ describe("a configuration is refused", () => {
     const flags = { driver: "exec", exec_driver: "/gone/driver" };
     await expect(checkDriver(config(flags))).rejects.toThrow("/gone/driver");
   });
+});
+
+test.each<Record<string, string>>([
+  { listen: "0.0.0.0:7330", allow_plain_http: "true" },
+  { listen: "127.0.0.2:7330" },
+  { listen: "[::1]:7330" },
+])("plain HTTP is accepted with %j", async (flags) => {
+  await expect(
+    checkConfig(config({ ...flags, api_token_file: save(TOKEN) })),
+  ).resolves.toBeUndefined();
 });
 
 const matching = (text: RegExp): unknown => expect.stringMatching(text);

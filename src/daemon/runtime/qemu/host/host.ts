@@ -292,6 +292,11 @@ export class QemuHost {
       : `QEMU ${qemuVersion} with tcg: emulation, because ${cause}`;
   }
 
+  /** Undefined until a trial boot has chosen the accelerator. */
+  get accelerator(): Chosen["accelerator"] | undefined {
+    return this.#present?.tried?.chosen.accelerator;
+  }
+
   /** True until the trial boot has ended, while its guest may be running. */
   get isTrying(): boolean {
     if (this.#again !== undefined) return true;
