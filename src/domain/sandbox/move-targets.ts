@@ -11,6 +11,7 @@ import { capabilityAction, nodeCapabilities } from "../guest/driver/capabilities
 import type { PublishedVersions } from "../guest/compat/compat.ts";
 import { misfit } from "../guest/compat/frozen.ts";
 import { waitsForKvm } from "../node/accelerator.ts";
+import { findProjectRefusal } from "../node/isolation.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { inScope } from "../template/resolve.ts";
@@ -26,6 +27,7 @@ export interface MoveNeeds {
   /** A sandbox of the node needs the volume, so the node may be drained. */
   readonly isWanted?: boolean | undefined;
   readonly hasRestartPolicy?: boolean;
+  readonly isOfProject?: boolean;
   /** The project has a policy, or is suspended. */
   readonly isRestricted?: boolean;
   readonly hidesLocalhost?: boolean | undefined;
@@ -64,6 +66,9 @@ export function findMoveObstacle(node: NodeFact, needs: MoveNeeds): AppError | u
   }
   if (needs.architecture !== undefined && !runsArchitecture(node, needs.architecture))
     return obstacle("snapshot_incompatible", describeUnrun(needs.architecture));
+  const refusal =
+    needs.isOfProject === true ? findProjectRefusal(node, needs.architecture) : undefined;
+  if (refusal !== undefined) return obstacle("driver_unsupported", refusal);
   const why = versions && misfit({ ...versions, driver }, node);
   if (why !== undefined) return obstacle("snapshot_incompatible", `cannot resume it: ${why}`);
   const [key, value] = Object.entries(labels).find(([k, v]) => node.labels?.[k] !== v) ?? [];

@@ -208,6 +208,7 @@ export class Scheduler {
       },
       needs: {
         capabilities: neededCapabilities(request, options),
+        isOfProject: project !== undefined,
         isRestricted: project !== undefined && isRestricted(this.#deps.projects.find(project)),
         labels: node_labels,
         nodeId,
@@ -285,6 +286,7 @@ export class Scheduler {
     const isAnyNode = Object.keys(needs.labels).length === 0 && needs.among === undefined;
     const self = candidates.describe(nodeId, request.template_id, request.platform);
     if (self?.isEmulated === true && needs.nodeId === undefined) return false;
+    if (needs.isOfProject === true && self?.projectRefusal !== undefined) return false;
     if (this.#findsKvmElsewhere(self, plan)) return false;
     if (capabilities.length === 0 && isAnyNode) return true;
     return self !== undefined && fitsNode(self, needs);

@@ -50,6 +50,7 @@ function toNeeds(deps: Deps, { sandbox, volumes }: MoveSubject, order: MoveOrder
     hasVolumes: volumes.length > 0,
     isWanted: order.isWanted,
     hasRestartPolicy: hasRestartPolicy(info ?? {}),
+    isOfProject: info?.project !== undefined,
     isRestricted: isRestricted(deps.records.get("project", info?.project ?? "")?.project),
     hidesLocalhost: info?.hide_localhost,
     labels: (isForced ? undefined : info?.node_labels) ?? {},
