@@ -158,7 +158,7 @@ test("an agent widens its server's options through no argument, snapshot, fork o
     await daemon.request("DELETE", `/v1/sandboxes/${String(sandbox_id)}`);
 });
 
-test("with --allow-out, an agent gets only --image, converted images and allowed registries", async () => {
+test("with --allow-out, an agent pulls only --image, and from allowed registries", async () => {
   const registry = await startFakeRegistry();
   onTestFinished(() => registry.stop());
   const image = `http://${registry.host}/text/of/the/agent`;
@@ -179,9 +179,6 @@ test("with --allow-out, an agent gets only --image, converted images and allowed
       "/v2/text/of/the/agent/manifests/latest",
     );
   }
-
-  const builtin = { image: "builtin:busybox", memory: "128m" };
-  expect(await closed.sh(await closed.call("create_sandbox", builtin), "echo up")).toBe("up\n");
 });
 
 test("with the role use, the default is a template of the token, and no snapshot is offered", async () => {

@@ -3,7 +3,7 @@ import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { TestDaemon, type Row } from "../support/daemon.ts";
+import { TestDaemon, type Row, waitFor } from "../support/daemon.ts";
 import { startFakeRegistry, type FakeRegistry } from "../support/fake-registry.ts";
 import { startLayoutRegistry, type LayoutRegistry } from "../support/layout-registry.ts";
 import { Customer } from "../support/projects.ts";
@@ -14,6 +14,8 @@ let daemon: TestDaemon;
 let registry: LayoutRegistry;
 /** Redirects to `registry`, or asks for a login. */
 let front: FakeRegistry;
+/** The node denies its port to guests. */
+let denied: FakeRegistry;
 let receiver: Receiver;
 let operator: Customer, acme: Customer;
 let image: Row;
@@ -24,8 +26,11 @@ beforeAll(async () => {
   image = await tinyTemplate(join(dir, "allowed"));
   registry = await startLayoutRegistry(join(dir, "allowed/image"));
   [front, receiver] = [await startFakeRegistry(), await startReceiver()];
+  denied = await startFakeRegistry();
   front.misbehave = ({ headers }, response, path) => {
-    if (path.includes("/moved/"))
+    if (path.includes("/denied/"))
+      response.writeHead(307, { location: `http://${denied.host}/v2/app/manifests/demo` });
+    else if (path.includes("/moved/"))
       response.writeHead(307, { location: `http://${registry.host}${path}` });
     else response.writeHead(401, { "www-authenticate": 'Basic realm="private"' });
     if (headers.authorization !== undefined) logins.push(headers.authorization);
@@ -34,7 +39,10 @@ beforeAll(async () => {
   };
   const auths = { [front.host]: { auth: btoa("operator:password") } };
   await writeFile(join(dir, "auth.json"), JSON.stringify({ auths }));
-  const env = { REGISTRY_AUTH_FILE: join(dir, "auth.json") };
+  const env = {
+    REGISTRY_AUTH_FILE: join(dir, "auth.json"),
+    TEMPLATECENTER_GUEST_NETWORK_DENY: denied.host,
+  };
   daemon = await TestDaemon.make("rootfs", ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"], { env });
   await daemon.start();
   operator = await Customer.operator(daemon);
@@ -45,7 +53,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   receiver.close();
-  await Promise.all([daemon.remove(), registry.stop(), front.stop()]);
+  await Promise.all([daemon.remove(), registry.stop(), front.stop(), denied.stop()]);
   await rm(dir, { recursive: true, force: true });
 });
 
@@ -117,6 +125,39 @@ it("sends webhooks to a loopback address only while it is allowed", async () => 
   expect(await test()).toMatchObject({ delivered: false });
   expect(await operator.items("/v1/webhooks")).toMatchObject([{ name: "acme/ci" }]);
   await acme.json("DELETE", "/v1/webhooks/ci");
+});
+
+it("keeps a project's pulls and webhooks from what the node denies to guests", async () => {
+  await allow({ private_addresses: ["127.0.0.0/8", "::1"] });
+  const refusal = expect.stringMatching(/guest_network_deny.*--allow-address/);
+  for (const start of [denied.host, byName(denied.host), `${front.host}/denied`])
+    expect(await pull(`http://${start}/app:demo`), start).toMatchObject({ error_message: refusal });
+  const create = (url: string) => acme.code("POST", "/v1/webhooks", { name: "ci", url });
+  const test = () => acme.json("POST", "/v1/webhooks/ci/test");
+  expect(await create(`http://${denied.host}/hook`)).toBe("address_not_allowed");
+  expect(await create(`http://${byName(denied.host)}/hook`)).toBe(201);
+  expect(await test()).toMatchObject({ error: refusal });
+  expect(denied.seen).toEqual([]);
+
+  await allow({ private_addresses: [byName(denied.host)] });
+  await test();
+  await pull(`http://${denied.host}/app:demo`, operator);
+  expect(denied.seen.map(({ path }) => path)).toEqual(
+    expect.arrayContaining(["/hook", "/v2/app/manifests/demo"]),
+  );
+  await acme.json("DELETE", "/v1/webhooks/ci");
+});
+
+it("applies pull_rules to a new image, and returns a converted image without a request", async () => {
+  const request = { image: `http://${registry.host}/ruled:demo`, writable_layer_size: "16Mi" };
+  const convert = (...allow_out: string[]) =>
+    operator.json("POST", "/v1/images/template", { ...request, pull_rules: { allow_out } });
+  await expect(convert("a.test")).rejects.toThrow("--allow-out 127.0.0.1");
+  const { template_id, job_id } = await convert("127.0.0.1");
+  const getJob = () => operator.json("GET", `/v1/jobs/${String(job_id)}`);
+  await waitFor("the conversion", async () => (await getJob())["status"] === "READY");
+  expect(await getJob()).toMatchObject({ pull_rules: { allow_out: ["127.0.0.1"] } });
+  expect(await convert("a.test")).toMatchObject({ template_id });
 });
 
 it("gives each owner its own name and artifact for one image", async () => {

@@ -3199,7 +3199,7 @@ export type ChangeProjectRequest = {
   checkpoint_every_s?: number | null | undefined;
   /** folders on the hosts in which the project's tokens may name local images; default: none */
   image_paths?: ReadonlyArray<string> | undefined;
-  /** loopback and private addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
+  /** private and denied addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
   private_addresses?: ReadonlyArray<string> | undefined;
   /** registries for which the project's pulls use the nodes' saved logins; default: none */
   registry_logins?: ReadonlyArray<string> | undefined;
@@ -4294,7 +4294,7 @@ export type CreateProjectRequest = {
   checkpoint_every_s?: number | null | undefined;
   /** folders on the hosts in which the project's tokens may name local images; default: none */
   image_paths?: ReadonlyArray<string> | undefined;
-  /** loopback and private addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
+  /** private and denied addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
   private_addresses?: ReadonlyArray<string> | undefined;
   /** registries for which the project's pulls use the nodes' saved logins; default: none */
   registry_logins?: ReadonlyArray<string> | undefined;
@@ -5922,7 +5922,7 @@ export type Project = {
   checkpoint_every_s?: number | null;
   /** folders on the hosts in which the project's tokens may name local images; default: none */
   image_paths?: Array<string>;
-  /** loopback and private addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
+  /** private and denied addresses that the project's pulls and webhooks may reach: HOST, HOST:PORT or CIDR; default: none */
   private_addresses?: Array<string>;
   /** registries for which the project's pulls use the nodes' saved logins; default: none */
   registry_logins?: Array<string>;

@@ -21,7 +21,7 @@ import { listAttachedNetworks } from "../host/attached-networks.ts";
 import { lookUpBehindProxy } from "../host/outgoing/proxied-lookup.ts";
 import type { GuardedRequest, RequestLimits } from "../images/source/http.ts";
 import { findRule, selectRules } from "./http-rules.ts";
-import { type NodeDenials, type RuleSet, listRuleSets } from "./request-rules.ts";
+import { type NodeDenials, type RuleSet, listBindingRules } from "./request-rules.ts";
 
 export type Limits = RequestLimits & { readonly node: NodeDenials };
 
@@ -59,7 +59,7 @@ class ServerCheck {
   constructor({ node, reach, rules, mirror }: Limits, url: URL) {
     const isListed = reach !== undefined && isListedServer(reach, url);
     this.#origin = toOrigin(url);
-    this.#sets = listRuleSets({ node, reach, rules, isListed }, this.#origin);
+    this.#sets = listBindingRules({ node, reach, rules, isListed }, this.#origin);
     const isMirror = reach && mirror && isListedServer({ private_addresses: [mirror] }, url);
     this.#reach = isListed || isMirror ? undefined : reach;
   }

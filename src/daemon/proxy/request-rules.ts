@@ -80,7 +80,7 @@ interface RuleSources extends Pick<RequestLimits, "reach" | "rules"> {
 }
 
 /** The operator's own requests have no rules. */
-export function listRuleSets(
+export function listBindingRules(
   { node, reach, rules, isListed }: RuleSources,
   origin: HttpOrigin,
 ): RuleSet[] {

@@ -41,7 +41,7 @@ const settingsSchema = z.strictObject({
     .max(64)
     .optional()
     .describe(
-      "loopback and private addresses that the project's pulls and webhooks may reach: HOST, " +
+      "private and denied addresses that the project's pulls and webhooks may reach: HOST, " +
         "HOST:PORT or CIDR; default: none",
     ),
   registry_logins: z

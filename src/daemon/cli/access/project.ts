@@ -39,7 +39,7 @@ const withSettings = (command: Command): Command =>
     )
     .option(
       "--allow-address <address>",
-      "loopback or private HOST, HOST:PORT or CIDR that its registries and webhooks may have; " +
+      "private or denied HOST, HOST:PORT or CIDR that its registries and webhooks may have; " +
         "repeat for more, or none",
       collect,
     )
