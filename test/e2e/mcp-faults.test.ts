@@ -67,7 +67,7 @@ test("an error names the tool's argument, and changes nothing", async () => {
   writeFileSync(join(dir, "note"), "precious");
   const { call } = await connect(...VOLUME);
   await expect(call("create_sandbox", { memory: "lots" })).rejects.toThrow('"memory must be');
-  await expect(call("create_sandbox", { secrets: ["a b"] })).rejects.toThrow("the secret a b");
+  await expect(call("create_sandbox", { secrets: ["a b"] })).rejects.toThrow('"secrets[0].name');
   await expect(call("delete_sandbox", { sandbox_id: "none" })).rejects.toThrow("list_sandboxes");
   const box = await call("create_sandbox");
   const text = { ...box, path: "/work/note", content: "hello", encoding: "base64" };

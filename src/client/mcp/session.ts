@@ -1,5 +1,14 @@
 /** The sandboxes and snapshots of one MCP server, which end with it. */
-import { AppError, errorText, isAppError, parseSecretUse, readOwner } from "../../domain/index.ts";
+import {
+  AppError,
+  assertNoProblems,
+  egressSchema,
+  errorText,
+  isAppError,
+  parseSecretUse,
+  readOwner,
+  toFieldProblem,
+} from "../../domain/index.ts";
 import type { SandboxInfo } from "../../domain/index.ts";
 import { toContainerRequest } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
@@ -275,7 +284,10 @@ export class McpSession {
       (sandbox.delete_after_s ?? sandbox.on_timeout) === undefined);
 
   async #toRequest(wanted: WantedSandbox & { image: string; keep: boolean }, call: ToolCall) {
-    const { image, secrets = [] } = wanted;
+    const { image } = wanted;
+    const secrets = (wanted.secrets ?? []).map(parseSecretUse);
+    // The policy would advise `--secret` for a name that no secret can have.
+    assertNoProblems(egressSchema.safeParse({ secrets }).error?.issues.map(toFieldProblem) ?? []);
     const size = { cpus: wanted.cpus?.toString(), memory: wanted.memory };
     const io = { ...this.#io, isTty: false, err: (line: string) => call.report(line.trim()) };
     const isUsersChoice = this.#offer.named.includes(image);
@@ -292,7 +304,7 @@ export class McpSession {
     return applyPolicy(this.#client, this.#options.policy, {
       ...fields,
       env: wanted.env,
-      egress: secrets.length > 0 ? { secrets: secrets.map(parseSecretUse) } : undefined,
+      egress: secrets.length > 0 ? { secrets } : undefined,
       guest,
       labels: { ...labels, [IMAGE_LABEL]: image.slice(0, MAX_IMAGE_CHARACTERS) },
       owner: chooseOwner(this.#identity, wanted.keep),
