@@ -114,7 +114,7 @@ it("keeps a project's guests, builds and volumes off a member without Landlock",
 
   await weak.stop();
   await weak.start({ flags: ["--allow-weak-isolation", "no-landlock,emulation"] });
-  await expect.poll(move).toMatchObject({ node_id: "b", status: "RUNNING" });
+  await expect.poll(move).toMatchObject({ sandbox: { node_id: "b", status: "RUNNING" } });
   await expect
     .poll(() => operator.items(`/v1/templates/${String(template_id)}/replicas`))
     .toMatchObject([{ status: "READY" }, { status: "READY" }]);
