@@ -33,13 +33,13 @@ function serve({
   read_only = false,
   inner = [] as string[],
   readOnly = [] as string[],
-  prepare = (_at: (name: string) => string): void => undefined,
+  prepare = undefined as ((at: (name: string) => string) => void) | undefined,
 } = {}) {
   const outside = realpathSync(mkdtempSync(join(tmpdir(), "tc-folder-")));
   const at = (name: string) => join(outside, "served", name);
   mkdirSync(at("sub"), { recursive: true });
   for (const name of ["../secret", "sub/secret"]) writeFileSync(at(name), name);
-  prepare(at);
+  prepare?.(at);
   const state = new FolderState(join(outside, "state"), "sandbox");
   const start = () =>
     new FolderServer({

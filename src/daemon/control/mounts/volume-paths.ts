@@ -24,7 +24,7 @@ export class FuseError extends Error {
   }
 }
 
-export interface Place {
+interface Place {
   readonly parent: bigint;
   /** Has one character for each byte. */
   readonly name: string;

@@ -3,7 +3,15 @@
  * a command's time. Each cache lies beside its file, so only those who may change the code can
  * change the cache. Where the folder is read-only, the files are compiled at every start.
  */
-import { accessSync, constants, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  accessSync,
+  chmodSync,
+  constants,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { Script } from "node:vm";
 
@@ -97,6 +105,8 @@ function writeCache(path: string, { uses, data }: Cache): void {
   try {
     // A cache gets its name only when all of it is on the disk: V8 may run damaged data.
     writeFileSync(part, bytes, { flush: true, flag: "wx", mode: 0o644 });
+    // Other users' commands read the cache too, which the daemon's umask would prevent.
+    chmodSync(part, 0o644);
     renameSync(part, path);
   } finally {
     rmSync(part, { force: true });
