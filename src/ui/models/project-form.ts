@@ -111,7 +111,7 @@ const ruleInputs = (blank: [] | undefined): Input[] => [
   {
     name: "network.allow_out",
     label: "Allowed destinations",
-    hint: "Addresses, networks and domains; one per line",
+    hint: "Addresses, networks and domains; one per line. Without a denial, all else is denied",
     kind: "lines",
     blank,
     flag: "--allow-out",

@@ -135,7 +135,7 @@ export const runOptions = (
     perLine(
       "network.allow_out",
       "Allowed destinations",
-      "Addresses, networks or domains",
+      "Addresses, networks or domains; without a denial, all else is denied",
       "--allow-out",
     ),
     perLine("network.deny_out", "Denied destinations", "Addresses or networks", "--deny-out"),

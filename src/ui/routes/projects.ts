@@ -137,7 +137,7 @@ function registerForms(app: Hono<UiEnv>, ui: Ui): void {
         lead: "A blank limit means none. A lower lifetime or time paused at once deletes the sandboxes that are beyond it.",
         back: { href: projectPath(project.name), text: project.name },
         verb: "Save project",
-        command: `project update ${project.name}`,
+        command: `project update ${project.name} --open-network`,
         inputs: forChange.limits,
         folded: { [POLICY]: forChange.policy, [PERMISSIONS]: forChange.permissions },
         initial: projectValues(project),

@@ -132,7 +132,7 @@ export function registerSecrets(app: Hono<UiEnv>, ui: Ui): void {
         lead: "They decide about each request that would get the value, in every sandbox and build. They replace all present rules: an empty field allows every request.",
         back,
         verb: "Set rules",
-        command: `secret update ${qualifiedName(project, name)}`,
+        command: `secret update ${qualifiedName(project, name)} --clear-http`,
         inputs: [RULES],
         initial: { rules: rules.map(formatHttpRule).join("\n") },
       };

@@ -186,7 +186,7 @@ function toNetworkConfig(request: OldRequest): Pick<SandboxRequest, "cube_networ
   if (!config) return {};
   const { allowInternetAccess, allowOut, denyOut } = config;
   // At CubeSandbox a lone allow list denies nothing, and the template must stay as it was.
-  const isLone = (allowOut?.length ?? 0) > 0 && (denyOut?.length ?? 0) === 0;
+  const isLone = Array.isArray(allowOut) && (denyOut?.length ?? 0) === 0;
   return {
     cube_network_config: filled({
       allow_internet_access: allowInternetAccess ?? (isLone || undefined),

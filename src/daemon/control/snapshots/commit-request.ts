@@ -7,6 +7,7 @@ import {
   AppError,
   STORAGE_FIELDS,
   pickFields,
+  assertChangesRules,
   assertCommit,
   assertNoOther,
   assertNodeCapability,
@@ -57,8 +58,10 @@ export async function submitCommit(
     return id;
   }
   const node_id = await nodeOfSandbox(deps, request.sandbox_id);
-  assertNodeCapability(nodes.get(node_id), "commit");
-  assertWritable(node_id, await findStorageForWrite(deps, nodes.get(node_id)));
+  const node = nodes.get(node_id);
+  assertNodeCapability(node, "commit");
+  if (node && request.create_request?.cube_network_config) assertChangesRules(node);
+  assertWritable(node_id, await findStorageForWrite(deps, node));
   targetNodes(nodes.all(), request.distribution_scope ?? []);
   assertNoOther(records.list("job"), wanted);
   const job = { ...wanted, node_id };

@@ -3,6 +3,7 @@ import { z } from "zod";
 import {
   ALL_TRAFFIC,
   type NetworkConfig,
+  type NetworkRules,
   type RunSandboxRequest,
   assertNetworkChange,
   environmentSchema,
@@ -50,21 +51,16 @@ export const createSchema = z.object({
 });
 export type CreateBody = z.infer<typeof createSchema>;
 
-export const updateNetworkSchema = z.object({
-  ...egressFieldsSchema.shape,
-  allowOut: rules.optional(),
-  denyOut: rules.optional(),
-  allow_internet_access: z.boolean().optional(),
-});
-
 /**
  * @param parent path of the rules in the request, with a slash at its end
+ * @param present the rules that the request meets, if they are known
  * @throws AppError invalid_request with E2B's names of the fields
  */
 export function toNetworkConfig(
   { allowOut, denyOut }: { allowOut?: string[] | null; denyOut?: string[] | null },
   allowInternet: boolean | undefined,
   parent = "",
+  present?: NetworkRules,
 ): NetworkConfig | undefined {
   const network = {
     // Older SDKs always send true, which is E2B's default, and so asks for nothing.
@@ -74,7 +70,7 @@ export function toNetworkConfig(
   };
   if (Object.keys(network).length === 0) return undefined;
   try {
-    assertNetworkChange(network);
+    assertNetworkChange(network, "", present);
   } catch (error) {
     throw renameFields(error, { allow_out: `${parent}allowOut`, deny_out: `${parent}denyOut` });
   }

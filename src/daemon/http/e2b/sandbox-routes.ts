@@ -5,7 +5,6 @@ import {
   MAX_FORKS,
   assertMayWorkIn,
   isErrorCode,
-  renameFields,
   sandboxTimeoutS,
   type ResumedSandbox,
   type ResumeSandboxRequest,
@@ -20,12 +19,10 @@ import {
   createSchema,
   DEFAULT_TIMEOUT_S,
   UNVERSIONED_TIMEOUT_S,
-  toNetworkConfig,
   toRunRequest,
-  updateNetworkSchema,
 } from "./create-request.ts";
-import { toEgressRules } from "./egress.ts";
 import { toE2bError } from "./error-response.ts";
+import { toNetworkUpdate, updateNetworkSchema } from "./network-update.ts";
 import { pageHeaders, apiVersion, type E2bDeps, type E2bRoute } from "./route.ts";
 import { listSandboxes } from "./sandbox-list.ts";
 import { assertNetworkRules, startOnce } from "./start.ts";
@@ -214,26 +211,12 @@ const network: E2bRoute = {
   ownership: "sandbox",
   async handle(deps, c) {
     const body = await readE2bBody(c, updateNetworkSchema);
-    const rules = toNetworkConfig(body, body.allow_internet_access);
-    const { rules: httpRules = [], proxy } = toEgressRules(body) ?? {};
-    const { sandbox_id: id, egress: before } = sandboxFor(deps, c);
+    const sandbox = sandboxFor(deps, c);
+    const { network: change, egress } = toNetworkUpdate(body, sandbox);
     assertNetworkRules(deps, "network");
     const { sandboxes } = deps.services;
-    const { allowOut, denyOut, rules: givenRules, allow_internet_access: internet } = body;
-    const egress = { rules: givenRules ? httpRules : undefined, proxy };
-    const namesEgress = (egress.rules ?? proxy) !== undefined;
-    const isEmpty = !namesEgress && (allowOut ?? denyOut ?? internet) === undefined;
-    if ((namesEgress || isEmpty) && (before ?? httpRules[0] ?? proxy) !== undefined)
-      await sandboxes.setEgress(id, egress, callContext(c), "e2b");
-    // These are the only ways in which E2B's clients can take back their own rules.
-    const replace = isEmpty || internet === true || (rules === undefined && denyOut !== undefined);
-    if (replace || rules !== undefined) {
-      await sandboxes
-        .setNetwork(id, { ...rules, replace }, callContext(c), "e2b")
-        .catch((error: unknown) => {
-          throw renameFields(error, { allow_out: "allowOut", deny_out: "denyOut" });
-        });
-    }
+    if (egress) await sandboxes.setEgress(sandbox.sandbox_id, egress, callContext(c), "e2b");
+    if (change) await sandboxes.setNetwork(sandbox.sandbox_id, change, callContext(c), "e2b");
     return empty();
   },
 };

@@ -185,9 +185,11 @@ export function findMissingRules(sets: readonly NetworkConfig[], remove: readonl
 
 /** Adds the denial of everything else to a request that has only an allow list. */
 export function closeAllowList<Change extends NetworkConfig | undefined>(change: Change): Change {
-  const { allow_internet_access, allow_out = [], deny_out = [] } = change ?? {};
-  const isLone = allow_internet_access === undefined && deny_out.length === 0;
-  return isLone && allow_out.length > 0 ? { ...change, allow_internet_access: false } : change;
+  const { allow_internet_access, allow_out, deny_out } = change ?? {};
+  if (allow_internet_access !== undefined || allow_out === undefined) return change;
+  // An empty list allows nothing, unless the client just sends both lists without entries.
+  const isLone = deny_out === undefined || (deny_out.length === 0 && allow_out.length > 0);
+  return isLone ? { ...change, allow_internet_access: false } : change;
 }
 
 /** Like `closeAllowList`, for a later change: an allow list that exists gets the new entries. */

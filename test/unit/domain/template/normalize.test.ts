@@ -79,6 +79,12 @@ describe("network rules", () => {
       });
     },
   );
+  test("an empty allow list denies everything, unless both lists are empty", () => {
+    const store = (cube_network_config: object) =>
+      normalizeFromImage(request({ cube_network_config })).cube_network_config;
+    expect(store({ allow_out: [] })?.allow_internet_access).toBe(false);
+    expect(store({ allow_out: [], deny_out: [] })?.allow_internet_access).toBeUndefined();
+  });
   test("it is accepted with allow_internet_access=false or a deny-all", () => {
     expect(allow("api.example.com", { allow_internet_access: false })).toEqual([]);
     expect(allow("api.example.com", { deny_out: ["0.0.0.0/0"] })).toEqual([]);
