@@ -1,5 +1,5 @@
 /** Refuses unknown options, because an ignored option may have been meant as a restriction. */
-import { AppError, nearest } from "../../domain/core.ts";
+import { AppError, isAppError, nearest } from "../../domain/core.ts";
 
 /** The daemon gets all of the method's options, and refuses those that it does not know. */
 export const BY_DAEMON = "by daemon";
@@ -57,8 +57,8 @@ export function withOptionChecks<T extends object>(
       try {
         assertKnownOptions(`${noun}.${name}`, args[position], known);
       } catch (error) {
-        if (ITERATING.includes(name)) throw error;
-        return Promise.reject(error as AppError);
+        if (ITERATING.includes(name) || !isAppError(error)) throw error;
+        return Promise.reject(error);
       }
       return method.apply(this, args);
     });

@@ -126,7 +126,7 @@ export const MEANINGLESS =
   /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode)$/i;
 
 /** Only below these folders does a masked or read-only path protect nothing but the kernel. */
-const isOwnPath = (path: unknown): boolean => !/^\/(proc|sys)(\/|$)/.test(String(path));
+const isOwnPath = (path: string): boolean => !/^\/(proc|sys)(\/|$)/.test(path);
 
 /** Clients send most fields, with values that mean nothing. */
 export const isSet = (value: unknown): boolean =>
@@ -193,7 +193,7 @@ export function checkOptions(config: ContainerConfig): string[] {
   ].map(([name, value]) => {
     if (!MEANINGLESS.test(name) || String(value).startsWith("container:"))
       throw unsupported(`the option ${name}`);
-    const path = /Paths$/i.test(name) ? [value].flat().find(isOwnPath) : undefined;
+    const path = /Paths$/i.test(name) ? [value].flat().map(String).find(isOwnPath) : undefined;
     if (path !== undefined)
       throw new DockerError(
         400,
