@@ -9127,7 +9127,7 @@ export type Template = {
   display_name: string;
   /** the project that owns this object */
   project?: string;
-  /** all projects may run the template; absent for a snapshot */
+  /** all projects may run the template; default: false */
   shared?: boolean;
   labels: Record<string, string>;
   /** image: the template is listed by /v1/images; empty: the template is the root filesystem of the daemon's temporary guests */

@@ -179,7 +179,7 @@ export const templateInfoSchema = z.object({
   shared: z
     .boolean()
     .optional()
-    .describe("all projects may run the template; absent for a snapshot"),
+    .describe("all projects may run the template; default: false"),
   labels: stringMapSchema,
   ...templatePurposeSchema.shape,
   protected: z.boolean(),

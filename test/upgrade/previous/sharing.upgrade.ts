@@ -76,5 +76,5 @@ it("keeps shared what projects have used, also on a member that is down", async 
   // A backup has no sandboxes.
   const restored = await fleet.start("exec", "present");
   await operate(restored, `restore ${backup} --detach`);
-  expect(await readSharing(restored)).toEqual({ ...decided, running: false, deleted: false });
+  expect(await readSharing(restored)).toEqual({ tagged: true, parent: true, taken: false });
 });

@@ -27,6 +27,7 @@ import {
   sleepField,
   storageOptions,
   toReplicaView,
+  withoutUndefined,
   valuesIn,
   valuesOfBuild,
 } from "../../../domain/index.ts";
@@ -258,7 +259,8 @@ function templateView(
     kind: template.kind,
     display_name: template.display_name ?? "",
     ...projectField(template),
-    ...(template.kind === "template" && { shared: isShared(template) }),
+    // The upgrade's value is provisional, and is stored only for members of 0.5.0.
+    ...(template.made_private === undefined && withoutUndefined({ shared: template.shared })),
     labels: template.labels ?? {},
     ...readPurpose(template),
     protected: template.protected ?? false,
