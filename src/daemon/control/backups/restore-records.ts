@@ -23,7 +23,7 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { failJob } from "../jobs/job-record.ts";
 import type { Nodes } from "../records/nodes.ts";
-import { isUndecided, listRecordedUses } from "../templates/sharing-upgrade.ts";
+import { isUndecided, listRecordedUses } from "../records/template-uses.ts";
 
 export interface RecordDeps extends NodeDeps<"clock" | "catalog" | "records"> {
   readonly nodes: Pick<Nodes, "all">;

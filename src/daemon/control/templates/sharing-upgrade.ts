@@ -8,22 +8,18 @@
  */
 import {
   type Finding,
-  type JobRecord,
   type SandboxService,
-  type TagRecord,
   type TemplateRecord,
   type TemplateService,
   eventProject,
   isInService,
-  listAllStages,
-  parseStoredBuild,
   readPurpose,
-  splitName,
   timestampNow,
 } from "../../../domain/index.ts";
 import { NOT_YET, RETRY, type WorkQueue } from "../../work/work-queue.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { UNCHANGED } from "../records/records.ts";
+import { isUndecided, listRecordedUses } from "../records/template-uses.ts";
 import type { SandboxHistory } from "../webhooks/sandbox-history.ts";
 
 /** For this long, `doctor` lists a template that was made private, and a use may still turn up. */
@@ -33,9 +29,6 @@ const MAX_LISTED = 20;
 const AT_ONCE = 16;
 const SHARE_COMMAND = "templatecenter tpl share TEMPLATE";
 
-export const isUndecided = (template: TemplateRecord | undefined): boolean =>
-  template?.kind === "template" && (template.project ?? template.shared) === undefined;
-
 const isInReview = ({ shared, made_private }: TemplateRecord, nowMs: number): boolean =>
   shared === false && made_private !== undefined && nowMs - Date.parse(made_private.at) < REVIEW_MS;
 
@@ -43,25 +36,6 @@ const isInReview = ({ shared, made_private }: TemplateRecord, nowMs: number): bo
 const mayShare = (template: TemplateRecord, nowMs: number): boolean =>
   isUndecided(template) ||
   (isInReview(template, nowMs) && template.made_private?.updated_at === template.updated_at);
-
-/** Lists the ids of what the snapshots, commits, builds and tags of projects refer to. */
-export function* listRecordedUses(
-  templates: Iterable<TemplateRecord>,
-  jobs: Iterable<JobRecord>,
-  tags: Iterable<TagRecord>,
-): Generator<string> {
-  for (const { project, parent_id = "", image_info = "" } of templates) {
-    // The record of a build names its parent also after its job was deleted.
-    if (project !== undefined) yield* [parent_id, image_info.replace(/ \+ steps .*/, "")];
-  }
-  for (const job of jobs) {
-    const build = job.project === undefined ? undefined : parseStoredBuild(job);
-    yield* listAllStages(build ?? { stages: [] }).flatMap(({ template }) => template ?? []);
-  }
-  for (const { name, history } of tags) {
-    if (splitName(name).project !== undefined) yield* history.map((step) => step.template_id);
-  }
-}
 
 interface UpgradeDeps extends NodeDeps<
   "catalog" | "clock" | "isInTouch" | "isUp" | "log" | "members" | "queues" | "records"
