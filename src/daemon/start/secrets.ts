@@ -34,7 +34,8 @@ export function checkTransport(config: Config): void {
 }
 
 /**
- * Reads and hashes the API token, or both during a replacement. Without a token the API is open, which only loopback allows.
+ * Reads and hashes the API token, or both during a replacement.
+ * Only on loopback can the daemon identify callers without a token.
  * @throws AppError config_invalid
  */
 export async function readTokens(config: Config): Promise<AuthToken[]> {
