@@ -91,7 +91,7 @@ const tag = (name: string) => promoteTag(undefined, "tpl-1", { name, id: "1", ac
 const CASES: { readonly [K in LogicalKind]: Case<LogicalValues[K]> } = {
   template: {
     samples: {
-      "tpl-1": template("tpl-1"),
+      "tpl-1": { ...template("tpl-1"), shared: false },
       "tpl-2": { ...template("tpl-2"), project, display_name: "web" },
       "snap-1": { ...template("snap-1"), project, kind: "snapshot" },
     },

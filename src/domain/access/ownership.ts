@@ -54,6 +54,16 @@ export interface Shareable extends Owned {
 export const isShared = ({ kind, shared }: Shareable): boolean =>
   kind === "template" && shared === true;
 
+/**
+ * Returns the field `shared` for views and events. They leave out the value that the upgrade has
+ * stored, which is provisional, and is there only for members of 0.5.0.
+ */
+export const sharingField = ({
+  shared,
+  made_private,
+}: Shareable & { readonly made_private?: object | undefined }): { shared?: boolean } =>
+  shared === undefined || made_private !== undefined ? {} : { shared };
+
 /** Is part of every refusal of a name, so that none shows whether a private template exists. */
 export const SHARING_HINT =
   "a project has only its own templates and images, and those that their owner has shared " +

@@ -2,6 +2,7 @@
  * Derives the events of a change, and their data. Fields are picked by name, and none is a free
  * text of a guest or a build: those may quote the values of environment variables.
  */
+import { sharingField } from "../access/ownership.ts";
 import { isActiveJob } from "../records/job.ts";
 import type { SandboxInfo } from "../sandbox/sandbox.ts";
 import { awaitsRestore, type TemplateRecord } from "../records/template-schema.ts";
@@ -43,7 +44,8 @@ export function observeTemplate(record: TemplateRecord | undefined, version: num
     status: awaitsRestore(record) ? "PENDING" : (before ?? record.status),
     protected: record.protected === true,
     ...pick(record, ["kind", "display_name", "image_info", "artifact_id", "job_id", "created_at"]),
-    ...pick(record, ["parent_id", "origin_sandbox_id", "origin_node_id", "project", "shared"]),
+    ...pick(record, ["parent_id", "origin_sandbox_id", "origin_node_id", "project"]),
+    ...sharingField(record),
     ...labelFields(record.labels),
   };
   return { of: "template", version, data };

@@ -156,7 +156,7 @@ export function registerSecrets(program: Command, context: CliContext): void {
   addSetter("update")
     .summary("set a new value, hosts or rules, also for running sandboxes")
     .description(
-      "set a new value, hosts or rules, also for running sandboxes; --http puts its rules before the present rules, and needs no value",
+      "set a new value, hosts or rules, also for running sandboxes; --http alone needs no value",
     )
     .option("--host <host>", "replaces its hosts (repeat)", collect)
     .option("--clear-http", "first remove its rules");

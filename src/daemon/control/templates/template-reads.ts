@@ -24,10 +24,10 @@ import {
   qualifiedName,
   readPurpose,
   renderRequest,
+  sharingField,
   sleepField,
   storageOptions,
   toReplicaView,
-  withoutUndefined,
   valuesIn,
   valuesOfBuild,
 } from "../../../domain/index.ts";
@@ -259,8 +259,7 @@ function templateView(
     kind: template.kind,
     display_name: template.display_name ?? "",
     ...projectField(template),
-    // The upgrade's value is provisional, and is stored only for members of 0.5.0.
-    ...(template.made_private === undefined && withoutUndefined({ shared: template.shared })),
+    ...sharingField(template),
     labels: template.labels ?? {},
     ...readPurpose(template),
     protected: template.protected ?? false,

@@ -39,7 +39,7 @@ test("a cancelled job ends although the disk refuses to remove its scratch files
     log: recordedLog(),
     concurrency: 1,
     facts: createFacts(catalog, clock, "a"),
-    nodes: { self: "a", all: () => [] },
+    nodes: { self: "a", all: () => [], get: () => undefined },
     leaderships: {
       onOpportunity: () => () => undefined,
       use: (_: string, work: (held: unknown) => Promise<void>) => work(leadership),

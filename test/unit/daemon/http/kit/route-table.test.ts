@@ -18,7 +18,7 @@ import {
 import { route } from "../../../../../src/daemon/http/kit/route.ts";
 import { ROUTES } from "../../../../../src/daemon/http/v1/all.ts";
 import { AppError, type AccessToken } from "../../../../../src/domain/index.ts";
-import { aSandbox } from "../../../../support/fake-http-service.ts";
+import { aNode, aSandbox } from "../../../../support/fake-http-service.ts";
 import { httpFixture } from "../../../../support/http-app.ts";
 
 const ALL: readonly RouteDefinition[] = [
@@ -140,7 +140,7 @@ test("the policy is that of the first matching route, and admin if it declares n
 });
 
 /** An application whose only token has the role use, and whose other nodes are unreachable. */
-function withUseToken() {
+function withUseToken(remote = aNode()) {
   const token = { token_id: "mine", name: "mine", role: "use" } as AccessToken;
   const issued = {
     isRequired: () => true,
@@ -160,6 +160,7 @@ function withUseToken() {
   };
   const guests = {} as AppDeps["guests"];
   const { app, service } = httpFixture({ auth: { tokens: [], issued }, relay, guests });
+  Object.assign(service.services.nodes, { get: () => remote });
   const send = async (method: string, path: string) => {
     const headers = { host: "localhost", authorization: "Bearer secret" };
     const incoming = new IncomingMessage(new Socket());
@@ -205,3 +206,12 @@ test("listeners find uploads by method and path, also those of the page", () => 
   expect(findPolicy("DELETE", "/v1/sandboxes/a/files").upload).toBeUndefined();
   expect(findPolicy("POST", "/ui/sandboxes/a/files/remove")).toEqual({ ...OPEN, target: "page" });
 });
+
+test.each(["network", "egress"])(
+  "a change of %s rules goes to no node that would replace them",
+  async (part) => {
+    const { send, forwardedTo } = withUseToken(aNode({ features: ["project_restrictions"] }));
+    expect(await send("PUT", `/v1/sandboxes/sb-remote/${part}`)).toBe(409);
+    expect(forwardedTo).toEqual([]);
+  },
+);
