@@ -88,7 +88,8 @@ describe("an image from a registry", () => {
     const downloaded = await promisify(execFile)("sh", ["-c", whole, header, url, file]);
     expect(downloaded).toEqual({ stdout: "", stderr: "200" });
     expect((await readManifest(file)).digest).toBe(artifact["digest"]);
-    expect((await fetch(url)).status).toBe(401);
+    // The daemon's own user needs no token, but a wrong token is refused.
+    expect((await fetch(url, { method: "HEAD" })).status).toBe(200);
     expect((await fetch(`${url}?token=wrong`)).status).toBe(401);
     const part = await fetch(`${url}?token=${String(download_token)}`, {
       headers: { range: "bytes=1024-70000" },

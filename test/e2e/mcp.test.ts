@@ -94,16 +94,6 @@ test("servers with one token do not share sandboxes, unless they have one name",
   await next.call("delete_sandbox", kept);
 });
 
-test("the tools reach neither other sandboxes nor more than the token allows", async () => {
-  await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "other" });
-  await expect((await connect()).call("delete_sandbox", { sandbox_id: "other" })).rejects.toThrow(
-    "lacks the label",
-  );
-  const { body } = await daemon.request("POST", "/v1/tokens", { role: "read" });
-  const { call } = await connect("--server", daemon.url, "--token", String(body["token"]));
-  await expect(call("create_sandbox")).rejects.toThrow("role");
-});
-
 test("an agent starts no snapshot, commit or path of the user, unless --image names it", async () => {
   await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "work" });
   const { body } = await daemon.request("POST", "/v1/sandboxes/work/snapshots", {
@@ -131,4 +121,15 @@ test("an agent starts no snapshot, commit or path of the user, unless --image na
     await named.call("create_sandbox"),
   );
   await expect(call("create_sandbox", { image })).rejects.toThrow("another MCP server");
+});
+
+// The last test, because requests over TCP need a token from here on.
+test("the tools reach neither other sandboxes nor more than the token allows", async () => {
+  await daemon.request("POST", "/v1/sandboxes", { template_id: "web", name: "other" });
+  await expect((await connect()).call("delete_sandbox", { sandbox_id: "other" })).rejects.toThrow(
+    "lacks the label",
+  );
+  const { body } = await daemon.request("POST", "/v1/tokens", { role: "read" });
+  const { call } = await connect("--server", daemon.url, "--token", String(body["token"]));
+  await expect(call("create_sandbox")).rejects.toThrow("role");
 });
