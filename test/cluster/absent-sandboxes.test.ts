@@ -41,7 +41,7 @@ it(
   async () => {
     const [a, c] = [own.node(0), own.node(2)];
     const { template_id: used } = await own.build(0, "small", { display_name: "used" });
-    await cli(a, "tpl share used");
+    for (const id of [used, template_id]) await cli(a, `tpl share ${id}`);
     await cli(a, "project create acme --max-sandboxes 1");
     const { token } = await change(a, "POST", "/v1/tokens", {
       name: "acme",
