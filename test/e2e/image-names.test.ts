@@ -6,6 +6,7 @@ import type { TestDaemon } from "../support/daemon.ts";
 import { BOX, DockerUser } from "../support/docker.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { scaled } from "../support/time-scale.ts";
+import { cli } from "../support/web-cluster.ts";
 
 const user = new DockerUser();
 const { docker, own } = user;
@@ -23,6 +24,7 @@ const run = async (name: string, script: string) =>
 
 beforeAll(async () => {
   ({ daemon } = await startWebDaemon());
+  await cli(daemon, "tpl share web");
   await user.open(daemon);
   mkdirSync(context);
   writeDockerfile(

@@ -166,7 +166,7 @@ test("on a phone, the overview's five sandboxes fit on one screen", async () => 
 });
 
 test("a project sorts and sees the names of its own sandboxes only", async () => {
-  await cli(a, "tpl share web");
+  for (const name of ["web", "mybase:1"]) await cli(a, "tpl share", name);
   await cli(a, "project create acme");
   const createToken = async (role: string) =>
     (JSON.parse(await cli(a, `token create --project=acme --role=${role} --json`)) as Token).token;
