@@ -195,7 +195,7 @@ test("a project's list of domains binds a sandbox, whose own list only narrows i
   expect(await sh(download(URL, "shop.example.test"), id)).toContain("403");
   await expectRestricted(id);
 
-  await run(`project update acme --no-allow-internet-access --allow-out ${OTHER}`);
+  await run(`project update acme --open-network --no-allow-internet-access --allow-out ${OTHER}`);
   await expect.poll(() => sh(download(`http://${OTHER}/`), id), poll).toMatch(/^got /);
   expect(await sh(download(URL), id)).toContain("bad address");
 });
