@@ -1,8 +1,8 @@
 // An emulated arm64 host with KVM. Its packages are only unpacked, because their scripts could not
 // run here. It has a clone for the demo, and arm64's Node.js.
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { cpSync, mkdirSync, readFileSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
 import { unpackPackages } from "./unpacked-packages.mjs";
 import { cache, install, run, source, writeDisk } from "./kvm-disk.mjs";
 
@@ -13,9 +13,22 @@ const INIT = `#!/bin/busybox sh
 mount -t devtmpfs dev /dev
 for module in virtio_ring virtio virtio_mmio virtio_blk; do insmod /modules/$module.ko; done
 mount -t ext4 /dev/vda /image || poweroff -f
+for module in inet_diag tcp_diag; do insmod /image/opt/modules/$module.ko*; done
 chroot /image /bin/busybox --install -s /usr/sbin
 exec switch_root /image /opt/scripts/kvm/init.sh
 `;
+
+/** A daemon without tokens asks tcp_diag who calls it, and a guest's initial root lacks that module. */
+function copyDiagModules(guestDir, to) {
+  const { kernel_version: version } = JSON.parse(
+    readFileSync(join(guestDir, "guest.json"), "utf8"),
+  );
+  const kernel = unpackPackages([`linux-modules-${version}|linux-image-${version}`], {
+    architecture: "arm64",
+  });
+  for (const path of readdirSync(kernel, { recursive: true }))
+    if (/\/(inet|tcp)_diag\.ko/.test(path)) cpSync(join(kernel, path), join(to, basename(path)));
+}
 
 function makeDisk(work, guestDir) {
   const root = join(work, "arm64");
@@ -49,6 +62,7 @@ function makeDisk(work, guestDir) {
   install(opt("templatecenter"), work);
   symlinkSync("templatecenter/node_modules/templatecenter/dist", opt("dist"));
   cpSync(guestDir, opt("guest"), { recursive: true });
+  copyDiagModules(guestDir, opt("modules"));
   run("chmod", ["-R", "a+rX", root]);
   run("chown", ["-R", "1000:1000", join(root, "home/fleet"), opt("templatecenter")]);
   return writeDisk(root);
