@@ -103,8 +103,11 @@ const compareSandboxes = (lists: Lists, model: Model): string[] =>
       sleep: [listed.sleep_after_s, sandbox.sleepAfterS],
       policy: [listed.project_policy, model.projects[sandbox.project]?.policy],
       iops: [listed.limits?.disk_iops, model.projects[sandbox.project]?.policy?.max_disk_iops],
-      ...(sandbox.deniedNetwork && {
-        network: [listed.network?.deny_out?.includes(sandbox.deniedNetwork), true],
+      ...(sandbox.deniedNetworks && {
+        network: [
+          sandbox.deniedNetworks.filter((denied) => listed.network?.deny_out?.includes(denied)),
+          sandbox.deniedNetworks,
+        ],
       }),
       ...(isRunning(sandbox) && {
         timeout: [toTimeout(listed), sandbox.timeout],

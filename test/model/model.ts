@@ -76,7 +76,8 @@ export interface Sandbox extends Owned, GuestState, StartDefaults {
   /** It has the restart policy `unless-stopped`. */
   restarts: boolean;
   maxMemoryMib: number;
-  deniedNetwork?: string;
+  /** Its own requests have denied these. It may also have the denials of its source. */
+  deniedNetworks?: string[];
   /** It has an HTTP rule that names the secret of its project, and perhaps a denial before that. */
   usesSecret?: "allowed" | "denied";
   /** Its latest pause has saved no memory. */

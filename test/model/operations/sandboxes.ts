@@ -229,7 +229,7 @@ const setNetwork = onSandbox({
     return {
       body: { [isSdkRoute(route) ? "denyOut" : "deny_out"]: [denied] },
       refusals: (sandbox) => refuseUnlessRunning(sandbox, route),
-      apply: (sandbox) => (sandbox.deniedNetwork = denied),
+      apply: (sandbox) => (sandbox.deniedNetworks = [...(sandbox.deniedNetworks ?? []), denied]),
     };
   },
 });
