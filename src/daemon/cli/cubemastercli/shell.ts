@@ -30,7 +30,10 @@ export function withNetwork(one: Command, isHidden = false): Command {
   const flags = [
     new Option("--allow-internet-access", "let the guest reach the internet"),
     new Option("--no-allow-internet-access", "keep the guest off the internet"),
-    new Option("--allow-out-cidr <cidr>", "network the guest may reach (repeat for more)"),
+    new Option(
+      "--allow-out-cidr <cidr>",
+      "allow this network, and deny the rest (repeat for more)",
+    ),
     new Option("--deny-out-cidr <cidr>", "network the guest may not reach (repeat for more)"),
   ];
   for (const flag of flags) {

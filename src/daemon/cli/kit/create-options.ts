@@ -111,7 +111,11 @@ export function addCreateFlags(command: Command): Command {
     )
     .option("--allow-internet-access", "let the guest reach the internet")
     .option("--no-allow-internet-access", "keep the guest off the internet")
-    .option("--allow-out-cidr <cidr>", "network the guest may reach (repeat for more)", collect)
+    .option(
+      "--allow-out-cidr <cidr>",
+      "allow this network, and deny the rest (repeat for more)",
+      collect,
+    )
     .option("--deny-out-cidr <cidr>", "network the guest may not reach (repeat for more)", collect)
     .option("--registry-username <name>", "registry user")
     .option("--registry-password-stdin", "read the registry password from standard input")

@@ -18,6 +18,10 @@ const stepSchema = z.looseObject({
   args: z.array(text).nullish(),
   filesHash: z.string().nullish(),
   force: z.boolean().nullish(),
+  // The SDKs also send these options of their own upload.
+  forceUpload: z.boolean().nullish(),
+  resolveSymlinks: z.boolean().nullish(),
+  gzip: z.boolean().nullish(),
 });
 
 export const startBuildSchema = z.object({

@@ -57,7 +57,8 @@ export function needsTokenError(auth: AuthConfig): AppError {
   }
   const hint =
     "run as the daemon's user, join the group of its socket, " +
-    "or ask the operator for a token of `templatecenter token create`";
+    "or ask the operator for a token of `templatecenter token create`; " +
+    "a kernel without the module tcp_diag names no user, so everybody needs a token there";
   const text = "without a token, the daemon admits only users of its host who may open its socket";
   return new AppError("unauthorized", text, { meta: { hint } });
 }
