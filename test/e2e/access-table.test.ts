@@ -13,7 +13,7 @@ import type { Row, TestDaemon } from "../support/daemon.ts";
 import { fillPath } from "../support/foreign-routes.ts";
 import { startWebDaemon } from "../support/guest-daemon.ts";
 import { Customer } from "../support/projects.ts";
-import { SERVED_ROUTES } from "../support/served-routes.ts";
+import { OPEN_ROUTES, SERVED_ROUTES } from "../support/served-routes.ts";
 import { scaled } from "../support/time-scale.ts";
 import { cli } from "../support/web-cluster.ts";
 import {
@@ -183,20 +183,6 @@ async function listDifferences(grant: Grant, send: Send): Promise<string[]> {
   return differences;
 }
 
-/** Routes that show nothing, or that check a secret of their own. */
-const OPEN_ROUTES = [
-  "GET /cube/ca/{filename}",
-  "GET /cube/template/artifact/download",
-  "GET /cubeapi/health",
-  "GET /e2b/health",
-  "GET /healthz",
-  "GET /metrics",
-  "GET /readyz",
-  "GET /v1/artifacts/{id}/content",
-  "GET /v1/openapi.json",
-  "PUT /e2b/uploads/{node}",
-];
-
 /** Lists the routes that give the caller anything but a refusal. */
 async function listOpenRoutes(send: Send): Promise<string[]> {
   const open: string[] = [];
@@ -239,7 +225,7 @@ describe("with access tokens", () => {
   ])("docker's clients list for %s only %j", async (grant, expected) => {
     const socketPath = join(dir, `${grant}.sock`);
     const server = ["--server", daemon.url, "--token", tokens[grant] ?? ""];
-    const api = await startCli(
+    const api = startCli(
       await buildExecutable(),
       [...server, "docker-api", "--socket", socketPath],
       {

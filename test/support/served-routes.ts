@@ -10,3 +10,17 @@ export const SERVED_ROUTES = [
   ...CUBE_API_ROUTES.map((route) => ({ ...route, path: `/cubeapi${route.path}` })),
   ...CUBE_ROUTES,
 ].map(({ method, path }) => `${method.toUpperCase()} ${path}`);
+
+/** Routes that show nothing, or that check a secret of their own. */
+export const OPEN_ROUTES = [
+  "GET /cube/ca/{filename}",
+  "GET /cube/template/artifact/download",
+  "GET /cubeapi/health",
+  "GET /e2b/health",
+  "GET /healthz",
+  "GET /metrics",
+  "GET /readyz",
+  "GET /v1/artifacts/{id}/content",
+  "GET /v1/openapi.json",
+  "PUT /e2b/uploads/{node}",
+];

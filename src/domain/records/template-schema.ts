@@ -176,10 +176,7 @@ export const templateInfoSchema = z.object({
   kind: z.enum(["template", "snapshot"]),
   display_name: z.string(),
   project: ownerSchema,
-  shared: z
-    .boolean()
-    .optional()
-    .describe("all projects may run the template; default: false"),
+  shared: z.boolean().optional().describe("all projects may run the template; default: false"),
   labels: stringMapSchema,
   ...templatePurposeSchema.shape,
   protected: z.boolean(),

@@ -17,7 +17,7 @@ export interface Attempt {
 export type Send = (attempt: Attempt) => Promise<{ status: number; text: string }>;
 
 export const sendWith =
-  (url: string, options: RequestOptions = {}): Send =>
+  (url: string, options: Omit<RequestOptions, "headers"> & Pick<Attempt, "headers"> = {}): Send =>
   async ({ line, body, headers }) => {
     const [method, path] = line.split(" ");
     const all = { "content-type": "application/json", ...options.headers, ...headers };

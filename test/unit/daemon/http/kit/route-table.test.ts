@@ -20,6 +20,7 @@ import { ROUTES } from "../../../../../src/daemon/http/v1/all.ts";
 import { AppError, type AccessToken } from "../../../../../src/domain/index.ts";
 import { aNode, aSandbox } from "../../../../support/fake-http-service.ts";
 import { httpFixture } from "../../../../support/http-app.ts";
+import { OPEN_ROUTES } from "../../../../support/served-routes.ts";
 
 const ALL: readonly RouteDefinition[] = [
   ...ROUTES.map(({ spec }) => spec),
@@ -80,18 +81,7 @@ test("a route whose path does not name its target is rejected when it is added",
 
 test("only these routes need no role", () => {
   // The routes of a volume's content only say that they are not served.
-  expect(select(({ role }) => role === "open")).toEqual([
-    "GET /cube/ca/{filename}",
-    "GET /cube/template/artifact/download",
-    "GET /cubeapi/health",
-    "GET /e2b/health",
-    "GET /healthz",
-    "GET /metrics",
-    "GET /readyz",
-    "GET /v1/artifacts/{id}/content",
-    "GET /v1/openapi.json",
-    "PUT /e2b/uploads/{node}",
-  ]);
+  expect(select(({ role }) => role === "open")).toEqual(OPEN_ROUTES);
 });
 
 test("the role read allows only GET, and POST requests that change nothing", () => {
