@@ -35,7 +35,7 @@ export interface TemporaryDaemon {
 
 async function writeConfig(dir: string, config: Config, reachable: readonly string[]) {
   const [path, tokenFile] = [join(dir, "config.toml"), join(dir, "token")];
-  // With a token, the daemon admits nobody over TCP, not even a guest that reaches its port.
+  // A guest connects as the daemon's user, so only a token keeps a guest from the API.
   await writeFile(tokenFile, randomBytes(24).toString("hex"), { mode: 0o600 });
   const settings = {
     ...Object.fromEntries(Object.entries(config).filter(([key]) => COPIED_KEYS.includes(key))),
