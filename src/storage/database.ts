@@ -2,11 +2,12 @@
  * The few operations that the catalog needs from a sorted key-value store, and LevelDB behind them.
  * `openCatalog` accepts another store of the same interface: tests use one in memory.
  */
-import { open, realpath, rm } from "node:fs/promises";
+import { open, readdir, realpath, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { Level } from "level";
-import { AppError, isAppError, type Log } from "../domain/index.ts";
+import { AppError, isAppError, noneIfMissing, type Log } from "../domain/index.ts";
 import { makeFolders, syncFolder } from "./durable.ts";
+import { listLogs } from "./integrity/log-file.ts";
 import { repairFiles } from "./integrity/repair.ts";
 import { findLockingProcess } from "./lock.ts";
 
@@ -39,7 +40,10 @@ export interface Database {
   get(key: string): Promise<string | undefined>;
   /** The raw bytes, for a value that is not valid text. */
   getBytes(key: string): Promise<Uint8Array | undefined>;
-  /** Applies all operations or none; flushed to disk if `sync` is set. */
+  /**
+   * Applies all operations or none. With `sync`, they and all earlier batches are on the disk when
+   * the call resolves. Calls must not overlap.
+   */
   batch(operations: readonly Operation[], options: { sync: boolean }): Promise<void>;
   /** Rows in key order, in pages, from one snapshot of the database. */
   pages(range: KeyRange): AsyncIterable<readonly Row[]>;
@@ -130,12 +134,22 @@ class Compactor {
  */
 const openHere = new Set<string>();
 
+/**
+ * When LevelDB begins a new log, it closes the old log without a flush, and a flushed write covers
+ * only the new log. The old log is removed once its rows are in a flushed table.
+ */
+async function flushOlderLogs(dir: string): Promise<void> {
+  for (const name of listLogs(await readdir(dir)).slice(0, -1))
+    await syncFolder(join(dir, name)).catch(noneIfMissing);
+}
+
 export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
   await makeFolders(dir, 0o700);
   await syncFolder(dirname(dir));
   const path = await realpath(dir);
   let level: Level | undefined;
   let compactor: Compactor | undefined;
+  let hasUnflushed = false;
   const opened = (): Level => {
     if (level === undefined) throw new AppError("catalog_unavailable");
     return level;
@@ -168,6 +182,8 @@ export async function levelDatabase(dir: string, log?: Log): Promise<Database> {
     getBytes: async (key) => await opened().get<string, Uint8Array>(key, { valueEncoding: "view" }),
     async batch(operations, { sync }) {
       await opened().batch([...operations], sync ? FLUSHED : UNFLUSHED);
+      if (sync && hasUnflushed) await flushOlderLogs(path);
+      hasUnflushed = !sync;
       compactor?.wrote(operations);
     },
     async *pages(range) {

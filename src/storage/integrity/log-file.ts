@@ -3,6 +3,7 @@
  * checksum (4 bytes), length (2), type (1), data.
  */
 import type { CheckedFile, Summed } from "./checksum.ts";
+import { Cursor } from "./cursor.ts";
 
 const BLOCK_BYTES = 32 * 1024;
 const HEAD_BYTES = 7;
@@ -21,6 +22,19 @@ export interface LogContent {
     /** True if it has a sector of zeros, as a power failure leaves among unflushed writes. */
     readonly isHole: boolean;
   };
+}
+
+/** Returns the logs among the names of a catalog's files, oldest first. */
+export const listLogs = (names: readonly string[]): string[] =>
+  names
+    .filter((name) => /^\d+\.log$/.test(name))
+    .sort((a, b) => Number.parseInt(a, 10) - Number.parseInt(b, 10));
+
+/** LevelDB numbers its operations. A log's record begins with its first number, and their count. */
+export function readSequences(record: readonly Buffer[]): { first: number; next: number } {
+  const head = new Cursor(Buffer.concat(record, 12));
+  const first = head.fixed(8);
+  return { first, next: first + head.fixed(4) };
 }
 
 const nextMultiple = (at: number, size: number): number => at - (at % size) + size;

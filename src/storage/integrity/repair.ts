@@ -6,11 +6,12 @@
  * its files only grow or go, and a correction writes what was there before.
  */
 import { existsSync } from "node:fs";
-import { open, readFile, readdir, truncate, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { open, readFile, readdir, rename, truncate, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { AppError, type Log } from "../../domain/index.ts";
+import { syncFolder } from "../durable.ts";
 import { CheckedFile } from "./checksum.ts";
-import { checkLog } from "./log-file.ts";
+import { checkLog, listLogs, readSequences } from "./log-file.ts";
 import { filesInUse } from "./manifest.ts";
 import { checkTable } from "./table-file.ts";
 
@@ -69,17 +70,43 @@ async function checkAndRepair<T>(
 }
 
 /**
- * Truncates a log at a hole. Without the later writes the catalog is in an earlier state, which the
- * other voters can detect; with them it would only seem complete.
+ * Ends the logs where the first write is missing: at a hole, or where a log does not continue the
+ * log before it. Without the later writes the catalog is in an earlier state, which the other
+ * voters can detect; with them it would only seem complete.
+ * @param paths oldest first
+ * @param lastSequence of the manifest
  */
-async function repairLog(path: string, log: Log | undefined): Promise<void> {
-  const gap = (await checkAndRepair(path, checkLog, log))?.gap;
-  if (gap === undefined) return;
-  if (!gap.isHole) throw damaged(path, gap.at, log);
-  const copy = `${path}.damaged`;
-  await writeFile(copy, await readFile(path), { mode: 0o600, flush: true });
-  await truncate(path, gap.at);
-  log?.warn("the catalog's log has a hole, as after a power failure: it ends there", { copy });
+async function repairLogs(paths: readonly string[], lastSequence: number, log: Log | undefined) {
+  // Newest first, and before an older log is cut, so that a crash in between leaves a gap to find.
+  const setAside = async (from: number) => {
+    for (const path of paths.slice(from).reverse()) {
+      const copy = `${path}.damaged`;
+      await rename(path, copy);
+      await syncFolder(dirname(path));
+      log?.warn(
+        "a log of the catalog follows lost writes, as after a power failure: it is set aside",
+        { copy },
+      );
+    }
+  };
+  let next = lastSequence + 1;
+  for (const [index, path] of paths.entries()) {
+    const content = await checkAndRepair(path, checkLog, log);
+    // Another daemon has the catalog open, and has replaced that log by a table.
+    if (content === undefined) return;
+    const { records, gap } = content;
+    if (gap?.isHole === false) throw damaged(path, gap.at, log);
+    const [first, last] = [records[0], records.at(-1)];
+    if (index > 0 && first && readSequences(first).first > next) return setAside(index);
+    if (last) next = readSequences(last).next;
+    if (gap === undefined) continue;
+    await setAside(index + 1);
+    const copy = `${path}.damaged`;
+    await writeFile(copy, await readFile(path), { mode: 0o600, flush: true });
+    await truncate(path, gap.at);
+    log?.warn("the catalog's log has a hole, as after a power failure: it ends there", { copy });
+    return;
+  }
 }
 
 /**
@@ -103,13 +130,19 @@ export async function repairFiles(dir: string, log?: Log, isOpen = false): Promi
   const manifest = await checkAndRepair(join(dir, current), checkLog, log);
   if (manifest === undefined) return;
   if (manifest.gap !== undefined) throw damaged(join(dir, current), manifest.gap.at, log);
-  const { tables, firstLog } = filesInUse(manifest.records);
+  const { tables, firstLog, lastSequence } = filesInUse(manifest.records);
   const read = createReader();
   for (const name of names) {
     const [path, number] = [join(dir, name), Number.parseInt(name, 10)];
-    if (name.endsWith(".log") && number >= firstLog && !isOpen) await repairLog(path, log);
     if (!name.endsWith(".ldb") || !tables.has(number)) continue;
     const at = await checkAndRepair(path, checkTable, log, read);
     if (at !== undefined) throw damaged(path, at, log);
   }
+  if (isOpen) return;
+  const logs = listLogs(names).filter((name) => Number.parseInt(name, 10) >= firstLog);
+  await repairLogs(
+    logs.map((name) => join(dir, name)),
+    lastSequence,
+    log,
+  );
 }

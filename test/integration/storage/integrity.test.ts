@@ -1,5 +1,14 @@
 /** Damage in the files that LevelDB has written. */
-import { mkdtemp, readFile, readdir, rm, writeFile } from "node:fs/promises";
+import {
+  copyFile,
+  mkdir,
+  mkdtemp,
+  readFile,
+  readdir,
+  rename,
+  rm,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -96,5 +105,42 @@ describe("a power failure", () => {
     const rows = await fill();
     await change(".log", (bytes) => bytes.fill(0, 8_192, 12_288));
     expect(await visit()).toEqual(rows.slice(0, 203));
+  });
+
+  describe("during a change of logs", () => {
+    const LATER: Row = ["template-later", "value"];
+
+    /** Adds a newer log with `LATER`, as LevelDB has it until the older log is in a table. */
+    async function fillTwoLogs(): Promise<Row[]> {
+      const rows = await fill();
+      const before = join(dir, "before");
+      await mkdir(before);
+      const names = (await readdir(dir)).filter((name) => name !== "before");
+      for (const name of names) await copyFile(join(dir, name), join(before, name));
+      await visit([LATER]);
+      const newer = await findPath(".log");
+      for (const name of names) await rename(join(before, name), join(dir, name));
+      expect((await readdir(dir)).filter((name) => name.endsWith(".log"))).toHaveLength(2);
+      expect(await findPath(".log")).not.toBe(newer);
+      return rows;
+    }
+
+    it("keeps both logs if they are whole", async () => {
+      const rows = await fillTwoLogs();
+      expect(await visit()).toEqual([...rows, LATER]);
+    });
+
+    it.each([
+      ["has a hole", (bytes: Buffer) => bytes.fill(0, 8_192, 12_288), 203],
+      ["begins with a hole", (bytes: Buffer) => bytes.fill(0, 0, 4_096), 200],
+      ["lacks its end", (bytes: Buffer) => bytes.subarray(0, 8_192), 203],
+      ["is empty", (bytes: Buffer) => bytes.subarray(0, 0), 200],
+    ])("ends the catalog in the older log if that %s", async (_damage, how, kept) => {
+      const rows = await fillTwoLogs();
+      await change(".log", how);
+      expect(await visit()).toEqual(rows.slice(0, kept));
+      const copies = (await readdir(dir)).filter((name) => name.endsWith(".damaged")).sort();
+      expect(await readFile(join(dir, copies.at(-1)!), "latin1")).toContain(LATER[0]);
+    });
   });
 });
