@@ -4,7 +4,7 @@ import { copyFile, rm, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { AppError } from "../../domain/index.ts";
-import { makeFolders } from "../../storage/durable.ts";
+import { makeFolders, syncFolder } from "../../storage/durable.ts";
 
 const SHIPPED = fileURLToPath(new URL("../../../systemd", import.meta.url));
 
@@ -72,9 +72,11 @@ export async function removeUnits(options: Folders): Promise<RemovedUnits> {
   const removed: string[] = [];
   for (const path of Object.values(installedPaths(options))) {
     if (!(await exists(path))) continue;
-    await rm(path).catch((cause: unknown) => {
-      throw new AppError("config_invalid", `${path} cannot be removed`, { cause });
-    });
+    await rm(path)
+      .then(() => syncFolder(dirname(path)))
+      .catch((cause: unknown) => {
+        throw new AppError("config_invalid", `${path} cannot be removed`, { cause });
+      });
     removed.push(path);
   }
   const config = join(options.configDir, "config.toml");
@@ -94,6 +96,7 @@ async function copy(name: string, path: string, mode: number): Promise<boolean> 
   try {
     await makeFolders(dirname(path));
     await copyFile(join(SHIPPED, name), path, mode);
+    await Promise.all([path, dirname(path)].map(syncFolder));
     return true;
   } catch (cause) {
     if (cause instanceof Error && "code" in cause && cause.code === "EEXIST") return false;

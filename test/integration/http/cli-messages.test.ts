@@ -1,6 +1,6 @@
 /** Tests the command line's messages: errors without stacks, ports, sizes, and template lists. */
 import { createServer, type Server } from "node:http";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm } from "node:fs/promises";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -46,10 +46,9 @@ describe("errors", () => {
     },
   );
   test("about files say what is wrong with them", async () => {
-    const file = join(dir, "there");
-    await writeFile(`${file}.part`, "");
     const download = "artifact download rfs-1 --output";
-    expect((await shell.run(`${download} ${file}`)).err).toBe(`error: ${file} exists already\n`);
+    const folder = `error: ${dir} is a folder: name a file in it\n`;
+    expect((await shell.run(`${download} ${dir}`)).err).toBe(folder);
     const lost = join(dir, "none/file");
     const away = `error: ${lost} cannot be written: no such file or directory\n`;
     expect((await shell.run(`${download} ${lost}`)).err).toBe(away);

@@ -1,4 +1,4 @@
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -510,7 +510,7 @@ describe("artifact, sandbox, node, resolve", () => {
     const short = await run(["artifact", "download", "rfs-1", "--output", join(dir, "c")]);
     expect(short.code).toBe(1);
     await expect(readFile(join(dir, "c"))).rejects.toThrow("ENOENT");
-    await expect(readFile(join(dir, "c.part"))).rejects.toThrow("ENOENT");
+    expect((await readdir(dir)).filter((name) => name.endsWith(".part"))).toEqual([]);
   });
 
   it("lists and shows artifacts", async () => {

@@ -3,8 +3,18 @@
  * the project can write there.
  */
 import { createHmac, randomBytes } from "node:crypto";
-import { existsSync, linkSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  fsyncSync,
+  linkSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { hostname } from "node:os";
+import { dirname } from "node:path";
 import type { SandboxInfo } from "../../../domain/index.ts";
 import type { CliIo } from "../../api/io.ts";
 import { toStatePath } from "../../api/state-folder.ts";
@@ -22,6 +32,13 @@ function readKey(path: string): Buffer {
     if (!existsSync(path)) throw error;
   } finally {
     rmSync(own);
+  }
+  // The containers that this key signs outlast a power cut of this machine.
+  const folder = openSync(dirname(path), "r");
+  try {
+    fsyncSync(folder);
+  } finally {
+    closeSync(folder);
   }
   return readFileSync(path);
 }

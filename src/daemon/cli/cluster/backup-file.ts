@@ -1,14 +1,10 @@
 /** Saves, verifies and describes the file of a backup. */
-import { randomUUID } from "node:crypto";
-import { open, rename, rm } from "node:fs/promises";
-import { dirname, join } from "node:path";
 import { addAbortSignal, type Readable } from "node:stream";
 import { stringify } from "smol-toml";
 import { AppError, BACKUP_VERSIONS, hasVolumes, isIrreplaceable } from "../../../domain/index.ts";
-import { syncFolder } from "../../../storage/durable.ts";
 import { readBackup, type Backup } from "../../control/backups/read.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { writeFailure } from "../kit/output-file.ts";
+import { writeOutput } from "../kit/output-file.ts";
 import { json, lines } from "../kit/table.ts";
 
 /** Tells the daemon the newest format that this command can verify. */
@@ -38,24 +34,16 @@ export async function saveBackup(io: CliIo, download: Download, file: string): P
     }
   }
   if (file === "-") return readBackup(copied((bytes) => io.write(bytes)));
-  // The name is new each time, so that the file of a killed run never blocks the next run.
-  const partial = join(dirname(file), `templatecenter-${randomUUID()}.part`);
-  const handle = await open(partial, "wx", 0o600);
-  try {
-    const backup = await readBackup(copied((bytes) => handle.writeFile(bytes)));
-    await handle.sync();
-    // The older file may have the last copy of what is missing now.
-    const isWhole = backup.missing.length + backup.missingVolumes.length === 0;
-    await rename(partial, isWhole ? file : `${file}.incomplete`);
-    await syncFolder(dirname(file));
-    if (!isWhole) io.err(`written to ${file}.incomplete instead of ${file}\n`);
-    return backup;
-  } catch (error) {
-    throw writeFailure(file, error);
-  } finally {
-    await handle.close();
-    await rm(partial, { force: true });
-  }
+  // The older file may have the last copy of what is missing now.
+  const chooseName = ({ missing, missingVolumes }: Backup) =>
+    missing.length + missingVolumes.length === 0 ? file : `${file}.incomplete`;
+  const backup = await writeOutput(
+    file,
+    (output) => readBackup(copied((bytes) => output.writeFile(bytes))),
+    chooseName,
+  );
+  if (chooseName(backup) !== file) io.err(`written to ${chooseName(backup)} instead of ${file}\n`);
+  return backup;
 }
 
 /** What a recovery needs besides this backup. */

@@ -2,7 +2,6 @@
  * Writes a debug bundle: the daemon's report if it responds, and otherwise what can be collected on
  * this host.
  */
-import { open, rm } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
 import type { Command } from "commander";
 import { isAppError, isSafeId } from "../../../domain/index.ts";
@@ -17,7 +16,7 @@ import { checkConfig, checkDriver } from "../../start/check.ts";
 import type { CliContext } from "../kit/context.ts";
 import { DEFAULT_FILE } from "./default-file.ts";
 import { collectFindings, findingsText } from "./doctor.ts";
-import { checkOutput, writeFailure } from "../kit/output-file.ts";
+import { checkOutput, writeOutput } from "../kit/output-file.ts";
 import { readUncheckedConfig } from "./read-config.ts";
 import { plain } from "../../../client/api/plain-text.ts";
 
@@ -119,13 +118,7 @@ export async function writeDebugBundle(
   }
   const about = `Debug bundle made by templatecenter ${version} at ${now.toISOString()}\n`;
   const all = { ...files, "README.txt": about + notes.join("") };
-  const output = await open(path, "wx", 0o600);
-  try {
-    await output.writeFile(buildArchive(folder, all, now.getTime())).finally(() => output.close());
-  } catch (error) {
-    await rm(path, { force: true });
-    throw writeFailure(path, error);
-  }
+  await writeOutput(path, (output) => output.writeFile(buildArchive(folder, all, now.getTime())));
   for (const note of notes) io.err(`warning: ${note}`);
   io.err(
     "the bundle names hosts, addresses, images and templates: look at it before you share it\n",

@@ -28,7 +28,7 @@ import { SILENT_LOG } from "../kit/silent-log.ts";
 import { givenLogin, registryOptions, type LoginFlags } from "./image-source.ts";
 import { createWaitPrinter } from "../../../client/api/registry-wait.ts";
 import type { CliIo } from "../../../client/api/io.ts";
-import { checkOutput, writeFailure } from "../kit/output-file.ts";
+import { checkOutput, flushName, flushOutput, writeFailure } from "../kit/output-file.ts";
 
 export interface BuildOptions extends LoginFlags {
   readonly output: string;
@@ -105,9 +105,11 @@ export async function buildImage(
     });
     await image.close();
     if (buildPath !== target) await rename(buildPath, target);
+    if (options.sync) await flushName(target);
     if (io.isTty) io.err("\r\u001b[2K");
     if (options.manifest !== undefined) {
       await writeManifest(options.manifest, encodeChunkManifest(result.manifest));
+      if (options.sync) await flushOutput(options.manifest);
     }
     for (const note of result.notes) io.err(`${note}\n`);
     const ended = clock.monotonic();

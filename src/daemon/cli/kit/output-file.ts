@@ -1,10 +1,14 @@
-/** Checks files that commands write before the work begins, which may take minutes. */
+/**
+ * The files that commands write. Each is checked before the work begins, which may take minutes,
+ * and is on the disk when its command ends.
+ */
+import { randomUUID } from "node:crypto";
 import { constants } from "node:fs";
 import { access, open, stat, rename, rm, type FileHandle } from "node:fs/promises";
-import { dirname, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import type { Readable } from "node:stream";
 import { AppError, isAppError } from "../../../domain/core.ts";
-import { writeExactly } from "../../../storage/durable.ts";
+import { syncFolder, writeExactly } from "../../../storage/durable.ts";
 
 const refuse = (message: string, cause?: unknown): AppError =>
   new AppError("invalid_request", message, { cause });
@@ -47,6 +51,13 @@ export async function checkOutput(
 
 const FULL = new Set(["ENOSPC", "EDQUOT"]);
 
+function cannotWrite(path: string, cause: Error): AppError {
+  const isFull = "code" in cause && FULL.has(String(cause.code));
+  return new AppError(isFull ? "disk_space_low" : "internal", `${path} cannot be written`, {
+    cause,
+  });
+}
+
 /**
  * Names the file in an error of the system while it was written, which has no path then. Other
  * errors, such as those of the content's source, are returned as they are.
@@ -54,11 +65,7 @@ const FULL = new Set(["ENOSPC", "EDQUOT"]);
 export function writeFailure(path: string, error: unknown): unknown {
   if (isAppError(error) || !(error instanceof Error && "syscall" in error)) return error;
   const isWrite = error.syscall === "write" || error.syscall === "fsync";
-  if (!isWrite) return error;
-  const isFull = "code" in error && FULL.has(String(error.code));
-  return new AppError(isFull ? "disk_space_low" : "internal", `${path} cannot be written`, {
-    cause: error,
-  });
+  return isWrite ? cannotWrite(path, error) : error;
 }
 
 const ZERO_BLOCK = Buffer.alloc(4_096);
@@ -75,7 +82,7 @@ async function writeData(output: FileHandle, bytes: Uint8Array, position: number
   await writeExactly(output, bytes.subarray(start), position + start);
 }
 
-/** Writes and flushes the file. @returns its size */
+/** @returns the size of the file */
 async function writeSparse(output: FileHandle, body: AsyncIterable<Uint8Array>): Promise<number> {
   let size = 0;
   for await (const bytes of body) {
@@ -83,14 +90,57 @@ async function writeSparse(output: FileHandle, body: AsyncIterable<Uint8Array>):
     size += bytes.length;
   }
   await output.truncate(size);
-  await output.sync();
   return size;
 }
 
+/** The user may write to a folder without reading it, and some file systems flush no folders. */
+const UNFLUSHABLE = new Set(["EACCES", "EINVAL"]);
+
+/** Makes the name of a file survive a power cut, or its removal. */
+export const flushName = (file: string): Promise<void> =>
+  syncFolder(dirname(file)).catch((error: unknown) => {
+    if (!UNFLUSHABLE.has((error as NodeJS.ErrnoException).code ?? "")) throw error;
+  });
+
+/** Makes a file that was written in place survive a power cut. Skips pipes and devices. */
+export async function flushOutput(file: string): Promise<void> {
+  if (!(await stat(file)).isFile()) return;
+  const output = await open(file, "a");
+  await output.sync().finally(() => output.close());
+  await flushName(file);
+}
+
 /**
- * Gives the file its name only when it is complete, so that a part never passes for the whole.
- * Zeros become holes, because most of a root filesystem is free space. Only the user may read the
- * file, because it has a guest's memory, disk or variables.
+ * Gives the file its name only when it is complete and flushed, so that a part never passes for the
+ * whole. Only the user may read the file, because it has a guest's memory, disk or variables.
+ * @param write throws to refuse the content
+ * @param chooseName may give the file another name in the same folder
+ */
+export async function writeOutput<T>(
+  file: string,
+  write: (output: FileHandle) => Promise<T>,
+  chooseName: (result: T) => string = () => file,
+): Promise<T> {
+  // The name is new each time, so that the file of a killed run never blocks the next run.
+  const partial = join(dirname(file), `templatecenter-${randomUUID()}.part`);
+  const output = await open(partial, "wx", 0o600).catch((cause: unknown) => {
+    throw cannotWrite(file, cause as Error);
+  });
+  try {
+    const result = await write(output);
+    await output.sync();
+    await rename(partial, chooseName(result));
+    await flushName(file);
+    return result;
+  } catch (error) {
+    throw writeFailure(file, error);
+  } finally {
+    await output.close().finally(() => rm(partial, { force: true }));
+  }
+}
+
+/**
+ * Like `writeOutput`. Zeros become holes, because most of a root filesystem is free space.
  * @param checkSize throws to refuse the content
  */
 export async function writeFileWhole(
@@ -98,18 +148,15 @@ export async function writeFileWhole(
   file: string,
   checkSize?: (bytes: number) => void,
 ): Promise<void> {
-  const partial = `${file}.part`;
   // A body may fail while the file is being created. Reading the body then throws that error.
   body.on("error", () => undefined);
-  let output: FileHandle | undefined;
   try {
-    output = await open(partial, "wx", 0o600);
-    const size = await writeSparse(output, body).finally(() => output?.close());
-    checkSize?.(size);
-    await rename(partial, file);
+    await writeOutput(file, async (output) => {
+      const size = await writeSparse(output, body);
+      checkSize?.(size);
+    });
   } catch (error) {
     body.destroy();
-    if (output !== undefined) await rm(partial, { force: true });
-    throw writeFailure(file, error);
+    throw error;
   }
 }

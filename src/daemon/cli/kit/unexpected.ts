@@ -21,8 +21,7 @@ export function unexpectedText(error: unknown): string {
   if (error instanceof Error && "code" in error) {
     const path = "path" in error && typeof error.path === "string" ? error.path : undefined;
     const description = SYSTEM_ERRORS[String(error.code)];
-    if (path !== undefined && description !== undefined)
-      return `${path.replace(/\.part$/, "")} ${description}`;
+    if (path !== undefined && description !== undefined) return `${path} ${description}`;
   }
   const text = formatError(error);
   return FAULTS.some((kind) => error instanceof kind)

@@ -8,6 +8,7 @@ import { plain } from "../../../client/api/plain-text.ts";
 import { createWaitNotice } from "../../../client/api/registry-wait.ts";
 import { readImageFlags, type ImageFlags } from "../../../client/sandboxes/run-target.ts";
 import { AppError } from "../../../domain/core.ts";
+import { flushOutput } from "../kit/output-file.ts";
 import { json } from "../kit/table.ts";
 import { readImageList, toListLine, type ListedImage } from "./image-list.ts";
 import { PullDisplay, countsText } from "./pull-display.ts";
@@ -111,6 +112,7 @@ export async function pullMany(
     if ((await failedFile?.stat())?.isFile() === true) await failedFile?.truncate();
     await failedFile?.writeFile(listUnready(images, results, true).join(""));
     await failedFile?.close();
+    if (flags.failedFile !== undefined) await flushOutput(flags.failedFile);
   }
   if (display.counts.failed > 0) throw new ExitCode(1);
 }

@@ -18,7 +18,7 @@ import {
   errorText,
   shellWord,
 } from "../../../domain/index.ts";
-import { makeFolders } from "../../../storage/durable.ts";
+import { makeFolders, syncFolder } from "../../../storage/durable.ts";
 import { toGuestDir } from "../../host/architecture.ts";
 import { HOST_ARCHITECTURE } from "../../../system/architecture.ts";
 import { FILE_TYPE, makeCpio } from "./cpio.ts";
@@ -377,4 +377,5 @@ async function replaceFolder(made: string, dir: string, scratch: string): Promis
     if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
   });
   await rename(made, dir);
+  await syncFolder(dirname(dir));
 }
