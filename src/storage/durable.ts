@@ -1,11 +1,18 @@
 /**
  * Atomic and durable file writes. The daemon imports this file directly, because the folder's index
  * loads LevelDB and zod; it must import nothing but `node:` modules.
+ *
+ * What a request has changed is flushed before the request is acknowledged: a file's bytes, and the
+ * folder of each name that was created, renamed or removed. No other flush stands in for that, not
+ * even the catalog's, because each folder of the data folder may be a disk of its own. So use
+ * `replaceFile`, `commitFile` and `removeDurably`. Plain `rename` and `rm` are for scratch files,
+ * caches, and files that the next daemon removes by itself. A new folder needs no flush, because
+ * ext4, XFS and btrfs flush it with the first file in it.
  */
 import { chmod, mkdir, open, rename, rm, stat, writeFile, type FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
 
-/** Flushes the directory entries of a folder. */
+/** Flushes the directory entries of a folder, or the bytes of a file. */
 export async function syncFolder(path: string): Promise<void> {
   const folder = await open(path, "r");
   try {
@@ -76,6 +83,17 @@ export async function commitFile(scratch: string, path: string): Promise<void> {
   await file.sync().finally(() => file.close());
   await rename(scratch, path);
   await syncFolder(dirname(path));
+}
+
+/**
+ * Removes a file, or a folder with its contents, so that no power cut brings it back. Also flushes
+ * if the path is gone already, because an interrupted attempt may have removed it.
+ */
+export async function removeDurably(path: string): Promise<void> {
+  await rm(path, { recursive: true, force: true });
+  await syncFolder(dirname(path)).catch((error: unknown) => {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
+  });
 }
 
 /** Removes a folder at a file's path: no file can be renamed over it. */

@@ -12,21 +12,30 @@ const run = (program: string, ...args: string[]): void =>
 
 export class SmallDisk {
   readonly #folder: string;
+  readonly #options: string;
   readonly path: string;
 
-  private constructor(folder: string) {
+  private constructor(folder: string, options: string) {
+    this.#options = options;
     this.#folder = folder;
     this.path = join(folder, "mount");
   }
 
-  static async make(bytes: number, type: "ext4" | "btrfs" = "ext4"): Promise<SmallDisk> {
-    const disk = new SmallDisk(await mkdtemp(join(tmpdir(), "tc-disk-")));
+  /** Commits its journal only on request, so that a power cut loses the same on every machine. */
+  static makeForPowerCuts = (bytes: number) => SmallDisk.make(bytes, "ext4", "loop,commit=600");
+
+  static async make(
+    bytes: number,
+    type: "ext4" | "btrfs" = "ext4",
+    options = "loop",
+  ): Promise<SmallDisk> {
+    const disk = new SmallDisk(await mkdtemp(join(tmpdir(), "tc-disk-")), options);
     const image = join(disk.#folder, "image");
     await mkdir(disk.path);
     await (await open(image, "w")).close();
     await truncate(image, bytes);
     run(`mkfs.${type}`, "-q", ...(type === "ext4" ? ["-m", "0"] : []), image);
-    run("mount", "-o", "loop", image, disk.path);
+    run("mount", "-o", options, image, disk.path);
     return disk;
   }
 
@@ -94,7 +103,7 @@ export class SmallDisk {
   /** Mounts the disk again as a reboot does. No process may be using it. */
   remount(): void {
     run("umount", this.path);
-    run("mount", "-o", "loop", join(this.#folder, "image"), this.path);
+    run("mount", "-o", this.#options, join(this.#folder, "image"), this.path);
   }
 
   /** Like `remount`, also if another test's mount namespace has kept the failed file system. */
@@ -103,7 +112,13 @@ export class SmallDisk {
     run("umount", "--lazy", this.path);
     run("cp", "--sparse=always", image, `${image}.new`);
     run("mv", `${image}.new`, image);
-    run("mount", "-o", "loop", image, this.path);
+    run("mount", "-o", this.#options, image, this.path);
+  }
+
+  /** Loses what was not flushed. End the processes that use the disk first. */
+  cutPower(): void {
+    this.fail();
+    this.mountCopy();
   }
 
   async remove(): Promise<void> {

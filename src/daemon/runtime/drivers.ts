@@ -5,7 +5,7 @@
  * otherwise root filesystems only. A host that has used QEMU keeps that driver even while QEMU is
  * missing, because no other driver can manage its guests or use their snapshots.
  */
-import { access, rm } from "node:fs/promises";
+import { access } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -20,6 +20,7 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../domain/index.ts";
+import { removeDurably } from "../../storage/durable.ts";
 import { LayeredDisks } from "./disk/layered-disks.ts";
 import { assertExecutable } from "./exec/call.ts";
 import { ExecDriver } from "./exec/driver.ts";
@@ -207,7 +208,7 @@ export function createForeignSandboxes(deps: {
         const what = `sandbox ${sandboxId} can only be stopped by the ${driver} driver that started it`;
         throw new AppError("driver_unavailable", `${what}: restart the daemon with that driver`);
       }
-      await rm(dir, { recursive: true, force: true });
+      await removeDurably(dir);
     },
   };
 }

@@ -21,8 +21,12 @@ export interface Random {
 export interface Folders {
   /** Lists the names in a folder; none when it does not exist. */
   names(dir: string): Promise<readonly string[]>;
-  /** Removes a file, or a folder with its contents. Does nothing if it is gone. */
-  remove(path: string): Promise<void>;
+  /**
+   * Removes a file, or a folder with its contents, and resolves when that is durable. Does nothing
+   * if it is gone.
+   * @param options.mayReturn cheaper, and not durable: for a file that the next daemon would remove
+   */
+  remove(path: string, options?: { readonly mayReturn?: boolean }): Promise<void>;
   /** Hard-links a file, or copies it where that is impossible. */
   link(from: string, to: string): Promise<void>;
   /** Undefined when the file does not exist. @throws when it cannot be read now */

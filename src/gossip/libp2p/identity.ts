@@ -1,7 +1,7 @@
 /** Manages the node's key, which determines its peer id and signs its messages. */
 import "./polyfill.ts";
 import { chmod, open, readFile, rename, stat } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { generateKeyPair, privateKeyFromProtobuf, privateKeyToProtobuf } from "@libp2p/crypto/keys";
 import type { PrivateKey, PublicKey } from "@libp2p/interface";
 import { peerIdFromPrivateKey, peerIdFromString } from "@libp2p/peer-id";
@@ -172,6 +172,9 @@ async function writeIdentity(path: string, input: IdentityInput, key: string): P
     await file.close();
   }
   await rename(`${path}.new`, path);
+  // The other members know the node by this key, so a power cut must not take the file's name.
+  const parent = await open(dirname(path));
+  await parent.sync().finally(() => parent.close());
 }
 
 export const toPeerId = (key: PrivateKey): string => peerIdFromPrivateKey(key).toString();

@@ -26,6 +26,7 @@ import {
   uploadHash,
   suspendedUntilMs,
 } from "../../../domain/index.ts";
+import { removeDurably, syncFolder } from "../../../storage/durable.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Space } from "../disk/space.ts";
 import type { Quotas } from "../quotas/quotas.ts";
@@ -140,7 +141,8 @@ export class Uploads {
     const path = this.#path(id);
     await rm(path, { force: true });
     const existed = this.#stored.delete(id);
-    await rm(path + ORIGIN, { force: true });
+    // The flush of the folder covers both files.
+    await removeDurably(path + ORIGIN);
     return existed;
   }
 
@@ -229,6 +231,7 @@ export class Uploads {
       // The record comes first, so that no crash leaves an upload without its owner.
       if (origin !== undefined) await writeOrigin(path, origin);
       await rename(part, path);
+      await syncFolder(this.#deps.dir);
       const known = origin ?? this.#stored.get(id)?.origin;
       this.#stored.set(id, { id, bytes: size, usedMs: clock.now(), origin: known });
       return size;

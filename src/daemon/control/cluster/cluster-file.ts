@@ -3,12 +3,12 @@
  * share. The file lies outside the catalog so that a lost catalog is noticed: a voter that has
  * forgotten its promises must not vote.
  */
-import { readFile, rm } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { z } from "zod";
 import { AppError, isNoFile } from "../../../domain/index.ts";
 import { START_STANDALONE, type Salvage } from "../../../gossip/index.ts";
-import { replaceFile } from "../../../storage/durable.ts";
+import { removeDurably, replaceFile } from "../../../storage/durable.ts";
 
 const schema = z.looseObject({
   format: z.literal(1),
@@ -73,5 +73,5 @@ export interface ClusterFileStore {
 export const createClusterFileStore = (dataDir: string): ClusterFileStore => ({
   read: () => readClusterFile(dataDir),
   write: (content) => writeClusterFile(dataDir, content),
-  remove: () => rm(join(dataDir, NAME), { force: true }),
+  remove: () => removeDurably(join(dataDir, NAME)),
 });

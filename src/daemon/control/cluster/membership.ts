@@ -2,7 +2,6 @@
  * Loads this node's membership from the disk and applies it to the catalog at the start. A node
  * that has joined or left a cluster begins without the data that it replicated before.
  */
-import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import {
   AppError,
@@ -14,6 +13,7 @@ import {
   type LocalWrite,
   type Random,
 } from "../../../domain/index.ts";
+import { removeDurably } from "../../../storage/durable.ts";
 import {
   START_STANDALONE,
   connectPeers,
@@ -261,7 +261,7 @@ export async function openMembership(
     clusterFile: createClusterFileStore(dataDir),
     openCatalog: (forgetReplicated) =>
       openCatalog({ dir, log, clock, readAhead, forgetReplicated }),
-    removeIdentity: () => rm(join(dataDir, IDENTITY), { force: true }),
+    removeIdentity: () => removeDurably(join(dataDir, IDENTITY)),
   });
   const { file } = stored;
   let key = file?.preshared_key ?? "";

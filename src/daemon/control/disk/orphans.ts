@@ -6,9 +6,9 @@
  */
 import { lstatSync, renameSync } from "node:fs";
 import { lstat, readdir, rm } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { errorText, KeyedLock, type Orphan } from "../../../domain/index.ts";
-import { makeFolders } from "../../../storage/durable.ts";
+import { makeFolders, syncFolder } from "../../../storage/durable.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 
 /** One folder of the data folder, and how to recognise its known content. */
@@ -144,6 +144,7 @@ export function createOrphans(deps: OrphanDeps): Orphans {
     } catch (error) {
       return { ...orphan, error: errorText(error) };
     }
+    await syncFolder(dirname(path));
     await rm(target, { recursive: true, force: true });
     const { kept: _over, ...removed } = orphan;
     const { folder, name, bytes } = removed;

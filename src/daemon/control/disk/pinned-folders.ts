@@ -29,14 +29,14 @@ export function pinnedFolders(
   };
   return {
     ...folders,
-    async remove(path) {
+    async remove(path, options) {
       const [, folder, name = ""] = OF_SNAPSHOTS.exec(relative(dataDir, path)) ?? [];
       if (folder !== undefined) {
         mounts.assertSame();
         const isKept = !name.includes("/") && pins.whyFolder(folder, name) !== undefined;
         if (isKept && !(await hasRow(path))) return;
       }
-      await folders.remove(path);
+      await folders.remove(path, options);
     },
   };
 }

@@ -3,7 +3,7 @@ import { promisify } from "node:util";
 import { readFile, readdir, rm } from "node:fs/promises";
 import { KeyedLock, isNoFile, noneIfMissing } from "../../../domain/core.ts";
 import type { Folders } from "../../../domain/index.ts";
-import { replaceFile } from "../../../storage/durable.ts";
+import { removeDurably, replaceFile } from "../../../storage/durable.ts";
 import { linkOrCopy } from "./file-copy.ts";
 
 /** Two writes of one file would share its scratch file. */
@@ -17,7 +17,8 @@ const writeInPlace = (path: string, text: string): Promise<void> =>
 /** The host's file system. */
 export const realFolders: Folders = {
   names: (dir) => readdir(dir).catch(noneIfMissing),
-  remove: (path) => rm(path, { recursive: true, force: true }),
+  remove: (path, options) =>
+    options?.mayReturn === true ? rm(path, { recursive: true, force: true }) : removeDurably(path),
   link: linkOrCopy,
   read: (path) =>
     readFile(path, "utf8").catch((error: unknown) => {

@@ -19,7 +19,7 @@ import {
   type FileManifest,
   type StoredFile,
 } from "../../../domain/index.ts";
-import { syncFolder } from "../../../storage/durable.ts";
+import { removeDurably, syncFolder } from "../../../storage/durable.ts";
 import { linkOrCopy } from "../../host/effects/file-copy.ts";
 import type { DiskFile } from "./file-reader.ts";
 import { layerName, parseLayerName } from "./layer-file.ts";
@@ -255,12 +255,12 @@ export async function removeUnlisted(location: DiskLocation): Promise<void> {
   await allEnded(unlisted.map((path) => rm(path, { force: true })));
 }
 
-/** Removes the folder in one step. */
+/** Removes the folder in one durable step. */
 export async function removeDiskFolder(dir: string): Promise<void> {
   const gone = `${dir}.gone`;
   await rm(gone, { recursive: true, force: true });
   await rename(dir, gone).catch(noneIfMissing);
-  await rm(gone, { recursive: true, force: true });
+  await removeDurably(gone);
 }
 
 /** Sums up the space that the files take. A missing file takes none. */

@@ -28,7 +28,7 @@ import {
   type SnapshotExport,
   FROZEN_NOTE,
 } from "../../../domain/index.ts";
-import { makeFolders } from "../../../storage/durable.ts";
+import { makeFolders, removeDurably } from "../../../storage/durable.ts";
 import { findProblem } from "../vm/folders/data-paths.ts";
 import {
   importError,
@@ -227,7 +227,7 @@ export class ExecDriver implements RuntimeDriver {
     if (record !== undefined && this.#offers.has("remove_snapshot")) {
       await this.#executable.call("remove", { snapshot: toSnapshotRequest(dir, record) });
     }
-    await rm(dir, { recursive: true, force: true });
+    await removeDurably(dir);
   }
 
   verifySnapshot({ dir }: DriverSnapshot, mayBlock?: boolean): Promise<string | undefined> {

@@ -58,7 +58,7 @@ export async function readSandbox(dir: string): Promise<SandboxRecord | undefine
 /** Writes the record atomically. */
 export async function writeSandbox(dir: string, record: SandboxRecord): Promise<void> {
   const text = `${JSON.stringify(record)}\n`;
-  await replaceFile(join(dir, SANDBOX_RECORD), text, { mode: 0o600, flush: "file" });
+  await replaceFile(join(dir, SANDBOX_RECORD), text, { mode: 0o600, flush: "file-and-folder" });
 }
 
 /** The instance that belongs to the folder of a sandbox, or of a template's boot. */

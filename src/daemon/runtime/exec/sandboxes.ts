@@ -15,7 +15,7 @@ import {
   type RuntimeDriver,
   FROZEN_NOTE,
 } from "../../../domain/index.ts";
-import { makeFolders } from "../../../storage/durable.ts";
+import { makeFolders, removeDurably } from "../../../storage/durable.ts";
 import {
   beingDeleted,
   createSandboxFolder,
@@ -480,7 +480,7 @@ export class ExecSandboxes {
     await this.#frozen.thaw(dir, record?.pid);
     const instance = toInstance(sandboxId, dir);
     await executable.call("stop", { instance }, { dir: instance.dir });
-    await rm(dir, { recursive: true, force: true });
+    await removeDurably(dir);
   }
 
   /** Stops instances in folders that belong to no sandbox, and removes those folders. */

@@ -18,7 +18,7 @@ import {
   type ReadManifest,
   type RuntimeDriver,
 } from "../../../domain/index.ts";
-import { makeFolders } from "../../../storage/durable.ts";
+import { makeFolders, removeDurably, syncFile } from "../../../storage/durable.ts";
 import { copySparse } from "../../host/effects/file-copy.ts";
 import { assertSizes, findProblem, readRecord, rootfsFrom } from "../vm/folders/data-paths.ts";
 import {
@@ -159,7 +159,7 @@ export function createRootfsDriver(options: {
     probe: () => Promise.resolve({ available: true, detail: "no VM: root filesystems only" }),
     versions: () => Promise.resolve(VERSIONS),
     makeSnapshot,
-    removeSnapshot: ({ dir }) => rm(dir, { recursive: true, force: true }),
+    removeSnapshot: ({ dir }) => removeDurably(dir),
     verifySnapshot: ({ dir }, mayBlock) =>
       findProblem(
         readSnapshot(dir, mayBlock).then(({ rootfs_path: path, rootfs_bytes: bytes }) =>
@@ -184,7 +184,7 @@ export function createRootfsDriver(options: {
         const { templateId } = record;
         const rootfsPath = rootfsFrom(join(sandboxesDir, sandboxId), record.rootfsPath ?? "");
         const state = `${JSON.stringify({ sandbox_id: sandboxId, snapshot_id: snapshotId })}\n`;
-        const write = (to: string) => writeFile(to, state, { mode: 0o600, flush: true });
+        const write = (to: string) => writeFile(to, state, { mode: 0o600 });
         return publish({ templateId, snapshotId, rootfsPath, dir }, VERSIONS, write);
       }),
     rollback: ({ sandboxId, snapshot }, options = {}) =>
@@ -218,7 +218,7 @@ export function createRootfsDriver(options: {
     async remove(sandboxId) {
       const dir = findSandboxFolder(sandboxesDir, sandboxId);
       if (dir === undefined) return;
-      await lock.run(sandboxId, () => rm(dir, { recursive: true, force: true }));
+      await lock.run(sandboxId, () => removeDurably(dir));
     },
     list,
     // Without processes, no sandbox can end by itself.
@@ -272,6 +272,7 @@ async function publish(
   await makeFolders(dir, 0o700);
   try {
     await writeState(join(dir, STATE));
+    await syncFile(join(dir, STATE), 0o600);
     await writeRecord(join(dir, SNAPSHOT), { rootfs_path: rootfsPath, rootfs_bytes: bytes });
   } catch (error) {
     await rm(dir, { recursive: true, force: true });

@@ -25,7 +25,7 @@ export type SandboxRecord = z.output<typeof sandboxSchema>;
 
 /** Writes the record atomically, so that a crash never leaves half of it. */
 export const writeRecord = (path: string, record: unknown): Promise<void> =>
-  replaceFile(path, `${JSON.stringify(record)}\n`, { mode: 0o600, flush: "file" });
+  replaceFile(path, `${JSON.stringify(record)}\n`, { mode: 0o600, flush: "file-and-folder" });
 
 export async function writeSandboxRecord(dir: string, record: SandboxRecord): Promise<void> {
   const mark = join(dir, PAUSED_MARK);

@@ -171,7 +171,7 @@ export class EndedSandboxes {
     const local = gone.map((id): LocalWrite => ({ table: "setting", key: `${PREFIX}${id}` }));
     try {
       await this.#deps.catalog.merge([], { local, sync: false });
-      for (const id of gone) await this.#deps.folders.remove(this.#path(id));
+      for (const id of gone) await this.#deps.folders.remove(this.#path(id), { mayReturn: true });
     } catch (err) {
       this.#deps.log.warn("old records of deleted sandboxes could not be removed", { err });
     }

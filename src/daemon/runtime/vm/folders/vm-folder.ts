@@ -127,11 +127,11 @@ export interface VmRecord {
   readonly origin: BackingSnapshot;
 }
 
-/** @param flushed `file` for a record that replaces a flushed record */
+/** @param flushed `file-and-folder` for a record that replaces a flushed record */
 export async function writeVmRecord(
   dir: string,
   record: VmRecord,
-  flushed: "none" | "file" = "none",
+  flushed: "none" | "file-and-folder" = "none",
 ): Promise<void> {
   const text = JSON.stringify({ format: 1, boot: await bootMark(), ...record });
   await replaceFile(join(dir, VM_RECORD), text, { mode: 0o600, flush: flushed });

@@ -124,7 +124,7 @@ async function renameFolder(
       sandboxId: to,
       ...(renamed.length > 0 && { volumes: renamed }),
     };
-    await writeVmRecord(dir, { ...record, sandbox });
+    await writeVmRecord(dir, { ...record, sandbox }, "file-and-folder");
   }
   await markOwnOrigin(dir);
   await rename(dir, join(deps.sandboxesDir, to));

@@ -53,7 +53,7 @@ export async function resizeGuest(
   const changesMemory = hasOfflineMemory(before) || hasOfflineMemory(after);
   const apply = async (origin: MachineConfig & typeof before, cpuMillis: number) => {
     // The host's side comes first, so that the guest never has more memory than its limit allows.
-    await writeVmRecord(vm.dir, { ...record, origin }, "file");
+    await writeVmRecord(vm.dir, { ...record, origin }, "file-and-folder");
     await hypervisor.setResources(record.process.pid, origin, { ...guest, cpuMillis });
     const { cpus, memoryMib } = onlineSize(origin);
     const blocks = changesMemory ? countBlocks(memoryMib) : 0;

@@ -1,5 +1,4 @@
 /** Makes, copies and removes the snapshots that no running sandbox is needed for. */
-import { rm } from "node:fs/promises";
 import {
   type DriverSnapshot,
   type RuntimeDriver,
@@ -8,6 +7,7 @@ import {
   needsOwnBoot,
   untilAborted,
 } from "../../../../domain/index.ts";
+import { removeDurably } from "../../../../storage/durable.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findTemplateClass } from "../starts/base-snapshots.ts";
 import { withBootSpace } from "../starts/boot-space.ts";
@@ -61,7 +61,7 @@ export function createSnapshotStore(vms: Supervisor, { bases }: SandboxStarts) {
     },
     async removeSnapshot({ dir }) {
       await worker.dropWarmVms(dir);
-      await rm(dir, { recursive: true, force: true });
+      await removeDurably(dir);
       hypervisor.layeredDisks.deps.content.noteRelease();
     },
     flattenSnapshot: (input, { signal } = {}) => hypervisor.flatten(input, vms.until(signal)),

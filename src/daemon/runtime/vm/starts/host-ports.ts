@@ -21,6 +21,6 @@ export async function bindHostPorts(
     ports[guest] = after;
   }
   const sandbox = { ...record.sandbox, ports };
-  await writeVmRecord(vm.dir, { ...record, sandbox }, "file");
+  await writeVmRecord(vm.dir, { ...record, sandbox }, "file-and-folder");
   return sandbox;
 }

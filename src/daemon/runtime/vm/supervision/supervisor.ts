@@ -12,6 +12,7 @@ import type {
   ReadManifest,
   RuntimeDriver,
 } from "../../../../domain/index.ts";
+import { removeDurably } from "../../../../storage/durable.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
 import { readCommandLog } from "../../agent/log-files.ts";
 import { writeKernelLog } from "../../agent/kernel-log.ts";
@@ -281,7 +282,7 @@ export class Supervisor {
     await endVm(this.deps.hypervisor, dir, clock);
     const record = await readVmRecord(dir);
     await onLog?.(await readCommandLog(dir));
-    await rm(dir, { recursive: true, force: true });
+    await removeDurably(dir);
     // A list may have found the VM again before it had ended.
     this.running.delete(sandboxId);
     if (record !== undefined) this.noteDiskChange(record.sandbox);
