@@ -17,6 +17,7 @@ const LAYERS = {
     "template",
     "build",
     "sandbox",
+    "loss",
     "maintenance",
     "webhook",
     "catalog",

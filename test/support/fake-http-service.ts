@@ -31,7 +31,7 @@ import {
   type JobLogLine,
   type MemberView,
   type NodeFact,
-  type OnlyCopy,
+  type Loss,
   type RedoPreview,
   type RedoRequest,
   type RefusedMessage,
@@ -362,7 +362,7 @@ export interface FakeService {
   readonly sandboxes: SandboxInfo[];
   readonly refs: RuntimeRef[];
   /** Artifacts and snapshots reported as lost if a node is removed. */
-  readonly onlyCopies: OnlyCopy[];
+  readonly onlyCopies: Loss[];
   /** Tags by name. */
   readonly tags: Map<string, TagRecord>;
   /** The content of every artifact. */
@@ -799,7 +799,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         ),
     },
     cluster: {
-      onlyCopies: () => service.onlyCopies,
+      onlyCopies: () => Promise.resolve(service.onlyCopies),
       contents: async (node_id) => ({
         node_id,
         drained: true,

@@ -2,10 +2,10 @@
 import { KeyedLock } from "../../domain/index.ts";
 import { createAbsentMembers } from "../control/cluster/absent-members.ts";
 import { MemberRemovals } from "../control/cluster/member-removals.ts";
+import { NodeLosses } from "../control/cluster/node-losses.ts";
 import { createOwnReturn } from "../control/cluster/own-return.ts";
 import { createReturnedObjects } from "../control/cluster/returned-objects.ts";
 import { createAbsentTimeouts } from "../control/inventory/absent-timeouts.ts";
-import { onlyCopies, type OnlyCopyOptions } from "../control/replicas/only-copies.ts";
 import type { BucketWork } from "./bucket.ts";
 import type { Work } from "./builds.ts";
 import { forModule } from "./deps.ts";
@@ -23,17 +23,18 @@ export function createRemovalWork(
   const shared = {
     clusterFile: membership.clusterFile,
     withMembershipLock: <T>(work: () => Promise<T>): Promise<T> => lock.run("membership", work),
-    onlyCopies: (nodeId: string, options?: OnlyCopyOptions) =>
-      onlyCopies(state, nodeId, options).filter(
-        // The bucket helps only while other nodes keep the records.
-        (one) => members.others().length === 0 || bucket?.holds(one.template_id) !== true,
-      ),
+    nodeLosses: new NodeLosses({
+      ...state,
+      origins,
+      checkKeys: () => secretKeys.check(),
+      // The bucket helps only while other nodes keep the records.
+      isInBucket: (templateId) => members.others().length > 0 && bucket?.holds(templateId) === true,
+      acceptsSandboxLoss: config.accept_sandbox_loss,
+    }),
   };
   const deps = { ...forModule(state, "cluster"), ...shared };
   const removals = new MemberRemovals({ ...deps, audit: auditTrail.log });
   const afterMs = config.remove_absent_after_ms;
-  const checkKeys = () => secretKeys.check();
-  const acceptsSandboxLoss = config.accept_sandbox_loss;
   const listSkewed = () =>
     state.cluster.warnings
       .list()
@@ -48,18 +49,7 @@ export function createRemovalWork(
       wasEmptied: membership.wasEmptied,
       listSnapshots: replicas.ofSandboxes,
     }),
-    ...(afterMs > 0
-      ? [
-          createAbsentMembers({
-            ...deps,
-            removals,
-            origins,
-            checkKeys,
-            afterMs,
-            acceptsSandboxLoss,
-          }),
-        ]
-      : []),
+    ...(afterMs > 0 ? [createAbsentMembers({ ...deps, removals, afterMs })] : []),
   ];
   return { ...shared, removals, removalQueues: queues };
 }

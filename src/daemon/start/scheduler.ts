@@ -11,7 +11,7 @@ import { createStartLookups } from "../control/cluster/placement/start-lookups.t
 import type { LocalSandboxService } from "../control/lifecycle/sandbox-service.ts";
 import type { Durability } from "../control/ownership/copies/durability.ts";
 import type { Moves } from "../control/ownership/moves/moves.ts";
-import { countHandovers } from "../control/replicas/only-copies.ts";
+import { countHandovers } from "../control/replicas/image-handovers.ts";
 import { traceSandboxes, type AwaitResponse } from "../control/lifecycle/sandbox-traces.ts";
 import type { AdmittedWork } from "../control/scheduler/admitted-work.ts";
 import { Candidates } from "../control/scheduler/candidates.ts";

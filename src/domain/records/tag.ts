@@ -173,6 +173,10 @@ export function claimName(
   return promoteTag(tag, templateId, change);
 }
 
+/** Reports whether a pull has last moved the name, which the next pull would therefore bring back. */
+export const isPulledName = ({ history }: TagRecord): boolean =>
+  history.at(-1)?.pulled_digest !== undefined;
+
 /** Reports whether the display name still belongs to the template. */
 export const ownsName = (tag: TagRecord | undefined, templateId: string): boolean =>
   tag === undefined || tag.template_id === templateId;

@@ -11,15 +11,13 @@ import type {
   RefusedMessage,
 } from "../cluster/cluster.ts";
 import type { NodeContents } from "../sandbox/node-contents.ts";
-import type { OnlyCopy } from "../template/removal.ts";
+import type { Loss } from "../loss/loss.ts";
 
 export interface ClusterService {
   /** Members, quorum, leaders and the state of gossip, as this node sees them. */
   view(): ClusterView;
-  /**
-   * Data that only that node has and that cannot be rebuilt: the cluster loses it with the node.
-   */
-  onlyCopies(nodeId: string): readonly OnlyCopy[];
+  /** Lists what the cluster loses with the node, apart from the node's `contents`. */
+  onlyCopies(nodeId: string): Promise<readonly Loss[]>;
   /**
    * The sandboxes and volumes of a node, which the cluster loses with it too.
    * @param nodeId or `self`

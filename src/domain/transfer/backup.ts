@@ -6,10 +6,6 @@ import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import type { LogicalValues } from "../catalog/carried.ts";
-import { isRegistryImage } from "../image/builtin-image.ts";
-import type { TemplateRecord } from "../records/template-schema.ts";
-import type { ArtifactRecord } from "../records/artifact-schema.ts";
-import { isInService } from "../records/template.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
 /** 0.3.0 reads version 1, and 0.4.0 also version 2. Both ask for a newer release otherwise. */
@@ -141,23 +137,4 @@ export interface Backups {
     options: { readonly merge: boolean },
   ): Promise<Restored>;
   progress(): Promise<RestoreProgress>;
-}
-
-/** Reports whether the template's root filesystem was built here from an image alone. */
-export const isFromImage = (template: TemplateRecord, artifact: ArtifactRecord): boolean =>
-  template.kind === "template" &&
-  template.imported_at === undefined &&
-  // Keys of commits and of steps have a prefix.
-  /^[0-9a-f]{64}$/.test(artifact.build_key);
-
-/**
- * Reports whether the template is in service, and no registry's image would bring its files back.
- */
-export function isIrreplaceable(
-  template: TemplateRecord,
-  records: Pick<BackupRecords, "artifact">,
-): boolean {
-  const artifact = records.artifact.get(template.artifact_id ?? "");
-  if (artifact === undefined || !isInService(template)) return false;
-  return !isRegistryImage(artifact.source_image_ref) || !isFromImage(template, artifact);
 }

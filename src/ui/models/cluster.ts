@@ -237,18 +237,6 @@ export function removalEffects(nodeId: string, view: ClusterView, cost: RemovalC
       `${many} not ready on any other node: ${names}. No sandbox can start from them until another replica exists.`,
     );
   }
-  if (cost.onlyCopies.length > 0) {
-    const names = nameSome(cost.onlyCopies);
-    const many = count(cost.onlyCopies.length, "root filesystem");
-    effects.push(
-      `The only copy of ${many} is lost: ${names}. Those that come from an image are built again.`,
-    );
-  }
-  if (cost.onlyReplicas.length + cost.onlyCopies.length === 0) {
-    effects.push(
-      "All of its templates and root filesystems are on other nodes as well, as far as this node knows.",
-    );
-  }
   effects.push(quorumAfter(cost.left));
   return effects;
 }

@@ -3,8 +3,8 @@ import {
   contentsSummary,
   hasContents,
   onlyCopyName,
+  type Loss,
   type NodeContents,
-  type OnlyCopy,
 } from "../../domain/index.ts";
 import { html, join, nothing, type Html } from "../frame/html.ts";
 
@@ -12,19 +12,18 @@ type Contents = Pick<NodeContents, "sandboxes" | "volumes">;
 
 const MAX_LISTED = 50;
 
-const resourcePath = ({ kind, template_id }: OnlyCopy): string =>
-  `/ui/${kind}s/${encodeURIComponent(template_id)}`;
+function copyItem(copy: Loss): Html {
+  if (copy.item !== undefined) return html`<li>${onlyCopyName(copy)}</li>`;
+  const path = `/ui/${copy.kind}s/${encodeURIComponent(copy.id)}`;
+  return html`<li><a href="${path}">${onlyCopyName(copy)}</a></li>`;
+}
 
-const copyList = (nodeId: string, copies: readonly OnlyCopy[]): Html =>
+const copyList = (nodeId: string, copies: readonly Loss[]): Html =>
   copies.length === 0
     ? nothing
     : html`<p class="err">Only ${nodeId} has these, and they cannot be made again:</p>
         <ul>
-          ${join(
-            copies.map(
-              (one) => html`<li><a href="${resourcePath(one)}">${onlyCopyName(one)}</a></li>`,
-            ),
-          )}
+          ${join(copies.map(copyItem))}
         </ul>`;
 
 function contentsList(nodeId: string, contents: Contents): Html {
@@ -38,11 +37,7 @@ function contentsList(nodeId: string, contents: Contents): Html {
 }
 
 /** Lists data that is lost with the node. The visitor must agree before the form can be sent. */
-export const lossFields = (
-  nodeId: string,
-  copies: readonly OnlyCopy[],
-  contents: Contents,
-): Html =>
+export const lossFields = (nodeId: string, copies: readonly Loss[], contents: Contents): Html =>
   copies.length === 0 && !hasContents(contents)
     ? nothing
     : html`${contentsList(nodeId, contents)}${copyList(nodeId, copies)}

@@ -160,9 +160,9 @@ function registerRemove(app: Hono<UiEnv>, ui: Ui, submissions: Submissions<strin
   const { services } = ui;
   const show = async (c: UiContext, id: string, problem?: string) => {
     const view = services.cluster.view();
-    const cost = removalCost(id, view, await readyOnlyAt(ui, id), services.artifacts.swarms());
-    const copies = services.cluster.onlyCopies(id);
+    const cost = removalCost(id, view, await readyOnlyAt(ui, id));
     const isMember = view.members.some(({ node_id }) => node_id === id);
+    const copies = isMember ? await services.cluster.onlyCopies(id) : [];
     const contents = isMember
       ? await services.cluster.contents(id)
       : { sandboxes: [], volumes: [] };

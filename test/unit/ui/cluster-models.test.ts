@@ -104,16 +104,15 @@ describe("join tokens", () => {
 test("a removal says what is lost and what the new quorum is", () => {
   const [one, two, three] = aCluster().members;
   const view = { ...aCluster(), members: [one!, two!, three!] };
-  const lost = { onlyReplicas: [aTemplate({ display_name: "web" })], onlyCopies: ["art-1"] };
+  const lost = { onlyReplicas: [aTemplate({ display_name: "web" })] };
   const effects = removalEffects("node-2", view, { ...lost, left: 2, blocked: "" }).join("\n");
   expect(effects).toContain("1 template not ready on any other node: web.");
-  expect(effects).toContain("The only copy of 1 root filesystem is lost: art-1.");
   expect(effects).toContain("only possible while both are up");
 });
 
 describe("the removal page", () => {
   const path = "/ui/cluster/members/node-2/remove";
-  const copy = { kind: "snapshot", template_id: "snap-1", display_name: "<b>before</b>" } as const;
+  const copy = { kind: "snapshot", id: "snap-1", name: "<b>before</b>" } as const;
 
   test("asks for no confirmation of data loss when nothing is lost", async () => {
     const { app, service } = createUiApp();
@@ -130,7 +129,7 @@ describe("the removal page", () => {
     service.onlyCopies.push(copy);
     const form = await openForm(app, path);
     expect(form.markup).toContain('href="/ui/snapshots/snap-1"');
-    expect(form.markup).not.toContain(copy.display_name);
+    expect(form.markup).not.toContain(copy.name);
     expect(form.markup).toMatch(/name="accept_data_loss"[^>]* required/);
     service.failWith = new AppError("data_would_be_lost");
     const refused = await form.send();

@@ -46,16 +46,6 @@ export const isPulled = (template: TemplateRecord, artifact: ArtifactRecord): bo
   isFromImage(template, artifact) &&
   isRegistryImage(artifact.source_image_ref);
 
-/** Returns the template's artifact, if that needs no copy while its registry has the image. */
-export function findDroppableArtifact(
-  deps: ImageUseDeps,
-  template: TemplateRecord,
-): ArtifactRecord | undefined {
-  const artifact = deps.records.get("artifact", template.artifact_id ?? "");
-  if (artifact?.parts === undefined || isPinned(deps, template)) return undefined;
-  return isPulled(template, artifact) ? artifact : undefined;
-}
-
 /**
  * Lists the least recently used first. The times come from the catalog, so they outlive a restart.
  * @param only the digest of the one image that is wanted

@@ -6,7 +6,7 @@
 import { createHash } from "node:crypto";
 import {
   AppError,
-  assertNothingLost,
+  assertNoOnlyCopies,
   assertRemovable,
   hasContents,
   isAppError,
@@ -16,7 +16,6 @@ import {
   type Connected,
   type JoinRequest,
   type NodeContents,
-  type OnlyCopy,
 } from "../../../domain/index.ts";
 import {
   addressToDial,
@@ -35,14 +34,14 @@ import type { FormationState } from "./formation-state.ts";
 import { assertJoinLosesNothing } from "./join-check.ts";
 import { inheritance, leftBehind } from "./left-behind.ts";
 import type { MemberRemovals } from "./member-removals.ts";
+import type { NodeLosses } from "./node-losses.ts";
 import { hasOwnRecords, listOwnRecords } from "./own-records.ts";
 
 export interface ClusterServiceDeps extends NodeDeps<
   "nodeId" | "clock" | "random" | "log" | "catalog" | "records"
 > {
   readonly clusterFile: ClusterFileStore;
-  /** Lists what only that member has and nobody can make again. */
-  readonly onlyCopies: (nodeId: string) => readonly OnlyCopy[];
+  readonly nodeLosses: Pick<NodeLosses, "list" | "listOnlyCopies">;
   /** @throws AppError node_not_found */
   readonly contents: (nodeId: string) => Promise<NodeContents>;
   readonly removals: Pick<MemberRemovals, "remove" | "replace">;
@@ -147,12 +146,14 @@ export function createClusterService(
   ): Promise<void> => {
     await assertAlone();
     const known = await leftBehind(deps.catalog, token, nodeId);
-    // Snapshots of sandboxes move to the new cluster. Only the records of templates are dropped.
-    const isDropped = (one: Pick<OnlyCopy, "kind" | "template_id">) =>
-      one.kind === "template" && !known.has(one.template_id);
     if (request.discard === true) {
       if (request.accept_data_loss === true) return;
-      return assertNothingLost(nodeId, deps.onlyCopies(nodeId).filter(isDropped));
+      // Snapshots move to the new cluster, and `discard` names the templates that an image gives.
+      const dropped = deps.nodeLosses
+        .list(nodeId)
+        .filter(({ kind, id }) => kind === "template" && !known.has(id))
+        .filter(({ source, isReadOnDemand }) => source === undefined || isReadOnDemand === true);
+      return assertNoOnlyCopies(nodeId, dropped);
     }
     await assertJoinLosesNothing({
       ...deps,
@@ -232,7 +233,7 @@ export function createClusterService(
     if (file === undefined) return stopWaiting(force === true);
     const hasOthers = cluster.members.others().length > 0;
     const isChecked = hasOthers && accept_data_loss !== true;
-    const copies = isChecked ? deps.onlyCopies(nodeId) : [];
+    const copies = isChecked ? await deps.nodeLosses.listOnlyCopies(nodeId) : [];
     const contents = await deps.contents(nodeId);
     const isLoss = copies.length > 0 || (isChecked && hasContents(contents));
     // Without a quorum, or if the node was removed and may not know it, it keeps everything.
@@ -341,7 +342,7 @@ export function createClusterService(
   return {
     membershipActions,
     view: deps.view,
-    onlyCopies: deps.onlyCopies,
+    onlyCopies: (wanted) => deps.nodeLosses.listOnlyCopies(wanted),
     contents: (wanted) => deps.contents(wanted === "self" ? nodeId : wanted),
     losses,
     async acknowledgeLosses() {
@@ -376,7 +377,8 @@ export function createClusterService(
         throw new AppError("invalid_request", `${nodeId} is this node: let it leave instead`);
       }
       if (accept_data_loss !== true && cluster.members.has(wanted)) {
-        assertRemovable(await deps.contents(wanted), deps.onlyCopies(wanted));
+        const copies = await deps.nodeLosses.listOnlyCopies(wanted);
+        assertRemovable(await deps.contents(wanted), copies);
       }
       await deps.removals.remove(wanted);
     },

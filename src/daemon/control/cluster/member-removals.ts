@@ -8,6 +8,7 @@ import {
   CONFIG_ID,
   KeyedLock,
   countLost,
+  isAppError,
   lossAdvice,
   lossSummary,
   lostItemText,
@@ -27,7 +28,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import { toExpiredEnd } from "../inventory/inventory.ts";
 import { isInSync } from "../records/agreement.ts";
 import type { WorkQueue } from "../../work/work-queue.ts";
-import { findNodeLosses, type NodeLossDeps, type NodeLosses } from "./node-losses.ts";
+import type { LostWithNode, NodeLosses } from "./node-losses.ts";
 
 const ROW = "removal/";
 const NAMES_PER_LINE = 100;
@@ -42,13 +43,15 @@ const AUDIT_ACTIONS = {
 } as const;
 
 /** A removal that this node has begun, and not announced yet. */
-interface RemovalRow extends NodeLosses, Pick<Member, "node_id" | "peer_id"> {
+interface RemovalRow extends LostWithNode, Pick<Member, "node_id" | "peer_id"> {
   readonly at: string;
   readonly cause: keyof typeof AUDIT_ACTIONS;
 }
 
-export interface MemberRemovalDeps
-  extends NodeLossDeps, NodeDeps<"clock" | "log" | "catalog" | "queues" | "hub" | "catchUp"> {
+export interface MemberRemovalDeps extends NodeDeps<
+  "clock" | "log" | "catalog" | "queues" | "hub" | "catchUp"
+> {
+  readonly nodeLosses: Pick<NodeLosses, "report" | "reportAcceptable">;
   readonly cluster: Cluster;
   readonly audit: Pick<Audit, "append">;
 }
@@ -81,37 +84,44 @@ export class MemberRemovals {
     await this.#attempt(nodeId, async () => {
       const member = cluster.members.config()?.members[nodeId];
       if (member === undefined) return cluster.admission.forgetAbsent(nodeId);
-      const removal = await this.#note(member, "removed", findNodeLosses(this.#deps, nodeId));
+      const removal = await this.#note(member, "removed", this.#deps.nodeLosses.report(nodeId));
       await cluster.admission.removeMember(nodeId, removal);
     });
   }
 
-  /** Removes a member whose name a new node wants. @throws AppError node_name_taken, no_quorum */
-  replace(nodeId: string): Promise<void> {
-    return this.#removeDown(nodeId, (member) =>
-      this.#note(member, "replaced", findNodeLosses(this.#deps, nodeId)),
-    );
+  /**
+   * Removes a member whose name a new node wants. That member may only be rebooting, so it keeps its
+   * name while it has something that the cluster must not give up.
+   * @throws AppError node_name_taken, no_quorum
+   */
+  async replace(nodeId: string): Promise<void> {
+    try {
+      await this.#removeDown(nodeId, "replaced");
+    } catch (error) {
+      if (!isAppError(error, "data_would_be_lost")) throw error;
+      const advice = `give this node another name, or if the member is gone for good, run \`templatecenter cluster remove ${nodeId} --accept-data-loss\` on another member`;
+      const text = `the node name ${nodeId} is taken by a member that is down, and ${error.message}; ${advice}`;
+      throw new AppError("node_name_taken", text, { cause: error });
+    }
   }
 
   /**
    * Removes a member that may return.
-   * @param acceptLosses called last, when this node knows what the others know
-   * @throws AppError node_name_taken, no_quorum
+   * @throws AppError data_would_be_lost, node_name_taken, no_quorum
    */
-  removeAbsent(nodeId: string, acceptLosses: () => Promise<NodeLosses>): Promise<void> {
-    return this.#removeDown(nodeId, async (member) =>
-      this.#note(member, "absent", await acceptLosses()),
-    );
+  removeAbsent(nodeId: string, signal: AbortSignal): Promise<void> {
+    return this.#removeDown(nodeId, "absent", signal);
   }
 
-  #removeDown(nodeId: string, prepare: (member: Member) => Promise<Removal>): Promise<void> {
-    const { cluster, catchUp } = this.#deps;
+  #removeDown(nodeId: string, cause: RemovalRow["cause"], signal?: AbortSignal): Promise<void> {
+    const { cluster, catchUp, nodeLosses } = this.#deps;
     const { members, liveness, replication } = cluster;
     const prepareInformed = async (member: Member): Promise<Removal> => {
       await catchUp();
       // The only voter may have nobody to compare with.
       const isAlone = !members.others().some((other) => liveness.isUp(other));
-      if (isAlone || (isInSync({ cluster }) && !replication.isCatchingUp())) return prepare(member);
+      if (isAlone || (isInSync({ cluster }) && !replication.isCatchingUp()))
+        return this.#note(member, cause, await nodeLosses.reportAcceptable(nodeId, signal));
       const why = `${members.self} does not know yet what the former member had`;
       throw new AppError("node_name_taken", `the node name ${nodeId} is taken: ${why}`);
     };
@@ -125,7 +135,7 @@ export class MemberRemovals {
   async #note(
     { node_id, peer_id }: Member,
     cause: RemovalRow["cause"],
-    losses: NodeLosses,
+    losses: LostWithNode,
   ): Promise<Removal> {
     const { catalog, clock } = this.#deps;
     const row: RemovalRow = { node_id, peer_id, at: timestampNow(clock), cause, ...losses };

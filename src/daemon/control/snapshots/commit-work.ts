@@ -10,7 +10,6 @@ import { join } from "node:path";
 import {
   AppError,
   type ArtifactRecord,
-  COMMITTED,
   DEFAULT_COPIES,
   type DriverSnapshot,
   type Frozen,
@@ -233,7 +232,7 @@ async function publish(
   const about = {
     artifact_id: artifactId,
     template_spec_fingerprint: fingerprint,
-    build_key: `${COMMITTED}${id}`,
+    build_key: `commit:${id}`,
     source_image_ref: parent?.image_info ?? "",
     writable_layer_size: parentArtifact?.writable_layer_size ?? "",
     image_config: parentArtifact?.image_config ?? NO_IMAGE,

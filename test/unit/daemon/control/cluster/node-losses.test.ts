@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import {
-  findNodeLosses,
+  NodeLosses,
   type NodeLossDeps,
 } from "../../../../../src/daemon/control/cluster/node-losses.ts";
 import { itemRecordId } from "../../../../../src/daemon/control/inventory/saved-index.ts";
@@ -11,6 +11,7 @@ import {
   isSandboxSummary,
   lossSummary,
   lostNames,
+  toLostItem,
   volumeKey,
   withoutReturned,
   type InventoryItem,
@@ -50,7 +51,7 @@ function find(
   const volumes = items.flatMap((one) => (isSandboxSummary(one) ? [] : one));
   const deps = {
     nodes: { isMember: (id: string) => ["a", "b", "c"].includes(id) },
-    onlyCopies: () => [],
+    records: { list: () => [] },
     inventory: {
       saved: { list: () => records },
       hasExpired: (item: InventoryItem) => "expiry" in item,
@@ -61,7 +62,7 @@ function find(
       findVolumes: (key: string) => volumes.filter((one) => volumeKey(one) === key),
     },
   };
-  return findNodeLosses(deps as unknown as NodeLossDeps, "c", isCounted).items;
+  return new NodeLosses(deps as unknown as NodeLossDeps).list("c", isCounted).map(toLostItem);
 }
 
 test("a current copy on a member or in the bucket keeps a sandbox and its volumes", () => {
