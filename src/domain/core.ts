@@ -46,6 +46,7 @@ export * from "./guest/resources/limits-text.ts";
 export * from "./guest/resources/rate-ceilings.ts";
 export * from "./guest/commands/probe-defaults.ts";
 export * from "./guest/commands/prompt.ts";
+export * from "./guest/commands/sandbox-log.ts";
 export * from "./guest/commands/attachment-limits.ts";
 export * from "./records/provenance-text.ts";
 export * from "./template/replica.ts";

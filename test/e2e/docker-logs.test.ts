@@ -55,14 +55,26 @@ test("a container's log takes 64 MiB by default, and then drops its oldest quart
   await docker(`run -d --name full ${BOX} sh -c`, flood(1, 70_000));
   expect(await docker("wait full")).toBe("0");
   expect(toRanges(await docker("logs full"))).toMatch(/^1[5-7]\d{3}-70000$/);
+  const gone = /the beginning of the log is gone: 1\d{7} bytes/;
+  expect((await user.attempt("logs full")).stderr).toMatch(gone);
+  expect((await user.attempt("logs --tail 5 full")).stderr).toBe("");
   await docker("rm full");
 });
 
-test("run has an option for the log's size", async () => {
-  await own(`run -d --name own --memory 160m --log-size 8m ${BOX} sh -c`, flood(1, 4_000));
+test("run keeps as much, and says when the beginning is gone", async () => {
+  await own(`run -d --name own --memory 160m ${BOX} sh -c`, flood(1, 4_000));
   expect(toRanges(await own("logs -f own"))).toBe("1-4000");
   expect(toRanges(await own("logs own"))).toBe("1-4000");
+  await own(`run -d --name few --memory 160m --log-size 100k ${BOX} sh -c`, flood(1, 400));
+  await own("wait few");
+  // A deleted sandbox keeps only the end of its log.
   await own("rm -f own");
+  for (const name of ["few", "own"]) {
+    const { code, stderr } = await (await user.start(`logs ${name}`)).ended;
+    expect([code, stderr]).toEqual([0, expect.stringContaining("beginning of the log is gone")]);
+    expect((await (await user.start(`logs --tail 5 ${name}`)).ended).stderr).toBe("");
+  }
+  await own("rm -f few");
 });
 
 test("a fast writer loses no line when the daemon is killed", async () => {

@@ -3862,7 +3862,7 @@ export type CommitTemplateRequest = {
       }> | undefined;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number | undefined;
-      /** size of the log; default: 2 MiB */
+      /** size of the log; default: 64 MiB */
       log_bytes?: number | undefined;
       /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean | undefined;
@@ -4437,7 +4437,7 @@ export type CreateTemplateRequest = {
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
-    /** size of the log; default: 2 MiB */
+    /** size of the log; default: 64 MiB */
     log_bytes?: number | undefined;
     /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean | undefined;
@@ -6207,7 +6207,7 @@ export type RenderedRequest = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
-      /** size of the log; default: 2 MiB */
+      /** size of the log; default: 64 MiB */
       log_bytes?: number;
       /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
@@ -6470,7 +6470,7 @@ export type RenderedRequest = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
-      /** size of the log; default: 2 MiB */
+      /** size of the log; default: 64 MiB */
       log_bytes?: number;
       /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
@@ -6878,7 +6878,7 @@ export type ResolveResult = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
-      /** size of the log; default: 2 MiB */
+      /** size of the log; default: 64 MiB */
       log_bytes?: number;
       /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;
@@ -7331,7 +7331,7 @@ export type RunBatchRequest = {
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
-    /** size of the log; default: 2 MiB */
+    /** size of the log; default: 64 MiB */
     log_bytes?: number | undefined;
     /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean | undefined;
@@ -7604,7 +7604,7 @@ export type RunSandboxRequest = {
     }> | undefined;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number | undefined;
-    /** size of the log; default: 2 MiB */
+    /** size of the log; default: 64 MiB */
     log_bytes?: number | undefined;
     /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean | undefined;
@@ -8147,7 +8147,7 @@ export type SandboxConfig = {
     }>;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number;
-    /** size of the log; default: 2 MiB */
+    /** size of the log; default: 64 MiB */
     log_bytes?: number;
     /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean;
@@ -8333,7 +8333,7 @@ export type SandboxRequest = {
     }>;
     /** size of /dev/shm; default: half of the memory */
     shm_bytes?: number;
-    /** size of the log; default: 2 MiB */
+    /** size of the log; default: 64 MiB */
     log_bytes?: number;
     /** while the daemon is down, the command blocks instead of losing output */
     log_blocking?: boolean;
@@ -8726,7 +8726,7 @@ export type Snapshot = {
       }>;
       /** size of /dev/shm; default: half of the memory */
       shm_bytes?: number;
-      /** size of the log; default: 2 MiB */
+      /** size of the log; default: 64 MiB */
       log_bytes?: number;
       /** while the daemon is down, the command blocks instead of losing output */
       log_blocking?: boolean;

@@ -1,6 +1,13 @@
 /** The calls on a sandbox. */
 import { text } from "node:stream/consumers";
-import { AppError, isErrorCode, parseHttpRule } from "../../domain/core.ts";
+import {
+  AppError,
+  LOG_HEADERS,
+  describeDroppedLog,
+  toLogNotice,
+  isErrorCode,
+  parseHttpRule,
+} from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
 import { deleteSandbox } from "../sandboxes/deletion.ts";
 import { changeSandbox } from "../sandboxes/lifecycle.ts";
@@ -66,7 +73,8 @@ export function toSandbox(client: Client, id: string): Sandbox {
     },
     async logs() {
       const response = await client.stream("GET /v1/sandboxes/{id}/log", { params });
-      return text(readResponse(client, response, undefined));
+      const dropped = describeDroppedLog(response.headers[LOG_HEADERS.droppedBytes]);
+      return toLogNotice(dropped) + (await text(readResponse(client, response, undefined)));
     },
     wait: ({ signal } = {}) =>
       awaitExitCode(withCallOptions(client, { signal }), id).catch(preferAbortReason(signal)),

@@ -270,7 +270,7 @@ export interface Sandbox {
   snapshot(options?: Api.CreateSnapshotRequest): Promise<Snapshot>;
   /** Returns the sandbox to one of its own snapshots. */
   rollback(snapshot: string | Pick<Snapshot, "id">): Promise<void>;
-  /** Returns the end of what the main command has written. */
+  /** Returns what the main command has written. If its beginning is gone, the first line says so. */
   logs(): Promise<string>;
   /** Waits until the sandbox has stopped or is deleted, and returns its exit code. */
   wait(options?: Abortable): Promise<number>;

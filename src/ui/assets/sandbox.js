@@ -67,14 +67,16 @@
     }
   };
 
-  const LOG_PARTS = 400;
+  const MAX_LOG = { parts: 10_000, characters: 2_000_000 };
   const ESCAPES =
     /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|[()#][0-9A-Za-z]|[=>78A-Za-z])/g;
   const showLog = () => {
     const box = $("#console");
     const statusLine = $("#console-said");
+    const cutNotice = $("#console-cut");
     let decoder;
     let pending = "";
+    let characters = 0;
     const add = (bytes) => {
       const text = pending + decoder.decode(bytes, { stream: true });
       // An escape sequence, or the end of a line, may be cut between two messages.
@@ -84,7 +86,12 @@
       pending = text.slice(at);
       const plain = text.slice(0, at).replace(ESCAPES, "").replace(/\r+\n/g, "\n");
       box.append(plain.replace(/[^\n]*\r/g, "").replace(/[\x00-\x08\x0b-\x1f]/g, ""));
-      while (box.childNodes.length > LOG_PARTS) box.firstChild.remove();
+      characters += box.lastChild.length;
+      while (box.childNodes.length > MAX_LOG.parts || characters > MAX_LOG.characters) {
+        characters -= box.firstChild.length;
+        box.firstChild.remove();
+        cutNotice.hidden = false;
+      }
       if ($("#follow").checked) box.scrollTop = box.scrollHeight;
     };
     void keepOpen({
@@ -94,11 +101,17 @@
         // The log comes again from its beginning.
         decoder = new TextDecoder();
         pending = "";
+        characters = 0;
+        cutNotice.hidden = true;
         box.replaceChildren();
         put(statusLine, "");
       },
       onBytes: add,
-      onMessage({ error, ended }) {
+      onMessage({ error, ended, isCut }) {
+        if (isCut) {
+          cutNotice.hidden = false;
+          return false;
+        }
         if (pending) add(new TextEncoder().encode("\n"));
         if (box.childNodes.length === 0 && !error) put(statusLine, "The log is empty.");
         else put(statusLine, error ? error.detail : ended ? "The log has ended." : "");

@@ -122,7 +122,10 @@ const log = ({ box, denial }: SandboxModel): Html => {
     </div>
     ${
       denial ??
-      html`<div
+      html`<p class="sub" id="console-cut" hidden>
+          Earlier output is not shown here. “As text” has all that is kept.
+        </p>
+        <div
           class="log"
           role="log"
           aria-live="off"

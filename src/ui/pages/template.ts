@@ -25,6 +25,8 @@ export interface TemplateModel {
   readonly template: TemplateInfo;
   readonly job: JobInfo | undefined;
   readonly log: JobLogPage;
+  /** The address of the whole log, if `log` is only its end. */
+  readonly olderLog?: string | undefined;
   /** Formatted create request. Blank if there is none yet. */
   readonly request: string;
   /** Undefined if the template has no leader now. */
@@ -88,5 +90,5 @@ export const templatePage = (model: TemplateModel): Html => {
         }
       </div>
     </section>
-    ${job === undefined ? nothing : html`<section>${logView(log, undefined)}</section>`}`;
+    ${job === undefined ? nothing : html`<section>${logView(log, model.olderLog)}</section>`}`;
 };

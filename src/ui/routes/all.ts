@@ -90,6 +90,9 @@ const POLICY = {
 };
 
 const MAX_LOG_LINES = 500;
+
+const findOlderLog = (jobId: string, log: { readonly items: readonly unknown[] }) =>
+  log.items.length === MAX_LOG_LINES ? `/ui/jobs/${jobId}?log=all` : undefined;
 const CLUSTER_TOPICS = /^(?:overview|cluster|compat)(?::|$)/;
 
 const toAssetUrls = (assets: Assets): PageContext["assetUrls"] => ({
@@ -413,6 +416,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
         template,
         job,
         log,
+        olderLog: findOlderLog(template.job_id, log),
         request: requestText(services, template.template_id),
         leader: findVisibleLeader(services, template),
         lineage: findLineage(services, template.template_id),
@@ -432,7 +436,7 @@ function registerDetails(app: Hono<UiEnv>, ui: Ui): void {
     if (json !== undefined) return json;
     const limit = c.req.query("log") === "all" ? 100_000 : MAX_LOG_LINES;
     const log = await readLogTail(services, job.job_id, limit);
-    const more = log.items.length === MAX_LOG_LINES ? `/ui/jobs/${job.job_id}?log=all` : undefined;
+    const more = findOlderLog(job.job_id, log);
     return ui.show(c, {
       title: jobTitle(job),
       tone: status(job.status).tone,

@@ -2,10 +2,13 @@
 import type { Hono } from "hono";
 import {
   AppError,
+  LOG_HEADERS,
   type LoggedRequest,
+  describeDroppedLog,
   errorText,
   isAppError,
   terminalSchema,
+  toLogNotice,
 } from "../../domain/index.ts";
 import type { SandboxConfig, SandboxInfo, SandboxStats } from "../../domain/index.ts";
 import { createNames, findTemplate } from "../live/names.ts";
@@ -210,7 +213,13 @@ export function registerSandboxes(app: Hono<UiEnv>, ui: Ui): void {
   app.get("/sandboxes/:id/log", async (c) => {
     const response = await callApi(ui, c, c.req.param("id"), { path: "/log" });
     const headers = { "content-type": "text/plain; charset=utf-8" };
-    return new Response(response.body, { headers });
+    const notice = toLogNotice(describeDroppedLog(response.headers.get(LOG_HEADERS.droppedBytes)));
+    const withNotice = new TransformStream({
+      start: (controller) => controller.enqueue(new TextEncoder().encode(notice)),
+    });
+    return new Response(notice ? response.body?.pipeThrough(withNotice) : response.body, {
+      headers,
+    });
   });
   app.post("/sandboxes/:id/connect", (c) => connect(ui, c));
 }

@@ -22,6 +22,7 @@ beforeEach(async () => {
     readPage: (page) => readLogPage(dir, page),
     defaultMs: 0,
     withKernel: false,
+    notesGaps: true,
   });
 });
 afterEach(async () => {
@@ -57,9 +58,8 @@ const toText = (segments: LogSegment[]) =>
 
 async function read(lines?: number): Promise<LogSegment[]> {
   const tail = await readCommandLog(dir);
-  return collect(
-    reader.readStored(tail, lines === undefined ? 0 : await reader.findLastLines(tail, lines)),
-  );
+  const from = lines === undefined ? 0 : await reader.findLastLines(tail, lines);
+  return collect(reader.readStored(tail, (await reader.findStart(tail, from)).start));
 }
 
 test.each([1_000, 50_000, 4 * MIB])(
@@ -85,10 +85,32 @@ test("output without line breaks is bounded too", async () => {
   expect(measureFiles()).toBeLessThanOrEqual(MIB);
 });
 
-test("a log without a size keeps 1 to 2 MiB, which one read returns", async () => {
-  await write(toLines(40_000));
-  const { bytes, hasEarlier } = await readCommandLog(dir);
-  expect([Math.floor(bytes.length / MIB), hasEarlier]).toEqual([1, false]);
+test("a log without a size keeps 64 MiB, and a reader learns what is gone", async () => {
+  const text = toLines(100_000);
+  for (let turn = 0; turn < 6; turn++) await write(text);
+  expect(await reader.findStart(await readCommandLog(dir), 0)).toEqual({
+    start: 0,
+    droppedBytes: 0,
+  });
+  await write(text);
+  expect(measureFiles()).toBeLessThanOrEqual(64 * MIB);
+  const tail = await readCommandLog(dir);
+  const { start, droppedBytes } = await reader.findStart(tail, 0);
+  expect([Math.round(start / MIB), droppedBytes]).toEqual([16, start]);
+  // Neither the last lines nor later output are missing.
+  expect((await reader.findStart(tail, await reader.findLastLines(tail, 10))).droppedBytes).toBe(0);
+  expect((await reader.findStart(tail, 0, 2)).droppedBytes).toBe(0);
+});
+
+test("a reader is told where the log has dropped output during the read", async () => {
+  log.limit(8 * MIB);
+  await write(toLines(70_000));
+  const pages = reader.readStored(await readCommandLog(dir), 0);
+  await pages.next();
+  await write(toLines(20_000));
+  expect(toText(await collect(pages))).toMatch(
+    /^\ntemplatecenter: \d+ bytes of output are missing/,
+  );
 });
 
 test("the last lines are counted across pages, without the kernel's", async () => {
@@ -132,13 +154,15 @@ test("a log that is removed during a read fails the read", async () => {
   await expect(collect(reader.readStored(tail, 0))).rejects.toThrow("was removed");
 });
 
-test("after a gap in the guest's output, a new connection repeats nothing", async () => {
+test("a gap in the guest's output is named once, and a new connection repeats nothing", async () => {
   await write("a\n");
   for (let turn = 0; turn < 2; turn++) {
     await log.append(500, Buffer.from("b\n"), { source: "stdout", atMs: 1 });
     await reopen();
   }
-  expect([toText(await read()), log.guestEnd]).toEqual(["a\nb\n", 502]);
+  const text = Buffer.from((await readCommandLog(dir)).bytes).toString();
+  expect(text).toBe("a\n\ntemplatecenter: 498 bytes of output are missing here\nb\n");
+  expect(log.guestEnd).toBe(502);
 });
 
 test("marks of bytes that a power cut has lost do not apply to later output", async () => {

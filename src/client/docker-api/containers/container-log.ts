@@ -1,5 +1,11 @@
 /** Sends a container's log as docker's lines, without holding more than a batch of them. */
-import { type LogEvent, isMainRunning } from "../../../domain/index.ts";
+import {
+  LOG_HEADERS,
+  type LogEvent,
+  describeDroppedLog,
+  isMainRunning,
+  toLogNotice,
+} from "../../../domain/index.ts";
 import { readJsonLines } from "../../api/json-lines.ts";
 import type { Container } from "./containers.ts";
 import type { Engine } from "../engine.ts";
@@ -61,12 +67,14 @@ interface Selection {
 /** Yields the stored lines, and then later output. Messages of the kernel are left out. */
 async function* readLines(
   { io, client, containers }: Engine,
-  { id, params, sandbox }: Container,
+  { id, params, sandbox, config }: Container,
   { follow, tail, sinceMs }: Selection,
   signal: AbortSignal,
 ) {
   const batch = new LineBatch();
   let [next, isLive] = [0, false];
+  // As with dockerd, a log that the user has limited drops its beginning without a word.
+  const notesLoss = config.HostConfig.LogConfig?.Config["max-size"] === undefined;
   for (;;) {
     // Even for no lines one is read, because a later request needs its position.
     const query = { events: true, follow, tail: isLive ? undefined : tail === 0 ? 1 : tail };
@@ -75,6 +83,13 @@ async function* readLines(
       query: { ...query, from: next, since_ms: sinceMs, kernel: false },
       signal,
     });
+    const dropped = describeDroppedLog(response.headers[LOG_HEADERS.droppedBytes]);
+    if (dropped !== undefined && notesLoss && tail !== 0)
+      batch.add(
+        "stderr",
+        Math.max(sinceMs, Date.parse(sandbox.created_at)),
+        Buffer.from(toLogNotice(dropped)),
+      );
     for await (const event of readJsonLines<Partial<LogEvent>>(response)) {
       const { source, at = "", position = 0, bytes = "" } = event;
       if (source === "stdout" || source === "stderr") {

@@ -7,7 +7,6 @@ interface LogConfig {
   readonly Config: Readonly<Record<string, string>>;
 }
 
-const DEFAULT_BYTES = 64 * 2 ** 20;
 const HONOURED = /^(max-size|max-file|mode)$/;
 /** These concern only the form of dockerd's files, or its buffer. */
 const WITHOUT_EFFECT = /^(compress|tag|(labels|env)(-regex)?|max-buffer-size|cache-[\w-]+)$/;
@@ -16,7 +15,7 @@ const WITHOUT_EFFECT = /^(compress|tag|(labels|env)(-regex)?|max-buffer-size|cac
 export function checkLogOptions({ Type, Config }: LogConfig = { Type: "", Config: {} }): string[] {
   if (!/^(|json-file|local|none)$/.test(Type))
     throw new DockerError(400, `logger: no log driver named '${Type}' is registered`);
-  if (Type === "none") return ["the log driver none has no effect: the last 1 to 2 MiB are kept"];
+  if (Type === "none") return ["the log driver none has no effect: the log is kept"];
   return Object.keys(Config)
     .filter((name) => !HONOURED.test(name))
     .map((name) => {
@@ -33,7 +32,7 @@ export function toLogOptions({ Type, Config }: LogConfig = { Type: "", Config: {
     new DockerError(400, `invalid log opt ${name}=${Config[name]}: must be ${rule}`);
   if (!/^[1-9]\d*$/.test(files)) throw refuse("max-file", "a number of at least 1");
   if (!/^(|blocking|non-blocking)$/.test(mode)) throw refuse("mode", "blocking or non-blocking");
-  const bytes = size === undefined ? DEFAULT_BYTES : parseDecimalSize(size) * Number(files);
+  const bytes = size === undefined ? LOG_BYTES.default : parseDecimalSize(size) * Number(files);
   if (!(bytes > 0)) throw refuse("max-size", "a size such as 10m");
   return {
     log_bytes: Math.min(Math.max(bytes, LOG_BYTES.min), LOG_BYTES.max),

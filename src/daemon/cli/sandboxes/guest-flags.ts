@@ -55,7 +55,7 @@ export const addGuestFlags = (command: Command): Command =>
     )
     .option(
       "--log-size <size>",
-      "size of the log; a bare number is bytes (default: 2m)",
+      "size of the log; a bare number is bytes (default: 64m)",
       parseBytes,
     )
     .option("--log-blocking", "while the daemon is down, let output wait instead of dropping it")

@@ -1,5 +1,6 @@
 /** `exec` and `logs`: commands in sandboxes, with the conventions of docker. */
 import { InvalidArgumentError, type Command } from "commander";
+import { LOG_HEADERS, describeDroppedLog } from "../../../domain/core.ts";
 import type { CliContext } from "../kit/context.ts";
 import { ExitCode, type CliIo } from "../../../client/api/io.ts";
 import { readVariables, variable, withEnvFile, type VariableFlags } from "../kit/pair-files.ts";
@@ -67,6 +68,8 @@ export function registerLogs(group: Command, context: CliContext): void {
           signal,
           silenceMs: 0,
         });
+        const dropped = describeDroppedLog(response.headers[LOG_HEADERS.droppedBytes]);
+        if (dropped !== undefined) context.io.err(`warning: ${dropped}\n`);
         try {
           for await (const bytes of response) await context.io.write(bytes as Uint8Array);
         } catch (error) {

@@ -29,7 +29,9 @@ class Lines {
   take(from: "stdout" | "stderr", bytes: Uint8Array): void {
     const text = this.#partial[from] + this.#decoders[from].decode(bytes, { stream: true });
     const lines = text.split(/\r?\n/);
-    this.#partial[from] = (lines.pop() ?? "").slice(-LINE_CHARACTERS);
+    const rest = lines.pop() ?? "";
+    this.#partial[from] =
+      rest.length > LINE_CHARACTERS ? `[line cut] ${rest.slice(-LINE_CHARACTERS)}` : rest;
     for (const line of lines) this.#emit(line);
   }
 

@@ -49,6 +49,9 @@ const key = (jobId: string, sequence: number): string =>
 /** Allows for several lines per millisecond. The number has 15 digits until the year 5138. */
 const numberAt = (milliseconds: number): number => Math.max(1, Math.floor(milliseconds) * 100);
 
+const DROPPED_LINES = `the beginning of the log is gone: a job keeps its last ${LIMITS.jobLogLines} lines`;
+const CUT_MARK = " [line cut]";
+
 const CONTROL = /\u001b\[[0-9;?]*[A-Za-z]|[\u0000-\u0008\u000b-\u001f\u007f]/g;
 
 /** Returns the jobs that have lines here, with one lookup per job instead of one per line. */
@@ -65,6 +68,22 @@ async function jobsIn(table: LocalTable): Promise<Set<string>> {
     after = { after: `${jobId}/~` };
   }
 }
+
+/** The oldest line that stays becomes a notice, which every reader of the log then gets. */
+async function dropOldestLine(table: LocalTable, jobId: string): Promise<LocalWrite[]> {
+  const writes: LocalWrite[] = [];
+  for await (const [key, line] of table.range({ prefix: `${jobId}/`, limit: 2 })) {
+    const { sequence, at } = line as JobLogLine;
+    const notice: JobLogLine = { sequence, at, level: "warn", message: DROPPED_LINES };
+    writes.push({ table: "job-log", key, ...(writes.length > 0 && { value: notice }) });
+  }
+  return writes;
+}
+
+const cutLine = (text: string): string =>
+  text.length <= LIMITS.jobLogLineBytes
+    ? text
+    : text.slice(0, LIMITS.jobLogLineBytes - CUT_MARK.length) + CUT_MARK;
 
 export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log: Log): JobLog {
   const table = catalog.table("job-log");
@@ -110,11 +129,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
     const full = { sequence, ...line };
     const local: LocalWrite[] = [{ table: "job-log", key: key(jobId, sequence), value: full }];
     if (counter.lines < LIMITS.jobLogLines) counter.lines++;
-    else {
-      for await (const [oldest] of table.range({ prefix: `${jobId}/`, limit: 1 })) {
-        local.push({ table: "job-log", key: oldest });
-      }
-    }
+    else local.push(...(await dropOldestLine(table, jobId)));
     jobs.add(jobId);
     await catalog.merge([], { local, sync: false });
     hub.publish("job-log", jobId, full);
@@ -133,7 +148,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
 
   return {
     append(jobId, level, message, step) {
-      const text = message.replaceAll(CONTROL, "").trimEnd().slice(0, LIMITS.jobLogLineBytes);
+      const text = cutLine(message.replaceAll(CONTROL, "").trimEnd());
       if (text === "") return;
       const at = timestampNow(clock);
       enqueue(jobId, () => store(jobId, { at, level, message: text, ...(step && { step }) })).catch(

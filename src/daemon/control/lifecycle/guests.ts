@@ -199,7 +199,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
       const sandboxId = sandboxes.resolveId(idOrName);
       if (sandboxes.list([sandboxId]).length === 0) {
         const ended = sandboxes.findEnded(idOrName);
-        // The log of a deleted sandbox has other positions.
+        // Only the end of a deleted sandbox's log is kept, so it has no pages.
         if (ended !== undefined && options.page === undefined)
           return sandboxes.endedLog(ended.sandbox_id);
         throw new AppError("sandbox_not_found", `sandbox ${JSON.stringify(sandboxId)} not found`);

@@ -1,5 +1,5 @@
 /** Splits the log of a sandbox into lines, each with the time of its end. */
-import { type LogPart, type SandboxInfo, splitLog } from "../../../domain/index.ts";
+import { type LogPart, type SandboxInfo, splitLog, toLogNotice } from "../../../domain/index.ts";
 
 export interface LogLine {
   readonly at: number;
@@ -12,7 +12,8 @@ export function toLogLines({ status, created_at }: SandboxInfo, log: LogPart): L
   const { position, bytes } = log;
   let at = Date.parse(created_at);
   const segments = splitLog(log, at);
-  const lines: LogLine[] = [];
+  const notice = toLogNotice(`${position} bytes of earlier output are not shown`).trimEnd();
+  const lines: LogLine[] = position > 0 ? [{ at, text: notice }] : [];
   for (let [from, index] = [0, 0]; from < bytes.length;) {
     const found = bytes.indexOf(NEWLINE, from);
     // The rest of an unfinished line is still to come.

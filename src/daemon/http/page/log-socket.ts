@@ -1,5 +1,6 @@
 /** Sends a sandbox's log over a WebSocket while it grows. */
 import type { WebSocket } from "ws";
+import { LOG_HEADERS } from "../../../domain/index.ts";
 import type { SandboxApi, Visitor } from "./sandbox-api.ts";
 import { readApiError, sendBytes, sendMessage } from "./socket-messages.ts";
 
@@ -20,6 +21,7 @@ export async function serveLog({ api, plan, socket }: LogSocketDeps): Promise<vo
   const call = { caller, from, path: `/log?follow=true&tail=${MAX_LINES}`, signal: left.signal };
   const response = await api.send(sandboxId, call);
   if (response.ok && response.body !== null) {
+    if (Number(response.headers.get(LOG_HEADERS.start)) > 0) sendMessage(socket, { isCut: true });
     const reader = response.body.getReader();
     left.signal.addEventListener("abort", () => void reader.cancel().catch(() => undefined));
     for (let part = await reader.read(); !part.done; part = await reader.read()) {

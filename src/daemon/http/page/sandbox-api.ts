@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage } from "node:http";
 import { Readable } from "node:stream";
-import { ownReference, type Caller, type Services } from "../../../domain/index.ts";
+import { LOG_HEADERS, ownReference, type Caller, type Services } from "../../../domain/index.ts";
 import { memberHeaders, requestMember } from "../forward/client.ts";
 import { findObjectNode } from "../forward/object-node.ts";
 import type { Bindings, SandboxRelay } from "../kit/ports.ts";
@@ -75,10 +75,15 @@ const toNodeBody = (body: SandboxCall["body"]) =>
 
 /** Statuses whose responses have no body. */
 const BODILESS = new Set([204, 304]);
+const KEPT_HEADERS = ["content-type", ...Object.values(LOG_HEADERS)];
 
 function toWebResponse(response: IncomingMessage): Response {
   const { statusCode: status = 502, headers } = response;
-  const init = { status, headers: { "content-type": headers["content-type"] ?? JSON_TYPE } };
+  const init = { status, headers: new Headers({ "content-type": JSON_TYPE }) };
+  for (const name of KEPT_HEADERS) {
+    const value = headers[name];
+    if (typeof value === "string") init.headers.set(name, value);
+  }
   if (!BODILESS.has(status)) return new Response(Readable.toWeb(response) as ReadableStream, init);
   response.resume();
   return new Response(null, init);

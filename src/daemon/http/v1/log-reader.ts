@@ -7,6 +7,7 @@ import {
   type LogSegment,
   type LogTail,
   splitLog,
+  toGapNotice,
 } from "../../../domain/index.ts";
 
 const NEWLINE = 10;
@@ -37,6 +38,8 @@ interface LogReaderDeps {
   /** The time of bytes without a mark. */
   readonly defaultMs: number;
   readonly withKernel: boolean;
+  /** Adds a notice where the log has dropped output that a slow reader has not got. */
+  readonly notesGaps: boolean;
 }
 
 export class LogReader {
@@ -80,6 +83,17 @@ export class LogReader {
     }
   }
 
+  /**
+   * Returns where a read from that position begins, and how many of the wanted bytes are gone.
+   * @param sinceMs earlier output is not wanted
+   */
+  async findStart(tail: LogTail, from: number, sinceMs = 0) {
+    const oldest = tail.hasEarlier === true ? await this.#deps.readPage({ from: 0 }) : tail;
+    const start = Math.max(from, oldest.position);
+    const isWanted = (oldest.marks?.[0]?.atMs ?? Infinity) >= sinceMs;
+    return { start, droppedBytes: isWanted ? start - from : 0 };
+  }
+
   /** Yields the log from that position to the end of `tail`. */
   async *readStored(tail: LogTail, from: number): AsyncGenerator<LogSegment[]> {
     this.#storedTo = this.#readTo = findEnd(tail);
@@ -104,6 +118,12 @@ export class LogReader {
     for (let [next, misses] = [from, 0]; next < to;) {
       const page = await this.#deps.readPage({ from: next });
       if (page.bytes.length > 0) {
+        const missing = Math.min(page.position, to) - next;
+        if (missing > 0 && this.#deps.notesGaps) {
+          const bytes = Buffer.from(toGapNotice(missing));
+          const atMs = page.marks?.[0]?.atMs ?? this.#deps.defaultMs;
+          yield [{ source: "kernel", atMs, position: next, bytes }];
+        }
         yield clip(this.#split(page), next, to);
         [next, misses] = [findEnd(page), 0];
       } else if (++misses <= RETRY.times) await this.#deps.clock.sleep(RETRY.pauseMs);

@@ -1,6 +1,7 @@
 /** The route that reads and follows a sandbox's log. */
 import { z } from "zod";
 import {
+  LOG_HEADERS,
   type LogEvent,
   type LogPart,
   type LogSegment,
@@ -82,6 +83,8 @@ async function openLog(deps: RouteDeps, c: AppContext, query: LogQuery) {
     readPage: (page) => guests.log(id, { page }),
     defaultMs: Date.parse(created_at),
     withKernel: kernel,
+    // The positions of events show a gap.
+    notesGaps: !events,
   });
   const blank = Buffer.from(events ? "{}\n" : "");
   const encode = (segments: readonly LogSegment[]): Uint8Array => {
@@ -103,10 +106,17 @@ async function openLog(deps: RouteDeps, c: AppContext, query: LogQuery) {
   if (follow) abortUnlessRunning(deps, id, stop);
   else stop.abort();
 
-  async function* readChunks() {
+  const findStart = async () => {
     const first = tail === undefined ? 0 : await reader.findLastLines(last, tail);
-    for await (const segments of reader.readStored(last, Math.max(from, first)))
-      yield encode(segments);
+    return reader.findStart(last, Math.max(from, first), since_ms);
+  };
+  const { start, droppedBytes } = await findStart().catch((error: unknown) => {
+    stop.abort();
+    throw error;
+  });
+
+  async function* readChunks() {
+    for await (const segments of reader.readStored(last, start)) yield encode(segments);
     yield blank;
     while (reader.hasNew || !signal.aborted) {
       if (!reader.hasNew) {
@@ -121,7 +131,14 @@ async function openLog(deps: RouteDeps, c: AppContext, query: LogQuery) {
       }
     }
   }
-  return toStream(readChunks(), () => stop.abort());
+  const headers = {
+    ...API_HEADERS,
+    "content-type": events ? LINES : "text/plain; charset=utf-8",
+    [LOG_HEADERS.start]: String(start),
+    ...(droppedBytes > 0 && { [LOG_HEADERS.droppedBytes]: String(droppedBytes) }),
+  };
+  const body = toStream(readChunks(), () => stop.abort());
+  return new Response(body, { headers });
 }
 
 const log = route(
@@ -144,15 +161,15 @@ const log = route(
           "written before the request",
         contentType: "text/plain",
         orTypes: [LINES],
+        headers: {
+          [LOG_HEADERS.start]: "the position at which the response begins",
+          [LOG_HEADERS.droppedBytes]:
+            "present if the beginning of the wanted output is no longer kept: its bytes",
+        },
       },
     },
   },
-  async (deps, c, { query }) => {
-    const type = query.events === true ? LINES : "text/plain; charset=utf-8";
-    return new Response(await openLog(deps, c, query), {
-      headers: { ...API_HEADERS, "content-type": type },
-    });
-  },
+  (deps, c, { query }) => openLog(deps, c, query),
 );
 
 export const logRoutes: readonly Route[] = [log];

@@ -1,8 +1,14 @@
 /** Writes the log of a sandbox's command to its folder. A full log drops its oldest part. */
 import { type FileHandle, appendFile, open, rm, truncate } from "node:fs/promises";
 import { join } from "node:path";
-import type { LogOrigin, LogPart, LogTail } from "../../../domain/index.ts";
-import { replaceFile } from "../../../storage/durable.ts";
+import {
+  LOG_BYTES,
+  type LogOrigin,
+  type LogPart,
+  type LogTail,
+  toGapNotice,
+} from "../../../domain/index.ts";
+import { replaceFile, syncFile, syncFolder } from "../../../storage/durable.ts";
 import { readSmallFile } from "../../host/effects/small-reads.ts";
 import {
   type StoredPart,
@@ -13,9 +19,7 @@ import {
   readCommandLog,
 } from "./log-files.ts";
 
-/** The parts of a log without a chosen size. */
-const SMALL_PARTS = { count: 2, bytes: 1_048_576, markBytes: 524_288 };
-/** The parts of other logs are few, because a checkpoint has a limited number of files. */
+/** The parts are few, because a checkpoint has a limited number of files. */
 const MAX_PARTS = 4;
 /** A part ends with a whole line, unless the line is longer than this. */
 const MAX_LINE_BYTES = 16_384;
@@ -30,9 +34,12 @@ const LIMIT_FILE = "command-limit";
 const readNumber = async (path: string): Promise<number | undefined> =>
   Number(await readSmallFile(path).catch(() => 0)) || undefined;
 
-/** Replaces the file, which may be a link to that of the sandbox's earlier folder. */
-const writeNumber = (path: string, value: number): Promise<void> =>
-  replaceFile(path, String(value), { mode: 0o600, flush: "none" });
+/**
+ * Replaces the file, which may be a link to that of the sandbox's earlier folder. With an offset
+ * that a power cut has lost, new output would pass for output that the log already has.
+ */
+const writeOffset = (dir: string, offset: number): Promise<void> =>
+  replaceFile(join(dir, OFFSET_FILE), String(offset), { mode: 0o600, flush: "file-and-folder" });
 
 const sumBytes = (parts: readonly StoredPart[]): number =>
   parts.reduce((sum, { bytes, markBytes }) => sum + bytes + markBytes, 0);
@@ -48,7 +55,20 @@ async function dropLostMarks(dir: string, part: StoredPart): Promise<void> {
 export async function continueCommandLog(dir: string): Promise<void> {
   const log = await CommandLog.open(dir);
   await log.close();
-  await writeNumber(join(dir, OFFSET_FILE), log.end);
+  if (log.end > 0) await writeOffset(dir, log.end);
+  else await rm(join(dir, OFFSET_FILE), { force: true });
+}
+
+/** Makes the log in the folder durable. A failing disk costs the log, as in `append`. */
+export async function flushCommandLog(dir: string): Promise<void> {
+  const parts = await listParts(dir);
+  if (parts.length === 0) return;
+  const names = parts.flatMap(({ start }) => [partName(start), marksName(start)]);
+  // At once, so that the file system commits its journal once for all of them.
+  await Promise.allSettled([
+    ...names.map((name) => syncFile(join(dir, name), 0o600)),
+    syncFolder(dir),
+  ]);
 }
 
 export class CommandLog {
@@ -57,14 +77,16 @@ export class CommandLog {
   readonly #listeners = new Set<(part: LogPart) => void>();
   #file: FileHandle | undefined;
   #parts: StoredPart[] = [];
-  #maxBytes: number | undefined;
+  #maxBytes: number = LOG_BYTES.default;
   #endsLine = true;
   #lastMark: LogOrigin | undefined;
   #end = 0;
   #offset = 0;
+  /** Output that the disk has refused since the last notice about such output. */
+  #unwrittenBytes = 0;
   #writing: Promise<void> = Promise.resolve();
   #isClosed = false;
-  /** Called with each change in the size of the files, if the log has a chosen size. */
+  /** Called with each change in the size of the files. */
   onGrowth: (bytes: number) => void = () => undefined;
 
   private constructor(folder: FileHandle) {
@@ -75,7 +97,7 @@ export class CommandLog {
     const log = new CommandLog(await open(dir));
     [log.#parts, log.#maxBytes] = await Promise.all([
       listParts(dir),
-      readNumber(join(dir, LIMIT_FILE)),
+      readNumber(join(dir, LIMIT_FILE)).then((bytes) => bytes ?? LOG_BYTES.default),
     ]);
     const last = log.#parts.at(-1);
     if (last === undefined) return log;
@@ -109,25 +131,30 @@ export class CommandLog {
   /** Sets the size of the log's files, marks included. */
   limit(maxBytes: number): void {
     this.#maxBytes = maxBytes;
-    void this.#enqueue(() => writeNumber(this.#path(LIMIT_FILE), maxBytes));
+    // A power cut ends the VM, so the file needs no flush.
+    const options = { mode: 0o600, flush: "none" } as const;
+    void this.#enqueue(() => replaceFile(this.#path(LIMIT_FILE), String(maxBytes), options));
   }
 
   /** Resolves when the part is written. A full disk loses it, but not the sandbox. */
   append(guestPosition: number, bytes: Buffer, origin: LogOrigin): Promise<void> {
-    if (this.#end > 0 && guestPosition + this.#offset > this.#end) {
+    const missing = guestPosition + this.#offset - this.#end;
+    if (this.#end > 0 && missing > 0) {
       // The guest has dropped output while no daemon ran. Positions must still match the files.
-      const offset = (this.#offset = this.#end - guestPosition);
-      void this.#enqueue(() => writeNumber(this.#path(OFFSET_FILE), offset));
+      const notice = Buffer.from(toGapNotice(missing));
+      const offset = (this.#offset = this.#end + notice.length - guestPosition);
+      void this.#enqueue(() => writeOffset(this.#path(), offset));
+      void this.#add(this.#end, notice, { ...origin, source: "kernel" });
     }
     const position = guestPosition + this.#offset;
     // The guest keeps only the last part of its log, and a new connection may repeat some of it.
     const known = Math.max(0, this.#end - position);
-    const part = {
-      position: Math.max(position, this.#end),
-      bytes: bytes.subarray(known),
-      marks: [{ offset: 0, ...origin }],
-    };
-    if (part.bytes.length === 0) return Promise.resolve();
+    if (known >= bytes.length) return Promise.resolve();
+    return this.#add(position + known, bytes.subarray(known), origin);
+  }
+
+  #add(position: number, bytes: Buffer, origin: LogOrigin): Promise<void> {
+    const part = { position, bytes, marks: [{ offset: 0, ...origin }] };
     this.#end = part.position + part.bytes.length;
     for (const listener of this.#listeners) listener(part);
     return this.#enqueue(() => this.#write(part, origin));
@@ -163,15 +190,13 @@ export class CommandLog {
   }
 
   #measureRoom({ bytes, markBytes }: StoredPart): number {
-    if (this.#maxBytes !== undefined)
-      return Math.ceil(this.#maxBytes / MAX_PARTS) - bytes - markBytes;
-    return markBytes > SMALL_PARTS.markBytes ? -Infinity : SMALL_PARTS.bytes - bytes;
+    return Math.ceil(this.#maxBytes / MAX_PARTS) - bytes - markBytes;
   }
 
   async #write({ position, bytes }: LogPart, origin: LogOrigin): Promise<void> {
     const before = sumBytes(this.#parts);
     // A very small log skips the lines that it would drop at once.
-    const excess = bytes.length - (this.#maxBytes ?? Infinity);
+    const excess = bytes.length - this.#maxBytes;
     let from = excess > 0 ? bytes.lastIndexOf(NEWLINE, excess - 1) + 1 : 0;
     try {
       while (from < bytes.length) {
@@ -184,13 +209,23 @@ export class CommandLog {
           part = await this.#beginPart(position + from);
         const full = from + Math.max(0, this.#measureRoom(part) - 1);
         const to = bytes.indexOf(NEWLINE, full) + 1 || bytes.length;
-        await this.#writeTo(part, bytes.subarray(from, to), origin);
+        await this.#noteUnwritten(part, origin);
+        const written = await this.#writeTo(part, bytes.subarray(from, to), origin);
+        from += written;
+        if (from < to) return;
         await this.#dropOldParts();
-        from = to;
       }
     } finally {
-      if (this.#maxBytes !== undefined) this.onGrowth(sumBytes(this.#parts) - before);
+      this.#unwrittenBytes += bytes.length - from;
+      this.onGrowth(sumBytes(this.#parts) - before);
     }
+  }
+
+  async #noteUnwritten(part: StoredPart, { atMs }: LogOrigin): Promise<void> {
+    if (this.#unwrittenBytes === 0) return;
+    const notice = Buffer.from(toGapNotice(this.#unwrittenBytes));
+    if ((await this.#writeTo(part, notice, { source: "kernel", atMs })) === notice.length)
+      this.#unwrittenBytes = 0;
   }
 
   async #beginPart(start: number): Promise<StoredPart> {
@@ -203,7 +238,12 @@ export class CommandLog {
     return part;
   }
 
-  async #writeTo(part: StoredPart, bytes: Uint8Array, { source, atMs }: LogOrigin): Promise<void> {
+  /** @returns the bytes written, which are fewer on a full disk */
+  async #writeTo(
+    part: StoredPart,
+    bytes: Uint8Array,
+    { source, atMs }: LogOrigin,
+  ): Promise<number> {
     if (this.#lastMark?.source !== source || Math.abs(atMs - this.#lastMark.atMs) >= MARK_MS) {
       // The line break comes first, to end a line that a full disk has cut off.
       const line = `\n${part.bytes} ${source} ${Math.round(atMs)};`;
@@ -211,15 +251,15 @@ export class CommandLog {
       part.markBytes += line.length;
       this.#lastMark = { source, atMs };
     }
-    part.bytes += (await this.#file?.write(bytes))?.bytesWritten ?? 0;
+    const written = (await this.#file?.write(bytes))?.bytesWritten ?? 0;
+    part.bytes += written;
     this.#endsLine = bytes.at(-1) === NEWLINE;
+    return written;
   }
 
   async #dropOldParts(): Promise<void> {
-    const maxCount = this.#maxBytes === undefined ? SMALL_PARTS.count : MAX_PARTS;
     for (const { start } of this.#parts.slice(0, -1)) {
-      if (this.#parts.length <= maxCount && sumBytes(this.#parts) <= (this.#maxBytes ?? Infinity))
-        return;
+      if (this.#parts.length <= MAX_PARTS && sumBytes(this.#parts) <= this.#maxBytes) return;
       // The marks go last, because a reader takes bytes without marks for standard output.
       await rm(this.#path(partName(start)), { force: true });
       await rm(this.#path(marksName(start)), { force: true });

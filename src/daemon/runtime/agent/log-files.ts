@@ -20,7 +20,7 @@ const MARK = /\n(\d+) (stdout|stderr|kernel) (\d{1,14});/g;
 const PAGE_BYTES = 262_144;
 /** Holds many marks. */
 const PROBE_BYTES = 4_096;
-/** More than a log without a chosen size has. */
+/** Bounds what is read at once. Readers get the earlier output in pages. */
 const MAX_TAIL = { bytes: 2_359_296, marks: 50_000 };
 
 export interface StoredPart {

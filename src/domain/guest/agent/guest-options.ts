@@ -87,7 +87,7 @@ export const guestOptionsSchema = z
       .int()
       .min(LOG_BYTES.min)
       .max(LOG_BYTES.max)
-      .describe("size of the log; default: 2 MiB"),
+      .describe("size of the log; default: 64 MiB"),
     log_blocking: z
       .boolean()
       .describe("while the daemon is down, the command blocks instead of losing output"),

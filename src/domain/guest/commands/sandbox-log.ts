@@ -37,8 +37,30 @@ export interface LogRequest {
   readonly signal?: AbortSignal;
 }
 
-/** The sizes that can be chosen for a log. */
-export const LOG_BYTES = { min: 1_000, max: 2 ** 36 } as const;
+/** The sizes of a log. */
+export const LOG_BYTES = { min: 1_000, default: 64 * 2 ** 20, max: 2 ** 36 } as const;
+
+/** Headers of the response that has a log. */
+export const LOG_HEADERS = {
+  /** Bytes before the response's first byte that were asked for, and are no longer kept. */
+  droppedBytes: "log-dropped-bytes",
+  /** The position of the response's first byte. */
+  start: "log-start",
+} as const;
+
+/** @param bytes the value of the header; undefined or null if nothing is missing */
+export const describeDroppedLog = (bytes: unknown): string | undefined =>
+  Number(bytes) > 0
+    ? `the beginning of the log is gone: ${Number(bytes)} bytes are no longer kept`
+    : undefined;
+
+/** A line among the output that is not the command's own. */
+export const toLogNotice = (text: string | undefined): string =>
+  text === undefined ? "" : `templatecenter: ${text}\n`;
+
+/** Begins with a line break, because the output before the gap may end within a line. */
+export const toGapNotice = (bytes: number): string =>
+  `\n${toLogNotice(`${bytes} bytes of output are missing here`)}`;
 
 export interface LogSegment extends LogOrigin, Omit<LogPart, "marks"> {}
 

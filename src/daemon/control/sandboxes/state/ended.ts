@@ -31,6 +31,8 @@ interface Ended {
   readonly info: SandboxInfo;
   /** Length of the kept log. */
   readonly logBytes: number;
+  /** Bytes of the log before those that are kept. */
+  readonly logPosition?: number;
 }
 
 const getProject = ({ info }: Ended) => info.project;
@@ -53,7 +55,8 @@ export class EndedSandboxes {
   #allRecordBytes = 0;
   /** Ids of the records that are dropped, and whose rows and logs are still there. */
   readonly #dropped = new Set<string>();
-  readonly #logBytes = new Map<string, number>();
+  /** Of the sandboxes whose log is kept, and whose record is still to come. */
+  readonly #keptLogs = new Map<string, Omit<Ended, "info">>();
 
   constructor(deps: EndedDeps) {
     this.#deps = deps;
@@ -89,8 +92,8 @@ export class EndedSandboxes {
   }
 
   /** Stores the tail of a log. On a full disk the log is lost, but the sandbox is still deleted. */
-  async keepLog(sandboxId: string, { bytes }: LogPart): Promise<void> {
-    this.#logBytes.delete(sandboxId);
+  async keepLog(sandboxId: string, { position, bytes }: LogPart): Promise<void> {
+    this.#keptLogs.delete(sandboxId);
     if (bytes.length === 0) return;
     const part = Buffer.from(bytes.subarray(-LIMITS.endedLogBytes));
     try {
@@ -98,7 +101,11 @@ export class EndedSandboxes {
       await this.#deps.folders.write(this.#path(sandboxId), part.toString("latin1"), {
         isInPlace: true,
       });
-      this.#logBytes.set(sandboxId, part.length);
+      const logPosition = position + bytes.length - part.length;
+      this.#keptLogs.set(sandboxId, {
+        logBytes: part.length,
+        ...(logPosition > 0 && { logPosition }),
+      });
     } catch (error) {
       const fields = { sandbox_id: sandboxId, reason: errorText(error) };
       this.#deps.log.warn("the log of an ended sandbox could not be kept", fields);
@@ -107,14 +114,15 @@ export class EndedSandboxes {
 
   async log(sandboxId: string): Promise<LogPart> {
     const text = await this.#deps.folders.read(this.#path(sandboxId));
-    return { position: 0, bytes: Buffer.from(text ?? "", "latin1") };
+    const position = this.#kept.get(sandboxId)?.logPosition ?? 0;
+    return { position, bytes: Buffer.from(text ?? "", "latin1") };
   }
 
   /** Adds the record of a sandbox that is deleted now. */
   keep(info: SandboxInfo): void {
     const { sandbox_id: id } = info;
-    this.#add({ info, logBytes: this.#logBytes.get(id) ?? 0 });
-    this.#logBytes.delete(id);
+    this.#add({ info, logBytes: 0, ...this.#keptLogs.get(id) });
+    this.#keptLogs.delete(id);
   }
 
   #add(one: Ended): void {

@@ -19,7 +19,7 @@ import {
 } from "../../../../domain/index.ts";
 import { AgentClient } from "../../agent/agent-client.ts";
 import { AgentConnection } from "../../agent/agent-connection.ts";
-import { CommandLog } from "../../agent/command-log.ts";
+import { CommandLog, flushCommandLog } from "../../agent/command-log.ts";
 import { createReseed } from "../../agent/identity.ts";
 import { readCommandLog, readLogPage } from "../../agent/log-files.ts";
 import { flushLog } from "../../agent/log-flush.ts";
@@ -98,19 +98,24 @@ export class AgentConnections {
     return () => connection?.release();
   }
 
-  /** Ends the VM of a paused sandbox by `endVm`. A connection that is held stays for `unpark`. */
+  /**
+   * Ends the VM of a paused sandbox by `endVm`, and makes its log durable. A connection that is held
+   * stays for `unpark`.
+   */
   async park(sandboxId: string, endVm: () => Promise<void>): Promise<void> {
     const agent = await this.#agents.get(sandboxId)?.catch(() => undefined);
     if (agent?.connection.isHeld !== true) {
       await this.close(sandboxId);
-      return endVm();
+      await endVm();
+    } else {
+      this.#agents.delete(sandboxId);
+      this.#watchdog.forget(sandboxId);
+      this.#parked.set(sandboxId, agent.connection);
+      await endVm();
+      await agent.connection.park();
     }
-    this.#agents.delete(sandboxId);
-    this.#watchdog.forget(sandboxId);
-    this.#parked.set(sandboxId, agent.connection);
-    await endVm();
-    await agent.connection.park();
-    await (await agent.log.catch(() => undefined))?.close();
+    await (await agent?.log.catch(() => undefined))?.close();
+    await flushCommandLog(this.#folder(sandboxId));
   }
 
   /** Hands over the connection of a paused sandbox. The caller resumes or closes it. */
@@ -279,7 +284,7 @@ export class AgentConnections {
     this.#logGrowth.delete(sandboxId);
   }
 
-  /** By how many bytes a log with a chosen size has grown since the daemon's start. */
+  /** By how many bytes a log has grown since the daemon's start. */
   logGrowth = (sandboxId: string): number => this.#logGrowth.get(sandboxId) ?? 0;
 
   async #open(sandboxId: string, isWanted: () => boolean): Promise<ConnectedAgent> {

@@ -3,6 +3,7 @@
  * hypervisor's shutdown event, and from the last messages of the guest's kernel.
  */
 import { withTimeLimit, type Clock, type DriverExit } from "../../../../domain/index.ts";
+import { flushCommandLog } from "../../agent/command-log.ts";
 import { readCommandLog } from "../../agent/log-files.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import type { StreamEnd } from "../../agent/guest-stream.ts";
@@ -149,8 +150,17 @@ export class SandboxExits {
     this.#listening.delete(sandboxId);
   }
 
-  /** Explains why a sandbox's VM has exited. Call it only for a sandbox that has no process. */
+  /**
+   * Explains why a sandbox's VM has exited, and makes its log durable, because clients are told of
+   * the end next. Call it only for a sandbox that has no process.
+   */
   async status(sandboxId: string): Promise<DriverExit> {
+    const exit = await this.#explain(sandboxId);
+    await flushCommandLog(this.#folder(sandboxId));
+    return exit;
+  }
+
+  async #explain(sandboxId: string): Promise<DriverExit> {
     const watched = this.#watched.get(sandboxId);
     if (watched !== undefined) return watched.over;
     const record = await readVmRecord(this.#folder(sandboxId));

@@ -151,12 +151,16 @@ test("another node serves a request for more lines than one response holds", asy
   expect(lines.map(({ message }) => message)).toEqual(["phase PULLING"]);
 });
 
-test("the log keeps only its newest lines", async () => {
+test("the log keeps only its newest lines, and says so", async () => {
   const log = await aLog();
   for (let line = 1; line <= LIMITS.jobLogLines + 3; line++) log.append("job-2", "info", `${line}`);
   const kept = await log.read("job-2");
   expect(kept).toHaveLength(LIMITS.jobLogLines);
-  expect(kept[0]?.message).toBe("4");
+  expect(kept[0]).toMatchObject({
+    level: "warn",
+    message: expect.stringContaining("is gone") as string,
+  });
+  expect(kept[1]?.message).toBe("5");
 });
 
 describe("a node's log lines of a job whose record another node has deleted", () => {
