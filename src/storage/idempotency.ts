@@ -1,6 +1,6 @@
 /**
- * Stores the responses of mutations by Idempotency-Key. A running request is tracked only in
- * memory: a crash ends the request, and so releases its key.
+ * Stores the responses of mutations by Idempotency-Key. A running request is tracked in memory: a
+ * crash ends the request, and so releases its key. Only `noteBegun` leaves a trace of such a request.
  */
 import { hash } from "node:crypto";
 import {
@@ -27,10 +27,28 @@ export interface IdempotencyStore {
   /** Like `begin`, among the requests to that address, and without taking the key. */
   find(key: string, bodyHash: string, address: string): Promise<IdempotencyState>;
   /**
+   * Lets `findOutcome` know of the request, even if it never finishes. Valid as `finish`.
+   * A full disk must not prevent a deletion, so the key is then known until the daemon ends.
+   * @param options.sync also after a power cut
+   */
+  noteBegun(key: string, options: { readonly sync: boolean }): Promise<void>;
+  /**
+   * Tells what has become of the key's request, without taking the key.
+   * @throws AppError idempotency_in_progress, idempotency_answer_dropped;
+   *   idempotency_outcome_unknown if it has begun and not finished
+   */
+  findOutcome(key: string): Promise<IdempotencyState>;
+  /**
    * Stores the response (any JSON value) for replays. Valid only after `begin` returned "new".
    * @param project the caller's project, whose tokens share one part of the space
+   * @param options.sync false if a power cut may lose the response
    */
-  finish(key: string, response: unknown, project?: string): Promise<void>;
+  finish(
+    key: string,
+    response: unknown,
+    project?: string,
+    options?: { readonly sync: boolean },
+  ): Promise<void>;
   /** Releases the key of a request that failed without effect. */
   abandon(key: string): void;
   /** Drops expired responses; returns how many. */
@@ -45,6 +63,8 @@ interface StoredResponse {
   readonly address?: string | undefined;
   /** The response was too large to be kept any longer. */
   readonly dropped?: boolean;
+  /** The request has begun, and has no response. */
+  readonly unfinished?: boolean;
 }
 
 /** Smaller responses are kept until they expire. */
@@ -93,8 +113,19 @@ function toReplay(row: StoredResponse, bodyHash: string): IdempotencyState {
 export function createIdempotencyStore(catalog: Catalog, clock: Clock): IdempotencyStore {
   const table = catalog.table("idempotency");
   const running = new Map<string, Pick<StoredResponse, "body_hash" | "address">>();
+  /** When each request began whose beginning could not be stored. */
+  const unstored = new Map<string, number>();
   const large = new LargeResponses(table);
   const isFresh = (row: StoredResponse): boolean => clock.now() - row.at < LIMITS.idempotencyTtlMs;
+  const isReplayable = (row: unknown): row is StoredResponse =>
+    isStoredResponse(row) && isFresh(row) && row.unfinished !== true;
+  const put = (id: string, value: StoredResponse, sync: boolean) =>
+    catalog.merge([], { local: [{ table: "idempotency", key: id, value }], sync });
+  const requireRunning = (id: string) => {
+    const request = running.get(id);
+    if (request !== undefined) return request;
+    throw new AppError("internal", "the idempotency key is not running");
+  };
 
   /** The hash covers the caller, so another caller's row of an earlier release never fits. */
   const readEarlier = async (key: string, bodyHash: string): Promise<unknown> => {
@@ -112,8 +143,9 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       let isNew = false;
       try {
         const row = (await table.get(id)) ?? (await readEarlier(key, bodyHash));
-        isNew = !isStoredResponse(row) || !isFresh(row);
-        return !isStoredResponse(row) || isNew ? { state: "new" } : toReplay(row, bodyHash);
+        if (isReplayable(row)) return toReplay(row, bodyHash);
+        isNew = true;
+        return { state: "new" };
       } finally {
         if (!isNew) running.delete(id);
       }
@@ -123,20 +155,30 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       // Read first, because a request stops running only after its row is written.
       const other = running.get(id);
       const row = await table.get(id);
-      if (isStoredResponse(row) && isFresh(row) && row.address === address)
-        return toReplay(row, bodyHash);
+      if (isReplayable(row) && row.address === address) return toReplay(row, bodyHash);
       if (other?.address === address) refuseRunning(other.body_hash, bodyHash);
       return { state: "new" };
     },
-    async finish(key, response, project) {
+    async noteBegun(key, { sync }) {
       const id = rowKey(key);
-      const request = running.get(id);
-      if (request === undefined) {
-        throw new AppError("internal", "finish needs an idempotency key that is running");
-      }
+      const value = { ...requireRunning(id), at: clock.now(), answer: null, unfinished: true };
+      await put(id, value, sync).catch(() => unstored.set(id, value.at));
+    },
+    async findOutcome(key) {
+      const id = rowKey(key);
+      const wasRunning = running.has(id);
+      const row = await table.get(id);
+      if (isReplayable(row)) return toReplay(row, row.body_hash);
+      if (wasRunning || running.has(id)) throw new AppError("idempotency_in_progress");
+      if (row !== undefined || unstored.has(id)) throw new AppError("idempotency_outcome_unknown");
+      return { state: "new" };
+    },
+    async finish(key, response, project, { sync } = { sync: true }) {
+      const id = rowKey(key);
+      const request = requireRunning(id);
       try {
         const row = { ...request, at: clock.now(), answer: response ?? null };
-        await table.put(id, { ...row, ...projectField({ project }) });
+        await put(id, { ...row, ...projectField({ project }) }, sync);
         await large.added(toLargeRow(id, { ...row, project }));
       } finally {
         running.delete(id);
@@ -146,6 +188,8 @@ export function createIdempotencyStore(catalog: Catalog, clock: Clock): Idempote
       running.delete(rowKey(key));
     },
     async sweep() {
+      for (const [id, at] of unstored)
+        if (clock.now() - at >= LIMITS.idempotencyTtlMs) unstored.delete(id);
       let dropped = 0;
       for await (const [id, row] of table.range()) {
         if (isStoredResponse(row) && isFresh(row)) continue;

@@ -1,5 +1,11 @@
 /** Three nodes with one API token behave as one server behind a load balancer. */
-import { afterAll, beforeAll, expect, it } from "vitest";
+import { once } from "node:events";
+import { type IncomingMessage, createServer, request as send } from "node:http";
+import type { AddressInfo } from "node:net";
+import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
+import { createClient, findTarget } from "../../src/client/api/client.ts";
+import { createRestartRetry } from "../../src/client/api/retry.ts";
+import { SILENT_IO } from "../../src/client/library/connection.ts";
 import { API_TOKEN, SecretFile, joinAll, startBalancer } from "../support/balancer.ts";
 import type { Balancer } from "../support/balancer.ts";
 import { TestDaemon, waitFor, type Row } from "../support/daemon.ts";
@@ -33,10 +39,14 @@ interface Call {
   readonly url?: string;
   readonly token?: string;
   readonly key?: string;
+  readonly attempt?: number;
   readonly body?: Row;
 }
 
-async function call(line: string, { url = balancer.url, token = API_TOKEN, key, body }: Call = {}) {
+async function call(
+  line: string,
+  { url = balancer.url, token = API_TOKEN, key, attempt, body }: Call = {},
+) {
   const [method, path] = line.split(" ");
   const response = await fetch(`${url}${path}`, {
     method,
@@ -45,10 +55,15 @@ async function call(line: string, { url = balancer.url, token = API_TOKEN, key, 
       authorization: `Bearer ${token}`,
       "content-type": "application/json",
       ...(key && { "idempotency-key": key }),
+      ...(attempt && { "idempotency-attempt": String(attempt) }),
     },
   });
   const isReplay = response.headers.has("idempotency-replayed");
-  return { status: response.status, isReplay, body: (await response.json()) as Row };
+  return {
+    status: response.status,
+    isReplay,
+    body: JSON.parse((await response.text()) || "{}") as Row,
+  };
 }
 
 async function inTurn<T>(count: number, work: () => Promise<T>): Promise<T[]> {
@@ -72,6 +87,50 @@ it("of simultaneous requests with one key at most one runs", async () => {
   expect(results.filter(({ status, isReplay }) => status === 201 && !isReplay)).toHaveLength(1);
   for (const { body } of results.filter(({ status }) => status !== 201))
     expect(body["code"]).toBe("idempotency_in_progress");
+});
+
+it("a deletion whose response is lost spares a successor, at whichever node it is repeated", async () => {
+  const [first, second] = nodes;
+  const params = { name: "reused" };
+  await call("POST /v1/networks", { url: first.url, body: params });
+  let isLost = false;
+  const proxy = createServer((request, response) => {
+    const losesResponse = request.method === "DELETE" && !isLost;
+    const { url: path, method, headers } = request;
+    const onResponse = async (answer: IncomingMessage) => {
+      if (!losesResponse)
+        return answer.pipe(response.writeHead(answer.statusCode!, answer.headers));
+      isLost = true;
+      await call("POST /v1/networks", { url: second.url, body: params });
+      return response.destroy();
+    };
+    const upstream = (isLost ? second : first).url + path!;
+    request.pipe(send(upstream, { method, headers }, (answer) => void onResponse(answer)));
+  }).listen(0, "127.0.0.1");
+  await once(proxy, "listening");
+  const server = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const target = await findTarget({ env: {} }, { server, token: API_TOKEN });
+  const client = createClient(target, undefined, createRestartRetry(SILENT_IO));
+  onTestFinished(() => {
+    client.close();
+    proxy.close();
+  });
+  await client.call("GET /v1/networks/{name}", { params });
+  await client.call("DELETE /v1/networks/{name}", { params });
+  expect(isLost).toBe(true);
+  expect((await call("GET /v1/networks/reused", { url: second.url })).status).toBe(200);
+});
+
+it("a later attempt of a deletion runs only if no node has begun an earlier attempt", async () => {
+  const [first, second] = nodes;
+  const remove = (key: string, attempt: number, { url }: TestDaemon) =>
+    call("DELETE /v1/networks/later", { url, key, attempt });
+  expect((await remove("begun", 1, first)).status).toBe(404);
+  await call("POST /v1/networks", { url: second.url, body: { name: "later" } });
+  expect((await remove("begun", 2, second)).body["code"]).toBe("idempotency_outcome_unknown");
+  expect(await remove("unseen", 2, second)).toMatchObject({ status: 204, isReplay: false });
+  const keyless = await call("DELETE /v1/networks/later", { attempt: 2 });
+  expect(keyless.body["code"]).toBe("invalid_request");
 });
 
 it("at their own addresses the nodes keep their keys apart", async () => {

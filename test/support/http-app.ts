@@ -59,6 +59,12 @@ export function memoryIdempotency(): AppDeps["idempotency"] & { readonly keys: (
       if (row.answer === undefined) throw new AppError("idempotency_in_progress");
       return { state: "replay", answer: row.answer };
     },
+    noteBegun: async () => undefined,
+    async findOutcome(key) {
+      const answer = rows.get(key)?.answer;
+      if (rows.has(key) && answer === undefined) throw new AppError("idempotency_in_progress");
+      return answer === undefined ? { state: "new" } : { state: "replay", answer };
+    },
     async finish(key, response) {
       rows.set(key, { hash: rows.get(key)?.hash ?? "", answer: response });
     },

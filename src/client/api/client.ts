@@ -15,6 +15,7 @@ import { join } from "node:path";
 import { AppError, NOT_STARTED, isAppError, parseBearerToken } from "../../domain/core.ts";
 import { SOCKET_NAME, commandDataDir, namedDataDir } from "../../system/data-folder.ts";
 import { readTextFile } from "../../system/text-file.ts";
+import { Attempts } from "./attempts.ts";
 import { problemError, unreachable } from "./failures.ts";
 import {
   ClosedConnection,
@@ -184,22 +185,27 @@ export function createClient(target: Target, interrupted?: AbortSignal, retry?: 
     const [closed, signal] = [closing.signal, call.signal ?? interrupted];
     // Hundreds of simultaneous requests may share a signal. In Node.js 20, a limit of 0 breaks undici.
     setMaxListeners(Infinity, closed, signal ?? closed);
+    const attempts = new Attempts(path, call);
     for (let waitedMs = 0; ;) {
       let response: IncomingMessage | undefined;
       try {
-        response = await send(path, call, closed);
+        const headers = { ...call.headers, ...attempts.headers };
+        response = await send(path, { ...call, headers }, closed);
         const { statusCode: status = 0 } = response;
         if (status < 500) responses++;
         if (status < 400) return await read(response);
         throw withUpgradeAdvice(problemError(target, status, await readBody(response)));
       } catch (thrown) {
         const cause = thrown instanceof NotDelivered ? thrown.cause : thrown;
-        const error = unreachable(target, cause, call.signal);
+        const error = attempts.explain(unreachable(target, cause, call.signal));
         if (retry === undefined || call.upload?.isConsumed === true || !isAppError(error))
           throw error;
         const retryAfter = response?.headers["retry-after"];
+        const isCut = wasCutOff(thrown, response?.statusCode) && isRepeatable(call);
+        if (isCut) attempts.noteCut(error);
         const isRestart =
-          call.awaitsRestart !== false && mayAwaitRestart(call, thrown, response?.statusCode);
+          call.awaitsRestart !== false &&
+          (isCut || wasNotServed(thrown) || attempts.isUndecided(thrown));
         if (!closed.aborted)
           waitedMs += await retry({ error, retryAfter, waitedMs, isRestart, responses }, signal);
         if (closed.aborted) throw error;
@@ -240,23 +246,26 @@ const mayReuseConnection = ({ socketPath }: Target, call: Call): boolean =>
   call.stream === undefined &&
   (call.method === "GET" || socketPath !== undefined);
 
-/** The request may be repeated although the daemon may have served it. */
-const isIdempotent = ({ method, upload, isInteractive }: Call): boolean =>
+/** The request may be repeated although the daemon may have served it. See also `Attempts`. */
+const isRepeatable = ({ method, upload, isInteractive }: Call): boolean =>
   method === "GET" ||
   method === "DELETE" ||
   (method === "PUT" && upload !== undefined) ||
   // Only its body has an effect, and a consumed stream is never repeated.
   (isInteractive === true && upload?.isStream === true);
 
-/** Whether a restart of the daemon explains the failure, and a repetition is safe. */
-function mayAwaitRestart(call: Call, thrown: unknown, status: number | undefined): boolean {
-  if (thrown instanceof NotDelivered) return true;
-  if (isAppError(thrown, "daemon_draining"))
-    return thrown.meta["reason"] === NOT_STARTED || isIdempotent(call);
+/** A restart of the daemon explains the failure, and the request has had no effect. */
+const wasNotServed = (thrown: unknown): boolean =>
+  thrown instanceof NotDelivered ||
+  (isAppError(thrown, "daemon_draining") && thrown.meta["reason"] === NOT_STARTED);
+
+/** A restart of the daemon explains the failure, and the request may have had its effect. */
+function wasCutOff(thrown: unknown, status: number | undefined): boolean {
+  if (wasNotServed(thrown)) return false;
   // A proxy also returns these statuses if the daemon has ended while it served the request.
   const isFromProxy =
     isAppError(thrown, "daemon_unreachable") && (status === 502 || status === 503);
-  return (isFromProxy || isReset(thrown)) && isIdempotent(call);
+  return isFromProxy || isAppError(thrown, "daemon_draining") || isReset(thrown);
 }
 
 function fillRoute(route: Route, call: Call = {}): [string, Call] {

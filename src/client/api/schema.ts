@@ -2419,6 +2419,7 @@ export type ErrorCode =
   | "idempotency_mismatch"
   | "idempotency_in_progress"
   | "idempotency_answer_dropped"
+  | "idempotency_outcome_unknown"
   | "wrong_status"
   | "driver_unavailable"
   | "driver_failed"

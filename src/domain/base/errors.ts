@@ -133,6 +133,7 @@ export const ERRORS = {
   idempotency_mismatch: row(422, 4, "the idempotency key was already used for a different request"),
   idempotency_in_progress: row(409, 4, "a request with this idempotency key is still running"),
   idempotency_answer_dropped: row(409, 4, "the request was carried out; its response is gone"),
+  idempotency_outcome_unknown: row(409, 4, "an earlier attempt may have carried out the request"),
   wrong_status: row(409, 4, "the transition is not allowed from this status"),
   driver_unavailable: row(503, 75, "the runtime driver cannot run on this node", "warn", true),
   driver_failed: row(502, 1, "the runtime driver's executable failed", "warn"),

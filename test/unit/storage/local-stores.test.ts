@@ -32,6 +32,24 @@ describe("idempotency store", () => {
     });
   });
 
+  it("knows after a crash that a request has begun, which a plain repetition ignores", async () => {
+    const { catalog, clock } = await setUp();
+    const crashed = createIdempotencyStore(catalog, clock);
+    await crashed.begin("k", "h");
+    await crashed.noteBegun("k", { sync: true });
+    await expect(crashed.findOutcome("k")).rejects.toMatchObject({
+      code: "idempotency_in_progress",
+    });
+    const store = createIdempotencyStore(catalog, clock);
+    await expect(store.findOutcome("k")).rejects.toMatchObject({
+      code: "idempotency_outcome_unknown",
+    });
+    expect(await store.findOutcome("other")).toEqual({ state: "new" });
+    expect(await store.begin("k", "h")).toEqual({ state: "new" });
+    await store.finish("k", { status: 204 });
+    expect(await store.findOutcome("k")).toEqual({ state: "replay", answer: { status: 204 } });
+  });
+
   it("accepts one of two equal requests, even if they arrive together", async () => {
     const { catalog, clock } = await setUp();
     const store = createIdempotencyStore(catalog, clock);

@@ -1,4 +1,5 @@
 /** Ends a process in a sandbox, and everything that it has started. */
+import { randomUUID } from "node:crypto";
 import { ATTACHMENT, backoffMs, isAppError } from "../../../domain/core.ts";
 import type { Client } from "../../api/client.ts";
 import { type ProcessDeps, mayPass } from "./connection.ts";
@@ -27,9 +28,12 @@ async function killGroup(client: Client, { params, signal }: KillCall): Promise<
   }
 }
 
-async function requestKill(client: Client, call: KillCall): Promise<void> {
+/** @param key spares a later process with the same id, if only the response was lost */
+async function requestKill(client: Client, call: KillCall, key: string): Promise<void> {
   try {
-    await client.call("DELETE /v1/sandboxes/{id}/processes/{pid}", call);
+    // The caller repeats the request, also one that a crash of the daemon has left half done.
+    const once = { headers: { "idempotency-key": key }, awaitsRestart: false };
+    await client.call("DELETE /v1/sandboxes/{id}/processes/{pid}", { ...call, ...once });
   } catch (error) {
     if (!isAppError(error, "method_not_allowed")) throw error;
     await killGroup(client, call);
@@ -43,12 +47,14 @@ export async function killProcess(
   signal: AbortSignal,
 ): Promise<void> {
   const deadline = clock.monotonic() + ATTACHMENT.reconnectMs;
+  const key = randomUUID();
   for (let attempt = 1; ; attempt++) {
     try {
-      return await requestKill(client, { params, signal });
+      return await requestKill(client, { params, signal }, key);
     } catch (error) {
       if (isAppError(error, "sandbox_not_found")) return;
-      if (!mayPass(error) || clock.monotonic() > deadline) throw error;
+      const isPending = mayPass(error) || isAppError(error, "idempotency_in_progress");
+      if (!isPending || clock.monotonic() > deadline) throw error;
     }
     await clock.sleep(backoffMs(RETRY, attempt), { signal });
   }

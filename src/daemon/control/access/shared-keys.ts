@@ -1,10 +1,11 @@
 /**
  * Makes an Idempotency-Key hold at all nodes behind one address. The node that runs a request keeps
- * its key, and a node that sees a key for the first time asks the members that are up.
+ * its key, and a node that sees a key for the first time asks the members that are up. For
+ * a request that must not run twice in any case, it asks all members.
  */
 import { z } from "zod";
 import { AppError, isAppError, type ErrorCode } from "../../../domain/index.ts";
-import type { IdempotencyStore } from "../../../storage/index.ts";
+import type { IdempotencyState, IdempotencyStore } from "../../../storage/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { wasNeverSent } from "../rpc/fail-fast.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
@@ -20,6 +21,10 @@ const PROTOCOL = defineProtocol({
         body_hash: z.string().max(64),
         address: z.string().max(1_024),
       }),
+      response: z.looseObject({ found: z.boolean(), answer: z.unknown().optional() }),
+    },
+    outcome: {
+      request: z.object({ key: z.string().max(1_024) }),
       response: z.looseObject({ found: z.boolean(), answer: z.unknown().optional() }),
     },
   },
@@ -40,15 +45,17 @@ export function shareIdempotencyKeys(
 ): IdempotencyStore {
   const { members } = deps;
   const rpc = createRpcClient(deps, PROTOCOL);
+  const toResponse = (known: IdempotencyState) => {
+    if (known.state === "new") return { found: false };
+    if (Buffer.byteLength(JSON.stringify(known.answer)) <= MAX_ANSWER_BYTES)
+      return { found: true, answer: known.answer };
+    const what = `node ${members.self} has carried out this request, and its response is too large to be passed on`;
+    throw new AppError("idempotency_answer_dropped", what);
+  };
   serveRpc(deps.transport, PROTOCOL, {
-    async find({ key, body_hash, address }) {
-      const known = await store.find(key, body_hash, address);
-      if (known.state === "new") return { found: false };
-      if (Buffer.byteLength(JSON.stringify(known.answer)) <= MAX_ANSWER_BYTES)
-        return { found: true, answer: known.answer };
-      const what = `node ${members.self} has carried out this request, and its response is too large to be passed on`;
-      throw new AppError("idempotency_answer_dropped", what);
-    },
+    find: async ({ key, body_hash, address }) =>
+      toResponse(await store.find(key, body_hash, address)),
+    outcome: async ({ key }) => toResponse(await store.findOutcome(key)),
   });
   /** A daemon that has ended counts as up for some seconds, but its connection closes at once. */
   const listReachable = (): string[] => {
@@ -57,6 +64,22 @@ export function shareIdempotencyKeys(
   };
   return {
     ...store,
+    async findOutcome(key) {
+      const own = await store.findOutcome(key);
+      if (own.state !== "new") return own;
+      const asking = members.others().map((id) => rpc.call(id, "outcome", { key }));
+      const failures: unknown[] = [];
+      for (const result of await Promise.allSettled(asking)) {
+        if (result.status === "rejected") failures.push(result.reason);
+        else if (result.value.found) return { state: "replay", answer: result.value.answer };
+      }
+      if (failures.length === 0) return own;
+      const mayPass = (error: unknown) =>
+        isAppError(error, "idempotency_in_progress") || isAppError(error, "peer_unreachable");
+      if (failures.every(mayPass)) throw failures[0];
+      // A member of an earlier release cannot tell either.
+      throw new AppError("idempotency_outcome_unknown", undefined, { cause: failures[0] });
+    },
     async begin(key, body_hash, address) {
       // The key is taken here first, so of two simultaneous requests at most one runs.
       const own = await store.begin(key, body_hash, address);

@@ -42,7 +42,19 @@ export interface IdempotencyPort {
     /** See `findSharedAddress`. */
     address?: string,
   ): Promise<{ state: "new" } | { state: "replay"; answer: unknown }>;
-  finish(key: string, response: StoredResponse, project?: string): Promise<void>;
+  /** Lets `findOutcome` know of the request, even if it never finishes. */
+  noteBegun(key: string, options: { readonly sync: boolean }): Promise<void>;
+  /**
+   * Tells what has become of the key's request, at any member.
+   * @throws AppError idempotency_in_progress, idempotency_outcome_unknown, peer_unreachable
+   */
+  findOutcome(key: string): ReturnType<IdempotencyPort["begin"]>;
+  finish(
+    key: string,
+    response: StoredResponse,
+    project?: string,
+    options?: { readonly sync: boolean },
+  ): Promise<void>;
   /** Forgets the key of a failed request, so that it can be used again. */
   abandon(key: string): unknown;
 }

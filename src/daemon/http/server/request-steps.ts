@@ -15,7 +15,7 @@ import { authenticateAnyToken, type Identify } from "../middleware/auth.ts";
 import { limitBody } from "../middleware/body-limit.ts";
 import { addCommonHeaders } from "../middleware/common-headers.ts";
 import type { HostCheck } from "../middleware/host.ts";
-import { findIdempotencyKey, serveOnce } from "../middleware/idempotency.ts";
+import { findIdempotencyKey, replayDeletion, serveOnce } from "../middleware/idempotency.ts";
 import type { HttpMetrics } from "../middleware/metrics.ts";
 import { assertSameOrigin } from "../middleware/origin.ts";
 import { checkOwnership } from "../middleware/ownership.ts";
@@ -52,6 +52,9 @@ export function requestSteps(
     const identifying = authenticateAnyToken(deps, c, identify);
     if (identifying !== undefined) await identifying;
     endWithToken(revocations, c, deps.ui);
+    const replaying = replayDeletion(deps.idempotency, c);
+    if (replaying !== undefined && (await replaying))
+      return c.res.status === 202 ? preferWait(deps, c) : undefined;
     const forwarded = routePolicy(c).target === "local" ? undefined : await relayToNode(deps, c);
     if (forwarded !== undefined) return void (c.res = forwarded);
     noteSubject(deps, c);

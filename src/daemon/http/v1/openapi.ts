@@ -41,6 +41,11 @@ function requestHeaders(spec: RouteSpec): z.ZodObject {
             "a repeated request with the same key gets the same response, for 24 hours",
         }
       : {}),
+    ...(spec.method === "delete" && {
+      "Idempotency-Attempt":
+        "counts the attempts with this Idempotency-Key from 1. A later attempt runs only if no " +
+        "node has begun an earlier attempt",
+    }),
   };
   const all = Object.entries({ ...common, ...spec.headers });
   return z.object(

@@ -136,6 +136,21 @@ describe.each(["TCP", "a Unix socket"])("over %s", (kind) => {
     expect(repeated).toEqual(expected);
   });
 
+  test("a deletion waits for the outcome of its cut attempt, and fails if nobody knows it", async () => {
+    const { client, refusals, bodies } = await serve();
+    await client.call("GET /healthz");
+    refusals.push(
+      "cut",
+      [409, { code: "idempotency_in_progress" }],
+      [503, { code: "peer_unreachable" }],
+      [409, { code: "idempotency_outcome_unknown" }],
+    );
+    await expect(client.call("DELETE /v1/sandboxes/{id}/files", file)).rejects.toMatchObject(
+      UNREACHABLE,
+    );
+    expect([refusals, bodies]).toEqual([[], [""]]);
+  });
+
   test("a stream that fails gives its own error, and is not taken for complete", async () => {
     const { client, bodies } = await serve();
     const cause = new Error("a bad disk");
