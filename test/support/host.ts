@@ -8,6 +8,7 @@ import type { HostCpu } from "../../src/daemon/runtime/qemu/host/host-cpu.ts";
 import type { TestDaemon } from "./daemon.ts";
 
 export const QEMU = "/usr/bin/qemu-system-x86_64";
+export const BOOT_ID = "/proc/sys/kernel/random/boot_id";
 
 /** @param root of another distribution */
 export const readQemuVersion = (root = "/"): string =>
@@ -42,12 +43,12 @@ export async function shutDown(daemon: TestDaemon): Promise<void> {
 }
 
 /** Starts the daemon under a new boot id. @param dir for files that outlast the daemon */
-export async function bootHost(daemon: TestDaemon, dir: string): Promise<void> {
+export async function bootHost(daemon: TestDaemon, dir: string, probe?: string): Promise<void> {
   const id = randomUUID();
   await writeFile(join(dir, id), `${id}\n`);
-  daemon.mounts["/proc/sys/kernel/random/boot_id"] = join(dir, id);
+  daemon.mounts[BOOT_ID] = join(dir, id);
   await editTrial(daemon, (trial) => void (trial.key = trial.key.replace(/^\S+/, id)));
-  await daemon.start();
+  await daemon.start({ probe });
 }
 
 /** Starts the daemon so that it demands KVM, and cannot open it. @param dir as for `bootHost` */

@@ -110,8 +110,10 @@ export class SmallDisk {
   mountCopy(): void {
     const image = join(this.#folder, "image");
     run("umount", "--lazy", this.path);
-    run("cp", "--sparse=always", image, `${image}.new`);
-    run("mv", `${image}.new`, image);
+    if (execFileSync("losetup", ["--associated", image]).length > 0) {
+      run("cp", "--sparse=always", image, `${image}.new`);
+      run("mv", `${image}.new`, image);
+    }
     run("mount", "-o", this.#options, image, this.path);
   }
 
