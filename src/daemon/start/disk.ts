@@ -111,7 +111,7 @@ export function createDisk(
     start(opened: Closers): void {
       isStarted = true;
       const unsubscribe = state.space.onShort(
-        (bytes) => evictions.reclaim(bytes),
+        (bytes, isEssential) => evictions.reclaim(bytes, isEssential),
         () => evictions.expectedBytes(),
       );
       merges?.queue.start();

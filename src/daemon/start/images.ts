@@ -80,8 +80,8 @@ export function createImages(
     grace,
     files,
   });
-  const reserveSpace = (image: Pick<ResolvedImage, "layers">) =>
-    space.reserve(neededBytes(image), "build");
+  const reserveSpace = (image: Pick<ResolvedImage, "layers">, knownBytes = Infinity) =>
+    space.reserve(Math.min(neededBytes(image), knownBytes), "build");
   const layers = createConversions(state, builder, reserveSpace);
   const artifacts = createArtifacts({
     ...forModule(state, "artifacts"),

@@ -19,7 +19,7 @@ import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Cleanup } from "./cleanup.ts";
 import type { DiskMeter } from "../disk/meter.ts";
 import type { Orphans } from "../disk/orphans.ts";
-import { guestReserveBytes } from "../disk/space.ts";
+import { admitsBuild, guestReserveBytes } from "../disk/space.ts";
 import type { ImageDrops } from "./image-drops.ts";
 import type { PulledImage } from "./pulled-images.ts";
 
@@ -45,13 +45,20 @@ export interface EvictionDeps extends NodeDeps<
 export interface Evictions {
   /** Lists what would be evicted now. Empty while the disk has enough free space. */
   due(): readonly Eviction[];
-  /** Frees at least this many bytes if possible. @returns false if too little can be removed */
-  reclaim(bytes: number): Promise<boolean>;
+  /**
+   * Frees at least this many bytes if possible.
+   * @param isEssential as for `Space.onShort`
+   * @returns false if too little can be removed
+   */
+  reclaim(bytes: number, isEssential?: boolean): Promise<boolean>;
   /** The most that may become free without an operator, once pulled images are unused. */
   expectedBytes(): number;
   /** Frees space until the node takes snapshots again. */
   relieve(): Promise<void>;
 }
+
+/** Why space is freed. No write waits for a relief. */
+type Need = "relief" | "write" | "essential write";
 
 export function createEvictions(deps: EvictionDeps): Evictions {
   const { records, store, cleanup, meter, log, drops, clock } = deps;
@@ -121,14 +128,34 @@ export function createEvictions(deps: EvictionDeps): Evictions {
   const sumBytes = (images: readonly PulledImage[]): number =>
     images.reduce((sum, image) => sum + fullBytes(image), 0);
 
-  /**
-   * @param isRelief no write waits for the space
-   * @returns whether the bytes are free, or soon will be
-   */
-  const dropImages = async (bytes: number, isRelief: boolean): Promise<boolean> => {
+  /** Lists the images whose pull would fit again, if necessary in place of the other images. */
+  const listReturnable = (images: readonly PulledImage[]): readonly PulledImage[] => {
+    const storage = meter.latest();
+    if (images.length === 0 || storage === undefined || storage.mode === "unknown") return images;
+    const own = images.reduce((sum, { digest }) => sum + (store.diskBytes(digest) ?? 0), 0);
+    const emptied = { ...storage, free_bytes: storage.free_bytes + pendingBytes() + own };
+    const users = new Map<string, number>();
+    const digests = new Set<string>();
+    for (const { artifact_id, digest, parts = [] } of records.list("artifact")) {
+      if (digests.has(digest) || store.find(artifact_id) === undefined) continue;
+      digests.add(digest);
+      for (const { key } of parts) users.set(key, (users.get(key) ?? 0) + 1);
+    }
+    return images.filter(({ artifacts }) => {
+      // `diskBytes` leaves out what images share, so the parts that they share do not count either.
+      const parts = (artifacts[0]?.parts ?? []).filter(({ key }) => users.get(key) === 1);
+      const bytes = parts.reduce((sum, part) => sum + part.bytes, 0);
+      return admitsBuild(emptied, meter.thresholds, bytes);
+    });
+  };
+
+  /** @returns whether the bytes are free, or soon will be */
+  const dropImages = async (bytes: number, need: Need): Promise<boolean> => {
     if (bytes <= pendingBytes()) return true;
     if (drops === undefined) return false;
-    const images = drops.list();
+    const isRelief = need === "relief";
+    // A registry still has the image, but nobody has the memory of a guest that cannot be saved.
+    const images = need === "essential write" ? drops.list() : listReturnable(drops.list());
     const { total_bytes = 0, free_bytes = 0 } = meter.latest() ?? {};
     const guestsLackSpace = isRelief && free_bytes < guestReserveBytes(total_bytes);
     // Where other data fills the disk, each run would pull its image again, and to no avail.
@@ -152,7 +179,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     return left <= 0;
   };
 
-  const run = async (bytes: number, isRelief: boolean): Promise<boolean> => {
+  const run = async (bytes: number, need: Need): Promise<boolean> => {
     const wasInTouch = deps.isInTouch();
     let left = bytes - ((await deps.reclaimCache?.(bytes)) ?? 0);
     for (const { removed, bytes: freed } of await deps.orphans.sweep({ urgent: true })) {
@@ -171,7 +198,7 @@ export function createEvictions(deps: EvictionDeps): Evictions {
       if (await evict(next)) left -= next.bytes;
     }
     if (tried.size > 0) await collectChunks();
-    const hasFreedEnough = await dropImages(left, isRelief);
+    const hasFreedEnough = await dropImages(left, need);
     // A node removes no copy while it compares records, as it does whenever a member joins.
     const wasHeldBack = !wasInTouch || !deps.isInTouch();
     await meter.measure();
@@ -191,18 +218,18 @@ export function createEvictions(deps: EvictionDeps): Evictions {
     }
   };
   /** Serves requests for space one after the other, each with the space that is left then. */
-  const reclaim = (bytes: number, isRelief = false): Promise<boolean> =>
-    lock.run("reclaim", () => run(bytes, isRelief));
+  const reclaim = (bytes: number, need: Need): Promise<boolean> =>
+    lock.run("reclaim", () => run(bytes, need));
 
   return {
     due: () =>
       excess() === 0
         ? []
         : chooseEvictions(candidates(), excess()).map(({ sinceMs: _since, ...one }) => one),
-    reclaim,
-    expectedBytes: () => sumBytes(drops?.list() ?? []) + pendingBytes(),
+    reclaim: (bytes, isEssential) => reclaim(bytes, isEssential ? "essential write" : "write"),
+    expectedBytes: () => sumBytes(listReturnable(drops?.list() ?? [])) + pendingBytes(),
     async relieve() {
-      if (excess() > 0 && !lock.isBusy("reclaim")) await reclaim(excess(), true);
+      if (excess() > 0 && !lock.isBusy("reclaim")) await reclaim(excess(), "relief");
     },
   };
 }

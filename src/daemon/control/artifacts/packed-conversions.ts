@@ -24,7 +24,11 @@ export interface PackedConversionDeps extends GatherDeps, NodeDeps<"log"> {
   readonly packed: PackedArtifacts;
   readonly states: LayerStateStore;
   readonly builder: PackedRootfsBuilder;
-  readonly reserveSpace: (image: Pick<ResolvedImage, "layers">) => Promise<Reservation>;
+  /** @param knownBytes what an earlier conversion of these layers has written */
+  readonly reserveSpace: (
+    image: Pick<ResolvedImage, "layers">,
+    knownBytes?: number,
+  ) => Promise<Reservation>;
 }
 
 interface Attempt {
@@ -89,7 +93,10 @@ export class PackedConversions {
     const { image, claimed, describe } = conversion;
     const { keys } = running;
     running.done = states.length;
-    const reservation = await reserveSpace({ layers: image.layers.slice(states.length) });
+    const reservation = await reserveSpace(
+      { layers: image.layers.slice(states.length) },
+      claimed.parts?.slice(states.length).reduce((sum, { bytes }) => sum + bytes, 0),
+    );
     const onProgress = trackWrites(reservation, conversion);
     const failed = new AbortController();
     // Packs are flushed while the build goes on, and each state is saved after its chunks.

@@ -64,12 +64,13 @@ export interface Space {
   measureForWrite(bytes: number): Promise<NodeStorage>;
   /**
    * Subscribes to shortages. A write waits until `reclaim` has freed what it can.
-   * @param reclaim returns false if too little can be removed, so that no retry would help
+   * @param reclaim returns false if too little can be removed, so that no retry would help. An
+   *   essential write keeps a sandbox or a volume usable.
    * @param expected returns the most bytes that `reclaim` may free later, but cannot free yet
    * @returns the function that unsubscribes
    */
   onShort(
-    reclaim: (bytes: number) => Promise<boolean>,
+    reclaim: (bytes: number, isEssential: boolean) => Promise<boolean>,
     expected?: () => number | Promise<number>,
   ): () => void;
   /** Tries to free the space for a build of that size, and reserves nothing. */
@@ -140,6 +141,15 @@ function reservedBytes({ total_bytes }: NodeStorage, what?: BigWrite): number {
   return Math.min(RESERVE.maxBytes, Math.floor(total_bytes * RESERVE.share));
 }
 
+/** Reports whether a build of that size would be admitted to a disk with that much free space. */
+export const admitsBuild = (
+  storage: NodeStorage,
+  { deleteOnly }: DiskMeter["thresholds"],
+  bytes: number,
+): boolean =>
+  storage.free_bytes - reservedBytes(storage) >= bytes &&
+  100 * (1 - storage.free_bytes / storage.total_bytes) < deleteOnly;
+
 const isAboveThreshold = (storage: NodeStorage, what?: BigWrite): boolean =>
   storage.mode === "delete_only" && (!isEssential(what) || storage.write_error !== undefined);
 
@@ -183,7 +193,8 @@ export function createSpace({ nodeId, meter, log, clock, onRefused }: SpaceDeps)
       if (short <= 0 || subscribers.size === 0) return before;
       log.debug("freeing disk space for a big write", { needed_bytes: bytes, short_bytes: short });
       let canRetry = false;
-      for (const [reclaim] of subscribers) if (await reclaim(short)) canRetry = true;
+      for (const [reclaim] of subscribers)
+        if (await reclaim(short, isEssential(what))) canRetry = true;
       const after = await meter.measure();
       const isShort = missingBytes(bytes, after, what) > 0;
       untilMs ??= clock.monotonic() + maxMs;
