@@ -56,13 +56,13 @@ async function ensure(call: Call, at: number, request: Row): Promise<unknown> {
 
 const list = async (path: string) => (await admin(0, "GET", path)).body["items"] as Row[];
 
-test("requests at both nodes at once share one job and one template, which expires", async () => {
+test("requests at both nodes at once share one job and one template, which a local image keeps", async () => {
   const image = await makeImage("shared", "one");
   const ids = await Promise.all([0, 1, 0, 1, 0, 1].map((at) => ensure(admin, at, { image })));
   expect(new Set(ids).size).toBe(1);
   expect(await ensure(admin, 1, { image })).toBe(ids[0]);
   expect(await list("/v1/jobs")).toHaveLength(1);
-  expect(await list("/v1/templates")).toMatchObject([{ expire_after_s: 7 * 86_400 }]);
+  expect((await list("/v1/templates")).map((row) => row["expire_after_s"])).toEqual([undefined]);
 });
 
 test("a changed image gets a new template, unless pull says otherwise", async () => {

@@ -140,7 +140,7 @@ describe("an image", () => {
     const run = await cli(`run -d --name job -v runs:/data ${small} ${image} sh -c`, script);
     expect(run).toMatchObject({ code: 0, stderr: "" });
     const templates = await daemon.items("/v1/templates?label=templatecenter.run");
-    expect(templates).toMatchObject([{ expire_after_s: 604_800 }]);
+    expect(templates.map((template) => template["expire_after_s"])).toEqual([undefined]);
     const hasStarted = (times: number) => async () =>
       (await stdout("logs job")).match(/^up$/gm)?.length === times;
     await waitFor("the command", hasStarted(1));

@@ -230,7 +230,7 @@ export interface Routes {
     };
     response: undefined;
   };
-  /** Find the template that runs an image's commands. With the role `write`, a missing template is created; it expires when unused */
+  /** Find the template that runs an image's commands. With the role `write`, a missing template is created; it expires when unused, if a registry can deliver it again */
   "POST /v1/images/template": {
     request: {
       body: ImageTemplateRequest;
@@ -5127,6 +5127,8 @@ export type Job = {
     };
     /** hash of the build that made the image */
     build_key?: string;
+    /** the daemon has made the image from a booted template, and can make it again */
+    derived?: boolean;
     [field: string]: unknown;
   };
   name_requested_at?: string;
@@ -9150,6 +9152,8 @@ export type Template = {
     };
     /** hash of the build that made the image */
     build_key?: string;
+    /** the daemon has made the image from a booted template, and can make it again */
+    derived?: boolean;
     [field: string]: unknown;
   };
   protected: boolean;

@@ -156,6 +156,7 @@ export function createControl(
   });
   const retention = createRetention({
     ...forModule(state, "retention"),
+    origins: work.origins,
     deletions,
     whyOutOfTouch: outOfTouch,
     clockWarning: () => clockWarning(state),

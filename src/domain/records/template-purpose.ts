@@ -44,6 +44,10 @@ export const templatePurposeSchema = z.object({
         .describe("`digest` was recorded by the conversion, and so matches the converted files"),
       identity: imageIdentitySchema.optional(),
       build_key: shortTextSchema.optional().describe("hash of the build that made the image"),
+      derived: z
+        .boolean()
+        .optional()
+        .describe("the daemon has made the image from a booted template, and can make it again"),
     })
     .optional()
     .describe("the image's origin; present if `purpose` is image"),
@@ -79,6 +83,10 @@ export function readPurpose(template: WithPurpose): TemplatePurpose {
 
 export const isImage = (template: WithPurpose): boolean =>
   readPurpose(template).purpose === "image";
+
+/** Reports whether the daemon has built the template for itself, and builds it again when needed. */
+export const isDerived = ({ purpose, image }: TemplatePurpose): boolean =>
+  purpose === "empty" || image?.derived === true;
 
 export const toPurposeLabels = ({ purpose, image }: TemplatePurpose): Record<string, string> => ({
   ...(image?.key !== undefined && { [LABELS.key]: image.key }),

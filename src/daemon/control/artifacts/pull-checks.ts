@@ -1,9 +1,11 @@
 /** Asks registries whether they still deliver images, and remembers their responses for a while. */
-import { errorText, type ArtifactRecord } from "../../../domain/index.ts";
+import { RecentValues, errorText, isAppError, type ArtifactRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { ImageOrigins } from "./image-origins.ts";
+import { toRegistry } from "./repairs.ts";
 
 const CHECK_MS = 30_000;
+const MAX_RESULTS = 100_000;
 const KEPT_MS = { success: 300_000, failure: 60_000 };
 
 export interface PullCheckDeps extends NodeDeps<"clock"> {
@@ -12,26 +14,35 @@ export interface PullCheckDeps extends NodeDeps<"clock"> {
 
 export class PullChecks {
   readonly #deps: PullCheckDeps;
-  /** By artifact id. `until` is a monotonic time. */
-  readonly #results = new Map<string, { failure: string | undefined; until: number }>();
+  readonly #failureMs: number;
+  /** By artifact id, or by a registry that is down. `until` is a monotonic time. */
+  readonly #results = new RecentValues<{ failure: string | undefined; until: number }>(MAX_RESULTS);
 
-  constructor(deps: PullCheckDeps) {
+  /** @param failureMs how long a failure is remembered */
+  constructor(deps: PullCheckDeps, failureMs = KEPT_MS.failure) {
     this.#deps = deps;
+    this.#failureMs = failureMs;
   }
 
   /** Returns why a pull with this node's saved logins would fail, if it would. */
   async findFailure(artifact: ArtifactRecord, signal: AbortSignal): Promise<string | undefined> {
     const { clock, origins } = this.#deps;
-    for (const [id, { until }] of this.#results)
-      if (until <= clock.monotonic()) this.#results.delete(id);
-    const known = this.#results.get(artifact.artifact_id);
+    let key = artifact.artifact_id;
+    const known = [key, toRegistry(artifact)]
+      .map((name) => this.#results.get(name))
+      .find((result) => result && result.until > clock.monotonic());
     if (known !== undefined) return known.failure;
-    const failure = await origins
-      .check(artifact, { ms: CHECK_MS, signal })
-      .then(() => undefined, errorText);
+    let failure: string | undefined;
+    try {
+      await origins.check(artifact, { ms: CHECK_MS, signal });
+    } catch (error) {
+      failure = errorText(error);
+      // Otherwise each of its images would wait for the time limit.
+      if (isAppError(error, "registry_unavailable")) key = toRegistry(artifact);
+    }
     signal.throwIfAborted();
-    const until = clock.monotonic() + (failure === undefined ? KEPT_MS.success : KEPT_MS.failure);
-    this.#results.set(artifact.artifact_id, { failure, until });
+    const until = clock.monotonic() + (failure === undefined ? KEPT_MS.success : this.#failureMs);
+    this.#results.set(key, { failure, until });
     return failure;
   }
 }

@@ -200,7 +200,7 @@ export async function submitBuild(
   requested: BuildTemplateRequest,
   context: CallContext,
   reserved?: string,
-  purpose: "image" | "empty" = "image",
+  use: "image" | "derived image" | "empty" = "image",
 ): Promise<string> {
   const isByDefault = deps.onDemandBuilds && requested.as_image !== true;
   assertBuild({ ...(isByDefault && { on_demand: true }), ...requested });
@@ -222,10 +222,12 @@ export async function submitBuild(
   const { on_demand = !asImage && deps.onDemandBuilds } = request;
   const wanted = toImageRequest({ ...request, on_demand }, describeSource(build));
   const platform = checkPlatform(deps.nodes.all(), request);
+  const purpose = use === "empty" ? use : "image";
+  const derived = use === "derived image" && { derived: true };
   const build_key =
     asImage && purpose === "image" ? toBuildKey(build, platform.platform) : undefined;
   const madeFor = asImage
-    ? { purpose, ...(build_key !== undefined && { image: { build_key } }) }
+    ? { purpose, ...(build_key !== undefined && { image: { build_key, ...derived } }) }
     : {};
   const image = normalizeFromImage(
     asImage ? toBuiltImage(wanted, deps.nodes.all(), madeFor) : wanted,

@@ -49,6 +49,7 @@ export async function ensureIdleImage(
   if (ready !== undefined) return { template_id: ready.template_id, ...described };
   assertMayConvert(context, `${template_id} must be converted to an image first`);
   const active = [...records.list("job")].find((job) => hasKey(job) && isActiveJob(job));
-  const job_id = active?.job_id ?? (await submitBuild(deps, build, context));
+  const job_id =
+    active?.job_id ?? (await submitBuild(deps, build, context, undefined, "derived image"));
   return { template_id: records.get("job", job_id)?.template_id ?? "", job_id, ...described };
 }

@@ -14,7 +14,9 @@ import {
   getPreferredArchitecture,
   isActiveJob,
   isAppError,
+  isDerived,
   isImage,
+  isRegistryImage,
   listDecidingNodes,
   maySeeTemplate,
   nodeCapabilities,
@@ -122,11 +124,17 @@ export function assertMayConvert({ actor, caller }: CallContext, why: string): v
   throw new AppError("forbidden", text, { meta: { role_needed: "write", hint } });
 }
 
-/** Without a driver for disks on demand, every node gets the whole image. */
-function toStorageOptions(nodes: ReturnType<Nodes["all"]>) {
+/**
+ * Without a driver for disks on demand, every node gets the whole image.
+ * @param canReturn a pull or the daemon brings the image back after its expiry
+ */
+function toStorageOptions(nodes: ReturnType<Nodes["all"]>, canReturn: boolean) {
   const running = nodes.map(nodeCapabilities).filter(({ runsGuests }) => runsGuests);
   const isOnDemand = running.length > 0 && running.every(({ onDemand }) => onDemand);
-  return { expire_after_s: EXPIRE_AFTER_S, ...(isOnDemand ? { on_demand: true } : {}) };
+  return {
+    ...(canReturn && { expire_after_s: EXPIRE_AFTER_S }),
+    ...(isOnDemand && { on_demand: true }),
+  };
 }
 
 /** Makes the template of a build like that of a converted image. */
@@ -138,7 +146,7 @@ export const toBuiltImage = (
   ...request,
   labels: { ...request.labels, ...toPurposeLabels(madeFor) },
   container_overrides: { ...request.container_overrides, command: [], args: [] },
-  ...toStorageOptions(nodes),
+  ...toStorageOptions(nodes, isDerived(madeFor)),
 });
 
 /** @throws AppError as `TemplateService.ensureForImage` */
@@ -261,7 +269,7 @@ export async function ensureImageTemplate(
       labels: toPurposeLabels(madeFor),
       ...login,
       ...withDefaultSize(settings, defaultSize),
-      ...toStorageOptions(nodes),
+      ...toStorageOptions(nodes, isRegistryImage(reference)),
     },
     { ...context, joins: true },
     { ...madeFor, pull_rules, name_requested_at: choosePullTime(deps, pulled) },

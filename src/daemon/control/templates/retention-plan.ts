@@ -9,6 +9,8 @@ import {
   type TemplateRecord,
   groupBy,
   isActiveJob,
+  isDerived,
+  isImage,
   isRetentionOff,
   limitOfLine,
   lineKey,
@@ -16,7 +18,9 @@ import {
   planRetention,
   slicesInTurns,
   suspendedUntilMs,
+  withoutFields,
 } from "../../../domain/index.ts";
+import { whyIrreplaceable, type IrreplaceableDeps } from "../artifacts/irreplaceable-files.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 
@@ -29,7 +33,14 @@ export function planOne(
   { template_id: id }: TemplateRecord,
 ): RetentionItem | undefined {
   const template = deps.records.get("template", id);
-  if (template === undefined) return undefined;
+  return template && judge(deps, policy, template);
+}
+
+function judge(
+  deps: PlanDeps,
+  policy: RetentionPolicy,
+  template: TemplateRecord,
+): RetentionItem | undefined {
   const key = lineKey(template);
   const all = policy.keep_last > 0 ? [...deps.records.list("template")] : [];
   const line = all.filter((one) => one.variant_of === undefined && lineKey(one) === key);
@@ -37,8 +48,30 @@ export function planOne(
   return planRetention(policy, retentionInput(deps, [template]), limits)[0];
 }
 
+/**
+ * Nobody has asked for the expiry of an image, so it applies only to an image that can return. The
+ * cluster's policy still applies to the others.
+ */
+async function keepIrreplaceable(
+  deps: PlanDeps & IrreplaceableDeps,
+  policy: RetentionPolicy,
+  item: RetentionItem,
+): Promise<RetentionItem> {
+  const template = deps.records.get("template", item.template_id);
+  if (item.kept_by !== "" || template?.expire_after_s === undefined) return item;
+  if (!isImage(template) || isDerived(template)) return item;
+  const why = await whyIrreplaceable(deps, template);
+  if (why === undefined) return item;
+  return (
+    judge(deps, policy, withoutFields(template, "expire_after_s")) ?? { ...item, kept_by: why }
+  );
+}
+
 /** Judges all templates over several turns. Oldest first. */
-export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<RetentionItem[]> {
+export async function planAll(
+  deps: PlanDeps & IrreplaceableDeps,
+  policy: RetentionPolicy,
+): Promise<RetentionItem[]> {
   const { records, clock } = deps;
   const isOff = isRetentionOff(policy);
   const templates = [...records.list("template")].filter(
@@ -51,7 +84,8 @@ export async function planAll(deps: PlanDeps, policy: RetentionPolicy): Promise<
   }
   const planned: RetentionItem[] = [];
   for await (const some of slicesInTurns(clock, templates, SCANNED_PER_TURN)) {
-    planned.push(...planRetention(policy, retentionInput(deps, some), limits));
+    for (const item of planRetention(policy, retentionInput(deps, some), limits))
+      planned.push(await keepIrreplaceable(deps, policy, item));
   }
   return planned.sort((a, b) => (a.created_at < b.created_at ? -1 : 1));
 }

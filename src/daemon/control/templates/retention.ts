@@ -19,15 +19,18 @@ import {
   type RetentionReport,
   type TemplateRecord,
 } from "../../../domain/index.ts";
+import { PullChecks, type PullCheckDeps } from "../artifacts/pull-checks.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Deletions } from "./deletions.ts";
 import { RetentionGrace, isAnnounced } from "./retention-grace.ts";
 import { planAll, planOne } from "./retention-plan.ts";
 import type { Nodes } from "../records/nodes.ts";
 
-export interface RetentionDeps extends NodeDeps<
-  "clock" | "log" | "catalog" | "records" | "projectSuspensions"
-> {
+/** An image that its registry has lost is due in every round, but the registry is asked less often. */
+const RECHECK_MS = 3_600_000;
+
+export interface RetentionDeps
+  extends PullCheckDeps, NodeDeps<"clock" | "log" | "catalog" | "records" | "projectSuspensions"> {
   readonly nodes: Pick<Nodes, "all" | "self" | "isMember">;
   readonly deletions: Pick<Deletions, "remove">;
   /** Reason why this node may lack references; blank if it is up to date. */
@@ -53,6 +56,7 @@ export interface Retention {
 export function createRetention(deps: RetentionDeps): Retention {
   const { records, nodes, deletions, whyOutOfTouch, clockWarning, clock, log } = deps;
   const grace = new RetentionGrace(deps);
+  const planDeps = { ...deps, pullChecks: new PullChecks(deps, RECHECK_MS) };
   /** True after the wall clock was wrong. Announcements made by it are withdrawn first. */
   let isClockDoubted = false;
   const noticeBasis = (
@@ -106,7 +110,11 @@ export function createRetention(deps: RetentionDeps): Retention {
       grace_ms: graceInForce(nodes.all()),
     };
     const items: RetentionItem[] = [];
-    for await (const some of slicesInTurns(clock, await planAll(deps, policy), SCANNED_PER_TURN)) {
+    for await (const some of slicesInTurns(
+      clock,
+      await planAll(planDeps, policy),
+      SCANNED_PER_TURN,
+    )) {
       for (const item of some) {
         const goes = !dryRun && report.in_touch && item.kept_by === "";
         items.push(goes ? await remove(item, policy, actor) : withNotice(item, policy));
@@ -137,7 +145,7 @@ export function createRetention(deps: RetentionDeps): Retention {
         return;
       }
       const policy = policyInForce(nodes.all());
-      const items = await planAll(deps, policy);
+      const items = await planAll(planDeps, policy);
       const graceMs = graceInForce(nodes.all());
       const due = items
         .filter((item) => item.kept_by === "")

@@ -85,7 +85,7 @@ const template = route(
     ownership: "none",
     summary:
       "Find the template that runs an image's commands. With the role `write`, a missing " +
-      "template is created; it expires when unused",
+      "template is created; it expires when unused, if a registry can deliver it again",
     tag: "templates",
     headers,
     body: named("ImageTemplateRequest", imageTemplateRequestSchema),

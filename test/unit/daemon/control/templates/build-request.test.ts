@@ -70,6 +70,17 @@ test.each([
 });
 
 test.each([
+  ["image", undefined],
+  ["derived image", 604_800],
+  ["empty", 604_800],
+] as const)("a build for the use %s gets the expiry %s", async (use, expiry) => {
+  const records = memoryRecords(await openMemoryCatalog());
+  const asImage = { stages: [{ image: "scratch", steps: [] }], as_image: true };
+  const id = await submitBuild(createDeps(records), asImage, context, undefined, use);
+  expect(records.get("job", id)?.request?.expire_after_s).toBe(expiry);
+});
+
+test.each([
   [{ copies: 3 }, "copies needs on_demand"],
   [{ as_image: true, on_demand: false }, "on_demand excludes as_image"],
 ])("the options %j are refused", async (options, text) => {

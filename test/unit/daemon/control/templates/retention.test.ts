@@ -3,6 +3,7 @@
  * meanwhile.
  */
 import { beforeEach, describe, expect, it } from "vitest";
+import { PullChecks } from "../../../../../src/daemon/control/artifacts/pull-checks.ts";
 import { renewSnapshot } from "../../../../../src/daemon/control/snapshots/snapshot-expiry.ts";
 import type { RemoveOptions } from "../../../../../src/daemon/control/templates/deletions.ts";
 import { planAll } from "../../../../../src/daemon/control/templates/retention-plan.ts";
@@ -14,12 +15,15 @@ import {
 import {
   AppError,
   portableTemplate,
+  type ArtifactRecord,
   type NodeFact,
   type TagRecord,
+  type TemplateRecord,
   timestampNow,
   type SuspensionState,
 } from "../../../../../src/domain/index.ts";
 import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
+import { anArtifact } from "../../../../support/fake-http-service.ts";
 import { memoryRecords } from "../../../../support/records.ts";
 import {
   manualClock,
@@ -35,6 +39,7 @@ let records: Records;
 let nodes: NodeFact[];
 let outOfTouch: string;
 let clockWarning: string;
+let registryFailure: AppError | undefined;
 let clock: ReturnType<typeof testClock>;
 /** Called when a deletion was requested but has claimed nothing yet. */
 let between: (id: string) => Promise<void> | void;
@@ -63,6 +68,7 @@ const testClock = () => {
 beforeEach(async () => {
   outOfTouch = "";
   clockWarning = "";
+  registryFailure = undefined;
   clock = testClock();
   between = () => undefined;
   nodes = [node("a", configured)];
@@ -98,6 +104,7 @@ const deps = (self: string): RetentionDeps => ({
       return { template_id };
     },
   },
+  origins: { check: () => (registryFailure ? Promise.reject(registryFailure) : Promise.resolve()) },
   whyOutOfTouch: () => outOfTouch,
   clockWarning: () => clockWarning,
   clock,
@@ -343,8 +350,11 @@ it("a plan that takes several turns keeps the newest template of each line", asy
     const value = { ...templateValue(id), display_name: `line-${at % 400}`, created_at };
     await records.update("template", id, () => value);
   }
-  const deps = { catalog, records, nodes: { isMember: () => true } };
-  const plan = await planAll({ ...deps, clock: { ...realClock, now: clock.now } }, configured);
+  const pullChecks = new PullChecks(deps("a"));
+  const plan = await planAll(
+    { ...deps("a"), pullChecks, clock: { ...realClock, now: clock.now } },
+    configured,
+  );
   expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, 800)]);
 });
 
@@ -355,9 +365,62 @@ it("a line that is longer than a turn keeps its newest template only", async () 
     const value = { ...templateValue(id), display_name: "nightly", created_at };
     await records.update("template", id, () => value);
   }
-  const deps = { catalog, records, nodes: { isMember: () => true } };
-  const plan = await planAll({ ...deps, clock: { ...realClock, now: clock.now } }, configured);
+  const pullChecks = new PullChecks(deps("a"));
+  const plan = await planAll(
+    { ...deps("a"), pullChecks, clock: { ...realClock, now: clock.now } },
+    configured,
+  );
   expect(plan.map((item) => item.template_id)).toEqual(["tpl-1", "tpl-2", ...ids.slice(0, -1)]);
+});
+
+describe("an unused image", () => {
+  const BUILT = { build_key: "steps:1" };
+  async function addImage(artifact: Partial<ArtifactRecord>, more: Partial<TemplateRecord> = {}) {
+    nodes = [node("a")];
+    const { artifact_id, digest } = anArtifact();
+    const pulled = { ...anArtifact(), download_token: "", build_key: "0".repeat(64) };
+    await records.update("artifact", artifact_id, () => ({ ...pulled, ...artifact }));
+    const value = { artifact_id, digest, size_bytes: 1, complete: true };
+    if (more.image_dropped !== true)
+      await catalog.merge([{ owner: "a", kind: "holding", id: artifact_id, version: 1, value }]);
+    const image = { artifact_id, purpose: "image", expire_after_s: 3_600, ...more };
+    await records.update("template", "tpl-1", (template) => template && { ...template, ...image });
+  }
+  const apply = async (policy = {}) =>
+    (await retention().apply({ dryRun: false, actor: "test", policy })).items[0];
+
+  it.each<[string, Partial<ArtifactRecord>, Partial<TemplateRecord>]>([
+    ["from a file", { source_image_ref: "docker-archive:/app.tar" }, {}],
+    ["from a build", BUILT, {}],
+    ["from a build, although it has failed to boot", BUILT, { status: "FAILED" }],
+  ])("%s does not expire", async (_what, artifact, more) => {
+    await addImage(artifact, more);
+    await rounds(retention(), 2 * HOUR_MS);
+    expect(await apply()).toMatchObject({ deleted: false, kept_by: "it exists nowhere else" });
+  });
+
+  it("expires only while its registry delivers it", async () => {
+    await addImage({});
+    registryFailure = new AppError("image_not_found", "it is withdrawn");
+    expect(await apply()).toMatchObject({ kept_by: "it cannot be pulled again: it is withdrawn" });
+    registryFailure = undefined;
+    expect(await apply()).toMatchObject({ deleted: true });
+  });
+
+  it.each<[string, Partial<ArtifactRecord>, Partial<TemplateRecord>]>([
+    ["that no node holds since it was dropped", {}, { image_dropped: true }],
+    ["that the daemon has made from a template", BUILT, { image: { derived: true } }],
+  ])("%s expires without its registry", async (_what, artifact, more) => {
+    await addImage(artifact, more);
+    registryFailure = new AppError("registry_unavailable");
+    expect(await apply()).toMatchObject({ deleted: true });
+  });
+
+  it("that exists nowhere else is deleted by an operator's policy, and no earlier", async () => {
+    await addImage(BUILT);
+    expect(await apply({ unused_ttl_ms: 60 * 24 * HOUR_MS })).toMatchObject({ deleted: false });
+    expect(await apply({ unused_ttl_ms: HOUR_MS })).toMatchObject({ deleted: true });
+  });
 });
 
 describe("a template with an expiry of its own", () => {
