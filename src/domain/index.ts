@@ -157,6 +157,7 @@ export * from "./maintenance/gc.ts";
 export * from "./loss/find-losses.ts";
 export * from "./loss/loss.ts";
 export * from "./loss/refusals.ts";
+export type { VolumeLoss } from "./loss/volume-losses.ts";
 export * from "./maintenance/loss-reports.ts";
 export * from "./maintenance/pruning.ts";
 export * from "./maintenance/resnapshot.ts";

@@ -98,7 +98,7 @@ export class Users implements Load {
     const { templates, sandboxes, wrong } = this.#ledger;
     for (const id of sandboxes.living()) await this.#end(id);
     for (const id of templates.living()) {
-      const { outcome, body } = await this.#remove(this.#anyHost(), id);
+      const { outcome, body } = await this.#remove(this.#anyHost(), id, "?force=true");
       if (outcome === "done" || body["status"] === 404) continue;
       wrong.push(`stuck: ${id} cannot be deleted: ${JSON.stringify(body)}`);
     }
@@ -314,12 +314,14 @@ export class Users implements Load {
     return this.#withOne(kinds.flat(), (id) => this.#remove(host, id));
   }
 
-  async #remove(host: Host, id: string): Promise<Reply> {
+  /** @param query for a template */
+  async #remove(host: Host, id: string, query = ""): Promise<Reply> {
     const { templates, doomed } = this.#ledger;
     const wasDoomed = doomed.has(id);
     doomed.add(id);
     const kind = isSnapshot(id) ? "snapshot" : "template";
-    const reply = await this.#request(`delete ${kind}`, host, `DELETE /v1/${kind}s/${id}`);
+    const path = `/v1/${kind}s/${id}${kind === "template" ? query : ""}`;
+    const reply = await this.#request(`delete ${kind}`, host, `DELETE ${path}`);
     if (reply.outcome === "refused" && !wasDoomed) doomed.delete(id);
     templates.note(id, ABSENT, reply.outcome);
     return reply;

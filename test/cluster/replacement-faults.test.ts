@@ -25,6 +25,13 @@ async function loseDisk(node: TestDaemon): Promise<void> {
   await launch(node);
 }
 
+/** The removal needs the other voters to have noticed the loss. */
+const removeLost = (member: TestDaemon, name: string) =>
+  waitFor("the removal", async () => {
+    const { status } = await member.request("DELETE", `/v1/nodes/${name}?accept_data_loss=true`);
+    return status < 300;
+  });
+
 it("leaves the name with a live host, which keeps its data once it has lost it, and gets it back", async () => {
   const { flags, nodes } = await form(3);
   const [a, b, c] = nodes;
@@ -35,7 +42,14 @@ it("leaves the name with a live host, which keeps its data once it has lost it, 
   await waitsFor(second, "that member is up");
   await whole([a, b, c]);
 
+  // A reboot does not cost the member its name, because it has data without another copy.
   await c.stop();
+  await waitsFor(second, `snapshot ${snapshot}`);
+  await launch(c);
+  await whole([a, b, c]);
+
+  await c.stop();
+  await removeLost(a, "node-2");
   await whole([a, b, second]);
   const { peer_id } = await second.get("/v1/cluster");
   await launch(c);
@@ -79,6 +93,7 @@ it("lets a member that was away forget what the former member had", async () => 
   await whole(nodes);
   await away.stop();
   await loseDisk(lost);
+  await removeLost(a, "node-4");
   await until([a, lost], "the new member", ({ losses, clustered }) => clustered && !!losses);
   await launch(away);
   await whole(nodes);

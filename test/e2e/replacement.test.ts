@@ -4,7 +4,7 @@ import { afterAll, expect, it } from "vitest";
 import { waitFor, type Row, type TestDaemon } from "../support/daemon.ts";
 import { skipTrial } from "../support/guest-daemon.ts";
 import { change, until, whole } from "../support/recovery.ts";
-import { launch, openSecretSite } from "../support/secret-site.ts";
+import { launch, openSecretSite, waitsFor } from "../support/secret-site.ts";
 import { cli, startWebCluster } from "../support/web-cluster.ts";
 
 const site = await openSecretSite(0);
@@ -48,6 +48,8 @@ it("continues durable sandboxes and volumes from their copies, and reports the r
   await rm(a.dataDir, { recursive: true });
   await skipTrial(a.dataDir);
   await launch(a, secret);
+  await waitsFor(a, "volume single, sandbox plain, changes of sandbox worker");
+  await cli(b, "cluster remove a --accept-data-loss");
   await until(nodes, "the report", ({ losses }) => losses !== undefined);
   await whole(nodes);
   expect((await a.get("/v1/cluster"))["losses"]).toMatchObject([

@@ -46,8 +46,9 @@ it("drains stopped sandboxes with their volume, which then follows each start", 
 
   await cli(a, "sandbox delete one");
   expect(await cli(c, "volume info data")).toMatch(/^needed_by: +two \(STOPPED on a\)$/m);
-  expect(await remove("data?if_unused=true")).toMatchObject(IN_USE);
-  await cli(a, "volume delete data");
+  for (const query of ["", "?if_unused=true"])
+    expect(await remove(`data${query}`)).toMatchObject(IN_USE);
+  await cli(a, "volume delete --force data");
   await cli(a, "sandbox delete two");
 });
 

@@ -71,6 +71,22 @@ describe("a volume", () => {
     expect(gone).toMatchObject({ status: 404, body: { code: "volume_not_found" } });
   });
 
+  it("of a stopped sandbox is deleted only by force, in every API", async () => {
+    await cli("volume", "create", "rows", "--size", "32MiB", "--node", "a");
+    await run("db", "rows:/data");
+    await cli("stop", "db");
+    for (const api of ["v1", "e2b", "cubeapi"])
+      expect((await b.request("DELETE", `/${api}/volumes/rows`)).status).toBe(409);
+    const refused = await tryCli(b, "volume", "rm", "rows");
+    expect([refused.code, refused.stderr]).toEqual([
+      4,
+      expect.stringMatching(/sandbox db.*--force/s),
+    ]);
+    await cli("volume", "rm", "--force", "rows");
+    expect(await a.names("volumes")).toEqual([]);
+    await cli("sandbox", "delete", "db");
+  });
+
   it("is not created on a drained node, which names those that it has", async () => {
     await a.request("POST", "/v1/volumes", { name: "kept", node: "b" });
     await a.request("POST", "/v1/nodes/b/drain", {});

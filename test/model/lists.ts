@@ -180,8 +180,10 @@ const compareVolumes = (lists: Lists, model: Model): string[] =>
 /** A project also sees where the tags of shared templates point, unless it has that name itself. */
 const listVisibleTags = (caller: string, model: Model): Tag[] =>
   Object.values(model.tags).flatMap((tag) => {
+    const isLive = (some: Tag | undefined) => findSourceById(model, some?.history.at(-1));
+    if (!isLive(tag)) return [];
     if (isVisible(caller, tag)) return tag.project === caller ? { ...tag, id: tag.name } : tag;
-    const isHidden = tag.project === OPERATOR && qualify(caller, tag.name) in model.tags;
+    const isHidden = tag.project === OPERATOR && isLive(model.tags[qualify(caller, tag.name)]);
     const history = tag.history.slice(-1);
     return findSourceById(model, history[0])?.isShared && !isHidden ? { ...tag, history } : [];
   });

@@ -113,7 +113,6 @@ describe("the configuration of the latest release", () => {
     const needed = {
       ...(value === "exec" && { [environmentName("exec_driver")]: "/usr/lib/driver" }),
       ...(key === "bucket_url" && { [environmentName("bucket_key_file")]: "/etc/bucket.key" }),
-      ...(key === "accept_sandbox_loss" && { [environmentName("remove_absent_after")]: "24h" }),
       ...(["peers", "bootstrap_expect"].includes(key) && {
         [environmentName("cluster_secret_file")]: "/etc/cluster.secret",
       }),

@@ -536,6 +536,7 @@ function createServices(service: Omit<FakeService, "services">, state: State): S
         );
         return { template_id };
       },
+      listLostTags: () => [],
       resolve(request) {
         enter("resolve", request);
         const template = services.templates.get(request.template_id ?? "");

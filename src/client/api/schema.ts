@@ -83,6 +83,7 @@ export interface Routes {
         id: string;
       };
       query?: {
+        /** also cancels its running jobs, and gives up its tags */
         force?: boolean | undefined;
       };
     };
@@ -1352,7 +1353,9 @@ export interface Routes {
         name: string;
       };
       query?: {
-        /** also refuses if a stopped sandbox names the volume in `volumes` */
+        /** deletes even if a stopped sandbox names the volume in `volumes` */
+        force?: boolean | undefined;
+        /** also refuses if the volume's node is down, so that its use is unknown */
         if_unused?: boolean | undefined;
       };
     };

@@ -9,14 +9,14 @@ export function toTemplate(client: Client, id: string): Template {
   const template: Template = {
     id,
     info: () => client.call("GET /v1/templates/{id}", { params }),
-    async delete() {
+    async delete({ force } = {}) {
       await client
-        .call("DELETE /v1/templates/{id}", { params, silenceMs: 0 })
+        .call("DELETE /v1/templates/{id}", { params, query: { force }, silenceMs: 0 })
         .catch((error: unknown) => {
           // A request that was cut off is repeated, and may have succeeded.
           if (!isAppError(error, "template_not_found")) throw error;
         });
     },
   };
-  return withOptionChecks("template", template, { info: NO_OPTIONS, delete: NO_OPTIONS });
+  return withOptionChecks("template", template, { info: NO_OPTIONS, delete: [0, ["force"]] });
 }

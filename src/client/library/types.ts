@@ -215,8 +215,8 @@ export interface Snapshot {
 export interface Template {
   readonly id: string;
   info(): Promise<ResponseOf<"GET /v1/templates/{id}">>;
-  /** Fails while sandboxes use the template. */
-  delete(): Promise<void>;
+  /** Fails while sandboxes use the template, and without `force` while tags point to it. */
+  delete(options?: { readonly force?: boolean | undefined }): Promise<void>;
 }
 
 export interface BuildOptions

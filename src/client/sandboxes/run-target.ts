@@ -1,5 +1,11 @@
 /** Turns the `IMAGE|TEMPLATE` of `run` into a template, converting the image if necessary. */
-import { AppError, isAppError, isBuiltinImage, splitLocalImage } from "../../domain/core.ts";
+import {
+  AppError,
+  isAppError,
+  isBuiltinImage,
+  isUnknownTemplate,
+  splitLocalImage,
+} from "../../domain/core.ts";
 import type { ImageTemplate, PullRules } from "../../domain/index.ts";
 import type { Client } from "../api/client.ts";
 import { followJob, requireReady } from "../api/job-follow.ts";
@@ -107,7 +113,7 @@ export async function findRunTarget(
       found?.purpose === "image" && (await findImageId(client, typed)) === found.template_id;
     if (found !== undefined && !isImage) return { templateId: found.template_id };
   } catch (error) {
-    if (!isAppError(error, "template_not_found")) throw error;
+    if (!isUnknownTemplate(error)) throw error;
     hint = error.meta["hint"] ?? hint;
   }
   const snapshotId = await findSnapshotId(client, typed);

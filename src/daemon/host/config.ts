@@ -216,7 +216,7 @@ export const configSchema = z.strictObject({
   accept_sandbox_loss: boolean
     .default(false)
     .describe(
-      "remove_absent_after gives up sandboxes that are not durable, but no volume or snapshot",
+      "a dead member is removed or replaced although it has sandboxes that are not durable",
     ),
   session_term: seconds
     .pipe(z.number(TERM_RANGE).min(0.5, TERM_RANGE).max(600, TERM_RANGE))
@@ -629,11 +629,6 @@ function combinationProblems(config: z.output<typeof configSchema>): KeyProblem[
       isExec && config.exec_driver === "",
       "driver",
       "is exec, which needs {exec_driver}, the executable's path",
-    ],
-    [
-      config.accept_sandbox_loss && durationMs(config.remove_absent_after) === 0,
-      "accept_sandbox_loss",
-      "needs {remove_absent_after}",
     ],
     [config.bucket_url !== "" && !config.bucket_key_file, "bucket_url", "needs {bucket_key_file}"],
     [

@@ -270,3 +270,10 @@ export function errorText(error: unknown): string {
   }
   return parts.join(": ") || "unknown error";
 }
+
+/**
+ * Reports whether a name means no template, and may therefore mean an image. A tag whose template
+ * was deleted must not start a stranger's image of that name.
+ */
+export const isUnknownTemplate = (error: unknown): error is AppError =>
+  isAppError(error, "template_not_found") && !("tag" in error.meta);

@@ -3,13 +3,13 @@
  * whoever asks. A caller goes on only if the user has named each loss or accepted them all, or if
  * the loss has a source that confirms the image.
  */
-import { splitName } from "../access/ownership.ts";
-import type { VolumeNeed } from "../guest/volumes/volume.ts";
+import { qualifiedName, splitName } from "../access/ownership.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import { isPulledName, type TagRecord } from "../records/tag.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
 import { toTemplateLoss, type Loss } from "./loss.ts";
 import { findNodeLosses, type NodeRemoval } from "./node-losses.ts";
+import { findVolumeLosses, type VolumeRemoval } from "./volume-losses.ts";
 
 /** The deletion or expiry of a template or snapshot on all nodes. */
 interface TemplateRemoval {
@@ -18,12 +18,8 @@ interface TemplateRemoval {
   readonly artifact: ArtifactRecord | undefined;
   /** At least the tags that point to the template. */
   readonly tags: Iterable<TagRecord>;
-}
-
-/** The deletion of a volume, after which its sandboxes could not start again. */
-interface VolumeRemoval {
-  readonly of: "volume";
-  readonly needs: readonly VolumeNeed[];
+  /** The qualified tags and names of images that the user has given. */
+  readonly named?: readonly string[];
 }
 
 export function findLosses(removal: TemplateRemoval | VolumeRemoval | NodeRemoval): Loss[] {
@@ -31,27 +27,29 @@ export function findLosses(removal: TemplateRemoval | VolumeRemoval | NodeRemova
     case "template":
       return [toTemplateLoss(removal.template, removal.artifact), ...findLostTags(removal)];
     case "volume":
-      return removal.needs.map(({ sandbox_id, name }) => ({
-        kind: "sandbox",
-        id: sandbox_id,
-        name,
-      }));
+      return findVolumeLosses(removal);
     case "node":
       return findNodeLosses(removal);
   }
 }
 
 /**
- * Leaves out the template's own name, which is part of the template, and the name from a pull,
- * which the next pull brings back. An image's name is shown in place of its record's id.
+ * The name from a pull is no loss, because the next pull brings it back. The template's own name is
+ * part of the template, unless the user has meant only another tag.
  */
-function findLostTags({ template, tags }: TemplateRemoval): Loss[] {
-  const losses: Loss[] = [];
-  for (const tag of tags) {
-    if (tag.template_id !== template.template_id || isPulledName(tag)) continue;
-    const { project, name } = splitName(tag.name);
-    if (project === template.project && name === template.display_name) continue;
-    losses.push({ kind: "tag", id: name, name: tag.image, project });
-  }
-  return losses;
+function findLostTags({ template, tags, named = [] }: TemplateRemoval): Loss[] {
+  const ownName = qualifiedName(template.project, template.display_name ?? "");
+  const isNamed = ({ name, image }: TagRecord) =>
+    named.includes(name) ||
+    (image !== undefined && named.includes(qualifiedName(splitName(name).project, image)));
+  const live = [...tags].filter(
+    (tag) => tag.template_id === template.template_id && !isPulledName(tag),
+  );
+  const isNamedByTag = live.some(isNamed);
+  return live
+    .filter((tag) => !isNamed(tag) && (isNamedByTag || tag.name !== ownName))
+    .map(({ name: key, image }) => {
+      const { project, name } = splitName(key);
+      return { kind: "tag", id: name, name: image, project };
+    });
 }

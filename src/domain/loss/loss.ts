@@ -11,6 +11,7 @@ export interface Loss {
   readonly kind: TemplateRecord["kind"] | "sandbox" | "volume" | "tag";
   /** For a volume or tag, its name. */
   readonly id: string;
+  /** For a tag, the name of an image that the tag stores. */
   readonly name?: string | undefined;
   readonly project?: string | undefined;
   /** Time of the copy that is left. Only later changes are lost. */

@@ -1,5 +1,7 @@
 /** Refuses removals that would lose something, and says how to go on. */
+import { qualifiedName } from "../access/ownership.ts";
 import { AppError } from "../base/errors.ts";
+import type { TemplateRecord } from "../records/template-schema.ts";
 import { contentsNames, contentsSummary, hasContents } from "../sandbox/node-contents-text.ts";
 import type { NodeContents } from "../sandbox/node-contents.ts";
 import type { Loss } from "./loss.ts";
@@ -66,4 +68,41 @@ export function assertRemovable(all: NodeContents, copies: readonly Loss[]): voi
       `Empty it first (\`templatecenter cluster drain ${node_id} --wait\`), or ${ACCEPT}`,
     { meta: { only_copies: toOnlyCopies(copies), sandboxes, volumes } },
   );
+}
+
+/**
+ * Returns each tag as its user writes it, and only once: an image's name may have several records.
+ * @param project that of the caller, who sees only its own tags
+ */
+export function toTagNames(tags: readonly Loss[], project: string | undefined): string[] {
+  const names = tags.flatMap(({ id, name = id, project: owner }) => {
+    if (project === undefined) return qualifiedName(owner, name);
+    return owner === project ? name : [];
+  });
+  return [...new Set(names)];
+}
+
+/**
+ * @param project as for `toTagNames`
+ * @throws AppError template_in_use, snapshot_in_use unless the list is empty
+ */
+export function assertNoTagLost(
+  { kind, template_id }: Pick<TemplateRecord, "kind" | "template_id">,
+  lost: readonly Loss[],
+  project: string | undefined,
+): void {
+  if (lost.length === 0) return;
+  const tags = toTagNames(lost, project);
+  const which = tags.length === 1 ? `the tag ${tags.join()}` : `the tags ${nameSome(tags)}`;
+  const text =
+    tags.length === 0
+      ? `${kind} ${template_id} has a tag outside of the project, which only the operator can remove`
+      : `${kind} ${template_id} would take ${which} with it: move or delete ` +
+        `${tags.length === 1 ? "that tag" : "those tags"} first, or force the deletion`;
+  const hint =
+    "`templatecenter tag delete NAME` removes only a tag, `templatecenter rmi NAME` an image's name, " +
+    `and \`templatecenter tpl delete --force ${template_id}\` everything`;
+  throw new AppError(kind === "snapshot" ? "snapshot_in_use" : "template_in_use", text, {
+    meta: { template_id, tags, ...(tags.length > 0 && { hint }) },
+  });
 }

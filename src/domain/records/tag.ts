@@ -94,8 +94,8 @@ export interface TagChange {
 
 const HISTORY_KEPT = 50;
 
-const isApplied = (tag: TagRecord | undefined, { id }: TagChange): boolean =>
-  tag?.history.at(-1)?.change_id === id;
+export const isLastChange = (tag: TagRecord | undefined, changeId: string): boolean =>
+  tag?.history.at(-1)?.change_id === changeId;
 
 function assertExpected(tag: TagRecord | undefined, { name, expected }: TagChange): void {
   const current = tag?.template_id ?? null;
@@ -133,7 +133,7 @@ export function promoteTag(
   templateId: string,
   change: TagChange,
 ): TagRecord | undefined {
-  if (isApplied(tag, change)) return undefined;
+  if (isLastChange(tag, change.id)) return undefined;
   assertExpected(tag, change);
   return tag?.template_id === templateId ? undefined : moved(tag, templateId, change, false);
 }
@@ -143,7 +143,7 @@ export function promoteTag(
  * @throws AppError tag_not_found, tag_moved, tag_has_no_history
  */
 export function rollbackTag(tag: TagRecord | undefined, change: TagChange): TagRecord | undefined {
-  if (isApplied(tag, change)) return undefined;
+  if (isLastChange(tag, change.id)) return undefined;
   if (tag === undefined) throw new AppError("tag_not_found", `tag ${change.name} not found`);
   assertExpected(tag, change);
   const before = tag.history.at(-2)?.template_id;

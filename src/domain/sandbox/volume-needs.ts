@@ -1,7 +1,6 @@
-/** Which volumes a sandbox needs, and which of those needs keep a volume from being changed. */
+/** Says which volumes a sandbox needs. */
 import { qualifiedName } from "../access/ownership.ts";
 import { listVolumeNames } from "../guest/volumes/mount.ts";
-import type { VolumeNeed } from "../guest/volumes/volume.ts";
 import type { RunSandboxRequest } from "./sandbox-requests.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
@@ -32,21 +31,6 @@ export function listNeededVolumes(info: SandboxInfo): NeededVolume[] {
     name,
     shared: info.mounts !== undefined || !names.includes(name),
   }));
-}
-
-export type VolumeLoss = "rollback" | "delete" | "delete_if_unused";
-
-/** Finds a sandbox for which a volume must keep its present files. */
-export function findBlockingNeed(
-  needs: readonly VolumeNeed[],
-  loss: VolumeLoss,
-): VolumeNeed | undefined {
-  // A sandbox of a node that does not respond may have started since its last report.
-  const mayRun = ({ status, shared, unreachable }: VolumeNeed): boolean =>
-    unreachable === true ? shared : status !== "STOPPED";
-  const active = needs.find(mayRun);
-  if (active !== undefined || loss === "rollback") return active;
-  return needs.find(({ shared }) => shared || loss === "delete_if_unused");
 }
 
 export const listNeededKeys = (info: SandboxInfo): string[] =>

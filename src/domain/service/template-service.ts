@@ -163,16 +163,19 @@ export interface TemplateService {
   redo(id: string, request: RedoRequest, context: CallContext): Promise<JobInfo>;
   /**
    * Deletes a template, or the snapshot with that id under the rules for snapshots.
-   * @param options.force also cancels jobs that are still building it; never overrides running
-   * sandboxes
+   * @param options.force also cancels jobs that are still building it, and gives up its tags; never
+   * overrides sandboxes
+   * @param options.names the tags and names of images that the user gives up; by default `id`
    * @throws AppError template_not_found, template_in_use, snapshot_in_use, template_protected,
    *   template_attempt_in_progress, peer_unreachable, no_quorum
    */
   delete(
     id: string,
-    options: { force?: boolean },
+    options: { force?: boolean; names?: readonly string[] },
     context: CallContext,
   ): Promise<{ template_id: string }>;
+  /** Lists the caller's tags that prevent a deletion by the id. @throws AppError template_not_found */
+  listLostTags(id: string, context: CallContext): string[];
   /**
    * Changes the display name; a blank one removes it.
    * @throws AppError invalid_request, template_not_found, name_taken,

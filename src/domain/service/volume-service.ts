@@ -60,12 +60,13 @@ export interface VolumeService {
   recover(name: string, request: RecoverRequest, context: CallContext): Promise<VolumeInfo>;
   /**
    * Deletes a volume of this node with everything in it, and its snapshots.
-   * @param options.ifUnused refuses also if a stopped sandbox names the volume
+   * @param options.force deletes even if a stopped sandbox names the volume in `volumes`
+   * @param options.ifUnused refuses also if the volume's node is down, so that its use is unknown
    * @throws AppError volume_not_found, volume_in_use
    */
   delete(
     name: string,
     context: CallContext,
-    options?: { readonly ifUnused?: boolean | undefined },
+    options?: { readonly force?: boolean | undefined; readonly ifUnused?: boolean | undefined },
   ): Promise<void>;
 }

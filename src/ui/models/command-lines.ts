@@ -15,7 +15,8 @@ export const commandLines = {
       : line("tpl", "create-from-image", "--image", image, "--writable-layer-size", size),
   templates: (): string => line("tpl", "list"),
   template: (id: string): string => line("tpl", "info", id),
-  deleteTemplate: (id: string): string => line("tpl", "delete", id),
+  deleteTemplate: (id: string, hasTags = false): string =>
+    line("tpl", "delete", ...(hasTags ? ["--force"] : []), id),
   redo: (id: string, form: RedoForm): string =>
     line(
       "tpl",

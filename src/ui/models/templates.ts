@@ -335,11 +335,18 @@ export const timingsText = (timings: Readonly<Record<string, number>>): string =
     .join(" · ");
 
 /** Lists the effects of a deletion, and the reason if it is impossible. */
-export function deletePlan(template: TemplateInfo, sandboxes: readonly SandboxInfo[]) {
+export function deletePlan(
+  template: TemplateInfo,
+  sandboxes: readonly SandboxInfo[],
+  tags: readonly string[] = [],
+) {
   const users = sandboxes.filter((box) => box.template_id === template.template_id);
   const held = template.replicas.map((replica) => replica.node_id);
   const effects = [
     `The template ${templateName(template)} is deleted. This cannot be undone.`,
+    ...(tags.length === 0
+      ? []
+      : [`Also deleted: ${count(tags.length, "tag")} (${tags.join(", ")}).`]),
     held.length === 0
       ? "No node has a replica."
       : `${count(held.length, "node")} (${held.join(", ")}) remove the replica and its snapshot.`,

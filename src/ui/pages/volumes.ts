@@ -1,6 +1,6 @@
 /** The list of the cluster's volumes. */
 import {
-  findBlockingNeed,
+  findLosses,
   qualifiedName,
   type VolumeLoss,
   type VolumeInfo,
@@ -54,10 +54,9 @@ export function unlessUsed(
   names: Names,
   loss?: VolumeLoss,
 ): { blocked?: string } {
-  const needs = (volume.needed_by ?? []).filter((need) => loss && findBlockingNeed([need], loss));
-  const users = [
-    ...new Set([...listHolders(volume), ...needs].map(({ sandbox_id }) => sandbox_id)),
-  ];
+  const lost = loss ? findLosses({ of: "volume", loss, needs: volume.needed_by ?? [] }) : [];
+  const holders = listHolders(volume).map(({ sandbox_id }) => sandbox_id);
+  const users = [...new Set([...holders, ...lost.map(({ id }) => id)])];
   if (users.length === 0) return {};
   return {
     blocked: `In use by ${count(users.length, "sandbox", "sandboxes")}: ${shortList(users.map(names.sandbox))}.`,

@@ -1,6 +1,6 @@
 /** Forms that change something. Each has a confirmation page, a POST request, and a redirect. */
 import type { Hono } from "hono";
-import { AppError, isAppError, isActiveJob } from "../../domain/index.ts";
+import { AppError, isAppError, isActiveJob, qualifiedName } from "../../domain/index.ts";
 import type { CallContext } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import type { PageView } from "../frame/layout.ts";
@@ -184,7 +184,8 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
   app.get("/templates/:id/delete", async (c) => {
     const template = services.templates.get(c.req.param("id"));
     const page = await services.sandboxes.list({ cluster: true, template: template.template_id });
-    const plan = deletePlan(template, page.items);
+    const tags = services.templates.listLostTags(template.template_id, callContext(c));
+    const plan = deletePlan(template, page.items, tags);
     const users = shortList(plan.users.map(sandboxName));
     const guard = guardText(template);
     return showConfirmation(ui, c, "templates", {
@@ -193,7 +194,9 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
       action: `/ui/templates/${template.template_id}/delete`,
       verb: "Delete template",
       kind: "danger",
-      command: commandLines.deleteTemplate(template.template_id),
+      command: commandLines.deleteTemplate(template.template_id, tags.length > 0),
+      // A tag that is given after this page was shown still prevents the deletion.
+      fields: html`<input type="hidden" name="tags" value="${tags.join(" ")}" />`,
       back: `/ui/templates/${template.template_id}`,
       ...(guard === undefined ? {} : protectionBlock(template.template_id, guard)),
       ...(plan.users.length === 0 || guard !== undefined
@@ -202,8 +205,11 @@ function registerTemplateActions(app: Hono<UiEnv>, ui: Ui, submissions: Submissi
     });
   });
   app.post("/templates/:id/delete", (c) =>
-    act(c, submissions, async (_form, context) => {
-      await services.templates.delete(c.req.param("id"), {}, context);
+    act(c, submissions, async (form, context) => {
+      const { template_id, display_name, project } = services.templates.get(c.req.param("id"));
+      const ownName = context.caller?.project ? display_name : qualifiedName(project, display_name);
+      const names = [ownName, ...(form["tags"] ?? "").split(" ")];
+      await services.templates.delete(template_id, { names }, context);
       return withNotice("/ui/templates", "template-deleted");
     }),
   );

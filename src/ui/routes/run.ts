@@ -1,6 +1,11 @@
 /** The form that starts a sandbox with options. */
 import type { Hono } from "hono";
-import { isAppError, nameWithin, qualifiedName, runSandboxSchema } from "../../domain/index.ts";
+import {
+  isUnknownTemplate,
+  nameWithin,
+  qualifiedName,
+  runSandboxSchema,
+} from "../../domain/index.ts";
 import { runInputs, runOptions } from "../models/run-form.ts";
 import { sandboxPath } from "../models/sandboxes.ts";
 import { withNotice } from "./actions.ts";
@@ -49,8 +54,7 @@ export function registerRun(app: Hono<UiEnv>, ui: Ui): void {
       const { sandbox_id, main } = await services.sandboxes
         .run(request, context)
         .catch((error: unknown) => {
-          if (!isAppError(error, "template_not_found") || /^(tpl|snap)-/.test(request.template_id))
-            throw error;
+          if (!isUnknownTemplate(error) || /^(tpl|snap)-/.test(request.template_id)) throw error;
           return runImage(ui, request, context);
         });
       if (main?.pending === true)

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { errorText } from "../../../src/domain/index.ts";
+import { waitFor } from "../../support/daemon.ts";
 import { Dice } from "../../support/dice.ts";
 import { startDockerRegistry } from "../../support/registry.ts";
 import { BUGS, type Output } from "../campaign.ts";
@@ -120,6 +121,10 @@ class LongRun {
     this.#options.output.say(`${host.name} at ${host.address} is lost`);
     await host.disk.remove();
     const keepsName = this.#losses.length % 2 === 0;
+    // The name is free only when an operator gives up what the host had.
+    const removal = `/v1/nodes/${host.name}?accept_data_loss=true`;
+    const remove = async () => (await lasting.daemon.request("DELETE", removal)).status < 300;
+    if (keepsName) await waitFor("the removal", remove, 90_000);
     const { name, address } = await fleet.add(keepsName ? host.name : undefined);
     balancer.setHosts(fleet.hosts.map((ready) => ready.address));
     const seconds = Math.round((Date.now() - at) / 1_000);

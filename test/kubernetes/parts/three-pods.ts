@@ -159,6 +159,10 @@ async function loseFirstVolume(release: Release): Promise<void> {
   const id = await readId(1);
   assert.ok(id);
   await release.loseVolume(0);
+  // The pod had the only copy of a sandbox.
+  await waitFor("the removal", () =>
+    release.cli(1, `cluster remove ${toPod(0)} --accept-data-loss`),
+  );
   await release.waitForPods(3);
   await release.waitForMembers(3);
   assert.equal(await readId(0), id);

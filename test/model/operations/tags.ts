@@ -78,6 +78,9 @@ const deleteTag = onTag({
   routes: ["DELETE /v1/tags/{name}", "DELETE /e2b/templates/tags"],
   caller: "owner",
   isRepeatable: true,
+  // E2B's API does not know a tag whose template was deleted.
+  accepts: ({ history }, { model, route }) =>
+    !isSdkRoute(route) || findSourceById(model, history.at(-1)) !== undefined,
   plan({ name, history }, { model, route }) {
     const [base, version = "default"] = name.split(":");
     return {

@@ -1,26 +1,61 @@
 /** Operations that change a template's settings, or delete it. */
-import { isSourceInUse, removeSource, SHORT_SLEEP_S, type Source } from "../model.ts";
+import { isSourceInUse, removeSource, SHORT_SLEEP_S, type Model, type Source } from "../model.ts";
 import { isSdkRoute, onSource, sdkRoutes, toDialect, type Context } from "../operation.ts";
 
 export const isTemplate = ({ kind }: Source): boolean => kind === "template";
 
-export const deleteTemplate = onSource({
+const listOtherTags = ({ id, name }: Source, { tags }: Model): string[] =>
+  Object.values(tags).flatMap((tag) =>
+    tag.history.at(-1) === id && tag.name !== name ? tag.name : [],
+  );
+
+const refuseDeletion = (template: Source, model: Model) => [
+  template.isProtected && "template_protected",
+  isSourceInUse(model, template) && "template_in_use",
+];
+
+const deleteUnlessTagged = onSource({
   name: "delete template",
-  weight: 22,
+  weight: 16,
   routes: [
     "DELETE /v1/templates/{id}",
     "DELETE /cube/template",
     ...sdkRoutes("DELETE", "/templates/{id}"),
   ],
   isRepeatable: true,
-  accepts: isTemplate,
+  // The model does not know the name of a renamed template's build, whose versions E2B gives up too.
+  accepts: (template, { route, model }) =>
+    isTemplate(template) &&
+    !(
+      isSdkRoute(route) &&
+      listOtherTags(template, model).some(
+        (tag) => tag.includes(":") && tag !== `${template.name ?? ""}:v1`,
+      )
+    ),
   prefers: (_template, { sources }) => Object.values(sources).filter(isTemplate).length > 2,
   plan: ({ id }, { route }) => ({
     body: toDialect(route) === "cube" ? { template_id: id } : undefined,
     refusals: (template, model) => [
-      template.isProtected && "template_protected",
-      isSourceInUse(model, template) && "template_in_use",
+      ...refuseDeletion(template, model),
+      listOtherTags(template, model).some((tag) => !isSdkRoute(route) || !tag.includes(":")) &&
+        "template_in_use",
     ],
+    apply: ({ key }, model) => removeSource(model, key),
+  }),
+});
+
+export const deleteTemplate = onSource({
+  name: "delete template with its tags",
+  weight: 6,
+  routes: ["DELETE /v1/templates/{id}"],
+  isRepeatable: true,
+  // The flag also cancels a job, such as a simultaneous redo.
+  isExclusive: true,
+  accepts: isTemplate,
+  prefers: (_template, { sources }) => Object.values(sources).filter(isTemplate).length > 2,
+  plan: () => ({
+    query: { force: "true" },
+    refusals: refuseDeletion,
     apply: ({ key }, model) => removeSource(model, key),
   }),
 });
@@ -56,6 +91,7 @@ const defineSetting = (
   });
 
 export const TEMPLATE_OPERATIONS = [
+  deleteUnlessTagged,
   deleteTemplate,
   toggleProtection,
   defineSetting("label", ["PUT /v1/templates/{id}/labels"], ({ newKey: label }) => [

@@ -128,6 +128,17 @@ export const deleteVolume = onVolume({
   routes: ["DELETE /v1/volumes/{name}", ...sdkRoutes("DELETE", "/volumes/{name}")],
   isRepeatable: true,
   plan: () => ({
+    refusals: (volume, model) => [refuseNeeded(volume, model)],
+    apply: ({ key }, model) => remove(model.volumes, key),
+  }),
+});
+
+const forceDeletion = onVolume({
+  name: "delete volume by force",
+  weight: 2,
+  routes: ["DELETE /v1/volumes/{name}"],
+  plan: () => ({
+    query: { force: "true" },
     refusals: (volume, model) => [
       (volume.key === SHARED_VOLUME ? refuseNeeded : refuseInUse)(volume, model),
     ],
@@ -249,6 +260,6 @@ const rollBackVolume = onVolume({
 
 export const VOLUME_OPERATIONS = [
   ...[createVolume, cloneVolume, deleteVolume, growVolume, moveVolume, copyVolume],
-  ...[snapshotVolume, deleteVolumeSnapshot, rollBackVolume, pruneVolume],
+  ...[snapshotVolume, deleteVolumeSnapshot, rollBackVolume, pruneVolume, forceDeletion],
   defineCopies("drop volume copies", 1, 1),
 ];

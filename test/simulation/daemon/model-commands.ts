@@ -1,6 +1,6 @@
 /** Sequential commands of a sequence: templates, sandboxes, snapshots and refs. */
 import type { RedoRequest } from "../../../src/domain/index.ts";
-import { PLAIN, isUsed, removed, without, type State } from "./model.ts";
+import { PLAIN, isTagged, isUsed, removed, without, type State } from "./model.ts";
 import {
   acquire,
   commit,
@@ -81,7 +81,8 @@ export const removeOne: Act = async ({ state, cluster, node, choice: { first, se
   const outcome = await cluster.awaitResponse(removal(cluster, state, node, id, { force }));
   const inUse = id in state.snapshots ? "snapshot_in_use" : "template_in_use";
   const isKept = state.templates[id]?.isProtected === true;
-  const expected = isKept ? "template_protected" : isUsed(state, id) ? inUse : "ok";
+  const isNeeded = isUsed(state, id) || (isTagged(state, id) && !force);
+  const expected = isKept ? "template_protected" : isNeeded ? inUse : "ok";
   return [expectCode(`deleting ${id}`, outcome, expected) ? removed(state, id) : state];
 };
 

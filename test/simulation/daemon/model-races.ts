@@ -1,5 +1,5 @@
 /** Commands that do several things at once, or let a daemon die in between. */
-import { isUsed, removed, type State } from "./model.ts";
+import { isTagged, isUsed, removed, type State } from "./model.ts";
 import {
   acquire,
   errorCode,
@@ -25,7 +25,7 @@ import { withoutSandboxes } from "./model-records.ts";
 /** Milliseconds between the starts of two calls. */
 const gapMs = ({ first, second }: Choice): number => (first * 13 + second * 7) % 90;
 const isFree = (state: State, id: string): boolean =>
-  !isUsed(state, id) && state.templates[id]?.isProtected !== true;
+  !isUsed(state, id) && !isTagged(state, id) && state.templates[id]?.isProtected !== true;
 
 const kept = (state: State, id: string) =>
   state.templates[id]?.isProtected === true

@@ -18,7 +18,8 @@ export const promote: Act = async ({ state, cluster, node, choice: { first, seco
     ...(expected === undefined ? {} : { expected_template_id: expected }),
   };
   const call = cluster.servicesAt(node).tags.promote(name, request, cluster.context("model"));
-  const isMoved = expected !== undefined && expected !== (now ?? null);
+  const isFree = expected === null && !((now ?? "") in state.templates);
+  const isMoved = expected !== undefined && expected !== now && !isFree;
   const what = `tag ${name} to ${id} from ${String(expected)}`;
   if (!expectCode(what, await cluster.awaitResponse(call), isMoved ? "tag_moved" : "ok"))
     return [state];

@@ -73,6 +73,9 @@ export const without = <T>(all: Readonly<Record<string, T>>, id: string): Record
 export const isUsed = ({ sandboxes, refs }: State, id: string): boolean =>
   [...Object.values(sandboxes), ...Object.values(refs)].some(({ on }) => on === id);
 
+export const isTagged = ({ tags }: State, id: string): boolean =>
+  Object.values(tags).some((history) => history.at(-1) === id);
+
 /** Deletes the template or snapshot, and tags whose last template it was. */
 export function removed(state: State, id: string): State {
   const templates = without(state.templates, id);

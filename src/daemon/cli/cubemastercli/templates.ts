@@ -124,7 +124,7 @@ function registerDelete(group: Command, shell: CubeShell): void {
     .description("delete templates; if one cannot be deleted, the others still are")
     .argument("[templates...]", "ids or names")
     .option("--template-id <id>", "a template, as a flag")
-    .option("--force", "also cancel jobs that are still building it")
+    .option("--force", "also give up its tags, and cancel its jobs")
     .action(async (ids: string[], flags: DeleteFlags, one: Command) =>
       context.withClient(one, async (client) => {
         const all = flags.templateId === undefined ? ids : [flags.templateId];

@@ -132,13 +132,14 @@ export function registerVolume(program: Command, context: CliContext): void {
     .alias("rm")
     .description("delete volumes with everything in them, and their snapshots")
     .argument("<names...>")
-    .option("--if-unused", "refuse also for stopped sandboxes")
-    .action(async (names: string[], flags: { ifUnused?: true }, command: Command) =>
+    .option("-f, --force", "even if a stopped sandbox has the volume, and then cannot start")
+    .option("--if-unused", "refuse also if the volume's node is down, so that its use is unknown")
+    .action(async (names: string[], flags: { force?: true; ifUnused?: true }, command: Command) =>
       context.withClient(command, async (client) => {
         for (const name of names) {
           await client.call("DELETE /v1/volumes/{name}", {
             params: { name },
-            query: { if_unused: flags.ifUnused },
+            query: { force: flags.force, if_unused: flags.ifUnused },
           });
           io.out(`volume deleted: ${name}\n`);
         }

@@ -307,7 +307,7 @@ export function registerTemplateDelete(remove: Command, context: CliContext): vo
     .option("--template-id <id>", "the template, as an option (repeat for more)", collect)
     .option(
       "-f, --force",
-      "also cancel jobs that are still building it; templates that sandboxes use are never deleted",
+      "also give up its tags, and cancel its jobs; templates that sandboxes use are never deleted",
     )
     .action(async (ids: string[], flags: DeleteFlags, command: Command) =>
       context.withClient(command, async (client) => {
@@ -323,8 +323,10 @@ export function registerTemplateDelete(remove: Command, context: CliContext): vo
               .then(
                 (response) => ({ untagged: [], deleted: response.template_id }),
                 async (error: unknown) => {
+                  // An image that has other names loses only the given name.
+                  const hasTags = isAppError(error, "template_in_use") && "tags" in error.meta;
                   const mayBeImage =
-                    remove.name() === "rmi" && isAppError(error, "template_not_found");
+                    remove.name() === "rmi" && (hasTags || isAppError(error, "template_not_found"));
                   if (!mayBeImage || (await findImageId(client, id)) === undefined) throw error;
                   return client.call("DELETE /v1/images", { query: { name: id } });
                 },

@@ -10,9 +10,11 @@ import {
   type DeletionClaim,
   type JobRecord,
   KeyedLock,
+  type Loss,
   SCANNED_PER_TURN,
   type TemplateRecord,
   type TemplateService,
+  assertNoTagLost,
   assertUnprotected,
   claimDeletion,
   errorText,
@@ -33,12 +35,13 @@ import { listRefFacts, type RefFactDeps } from "../refs/ref-facts.ts";
 import type { ClusterRefs } from "../refs/ref-rpc.ts";
 import type { WorkKind } from "../../work/work-queue.ts";
 import { endLateRecord } from "./late-records.ts";
+import { listLostTags } from "./lost-tags.ts";
 import { dropForgottenTags } from "./tags.ts";
 
 export interface DeletionDeps
   extends
     Omit<RefFactDeps, "isUp">,
-    NodeDeps<"clock" | "random" | "log" | "catalog" | "records" | "isUp"> {
+    NodeDeps<"clock" | "random" | "log" | "catalog" | "records" | "isUp" | "catchUp"> {
   readonly nodes: Pick<Nodes, "self" | "isMember" | "all">;
   readonly templates: Pick<TemplateService, "get">;
   readonly clusterRefs: Pick<ClusterRefs, "find" | "fence" | "unfence">;
@@ -49,9 +52,13 @@ export interface DeletionDeps
 }
 
 export interface RemoveOptions {
-  /** Also cancels jobs that are still building it. Never overrides running sandboxes. */
+  /** Also cancels jobs that are still building it, and gives up its tags. Never overrides sandboxes. */
   readonly force: boolean;
   readonly actor: string;
+  /** The caller's project, whose `force` gives up only its own tags. */
+  readonly project?: string | undefined;
+  /** The qualified tags and names of images that the user gives up. */
+  readonly named?: readonly string[];
   /** Called again inside the claiming change. Throws the reason to keep the template. */
   readonly mayGo?: (current: TemplateRecord) => void;
 }
@@ -141,6 +148,7 @@ class ClusterDeletions implements Deletions {
     if (info.status !== "FAILED") await this.#assertUnused(info);
     for (const template_id of listVariantIds(this.#deps.records.get("template", templateId)))
       await this.#assertUnused({ ...info, template_id });
+    await this.#assertKeepsTags(templateId, options);
     const known = this.#jobs(templateId);
     await this.#endJobs(templateId, options);
     const claim = this.#newClaim();
@@ -148,7 +156,7 @@ class ClusterDeletions implements Deletions {
       const claimed = await this.#claim(templateId, claim, options);
       if (claimed === undefined)
         await this.#dropRest(templateId, await this.#dropBuilds(templateId, known));
-      else await this.#carryOut(claimed, claim);
+      else await this.#carryOut(claimed, claim, options);
     });
   }
 
@@ -234,7 +242,28 @@ class ClusterDeletions implements Deletions {
     }
   }
 
-  async #carryOut(template: TemplateRecord, claim: DeletionClaim): Promise<void> {
+  /**
+   * @param isFinal also looks for tags that this node has not heard of yet
+   * @throws AppError template_in_use, snapshot_in_use
+   */
+  async #assertKeepsTags(id: string, options: RemoveOptions, isFinal = false): Promise<void> {
+    const { records, catchUp } = this.#deps;
+    const { force, project, named } = options;
+    const template = records.get("template", id);
+    if (template === undefined || template.variant_of !== undefined) return;
+    const isForced = (tag: Loss) => force && (project === undefined || tag.project === project);
+    const listLost = () => listLostTags(records, template, named).filter((tag) => !isForced(tag));
+    // Another node may just have moved a tag.
+    if (isFinal || listLost().length > 0) await catchUp();
+    assertNoTagLost(template, listLost(), project);
+  }
+
+  /** @param options absent for a deletion that another node has begun, and has checked the tags for */
+  async #carryOut(
+    template: TemplateRecord,
+    claim: DeletionClaim,
+    options?: RemoveOptions,
+  ): Promise<void> {
     const { catalog, clusterRefs } = this.#deps;
     const { template_id: id } = template;
     const version = catalog.get(CLUSTER, "template", id)?.version;
@@ -245,6 +274,8 @@ class ClusterDeletions implements Deletions {
       if (template.deletion?.from_status !== "FAILED" || refs.length > 0) {
         this.#assertFree(template, refs);
       }
+      // A promotion writes its tag and then reads the template, so one of the two sees the other.
+      if (options !== undefined) await this.#assertKeepsTags(id, options, true);
       await this.#removeVariants(template);
     } catch (error) {
       // Refs are allowed again before the claim is lifted, so that no lock outlives its claim.

@@ -10,6 +10,7 @@ import {
   isAppError,
   isImage,
   isShared,
+  qualifiedName,
   timestampNow,
   withoutSourceName,
   type RemoveImageOptions,
@@ -23,6 +24,7 @@ import {
 } from "./image-name-records.ts";
 import { findPinnedReference, findSourceName } from "./image-origin.ts";
 import { type ImageTable, isOwnTemplate, newestFirst } from "./image-table.ts";
+import { listLostTags } from "./lost-tags.ts";
 
 export interface ImageNameDeps extends NodeDeps<
   "catalog" | "records" | "clock" | "random" | "catchUp"
@@ -112,11 +114,12 @@ export class ImageNames {
     const untagged = names.includes(reference) ? [reference] : names;
     if (untagged.length > 1 && !all_names)
       throw new AppError("name_ambiguous", `${text} has several names: ${names.join(", ")}`);
+    const isKept = names.includes(reference) && this.#hasOtherName(template_id, reference);
     let deleted: string | undefined;
     try {
       // The deletion comes first, so that the image keeps its names after a refusal.
-      if (untagged.length === names.length && !(is_booted && this.#hasOtherName(template_id))) {
-        await this.#templates.delete(template_id, {}, this.#context);
+      if (untagged.length === names.length && !isKept) {
+        await this.#templates.delete(template_id, { names: untagged }, this.#context);
         deleted = template_id;
       }
     } catch (error) {
@@ -126,13 +129,12 @@ export class ImageNames {
     return { untagged, deleted };
   }
 
-  #hasOtherName(templateId: string): boolean {
+  #hasOtherName(templateId: string, reference: string): boolean {
     const { records } = this.#deps;
+    const template = records.get("template", templateId);
     // With `--name web -t web`, both names share one tag.
-    if (records.get("template", templateId)?.display_name) return true;
-    return [...records.list("tag")].some(
-      (tag) => tag.template_id === templateId && tag.image === undefined,
-    );
+    if (template?.display_name && !isImage(template)) return true;
+    return listLostTags(records, template, [qualifiedName(this.#project, reference)]).length > 0;
   }
 
   /** Earlier versions of a converted image would otherwise get the name back. */

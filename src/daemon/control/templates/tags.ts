@@ -5,6 +5,7 @@ import {
   parseStoredBuild,
   claimName,
   isForgotten,
+  isLastChange,
   ownsName,
   nameSchema,
   promoteTag,
@@ -50,6 +51,8 @@ export interface TagDeps extends NodeDeps<"clock" | "random" | "catalog" | "reco
 /** A user who puts a tag back after a move that got no response relies on it staying there. */
 const FINAL = { everywhere: true } as const;
 
+const DELETION = { waitMs: 10_000, pollMs: 100 } as const;
+
 const now = ({ clock }: TagDeps): string => timestampNow(clock);
 
 const newChange = (
@@ -67,18 +70,33 @@ const newChange = (
 
 export function createTagService(deps: TagDeps): TagService {
   const { catalog, records, templates } = deps;
+  /** The record of a tag whose template was deleted stays only for a rollback. */
+  const isLive = (tag: TagRecord | undefined): tag is TagRecord =>
+    tag !== undefined && records.get("template", tag.template_id) !== undefined;
+  const notFound = (name: string) =>
+    new AppError("tag_not_found", `tag ${JSON.stringify(name)} not found`);
   const get = (name: string): TagRecord => {
     const tag = findTag(catalog, name);
-    if (tag !== undefined) return tag;
-    throw new AppError("tag_not_found", `tag ${JSON.stringify(name)} not found`);
+    if (isLive(tag)) return tag;
+    throw notFound(name);
   };
   const write = async (
-    name: string,
+    { name, id: changeId }: TagChange,
     change: (tag: TagRecord | undefined) => TagRecord | undefined,
   ): Promise<TagRecord> => {
-    const tag = await records.update("tag", name, change, FINAL);
-    if (tag !== undefined) return tag;
-    throw new AppError("tag_not_found", `tag ${name} is gone`);
+    let before: TagRecord | undefined;
+    const move = (current: TagRecord | undefined) => {
+      if (!isLastChange(current, changeId)) before = current;
+      return change(current);
+    };
+    const tag = await records.update("tag", name, move, FINAL);
+    if (tag === undefined) throw new AppError("tag_not_found", `tag ${name} is gone`);
+    // A deletion claims its template and then reads the tags, so one of the two sees the other.
+    if (await survivesDeletion(deps, tag.template_id)) return tag;
+    const undo = (current: TagRecord | undefined) =>
+      isLastChange(current, changeId) ? (before ?? DELETE) : UNCHANGED;
+    await records.update("tag", name, undo, FINAL);
+    throw toNotServing(tag.template_id, "DELETING");
   };
   return {
     get,
@@ -88,10 +106,10 @@ export function createTagService(deps: TagDeps): TagService {
       // The catalog is sorted by id, which is a tag's name.
       const start = after === undefined ? {} : { after };
       for (const { value } of catalog.list("tag", { owner: CLUSTER, ...start })) {
-        if (value !== undefined && isPullRecord(value)) continue;
+        if (!isLive(value) || isPullRecord(value)) continue;
         const last = items.at(-1);
         if (items.length === size && last !== undefined) return { items, next_token: last.name };
-        if (value !== undefined) items.push(value);
+        items.push(value);
       }
       return { items };
     },
@@ -101,18 +119,21 @@ export function createTagService(deps: TagDeps): TagService {
       const id = await assertServes(deps, request.template_id);
       assertMayTag(owner, templates.get(id));
       const change = newChange(deps, name, context, request.expected_template_id);
-      return write(name, (current) => promoteTag(current, id, change));
+      return write(change, (current) => {
+        const isFree = change.expected === null && !isLive(current);
+        return promoteTag(current, id, isFree ? { ...change, expected: undefined } : change);
+      });
     },
     async rollback(name, request, context) {
       const change = newChange(deps, name, context, request.expected_template_id);
-      return write(name, (current) => {
+      return write(change, (current) => {
         const next = rollbackTag(current, change);
         if (next !== undefined) templates.get(next.template_id);
         return next;
       });
     },
     async delete(name) {
-      get(name);
+      if (findTag(catalog, name) === undefined) throw notFound(name);
       await releaseName(records, name, now(deps));
     },
   };
@@ -192,12 +213,26 @@ async function assertServes({ records, templates }: TagDeps, idOrName: string): 
   // Reads from a quorum, because the template may be about to be deleted.
   const { status = known } = (await records.read("template", id)) ?? {};
   if (status === "READY" || status === "PARTIALLY_READY") return id;
-  throw new AppError(
+  throw toNotServing(id, status);
+}
+
+/** Waits for a deletion in progress, which gives way if it sees the template's new tag. */
+async function survivesDeletion({ records, clock }: TagDeps, templateId: string): Promise<boolean> {
+  const deadline = clock.monotonic() + DELETION.waitMs;
+  for (;;) {
+    const template = await records.read("template", templateId);
+    if (template?.status !== "DELETING") return template !== undefined;
+    if (clock.monotonic() >= deadline) return false;
+    await clock.sleep(DELETION.pollMs);
+  }
+}
+
+const toNotServing = (id: string, status: string): AppError =>
+  new AppError(
     "template_has_no_ready_replica",
     `template ${id} is ${status}: a tag cannot point to it`,
     { meta: { template_id: id, status } },
   );
-}
 
 const edit = (
   deps: TagDeps,

@@ -33,7 +33,11 @@ export function taggedId(catalog: Catalog, name: string): string | undefined {
   const { template_id: id } = tag;
   if (catalog.get(CLUSTER, "template", id)?.value !== undefined) return id;
   throw new AppError("template_not_found", `tag ${name} points to ${id}, which is gone`, {
-    meta: { tag: name, template_id: id },
+    meta: {
+      tag: name,
+      template_id: id,
+      hint: "`templatecenter tag rollback` returns the tag to its previous template, and `tag delete` frees the name",
+    },
   });
 }
 

@@ -13,7 +13,9 @@ import {
   newTemplateId,
   normalizeFromImage,
   projectField,
+  qualifiedName,
   readPlatform,
+  toTagNames,
   KeyedLock,
   type TemplatePurpose,
   isAppError,
@@ -30,6 +32,7 @@ import type { Deletions } from "./deletions.ts";
 import { ensureEmptyImage } from "./empty-image.ts";
 import { ImageNames } from "./image-names.ts";
 import { ensureIdleImage } from "./idle-image.ts";
+import { listLostTags } from "./lost-tags.ts";
 import { inspectLocalParent } from "./image-parents.ts";
 import { withReturnJob, type ImageReturnDeps } from "./image-return.ts";
 import { ensureImageTemplate, type ImageTemplateDeps } from "./image-templates.ts";
@@ -210,7 +213,15 @@ export function createTemplateService(deps: TemplateServiceDeps): TemplateServic
         deps.jobLog.append(jobId, "info", `requested by ${context.actor}`);
       return jobs.get(jobIds[0] ?? "");
     },
-    delete: (id, { force = false }, { actor }) => deps.deletions.remove(id, { force, actor }),
+    delete(id, { force = false, names = [id] }, { actor, caller }) {
+      const project = caller?.project;
+      const named = names.map((name) => qualifiedName(project, name.trim()));
+      return deps.deletions.remove(id, { force, actor, project, named });
+    },
+    listLostTags(id, { caller }) {
+      const template = records.get("template", templates.get(id).template_id);
+      return toTagNames(listLostTags(records, template), caller?.project);
+    },
   };
   return service;
 }

@@ -6,7 +6,7 @@
  */
 import {
   AppError,
-  findBlockingNeed,
+  findLosses,
   listNeededVolumes,
   qualifiedName,
   summarizeSandbox,
@@ -110,9 +110,16 @@ export class ClusterNeeds {
   /** @throws AppError volume_in_use; peer_unreachable if the volume's use is unknown */
   async assertUnneeded(volume: Volume, loss: VolumeLoss): Promise<void> {
     const key = volumeKey(volume);
+    // No deletion is forced on a node that is down.
+    const isOwn = volume.node_id === this.#deps.nodeId;
     const survey = await this.survey(key);
-    const need = findBlockingNeed(this.#select(volume, survey), loss);
-    if (need !== undefined) throw neededError(key, need, loss);
+    const needs = this.#select(volume, survey);
+    const [lost] = findLosses({ of: "volume", loss, needs });
+    const need = needs.find(({ sandbox_id }) => sandbox_id === lost?.id);
+    if (need !== undefined) {
+      const mayForce = findLosses({ of: "volume", loss: "forced_delete", needs }).length === 0;
+      throw neededError(key, need, loss, mayForce && isOwn);
+    }
     const node_id = survey.silent.find((nodeId) => this.#mayHideContainers(nodeId, volume));
     if (node_id === undefined) return;
     const what = `the volume ${key} may be in use on node ${node_id}, which does not respond`;
@@ -149,12 +156,13 @@ export class ClusterNeeds {
   }
 }
 
-function neededError(key: string, need: VolumeNeed, loss: VolumeLoss): AppError {
+function neededError(key: string, need: VolumeNeed, loss: VolumeLoss, mayForce: boolean): AppError {
   const { sandbox_id, node_id, unreachable } = need;
   const advice =
     unreachable === true
       ? `its node ${node_id} does not respond`
       : `${loss === "rollback" ? "stop or delete" : "delete"} that first`;
   const what = `sandbox ${sandbox_id} has the volume ${key}: ${advice}`;
-  return new AppError("volume_in_use", what, { meta: { sandbox_id } });
+  const hint = `the stopped sandbox cannot start without the volume; --force (force=true) deletes the volume anyway`;
+  return new AppError("volume_in_use", what, { meta: { sandbox_id, ...(mayForce && { hint }) } });
 }

@@ -297,8 +297,8 @@ export function createVolumeService(deps: VolumeServiceDeps): NodeVolumes {
       await hooks?.save(key);
       return describe(created);
     },
-    async delete(reference, _context, { ifUnused = false } = {}) {
-      const loss = ifUnused ? "delete_if_unused" : "delete";
+    async delete(reference, _context, { force = false, ifUnused = false } = {}) {
+      const loss = force && !ifUnused ? "forced_delete" : "delete";
       await whileUnneeded(requireOwn(deps, reference), loss, async () => {
         const volume = requireOwn(deps, reference);
         const key = volumeKey(volume);

@@ -94,8 +94,8 @@ function* listStoredTags({ tags }: Services): Generator<TagRecord> {
 }
 
 /** The tags of the request's template that point to an existing template, by their short names. */
-function findTags(services: Services, c: AppContext): Map<string, TagRecord> {
-  const base = findBaseName(services, param(c));
+function findTags(services: Services, text: string): Map<string, TagRecord> {
+  const base = findBaseName(services, text);
   const dashed = toDashedName({ name: base, tag: DEFAULT_TAG });
   const exact: [string, TagRecord | undefined][] = [];
   const aliases: [string, TagRecord | undefined][] = [];
@@ -112,6 +112,17 @@ function findTags(services: Services, c: AppContext): Map<string, TagRecord> {
     if (stored && findExisting(services, stored.template_id)) found.set(tag, stored);
   }
   return found;
+}
+
+/** As at E2B, a template's name or id stands for all tags of that name, and `name:tag` for one. */
+export function listMeantTags(services: Services, text: string): string[] {
+  const { tag } = parseName(text);
+  // A template may have been renamed since its build.
+  const { display_name } = findTemplate(services, text);
+  return [text, display_name]
+    .flatMap((name) => (name === "" ? [] : [...findTags(services, name)]))
+    .filter(([short]) => tag === DEFAULT_TAG || short === tag.toLowerCase())
+    .map(([, { name }]) => name);
 }
 
 function findBuildEnd({ jobs }: Services, jobId: string): string | null {
@@ -158,7 +169,7 @@ const read = (
   role: "read",
   target: "local",
   ownership: "none",
-  handle: ({ services }, c) => json(view(findTags(services, c), services, c)),
+  handle: ({ services }, c) => json(view(findTags(services, param(c)), services, c)),
 });
 
 const list = read("", (tags, services) =>

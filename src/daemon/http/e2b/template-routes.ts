@@ -26,6 +26,7 @@ import {
   snapshotsNamed,
   templateView,
 } from "./templates.ts";
+import { listMeantTags } from "./tag-routes.ts";
 import { ENVD_VERSION } from "./views.ts";
 
 /** A whole page of snapshots. */
@@ -172,7 +173,8 @@ const remove: E2bRoute = {
     const context = callContext(c);
     const snapshots = snapshotsNamed(services, id);
     if (snapshots.length === 0) {
-      await services.templates.delete(findTemplate(services, id).template_id, {}, context);
+      const { template_id } = findTemplate(services, id);
+      await services.templates.delete(template_id, { names: listMeantTags(services, id) }, context);
     }
     const operations: string[] = [];
     for (const { snapshot_id } of [...snapshots].reverse()) {

@@ -6,6 +6,7 @@ import {
   AppError,
   SHARING_HINT,
   isAppError,
+  isUnknownTemplate,
   maySee,
   maySeeTemplate,
   qualifiedName,
@@ -79,6 +80,12 @@ export class ProjectScope {
   template(idOrName: string): TemplateInfo {
     const found = this.findTemplate(idOrName);
     if (found !== undefined) return found;
+    try {
+      this.services.templates.get(qualifiedName(this.project, idOrName.trim()));
+    } catch (error) {
+      // The project may know that the template of its own tag is gone.
+      if (!isUnknownTemplate(error)) throw error;
+    }
     const text = `template ${JSON.stringify(idOrName.trim())} not found`;
     throw new AppError("template_not_found", text, { meta: { hint: SHARING_HINT } });
   }
@@ -132,6 +139,8 @@ export class ProjectScope {
   /** Rethrows the error of a deletion without the sandboxes of other projects. */
   withoutOtherUsers = async (error: unknown): Promise<never> => {
     if (!isAppError(error, "template_in_use") && !isAppError(error, "snapshot_in_use")) throw error;
+    // The refusal for tags is worded for its caller already.
+    if ("tags" in error.meta) throw error;
     const { template_id, sandboxes } = error.meta as { template_id?: string; sandboxes?: string[] };
     const own = await this.sandboxIds();
     if (sandboxes?.every((user) => own.has(user.split("@")[0] ?? "")) === true) throw error;

@@ -117,7 +117,10 @@ export function projectTemplates(scope: ProjectScope): Partial<TemplateService> 
     },
     redo: async (id, request, context) => templates.redo(own(id), request, context),
     delete: async (id, options, context) =>
-      templates.delete(own(id), options, context).catch(scope.withoutOtherUsers),
+      templates
+        .delete(own(id), { names: [id], ...options }, context)
+        .catch(scope.withoutOtherUsers),
+    listLostTags: (id, context) => templates.listLostTags(templateId(id), context),
     rename: async (id, name, context) => templates.rename(own(id), name, context),
     label: async (id, request, context) => templates.label(own(id), request, context),
     protect: async (id, isProtected, context) => templates.protect(own(id), isProtected, context),

@@ -301,7 +301,9 @@ const remove = route(
     ownership: "none",
     summary: "Delete a template and its replicas",
     tag,
-    query: z.strictObject({ force: flag.optional() }),
+    query: z.strictObject({
+      force: flag.optional().describe("also cancels its running jobs, and gives up its tags"),
+    }),
     responses: {
       200: {
         description: "the template was deleted",

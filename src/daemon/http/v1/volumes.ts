@@ -83,14 +83,18 @@ const remove = route(
     summary: "Delete a volume with everything in it, and its snapshots",
     tag,
     query: z.strictObject({
+      force: flag
+        .optional()
+        .describe("deletes even if a stopped sandbox names the volume in `volumes`"),
       if_unused: flag
         .optional()
-        .describe("also refuses if a stopped sandbox names the volume in `volumes`"),
+        .describe("also refuses if the volume's node is down, so that its use is unknown"),
     }),
     responses: { 204: { description: "the volume was deleted" } },
   },
   async ({ services }, c, { query }) => {
-    await services.volumes.delete(param(c, "name"), callContext(c), { ifUnused: query.if_unused });
+    const options = { force: query.force, ifUnused: query.if_unused };
+    await services.volumes.delete(param(c, "name"), callContext(c), options);
     return new Response(null, { status: 204 });
   },
 );

@@ -218,12 +218,11 @@ describe("the effective configuration", () => {
   });
 });
 
-test("accept_sandbox_loss is a boolean that needs remove_absent_after", () => {
-  const toml = 'remove_absent_after = "1h"\naccept_sandbox_loss = true';
+test("accept_sandbox_loss is a boolean", () => {
+  const toml = "accept_sandbox_loss = true";
   const flag = (accept_sandbox_loss: string) => ({ flags: { accept_sandbox_loss } });
   expect(load({ toml }).config.accept_sandbox_loss).toBe(true);
   expect(load({ toml, ...flag("false") }).config.accept_sandbox_loss).toBe(false);
-  expect(problems(flag("true"))).toEqual(["--accept-sandbox-loss needs --remove-absent-after"]);
   expect(problems(flag("maybe")).join()).toContain("must be true or false");
 });
 

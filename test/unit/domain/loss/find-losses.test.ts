@@ -122,9 +122,40 @@ describe("the losses with a node", () => {
   });
 });
 
+const tag = (name: string, target: string) =>
+  promoteTag(undefined, target, { name, id: name, actor: "", at: "" }) as TagRecord;
+
+test.each([
+  [["t"], ["production", "staging"]],
+  [["web"], ["production", "staging"]],
+  [["staging"], ["web", "production"]],
+  [["web", "production", "staging"], []],
+])("a deletion that names %j loses the tags %j", (named, lost) => {
+  const [, ...losses] = findLosses({
+    of: "template",
+    template: template("t", { display_name: "web" }),
+    artifact: undefined,
+    tags: ["web", "production", "staging"].map((name) => tag(name, "t")),
+    named,
+  });
+  expect(losses.map(({ id }) => id)).toEqual(lost);
+});
+
+test.each([
+  ["delete", ["running", "stopped", "sharing"]],
+  ["forced_delete", ["running", "sharing"]],
+  ["rollback", ["running"]],
+] as const)("a volume's %s costs the sandboxes %j their files", (loss, lost) => {
+  const need = { node_id: "a", status: "STOPPED", shared: false };
+  const needs = [
+    { ...need, sandbox_id: "stopped" },
+    { ...need, sandbox_id: "sharing", shared: true },
+    { ...need, sandbox_id: "running", status: "RUNNING" },
+  ];
+  expect(findLosses({ of: "volume", loss, needs }).map(({ id }) => id)).toEqual(lost);
+});
+
 test("a template takes its tags with it, except its own name and the name from a pull", () => {
-  const tag = (name: string, target: string) =>
-    promoteTag(undefined, target, { name, id: name, actor: "", at: "" }) as TagRecord;
   const pulled = tag("acme/pulled.web", "t");
   pulled.history[0]!.pulled_digest = "sha256:0";
   const losses = findLosses({

@@ -81,7 +81,7 @@ export class AbsentDeletions {
     // The node may only be cut off, and may have given the volume to a sandbox since.
     if (ifUnused) throw refusal(item, "its use is unknown");
     // A sandbox that was stopped may have started since, so every need counts.
-    await volumeService.assertUnneeded(item, "delete_if_unused");
+    await volumeService.assertUnneeded(item, "delete");
     for (const [, { saved }] of inventory.saved.list()) {
       if (!isSandboxSummary(saved.item) || !saved.volumes.includes(volumeKey(item))) continue;
       const what = `${toLabel(saved.item)} has the ${toLabel(item)}: delete that first`;

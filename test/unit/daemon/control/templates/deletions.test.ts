@@ -13,6 +13,7 @@ import {
 import {
   AppError,
   CLUSTER,
+  promoteTag,
   type JobRecord,
   type Random,
   type TemplateInfo,
@@ -99,6 +100,7 @@ const deps = (change: Partial<DeletionDeps> = {}): DeletionDeps => ({
   records,
   nodes: { self: "a", isMember: () => true, all: () => [] },
   isUp: (node) => up.has(node),
+  catchUp: async () => undefined,
   templates: {
     get(id) {
       const found = records.get("template", id);
@@ -227,6 +229,35 @@ it("a sandbox that starts before the claim stops the deletion", async () => {
   expect(template()).toMatchObject({ status: "PARTIALLY_READY" });
   expect(template()?.deletion).toBeUndefined();
   await acquire("sb-2");
+});
+
+const putTag = (name: string) =>
+  records.update("tag", name, (tag) => promoteTag(tag, ID, { name, id: name, actor: "", at: "" }));
+
+it("a tag that is given before the claim stops the deletion, unless it is forced", async () => {
+  await put();
+  between = async (kind) => {
+    if (kind !== "template") return;
+    between = () => undefined;
+    await putTag("production");
+  };
+  await expect(remove()).rejects.toMatchObject({
+    code: "template_in_use",
+    meta: { tags: ["production"] },
+  });
+  expect(template()).toMatchObject({ status: "READY" });
+  await remove(true);
+  expect([template(), records.get("tag", "production")]).toEqual([undefined, undefined]);
+});
+
+it("a project's forced deletion neither gives up nor names the operator's tag", async () => {
+  await put({ project: "acme" });
+  await Promise.all(["acme/own", "secret-plan"].map(putTag));
+  const options = { force: true, actor: "me", project: "acme" };
+  await expect(createDeletions(deps()).remove(ID, options)).rejects.toMatchObject({
+    message: expect.stringContaining("has a tag outside of the project"),
+    meta: { tags: [] },
+  });
 });
 
 it("no sandbox can take a ref after the claim, and no ref outlives the record", async () => {

@@ -123,6 +123,24 @@ describe("a tag", () => {
     expect(tags.list().items).toEqual([]);
   });
 
+  it("returns to its template when the new template is deleted during the move", async () => {
+    await promote("tpl-1");
+    between = async (kind) => {
+      if (kind !== "tag") return;
+      between = () => undefined;
+      await remove("tpl-2");
+    };
+    await expect(promote("tpl-2")).rejects.toMatchObject({ code: "template_has_no_ready_replica" });
+    expect(tags.get("web").history.map(({ template_id }) => template_id)).toEqual(["tpl-1"]);
+  });
+
+  it("counts as new once its template is deleted", async () => {
+    await promote("tpl-1");
+    await promote("tpl-2");
+    await remove("tpl-2");
+    expect((await promote("tpl-3", null)).template_id).toBe("tpl-3");
+  });
+
   it("rolls back by one step, but not to a deleted template", async () => {
     await promote("tpl-1");
     await promote("tpl-2");
@@ -140,6 +158,7 @@ describe("a tag", () => {
     await promote("tpl-2");
     await remove("tpl-2");
     expect(() => templates.get("web")).toThrow("tag web points to tpl-2, which is gone");
+    expect(tags.list().items).toEqual([]);
     await tags.rollback("web", {}, me);
     expect(templates.get("web").template_id).toBe("tpl-1");
     await remove("tpl-1");

@@ -1,0 +1,19 @@
+/** Finds the tags that would go with a template. */
+import { findLosses, type Loss, type TemplateRecord } from "../../../domain/index.ts";
+import type { Records } from "../records/records.ts";
+
+/** @param named the qualified tags and names of images that the user gives up */
+export const listLostTags = (
+  records: Pick<Records, "list">,
+  template: TemplateRecord | undefined,
+  named: readonly string[] = [],
+): Loss[] =>
+  template === undefined
+    ? []
+    : findLosses({
+        of: "template",
+        template,
+        artifact: undefined,
+        tags: records.list("tag"),
+        named,
+      }).filter(({ kind }) => kind === "tag");
