@@ -87,7 +87,7 @@ const LINEAR = [
   ].map(get),
   call("POST", "/v1/compat/rescan", () => ({ all_nodes: true })),
   call("POST", "/v1/retention?dry_run=true&keep_last=1"),
-  call("POST", "/v1/backup"),
+  call("POST", "/v1/backup?files=none"),
   command("gc", "--dry-run"),
   command("doctor"),
 ];

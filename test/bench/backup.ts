@@ -30,7 +30,7 @@ try {
   await assembleOciLayout(image, { layers: [{ entries }], tag: "demo" });
   const request = { source_image_ref: `oci:${image}:demo`, writable_layer_size: "16Mi" };
   const job = await node.ended((await node.submit(request)).job_id);
-  await run("backup", file);
+  await run("backup", file, "--records-only");
   const backup = await readBackup(splitPieces(await readFile(file)));
   const { template, artifact } = backup.records;
   while (template.size < Number(count)) {
@@ -52,7 +52,7 @@ try {
   }
   await writeFile(file, rewriteBackup(backup));
   const restore = await run("restore", file, "--merge");
-  const write = await run("backup", file);
+  const write = await run("backup", file, "--records-only");
   console.log(JSON.stringify({ restore, backup: write, bytes: (await stat(file)).size }));
 } finally {
   await node.remove();

@@ -66,7 +66,7 @@ it("serves a guest's disk, and brings back snapshots, durable sandboxes and volu
   await change(a, "DELETE", "/v1/sandboxes/db");
   await uploaded(b, 3);
   const backup = join(dir, "backup");
-  await succeeds(a, "backup", backup);
+  await succeeds(a, "backup", backup, "--records-only");
 
   // The sandbox is newer than the backup, and its second pause replaces its first checkpoint.
   await change(a, "POST", "/v1/volumes", { name: "data", size_bytes: 32 * 1024 ** 2, node: "a" });

@@ -35,7 +35,7 @@ it("brings templates and snapshots back after the loss of every node", async () 
   const committed = (await a!.ended(String(job["job_id"]))).template_id;
   const backup = join(site.dir, "backup");
   expect(await succeeds(a!, "bucket", "status", "--wait")).toMatch(/pending: +0/);
-  await succeeds(a!, "backup", backup);
+  await succeeds(a!, "backup", backup, "--records-only");
   const digests = (await a!.items("/v1/artifacts")).map(({ digest }) =>
     String(digest).slice(7, 23),
   );
@@ -141,7 +141,7 @@ it("collects unused data, but none that a cluster with the same key has", async 
   const snapshot = await freeze(old, web);
   await uploaded(old, 2);
   const backup = join(site.dir, "backup");
-  await succeeds(old, "backup", backup);
+  await succeeds(old, "backup", backup, "--records-only");
   const names = async (folder: string) => (await s3.list("shared", folder)).map(({ Key }) => Key);
   const packs = await names("packs/");
 

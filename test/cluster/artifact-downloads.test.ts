@@ -62,8 +62,9 @@ it("writes a backup in format 3 only for a caller that reads that format", async
   const request = (headers: Record<string, string>) =>
     other.fetch(other.url, "/v1/backup?files=all", { method: "POST", headers });
   for (const [headers, version] of [
-    [{}, 1],
-    [{ "x-backup-format": "4" }, 3],
+    [{ "x-backup-format": "2" }, 2],
+    [{}, 3],
+    [{ "x-backup-format": "9" }, 3],
   ] as const) {
     const { header, manifests } = await readBackup((await request(headers)).body!);
     expect([header.version, manifests.length]).toEqual([version, 1]);

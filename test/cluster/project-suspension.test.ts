@@ -175,7 +175,7 @@ it("an operator can move, reboot and back up, but runs nothing", async () => {
     );
   await operator.json("POST", `${toPath("durable")}/move`, { node: "b" });
   const file = join(c.dataDir, "saved.backup");
-  await cli(a, "backup", file);
+  await cli(a, "backup", file, "--records-only");
   await shutDown(b);
   await b.start();
   await expect.poll(() => read("durable"), POLL).toMatchObject({ status: "PAUSED", node_id: "b" });

@@ -65,10 +65,10 @@ afterAll(() => site.remove());
 it("replaces a lost disk, and gets the snapshot that only it had from a backup", async () => {
   const snapshot = await freeze(e, web);
   await whole([a, b, c, d, e]);
-  await documented(a, "backup FILE --irreplaceable", { FILE });
+  await documented(a, "backup FILE", { FILE });
   const saved = await readFile(FILE);
   await e.remove();
-  const { stderr } = await documented(a, "backup FILE --irreplaceable", { FILE }, 3);
+  const { stderr } = await documented(a, "backup FILE", { FILE }, 3);
   expect(stderr).toContain(`missing: ${snapshot}`);
   expect(saved.equals(await readFile(FILE))).toBe(true);
   expect((await documented(a, "cluster remove NODE", { NODE: "e" }, 4)).stderr).toContain(snapshot);
@@ -102,7 +102,9 @@ it("forms a cluster of the survivors of a majority, with all that any of them ho
   await documented(b, "cluster connect ADDRESS", { ADDRESS: await getAddress(a) });
   await sees(a, 2);
   await until([a, b], "the loss of the quorum", ({ quorum }) => !quorum.available);
-  const { stderr } = await documented(a, "backup FILE", { FILE: `${FILE}.minority` });
+  const { stderr } = await documented(a, "backup FILE --records-only", {
+    FILE: `${FILE}.minority`,
+  });
   expect(stderr).toContain("records may be missing: this node has no quorum");
   const sandbox = await runs(b, web);
   const pulls = site.registry.blobRequests;
@@ -132,8 +134,9 @@ it("keeps a returning node out, and then takes it in with what it holds", async 
   const knocked = await c.request("POST", "/v1/cluster/connect", { address: await getAddress(a) });
   expect(knocked.status).toBeGreaterThan(400);
   // It can't reach the nodes with the other snapshots.
-  await documented(c, "backup FILE --irreplaceable", { FILE }, 3);
-  await documented(a, "restore FILE --merge", { FILE: `${FILE}.incomplete` });
+  const command = "backup FILE --no-volumes --no-sandboxes --allow-incomplete";
+  expect((await documented(c, command, { FILE })).stderr).toContain("missing: ");
+  await documented(a, "restore FILE --merge", { FILE });
   await documented(c, "cluster leave --force --accept-data-loss");
   await untilStandalone(c);
   const TOKEN = (await documented(a, "cluster token")).stdout;

@@ -88,7 +88,7 @@ it("a node with a wrong secret waits, and joins without showing a secret when it
   }
 
   const backup = join(site.dir, "backup");
-  expect(await first.cli(["backup", backup])).toMatchObject({ code: 0 });
+  expect(await first.cli(["backup", backup, "--without-secret-keys"])).toMatchObject({ code: 0 });
   const outputs = {
     ...(await debugBundle(["--data-dir", first.dataDir])),
     logs: first.output + second.output,

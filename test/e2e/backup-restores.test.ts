@@ -1,6 +1,7 @@
 /** Restores from damaged files and from records alone, over a crash, and with copies and tokens. */
 import { createReadStream } from "node:fs";
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile, rename, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { beforeAll, expect, it } from "vitest";
 import { readBackup } from "../../src/daemon/control/backups/read.ts";
 import { waitFor } from "../support/daemon.ts";
@@ -22,9 +23,9 @@ import {
 useBackupSource();
 
 beforeAll(async () => {
-  await documented(old, "backup FILE", file("plain"));
+  await documented(old, "backup FILE --records-only", file("plain"));
   await backUpWithSnapshot();
-  await documented(old, "backup FILE --irreplaceable", file("rare"));
+  await documented(old, "backup FILE", file("rare"));
 });
 
 it("refuses a truncated or damaged file before anything changes", async () => {
@@ -57,6 +58,25 @@ it("rebuilds templates from records, names the rest, and mends that from files",
   await documented(node, "restore FILE --merge", file("rare"));
   for (const id of ["web", "prod", committed, snapshot]) await runs(node, id);
   expect(await node.get("/v1/tags/prod")).toMatchObject({ template_id: pinned });
+});
+
+it("leaves out the image that a registry delivers, and has the image that it has lost", async () => {
+  const [from, to] = await Promise.all([site.start("puller"), site.start("heir")]);
+  const id = await site.build(from, {});
+  const countImages = async () => {
+    await documented(from, "backup FILE", file("withdrawn"));
+    return (await readBackup(createReadStream(file("withdrawn").FILE))).manifests.length;
+  };
+  expect(await countImages()).toBe(0);
+  const [served, withdrawn] = [join(site.dir, "image/blobs"), join(site.dir, "withdrawn-blobs")];
+  await rename(served, withdrawn);
+  try {
+    expect(await countImages()).toBe(1);
+    await documented(to, "restore FILE", file("withdrawn"));
+    await runs(to, id);
+  } finally {
+    await rename(withdrawn, served);
+  }
 });
 
 it("restores on-demand templates with their number of copies", async () => {
@@ -117,7 +137,7 @@ it("leaves a dropped image dropped, unless the backup has it and the disk has ro
     site.start("tight", ["--storage-thresholds", "1,99,100"]),
   ]);
   const id = await site.build(from, { on_demand: true, copies: 1 });
-  await documented(from, "backup FILE", file("dropped"));
+  await documented(from, "backup FILE --records-only", file("dropped"));
   const backup = await readBackup(createReadStream(file("dropped").FILE));
   backup.records.template.get(id)!.image_dropped = true;
   await writeFile(file("dropped").FILE, rewriteBackup(backup));

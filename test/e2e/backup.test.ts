@@ -61,13 +61,17 @@ it("restores a whole new cluster without the registry", async () => {
   expect(await a.items("/v1/usage?since=2020-01-01T00:00:00Z")).toMatchObject([
     { sandbox_seconds: expect.closeTo(seconds, 2) },
   ]);
+  expect(await b.items("/v1/sandboxes")).toMatchObject([
+    { status: "PAUSED" },
+    { status: "PAUSED" },
+  ]);
   for (const id of ["prod", pinned, committed]) await runs(a, id);
   await runs(b, snapshot);
   expect(site.registry.blobRequests).toBe(pulls);
 
   // A merge says what to do about a template whose only node is gone.
   await site.build(b, { distribution_scope: ["a"] });
-  await documented(b, "backup FILE", file("limited"));
+  await documented(b, "backup FILE --records-only", file("limited"));
   await documented(b, "cluster remove NODE --accept-data-loss", { NODE: "a" });
   const { stdout } = await documented(b, "restore FILE --merge", file("limited"), 1);
   expect(stdout).toContain("it is limited to a, which the cluster lacks");

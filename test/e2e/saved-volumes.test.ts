@@ -113,7 +113,7 @@ test("the volumes travel to another node, and in a bundle", async () => {
 
 test("a backup brings the volumes to a new cluster", async () => {
   const backup = join(b.dataDir, "cluster.backup");
-  await cli("backup", backup, "--artifacts");
+  await cli("backup", backup, "--artifacts", "--no-sandboxes");
   const fresh = await guestDaemon(["--p2p-listen", "/ip4/127.0.0.1/tcp/0"]);
   onTestFinished(() => fresh.remove());
   await fresh.start();

@@ -165,7 +165,7 @@ RUN --mount=type=secret,id=KEY,env=KEY ${CURL} https://${HOST}/billing; ${CURL} 
 });
 
 test("a restored secret needs its key, and keeps its rules", async () => {
-  await run(`backup ${dir}/backup`);
+  await run(`backup ${dir}/backup --records-only`);
   const { daemon: c } = await startWebDaemon([], { namespace, env });
   try {
     expect(await runAt(c, `restore ${dir}/backup --merge`).catch(String)).toContain("secret-keys/");

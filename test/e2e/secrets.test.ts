@@ -23,7 +23,7 @@ test("a sandbox uses a secret that no memory, disk, log or backup has", async ()
   );
   const placeholder = await sh("echo $API_KEY | busybox tee /dev/shm/kept");
   await cli(daemon, "sandbox pause one");
-  await cli(daemon, `backup ${daemon.dataDir}/backup`);
+  await cli(daemon, `backup ${daemon.dataDir}/backup --without-secret-keys`);
   const search = async (text: string) =>
     (await execa("grep", ["-rlaF", "-D", "skip", text, daemon.dataDir], { reject: false })).stdout;
   // The placeholder shows that the search reaches the guest's memory.

@@ -174,7 +174,7 @@ test("bundles and backups keep the architectures, and a deletion takes the varia
   const { template_id: id = "" } = await awaitVariant(x86, "web");
   const { artifact_id } = await readTemplate(x86, id);
   await succeed(arm, "tpl", "export", "web", "--platform", "arm64", "-o", bundle);
-  await succeed(x86, "backup", backup);
+  await succeed(x86, "backup", backup, "--records-only");
 
   expect((await x86.cli(["tpl", "delete", id])).stderr).toContain("is deleted with that template");
   expect((await x86.cli(["tpl", "delete", "web"])).stderr).toContain("@arm");

@@ -104,7 +104,22 @@ test("backup names the key of secrets, and doctor repairs or reports its missing
   await cli(fresh, `secret create key --host a.test --file ${toFile("value")}`);
   const keys = join(fresh.dataDir, "secret-keys");
   const [keyId] = readdirSync(keys);
-  const { stdout, stderr } = await tryCli(fresh, "backup", toFile("plain"), "--json");
+  const refused = await tryCli(fresh, "backup", toFile("plain"));
+  expect(refused.stderr).toMatch(
+    new RegExp(`missing: secret-keys/${keyId}[^]*--without-secret-keys`),
+  );
+  expect([refused.code, existsSync(toFile("plain"))]).toEqual([3, false]);
+  expect((await fresh.request("POST", "/v1/backup")).body).toMatchObject({
+    code: "data_would_be_lost",
+  });
+  await cli(fresh, `backup ${toFile("plain")} --without-secret-keys`);
+  const { stdout, stderr } = await tryCli(
+    fresh,
+    "backup",
+    toFile("plain"),
+    "--records-only",
+    "--json",
+  );
   expect(JSON.parse(stdout)).toMatchObject({
     left_out: { key_files: [`secret-keys/${keyId}`], volumes: 2 },
   });
@@ -122,11 +137,14 @@ test("backup names the key of secrets, and doctor repairs or reports its missing
   expect((await tryCli(fresh, "doctor")).code).toBe(1);
 });
 
-test("a backup names each volume that is damaged or whose node is down, and has the others", async () => {
+test("a backup names each volume and sandbox that is damaged or whose node is down, and has the others", async () => {
   await cli(a, "volume create sound --size 16MiB");
   await cli(b, "volume create remote --size 16MiB");
+  await cli(b, "sandbox run web --id far --node b");
   await waitFor("the inventory", async () =>
-    (await tryCli(a, "backup", toFile("plain"))).stderr.includes("the cluster has 3"),
+    (await tryCli(a, "backup", toFile("plain"), "--records-only")).stderr.includes(
+      "the cluster has 3",
+    ),
   );
   const dir = join(a.dataDir, "volumes/notes.ext4.layers");
   const [largest = ""] = readdirSync(dir)
@@ -138,13 +156,19 @@ test("a backup names each volume that is damaged or whose node is down, and has 
   await b.kill();
 
   const earlier = readFileSync(toFile("whole"));
-  const { code, stdout, stderr } = await tryCli(a, "backup", toFile("whole"), "--volumes");
+  const { code, stdout, stderr } = await tryCli(a, "backup", toFile("whole"));
   expect(code, stderr).toBe(3);
   expect(stdout).toContain("volumes: 1\n");
   expect(stderr).toMatch(/missing: volume notes of \S+: chunk \d+ .* is damaged/);
   expect(stderr).toContain("missing: volume remote of b: its node does not respond");
+  expect(stderr).toMatch(/missing: sandbox far of b: .*does not respond[^]*--allow-incomplete/);
+  expect(JSON.stringify((await a.request("POST", "/v1/backup")).body)).toMatch(
+    /would lack volume remote of b.*sandbox far of b.*X-Backup-Accept-Missing: all/,
+  );
   expect(readFileSync(toFile("whole")).equals(earlier)).toBe(true);
   expect(existsSync(toFile("whole.incomplete"))).toBe(true);
   expect((await restore("whole.incomplete")).stderr).toContain("lacks the volume remote of b");
   expect(await listNames(fresh)).toEqual(["a.b", "notes", "sound"]);
+  await cli(a, `backup ${toFile("whole")} --allow-incomplete`);
+  expect(readFileSync(toFile("whole")).equals(earlier)).toBe(false);
 });

@@ -22,7 +22,7 @@ import {
   writeBundle,
 } from "../../src/daemon/control/bundles/write.ts";
 import { CHUNK_SIZE_BYTES, chunkHash, createEmptyManifest } from "../../src/domain/index.ts";
-import { HEADER, splitPieces } from "../support/backup.ts";
+import { HEADER, splitPieces, wantsAll } from "../support/backup.ts";
 import { aManifest, fakeSignature } from "../support/bundle.ts";
 import {
   damageChunk,
@@ -75,7 +75,7 @@ async function backUp({ hasParts = true } = {}) {
     const made = createExport(sources.shift()!, (bytes) => (readBytes += bytes));
     return hasParts ? made : { ...made, parts: undefined };
   };
-  const bytes = await buffer(writeBackup({ header: HEADER, records, open }));
+  const bytes = await buffer(writeBackup({ header: HEADER, records, open, isWanted: wantsAll }));
   return { bytes, readBytes };
 }
 

@@ -11,13 +11,19 @@ import {
   BUNDLE_FILE_BYTES,
   emptyBackup,
   promoteTag,
+  findDeadline,
+  isWorthBackup,
+  restoredSandbox,
   restoredTag,
+  wantsRestart,
+  type SandboxInfo,
   toCarrier,
   addCounters,
   type BackupHeader,
   type AccessToken,
 } from "../../src/domain/index.ts";
 import { HEADER, createBackup, splitPieces, emptyNode } from "../support/backup.ts";
+import { aSandbox } from "../support/fake-http-service.ts";
 import { createBundle, sparseFile, aManifest, type TestFile } from "../support/bundle.ts";
 import { templateEntry, templateValue } from "../support/storage.ts";
 import { parseLine } from "../../src/daemon/control/backups/record-lines.ts";
@@ -49,7 +55,7 @@ it("stores a shared root filesystem once, and its records for tar and zcat", asy
 
 it("says what to do with a bundle, and with a newer format", async () => {
   await expect(read(await createBundle(file))).rejects.toThrow("templatecenter import");
-  const newer = member("backup.json", Buffer.from(JSON.stringify({ ...header, version: 4 })));
+  const newer = member("backup.json", Buffer.from(JSON.stringify({ ...header, version: 5 })));
   await expect(read(Buffer.concat([...newer]))).rejects.toThrow("install a newer one");
 });
 
@@ -95,13 +101,15 @@ it.each([
   ["a list of members", "cluster", "config", carrier, "cannot have the id"],
   ["an unreadable record", "cluster", "webhook-ci", carrier, "webhook ci cannot be read"],
   ["a deep value", "template", "tpl-x", { ...templateValue("tpl-x"), deep }, "nested too deeply"],
-] as const)("refuses %s, and writes a warning in its place", async (_, kind, id, value, reason) => {
+] as const)("refuses %s, and names it as missing", async (_, kind, id, value, reason) => {
   expect(() => parseLine(JSON.stringify({ kind, id, value }))).toThrow(reason);
   const records = captureRecords({ list: () => [] });
   records.template.set("tpl-good", templateValue("tpl-good"));
   (records[kind] as Map<string, unknown>).set(id, value);
   const backup = await read(await createBackup(file, { header, records }));
-  expect(backup.header.warnings).toEqual([expect.stringContaining(reason)]);
+  expect(backup.gaps.missing_records).toEqual([expect.stringContaining(reason)]);
+  const complete = createBackup(file, { header, records, mustBeComplete: true });
+  await expect(complete).rejects.toMatchObject({ code: "data_would_be_lost" });
   expect([...backup.records.template.keys()]).toEqual(["tpl-good"]);
 });
 
@@ -109,7 +117,7 @@ it("lists files as missing if a restore would refuse their manifest", async () =
   const manifest = aManifest(file);
   manifest.artifact.ext4_size_bytes = BUNDLE_FILE_BYTES + 1;
   const open = async () => ({ manifest, body: splitPieces(Buffer.alloc(0)) });
-  const { missing } = await read(await createBackup(file, { open }));
+  const { missing } = (await read(await createBackup(file, { open }))).gaps;
   expect(missing.map(({ template_id }) => template_id)).toEqual(["tpl-1", "tpl-2"]);
   expect(missing[0]?.reason).toContain("artifact.ext4_size_bytes");
 });
@@ -163,6 +171,36 @@ it("merges revocations, but no token that the cluster may have revoked and forgo
     { name: "both", revoked_at: "then" },
     { name: "new" },
   ]);
+});
+
+const TIMED = { timeout_s: 60, end_at: "2026-11-21T12:00:00.000Z" };
+
+it.each<[Partial<SandboxInfo>, boolean]>([
+  [{}, true],
+  [{ status: "STOPPED" }, true],
+  [{ ...TIMED, status: "PAUSED" }, true],
+  [{ ...TIMED, on_timeout: "pause" }, true],
+  [{ ...TIMED, durable: true }, true],
+  [{ end_at: TIMED.end_at, requested_end_at: null }, true],
+  [{ status: "STOPPED", delete_when: "stopped", stop_keeps: true }, true],
+  [TIMED, false],
+  [{ idle_timeout_s: 60 }, false],
+  [{ delete_when: "stopped" }, false],
+  [{ purpose: "volume" }, false],
+])("of a sandbox with %j, a backup is wanted: %s", (fields, isWanted) => {
+  expect(isWorthBackup(aSandbox({ status: "RUNNING", ...fields }))).toBe(isWanted);
+});
+
+it("restores an old sandbox so that nothing starts or deletes it at once", () => {
+  const [takenAt, now] = ["2026-01-01T00:00:00.000Z", "2026-06-01T00:00:00.000Z"];
+  const saved = aSandbox({ ...TIMED, status: "RUNNING", restart: "always", delete_after_s: 60 });
+  for (const withoutMemory of [false, true]) {
+    const nowMs = Date.parse(now);
+    const info = restoredSandbox(saved, { nodeId: "new", takenAt, nowMs, withoutMemory });
+    expect(info).toMatchObject({ status: withoutMemory ? "STOPPED" : "PAUSED", node_id: "new" });
+    expect(findDeadline(info)).toBe("2026-06-01T00:01:00.000Z");
+    expect(wantsRestart(info, nowMs)).toBe(false);
+  }
 });
 
 it("moves a tag only to where its own history went on", () => {

@@ -15,7 +15,7 @@ import {
   type LogicalKind,
   type LogicalValues,
 } from "../../src/domain/index.ts";
-import { HEADER, emptyNode } from "../support/backup.ts";
+import { HEADER, emptyNode, wantsAll } from "../support/backup.ts";
 import { artifactRecord, jobRecord } from "../support/catalog-services.ts";
 import { networkRecord } from "../support/networks.ts";
 import { secretRecord } from "../support/secrets.ts";
@@ -178,7 +178,9 @@ async function filledNode() {
 async function backUp() {
   const records = captureRecords((await filledNode()).catalog);
   const open = () => Promise.reject(new Error("no files were requested"));
-  return readBackup(writeBackup({ header: { ...HEADER, files: "none" }, records, open }));
+  return readBackup(
+    writeBackup({ header: { ...HEADER, files: "none" }, records, open, isWanted: wantsAll }),
+  );
 }
 
 describe("a backup", () => {

@@ -56,6 +56,11 @@ it("restores the backup that 799d1cc9 itself refused, and backs its records up a
     const { items } = (await response.json()) as { items: unknown };
     expect(projectOnto(rows, items), kind).toEqual(rows);
   }
-  const { stdout } = await daemon.cli(["backup", join(dir, "again.backup"), "--json"]);
+  const { stdout } = await daemon.cli([
+    "backup",
+    join(dir, "again.backup"),
+    "--records-only",
+    "--json",
+  ]);
   expect(JSON.parse(stdout)).toMatchObject({ templates: 4, snapshots: 1, tokens: 5, warnings: [] });
 });

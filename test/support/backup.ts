@@ -24,6 +24,8 @@ export const HEADER: BackupHeader = {
   warnings: [],
 };
 
+export const wantsAll = async () => true;
+
 export async function* splitPieces(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
   yield bytes;
 }
@@ -36,7 +38,7 @@ export function createBackup(file: TestFile, over: Partial<BackupContent> = {}):
     manifest: aManifest(file),
     body: splitPieces(await createBundle(file)),
   });
-  return buffer(writeBackup({ header: HEADER, records, open, ...over }));
+  return buffer(writeBackup({ header: HEADER, records, open, isWanted: wantsAll, ...over }));
 }
 
 /** What a restore of records needs, over an empty catalog. */
@@ -51,5 +53,6 @@ export const rewriteBackup = ({ header, records }: Backup) =>
   writeBackup({
     header,
     records: { ...captureRecords({ list: () => [] }), ...records },
+    isWanted: async () => false,
     open: () => Promise.reject(new Error("the backup has no files")),
   });

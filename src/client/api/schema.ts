@@ -563,14 +563,16 @@ export interface Routes {
     };
     response: Imported;
   };
-  /** Download the cluster's records and this node's settings as one file */
+  /** Download everything irreplaceable of the cluster, and this node's settings, as one file */
   "POST /v1/backup": {
     request: {
       query?: {
-        /** which files to include; irreplaceable: the files that cannot be rebuilt from a registry's image */
+        /** which files of templates and snapshots to include; irreplaceable, the default: those that no registry can bring back */
         files?: "none" | "irreplaceable" | "all" | undefined;
-        /** include the volumes of all nodes, with their snapshots */
+        /** include the volumes of all nodes, with their snapshots; default: true, unless files is none */
         volumes?: boolean | undefined;
+        /** include the sandboxes of all nodes that do not delete themselves; default: true, unless files is none or the format is below 4 */
+        sandboxes?: boolean | undefined;
       };
     };
   };
@@ -7077,6 +7079,17 @@ export type Restored = {
     /** [PROJECT/]NAME */
     name: string;
     /** the volume's node at the time of the backup */
+    node_id: string;
+    reason: string;
+  }>;
+  /** absent for a backup without sandboxes */
+  sandboxes?: number;
+  /** sandboxes that the backup has, and the cluster still lacks */
+  failed_sandboxes?: Array<{
+    sandbox_id: string;
+    /** [PROJECT/]NAME */
+    name?: string;
+    /** the sandbox's node at the time of the backup */
     node_id: string;
     reason: string;
   }>;

@@ -3,20 +3,35 @@ import { isDeepStrictEqual } from "node:util";
 import {
   AppError,
   BACKUP_FORMAT,
+  BACKUP_VERSIONS,
+  assertNoGaps,
   errorText,
+  isWorthBackup,
+  listKeyFiles,
   timestampNow,
+  toSandboxTrouble,
+  volumeKey,
+  type ArtifactRecord,
   type BackupFiles,
   type BackupHeader,
   type Backups,
+  type SandboxInfo,
   type Services,
+  type TemplateRecord,
   type VolumeList,
 } from "../../domain/index.ts";
+import { isHeldElsewhere } from "../control/artifacts/builder.ts";
+import { hasFiles, whyIrreplaceable } from "../control/artifacts/irreplaceable-files.ts";
+import { PullChecks } from "../control/artifacts/pull-checks.ts";
 import { Rebuilder } from "../control/backups/rebuild.ts";
 import type { BucketRestore, RestoreDeps } from "../control/backups/restore.ts";
+import { createSandboxExports } from "../control/backups/sandbox-exports.ts";
 import { createVolumeExports } from "../control/backups/volume-exports.ts";
 import type { BackupContent } from "../control/backups/write.ts";
+import { openHeldImage } from "../control/bundles/exports.ts";
 import { quorumView } from "../control/cluster/cluster-view.ts";
 import { whyOutOfTouch } from "../control/records/agreement.ts";
+import { fetchHeld } from "../control/replicas/frozen-replicas.ts";
 import { configSchema, listenText, type Config } from "../host/config.ts";
 import { readBucketKey } from "./bucket-secrets.ts";
 import type { Work } from "./builds.ts";
@@ -88,11 +103,41 @@ async function createHeader(
   };
 }
 
+/** Refuses at once what can be foreseen, because a stream that breaks off cannot say why. */
+function assertReachable(
+  volumes: VolumeList["items"],
+  sandboxes: readonly SandboxInfo[],
+  keyFiles: readonly string[],
+): void {
+  const reason = "its node does not respond";
+  const missing_volumes = volumes
+    .filter(({ unreachable }) => unreachable)
+    .map((volume) => ({ name: volumeKey(volume), node_id: volume.node_id, reason }));
+  const missing_sandboxes = sandboxes
+    .filter(({ unreachable }) => unreachable)
+    .map((info) => toSandboxTrouble(info, reason));
+  assertNoGaps({ missing_volumes, missing_sandboxes }, keyFiles);
+}
+
+/** Fetches the artifact first, as a replica on this node would. */
+async function openArtifact(
+  state: State,
+  artifact: ArtifactRecord,
+  signal = new AbortController().signal,
+) {
+  const { artifact_id: id, digest } = artifact;
+  const deps = { ...state, isHeldElsewhere: () => isHeldElsewhere(state, state.nodeId, artifact) };
+  if (state.store.find(id)?.digest !== digest) await fetchHeld(deps, artifact, signal);
+  const opened = await openHeldImage(state, artifact, signal);
+  if (opened !== undefined) return opened;
+  throw new AppError("artifact_corrupt", `${id} is damaged on ${state.nodeId}`);
+}
+
 type BackupDeps = Pick<
   Runtime,
   "driver" | "replicas" | "sandboxes" | "sandboxRpc" | "volumeService" | "checkpointFiles"
 > &
-  Pick<Work, "files" | "artifacts"> & {
+  Pick<Work, "files" | "artifacts" | "origins"> & {
     readonly services: Pick<Services, "templates" | "bundles">;
     readonly bucket: BucketRestore | undefined;
     readonly usage: Usage["reports"];
@@ -118,6 +163,10 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
     return keys.filter((key) => !isDeepStrictEqual(saved[key], own[key]));
   };
   const openVolume = createVolumeExports({ ...shared, driver, sandboxes, checkpointFiles });
+  const openSandbox = createSandboxExports({ ...shared, driver, sandboxes, checkpointFiles });
+  const listSandboxes = async (ids?: string[]) =>
+    (await sandboxRpc.list({ ...(ids && { ids }) })).items.filter(isWorthBackup);
+  const forSandboxes: RestoreDeps["forSandboxes"] = { ...shared, driver, sandboxes, sandboxRpc };
   const forVolumes: RestoreDeps["forVolumes"] = {
     ...shared,
     driver,
@@ -126,21 +175,43 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
   };
   let isRestoring = false;
   return {
-    async *write(wanted, context) {
+    async write(wanted, context) {
       const { captureRecords, writeBackup } = await import("../control/backups/write.ts");
-      // Before the records, which then have the project of each volume.
+      const { acceptsMissing } = wanted;
+      const { signal } = context;
+      // Before the records, which then have the project of each volume and each sandbox's template.
       const listed = wanted.volumes ? await volumeService.list() : undefined;
-      yield* writeBackup({
+      const infos = wanted.sandboxes ? await listSandboxes() : undefined;
+      const keys = acceptsMissing === "nothing" ? listKeyFiles(state.records.list("secret")) : [];
+      if (acceptsMissing !== "all") assertReachable(listed?.items ?? [], infos ?? [], keys);
+      const pullChecks = new PullChecks({ clock, origins: deps.origins });
+      const isWanted = async (template: TemplateRecord) =>
+        wanted.files === "irreplaceable"
+          ? (await whyIrreplaceable({ ...shared, pullChecks }, template, signal)) !== undefined
+          : wanted.files === "all" && hasFiles(shared, template);
+      return writeBackup({
         header: await createHeader(state, wanted.files, listed),
         maxVersion: wanted.maxVersion,
+        mustBeComplete: acceptsMissing !== "all",
         volumes: listed && {
           items: listed.items,
           open: openVolume,
           find: forVolumes.findVolume,
           clock,
-          signal: context.signal,
+          signal,
+        },
+        sandboxes: infos && {
+          items: infos,
+          open: openSandbox,
+          find: async (id) => (await listSandboxes([id]))[0],
+          clock,
+          signal,
         },
         records: captureRecords(state.catalog),
+        isWanted,
+        ...(wanted.maxVersion >= BACKUP_VERSIONS.withSandboxes && {
+          openArtifact: (artifact) => openArtifact(state, artifact, signal),
+        }),
         readUsage: (warnings) => usage.history(warnings),
         async open(id) {
           await clock.sleep(0);
@@ -154,7 +225,7 @@ export function openBackups(state: State, deps: BackupDeps, opened: Closers): Ba
       try {
         const { restoreBackup } = await import("../control/backups/restore.ts");
         const all = { ...shared, driver, replicas, files, artifacts, rebuilder, differing, bucket };
-        return await restoreBackup({ ...all, usage, forVolumes }, source, options);
+        return await restoreBackup({ ...all, usage, forVolumes, forSandboxes }, source, options);
       } finally {
         isRestoring = false;
       }

@@ -4,7 +4,6 @@ import { withoutUndefined } from "../base/fields.ts";
 import { isRegistryImage } from "../image/builtin-image.ts";
 import type { ArtifactRecord } from "../records/artifact-schema.ts";
 import type { TemplateRecord } from "../records/template-schema.ts";
-import { isInService } from "../records/template.ts";
 import type { InventoryItem } from "../sandbox/inventory.ts";
 
 export interface Loss {
@@ -50,15 +49,8 @@ export const toTemplateLoss = (
   source: artifact !== undefined && isFromImage(template, artifact) ? artifact : undefined,
 });
 
-/**
- * Reports whether the template is in service, and no registry's image would bring its files back.
- */
-export function isIrreplaceable(
-  template: TemplateRecord,
-  records: { readonly artifact: ReadonlyMap<string, ArtifactRecord> },
-): boolean {
-  const artifact = records.artifact.get(template.artifact_id ?? "");
-  if (artifact === undefined || !isInService(template)) return false;
+/** Reports whether no registry's image would bring the template's files back. */
+export function isIrreplaceable(template: TemplateRecord, artifact: ArtifactRecord): boolean {
   const { source } = toTemplateLoss(template, artifact);
   return source === undefined || !isRegistryImage(source.source_image_ref);
 }

@@ -4,21 +4,35 @@
  */
 import { z } from "zod";
 import type { CallContext } from "../access/call-context.ts";
+import { qualifiedName } from "../access/ownership.ts";
+import { AppError } from "../base/errors.ts";
 import { shortTextSchema } from "../base/schema-fields.ts";
 import type { LogicalValues } from "../catalog/carried.ts";
+import { withoutTimeLimits } from "../sandbox/lifetime.ts";
+import type { SandboxInfo } from "../sandbox/sandbox.ts";
 
 export const BACKUP_FORMAT = "templatecenter-backup";
-/** 0.3.0 reads version 1, and 0.4.0 also version 2. Both ask for a newer release otherwise. */
-export const BACKUP_VERSIONS = { plain: 1, withVolumes: 2, sharedChunks: 3 } as const;
+/** 0.3.0 reads version 1, 0.4.0 up to 2, and 0.5.0 up to 3. Each asks for a newer release otherwise. */
+export const BACKUP_VERSIONS = {
+  plain: 1,
+  withVolumes: 2,
+  sharedChunks: 3,
+  withSandboxes: 4,
+} as const;
 
 /**
  * Uses a newer version only for content that gains from it.
+ * @param content.hasGuests it has sandboxes, or the memory of commits
  * @param maxVersion the newest version that the receiver reads
  */
-export function chooseBackupVersion(files: BackupFiles, withVolumes: boolean, maxVersion: number) {
+export function chooseBackupVersion(
+  content: { files: BackupFiles; hasVolumes: boolean; hasGuests: boolean },
+  maxVersion: number,
+) {
   const { sharedChunks } = BACKUP_VERSIONS;
-  if (files !== "none" && maxVersion >= sharedChunks) return sharedChunks;
-  return withVolumes ? BACKUP_VERSIONS.withVolumes : BACKUP_VERSIONS.plain;
+  if (content.hasGuests) return BACKUP_VERSIONS.withSandboxes;
+  if (content.files !== "none" && maxVersion >= sharedChunks) return sharedChunks;
+  return content.hasVolumes ? BACKUP_VERSIONS.withVolumes : BACKUP_VERSIONS.plain;
 }
 
 /** Kinds of records in a backup. docs/operate/recovery.md says why the others are left out. */
@@ -47,6 +61,37 @@ export const emptyBackup = (): BackupRecords =>
 export const BACKUP_FILES = ["none", "irreplaceable", "all"] as const;
 export type BackupFiles = (typeof BACKUP_FILES)[number];
 
+/** What a backup has besides the records. */
+interface BackupParts {
+  readonly files: BackupFiles;
+  readonly volumes: boolean;
+  readonly sandboxes: boolean;
+}
+
+/** Tells the daemon what a backup may lack. A header, because 0.5.0 refuses unknown parameters. */
+export const ACCEPT_MISSING_HEADER = "X-Backup-Accept-Missing";
+
+/**
+ * Reports whether a backup is to have the sandbox. Its user has declared a sandbox disposable that is
+ * deleted when it stops, or that runs until a timeout deletes it.
+ */
+export function isWorthBackup(info: SandboxInfo): boolean {
+  const { status, purpose, delete_when, stop_keeps, on_timeout, durable } = info;
+  if (purpose !== undefined || status === "DELETED") return false;
+  if (delete_when !== undefined) return delete_when === "stopped" && stop_keeps === true;
+  if (status === "PAUSED" || status === "STOPPED" || durable === true) return true;
+  // A project's limit is not the user's wish. The timeout of a starting sandbox has not begun.
+  const timeout = status === "STARTING" ? info.timeout_s : withoutTimeLimits(info).end_at;
+  return on_timeout === "pause" || (timeout ?? info.idle_timeout_s) === undefined;
+}
+
+/** Lists the files in a node's data folder that decrypt the records. No backup has them. */
+export const listKeyFiles = (
+  encrypted: Iterable<{ readonly encrypted: { readonly key_id: string } }>,
+): string[] => [
+  ...new Set([...encrypted].map((record) => `secret-keys/${record.encrypted.key_id}`)),
+];
+
 const count = z.number().int().nonnegative();
 
 export const backupHeaderSchema = z.object({
@@ -62,6 +107,8 @@ export const backupHeaderSchema = z.object({
   has_volumes: z.boolean().optional(),
   /** The number of the cluster's volumes, whether or not the backup has them. Absent from 0.3.0. */
   cluster_volumes: count.optional(),
+  /** Absent up to 0.5.0, whose backups have none. */
+  has_sandboxes: z.boolean().optional(),
   /** Keys of the node's configuration that differ from their defaults. */
   settings: z.record(
     z.string().regex(/^\w{1,64}$/),
@@ -90,11 +137,65 @@ const volumeTroubleSchema = z.object({
 });
 export type VolumeTrouble = z.infer<typeof volumeTroubleSchema>;
 
+const sandboxTroubleSchema = z.object({
+  sandbox_id: z.string(),
+  name: z.string().optional().describe("[PROJECT/]NAME"),
+  node_id: z.string().describe("the sandbox's node at the time of the backup"),
+  reason: z.string(),
+});
+export type SandboxTrouble = z.infer<typeof sandboxTroubleSchema>;
+
+export const toSandboxTrouble = (
+  { sandbox_id, name, project, node_id }: SandboxInfo,
+  reason: string,
+): SandboxTrouble => ({
+  sandbox_id,
+  ...(name !== undefined && { name: qualifiedName(project, name) }),
+  node_id,
+  reason,
+});
+
 /** The end of a backup: what was requested, but could not be included. */
 export const backupEndSchema = z.object({
   missing: z.array(troubleSchema),
-  missing_volumes: z.array(volumeTroubleSchema).optional(),
+  missing_volumes: z.array(volumeTroubleSchema).default([]),
+  missing_sandboxes: z.array(sandboxTroubleSchema).default([]),
+  missing_records: z.array(z.string()).default([]),
 });
+export type BackupGaps = z.infer<typeof backupEndSchema>;
+
+/** @param keyFiles those of `listKeyFiles` that count as a gap */
+export const describeGaps = (
+  gaps: Partial<BackupGaps>,
+  keyFiles: readonly string[] = [],
+): string[] => [
+  ...(gaps.missing ?? []).map(({ template_id, reason }) => `${template_id}: ${reason}`),
+  ...(gaps.missing_volumes ?? []).map(
+    ({ name, node_id, reason }) => `volume ${name} of ${node_id}: ${reason}`,
+  ),
+  ...(gaps.missing_sandboxes ?? []).map(
+    ({ sandbox_id, name, node_id, reason }) =>
+      `sandbox ${sandbox_id}${name === undefined ? "" : ` (${name})`} of ${node_id}: ${reason}`,
+  ),
+  ...(gaps.missing_records ?? []).map((reason) => `record: ${reason}`),
+  ...keyFiles.map((file) => `${file}: the secrets need this key, which never leaves the nodes`),
+];
+
+/** Gaps that a message names. */
+const MAX_NAMED = 20;
+
+/** @throws AppError data_would_be_lost */
+export function assertNoGaps(gaps: Partial<BackupGaps>, keyFiles: readonly string[] = []): void {
+  const all = describeGaps(gaps, keyFiles);
+  if (all.length === 0) return;
+  const more = all.length > MAX_NAMED ? `; and ${all.length - MAX_NAMED} more` : "";
+  const accepted = all.length === keyFiles.length ? "secret-keys" : "all";
+  throw new AppError(
+    "data_would_be_lost",
+    `the backup would lack ${all.slice(0, MAX_NAMED).join("; ")}${more}`,
+    { meta: { hint: `to accept that, send the header ${ACCEPT_MISSING_HEADER}: ${accepted}` } },
+  );
+}
 
 export const restoredSchema = z.object({
   templates: count.describe(
@@ -108,6 +209,11 @@ export const restoredSchema = z.object({
     .array(volumeTroubleSchema)
     .optional()
     .describe("volumes that the backup has, and the cluster still lacks"),
+  sandboxes: count.optional().describe("absent for a backup without sandboxes"),
+  failed_sandboxes: z
+    .array(sandboxTroubleSchema)
+    .optional()
+    .describe("sandboxes that the backup has, and the cluster still lacks"),
   warnings: z.array(z.string()),
 });
 export type Restored = z.infer<typeof restoredSchema>;
@@ -122,11 +228,18 @@ export const restoreProgressSchema = z.object({
 export type RestoreProgress = z.infer<typeof restoreProgressSchema>;
 
 export interface Backups {
-  /** Streams a backup of the records as they are at one moment. Needs no quorum. */
+  /**
+   * Streams a backup of the records as they are at one moment. Needs no quorum. A gap that is not
+   * accepted, and that shows only later, breaks the stream off.
+   * @throws AppError data_would_be_lost
+   */
   write(
-    wanted: { readonly files: BackupFiles; readonly volumes: boolean; readonly maxVersion: number },
+    wanted: BackupParts & {
+      readonly maxVersion: number;
+      readonly acceptsMissing: "nothing" | "secret-keys" | "all";
+    },
     context: CallContext,
-  ): AsyncIterableIterator<Uint8Array>;
+  ): Promise<AsyncIterableIterator<Uint8Array>>;
   /**
    * Checks the whole backup, then adds what this cluster lacks. Replicas are made afterwards.
    * @throws AppError backup_invalid, node_has_templates, disk_space_low, too_many_requests,

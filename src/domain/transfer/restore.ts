@@ -1,5 +1,10 @@
 /** Decides what a record of a backup becomes in the cluster that restores it. Pure. */
 import type { AccessToken } from "../access/access-token.ts";
+import { withoutFields } from "../base/fields.ts";
+import type { NetworkMember, NetworkRecord } from "../guest/network/private-network.ts";
+import { hasRestartPolicy } from "../sandbox/restart-policy.ts";
+import type { SandboxInfo } from "../sandbox/sandbox.ts";
+import { toSandboxModel, transition } from "../sandbox/state.ts";
 import type { NodeFact } from "../node/node-fact.ts";
 import { inScope } from "../template/resolve.ts";
 import { AWAITS_RESTORE, awaitsRestore, type TemplateRecord } from "../records/template-schema.ts";
@@ -61,6 +66,62 @@ export function restoredToken(
 ): AccessToken | undefined {
   if (here === undefined) return mayAdd ? saved : undefined;
   return saved.revoked_at !== undefined && here.revoked_at === undefined ? saved : undefined;
+}
+
+/** These describe the former node, or would start or delete the sandbox without a request. */
+const FORMER_FIELDS = [
+  ...(["moved_from", "move_count", "checkpoint", "note", "warning", "lease", "wanted"] as const),
+  ...(["shutdown_pause", "memory_wait", "end_at", "requested_end_at", "idle_end_at"] as const),
+  "paused_until",
+] as const;
+
+interface SandboxRestore {
+  readonly nodeId: string;
+  readonly takenAt: string;
+  readonly nowMs: number;
+  readonly withoutMemory: boolean;
+}
+
+/** Gives a sandbox that rests, because only its user may decide that it repeats work. */
+export function restoredSandbox(
+  saved: SandboxInfo,
+  { nodeId, takenAt, nowMs, withoutMemory }: SandboxRestore,
+): SandboxInfo {
+  const at = new Date(nowMs).toISOString();
+  let model = toSandboxModel(saved);
+  if (withoutMemory) {
+    const end = {
+      reason: "node_lost",
+      detail: "restored without its memory",
+      at: takenAt,
+    } as const;
+    model = transition(model, { type: "exit", end }, Date.parse(takenAt));
+  } else if (saved.status === "RUNNING") {
+    model = transition(model, { type: "pause" }, Date.parse(takenAt));
+  }
+  const { info } = model;
+  return {
+    ...withoutFields(info, ...FORMER_FIELDS),
+    node_id: nodeId,
+    // The cluster may remember the owner of the saved sandbox, which it knows by its creation.
+    created_at: at,
+    // The limits on the time that a sandbox may rest count from now.
+    recovered: { at, checkpoint_at: takenAt, may_lack_work: true },
+    ...(info.status === "PAUSED" && { paused_at: at }),
+    ...(info.status === "STOPPED" && hasRestartPolicy(info) && { stop_requested: true }),
+  };
+}
+
+/** Gives a restored sandbox its place in a network. Undefined if another member has its address. */
+export function restoredNetwork(
+  here: NetworkRecord,
+  saved: NetworkMember,
+  { sandbox_id, created_at, node_id }: SandboxInfo,
+): NetworkRecord | undefined {
+  const others = here.members.filter((member) => member.sandbox_id !== sandbox_id);
+  if (others.some(({ address }) => address === saved.address)) return undefined;
+  const member = { ...withoutFields(saved, "move_count"), created_at, node_id };
+  return { ...here, members: [...others, member] };
 }
 
 /** A restored template counts its versions anew, so its outbox forgets the last version. */

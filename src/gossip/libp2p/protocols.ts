@@ -27,6 +27,7 @@ export const PROTOCOLS: readonly Protocol[] = [
   "uploads",
   "bundle",
   "volume-export",
+  "sandbox-export",
   "audit",
   "idempotency",
   "names",

@@ -107,6 +107,8 @@ export type Protocol =
   | "bundle"
   /** Volumes that another node writes into a backup. */
   | "volume-export"
+  /** Sandboxes that another node writes into a backup. */
+  | "sandbox-export"
   /** Events that wait for webhooks on a node, and those that it has dropped. */
   | "webhooks"
   /** Requests for a third member, to which the sender has no link. */

@@ -40,6 +40,6 @@ export async function backUpWithSnapshot(): Promise<void> {
   });
   committed = (await old.ended(String(job["job_id"]))).template_id;
   before = await seenBy(old);
-  await documented(old, "backup FILE", file("small"));
+  await documented(old, "backup FILE --records-only", file("small"));
   await documented(old, "backup FILE --artifacts", file("all"));
 }

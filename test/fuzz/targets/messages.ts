@@ -1,5 +1,6 @@
 /** Messages that are nothing but JSON and a schema: of members, terminals and token servers. */
 import { bundleProtocol } from "../../../src/daemon/control/bundles/relay.ts";
+import { sandboxExportProtocol } from "../../../src/daemon/control/backups/sandbox-exports.ts";
 import { volumeExportProtocol } from "../../../src/daemon/control/backups/volume-exports.ts";
 import { auditProtocol } from "../../../src/daemon/control/access/audit-trail.ts";
 import { storageProtocol } from "../../../src/daemon/control/disk/disk-rpc.ts";
@@ -32,6 +33,7 @@ const PROTOCOLS = [
   forwardProtocol,
   jobProtocol,
   refProtocol,
+  sandboxExportProtocol,
   sandboxProtocol,
   secretUserProtocol,
   storageProtocol,

@@ -29,7 +29,14 @@ it("serves, moves and backs up shared volumes in both directions", async () => {
     }
     expect(await entry.items(`/v1/sandboxes?cluster=true&owner=tool:${here}`)).toHaveLength(2);
     expect(await entry.items("/v1/sandboxes?cluster=true&owner=other")).toEqual([]);
-    const backup = await entry.cli(["backup", join(fleet.dir, `${here}.backup`), "--volumes"]);
+    const command = ["backup", join(fleet.dir, `${here}.backup`), "--volumes"];
+    if (entry === upgraded) {
+      // The previous release exports no sandboxes.
+      const missing = expect.stringMatching(/missing: sandbox .*keeper.* of n0/);
+      expect(await entry.cli(command)).toMatchObject({ code: 3, stderr: missing });
+      command.push("--no-sandboxes");
+    }
+    const backup = await entry.cli(command);
     expect(backup).toMatchObject({ code: 0, stdout: expect.stringContaining("volumes: 1\n") });
 
     await must(entry, "POST", "/v1/sandboxes/keeper/move", { node: here });

@@ -12,10 +12,10 @@ import { json, lines, table } from "../kit/table.ts";
 
 const EXAMPLES = `
 Examples:
-  templatecenter backup records.backup
-  templatecenter backup all.backup --artifacts --volumes
-  templatecenter restore all.backup --check
-  templatecenter restore all.backup
+  templatecenter backup cluster.backup
+  templatecenter backup records.backup --records-only
+  templatecenter restore cluster.backup --check
+  templatecenter restore cluster.backup
 `;
 const POLL_MS = 500;
 
@@ -25,7 +25,11 @@ const backupFile = () => import("./backup-file.ts");
 interface BackupFlags {
   artifacts?: true;
   irreplaceable?: true;
-  volumes?: true;
+  recordsOnly?: true;
+  volumes?: boolean;
+  sandboxes?: boolean;
+  allowIncomplete?: true;
+  withoutSecretKeys?: true;
   json?: true;
 }
 
@@ -40,19 +44,25 @@ interface RestoreFlags {
 
 async function backUp(io: CliIo, client: Client, file: string, flags: BackupFlags): Promise<void> {
   if (file !== "-") await checkOutput(file, "replace");
-  const { FORMAT_HEADERS: headers, saveBackup, showBackup } = await backupFile();
-  const files = flags.artifacts ? "all" : flags.irreplaceable ? "irreplaceable" : "none";
+  const { HEADERS: headers, saveBackup, showBackup } = await backupFile();
+  const { recordsOnly, artifacts, irreplaceable, volumes = recordsOnly !== true } = flags;
+  const files = recordsOnly ? "none" : artifacts ? "all" : "irreplaceable";
+  const query = {
+    files,
+    volumes,
+    sandboxes: flags.sandboxes === false ? false : undefined,
+  } as const;
   // No time limit on silence: a snapshot's memory is hashed before it is sent.
-  const query = { files, volumes: flags.volumes } as const;
   const download = () =>
-    client
-      .stream("POST /v1/backup", { query, headers, signal: io.interrupted, silenceMs: 0 })
-      .catch((error: unknown) => {
-        if (!flags.volumes || !isAppError(error, "invalid_request")) throw error;
-        throw new AppError(error.code, `${error.message}: if the daemon runs 0.3.0, upgrade it`);
-      });
-  const backup = await saveBackup(io, download, file);
-  showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags);
+    client.stream("POST /v1/backup", { query, headers, signal: io.interrupted, silenceMs: 0 });
+  // Whoever names the parts has not asked for the keys.
+  const namesParts = [recordsOnly, artifacts, irreplaceable, flags.volumes].includes(true);
+  const demands = {
+    keys: !namesParts && flags.withoutSecretKeys !== true,
+    isComplete: flags.allowIncomplete !== true,
+  };
+  const backup = await saveBackup(io, download, file, demands);
+  showBackup(file === "-" ? { ...io, out: (text) => io.err(text) } : io, backup, flags, demands);
 }
 
 /** Waits until no template is pending. Returns undefined if this client has lost its access. */
@@ -81,21 +91,33 @@ async function restore(context: CliContext, client: Client, file: string, flags:
     headers: { "content-type": "application/x-tar" },
     silenceMs: 0,
   });
-  const { warnings, failed_volumes: volumes = [], ...counts } = done;
+  const {
+    warnings,
+    failed_volumes: volumes = [],
+    failed_sandboxes: sandboxes = [],
+    ...counts
+  } = done;
   if (!flags.json) io.out(lines(Object.entries(counts)));
   io.err(lines(warnings.map((warning) => ["warning", warning])));
   const progress = flags.detach ? undefined : await awaitReplicas(io, client);
   io.out(flags.json ? json({ ...done, ...progress }) : lines([["ready", progress?.ready]]));
   const rows = (progress?.failed ?? []).map(({ template_id, reason }) => [template_id, reason]);
-  const all = [...rows, ...volumes.map(({ name, reason }) => [`volume ${name}`, reason])];
+  const all = [
+    ...rows,
+    ...volumes.map(({ name, reason }) => [`volume ${name}`, reason]),
+    ...sandboxes.map(({ sandbox_id, name = sandbox_id, reason }) => [`sandbox ${name}`, reason]),
+  ];
   if (all.length === 0) return;
   if (!flags.json) io.out(`\n${table(["FAILED", "REASON"], all)}`);
   const failures = [
     ...(rows.length > 0 ? [`${rows.length} of its templates and snapshots cannot be used`] : []),
     ...(volumes.length > 0 ? [`${volumes.length} of its volumes could not be created`] : []),
+    ...(sandboxes.length > 0 ? [`${sandboxes.length} of its sandboxes could not be created`] : []),
   ];
   const elsewhere =
-    volumes.length > 0 ? "; on another node, that puts the missing volumes there" : "";
+    volumes.length + sandboxes.length > 0
+      ? "; on another node, that puts the missing volumes and sandboxes there"
+      : "";
   const hint = `remove the causes, then run the command again with --merge${elsewhere}`;
   throw new AppError("internal", `the backup is restored, but ${failures.join(", and ")}`, {
     meta: { hint },
@@ -106,12 +128,22 @@ export function registerBackup(program: Command, context: CliContext): void {
   const { io } = context;
   withJson(program.command("backup"))
     .description(
-      "write the cluster's records and this node's settings to one file, without the key of secrets",
+      "write everything irreplaceable of the cluster to one file, or fail and name what is missing",
     )
     .argument("<file>", "the file, or - for standard output")
-    .option("--irreplaceable", "include snapshots, and templates that no registry can rebuild")
-    .option("--artifacts", "include the files of all templates and snapshots")
-    .option("--volumes", "include the volumes of all nodes, each as of one moment")
+    .addOption(
+      new Option("--records-only", "leave out all files, volumes and sandboxes").conflicts([
+        "irreplaceable",
+        "artifacts",
+      ]),
+    )
+    .option("--irreplaceable", "include the files that no registry can bring back (default)")
+    .option("--artifacts", "also include the images that a registry can bring back")
+    .option("--volumes", "include the volumes of all nodes (default, unless --records-only)")
+    .option("--no-volumes", "leave out the volumes")
+    .option("--no-sandboxes", "leave out the sandboxes")
+    .option("--without-secret-keys", "accept that no backup has the key of secrets")
+    .option("--allow-incomplete", "replace the file and succeed, whatever the backup lacks")
     .addHelpText("before", EXAMPLES)
     .action((file: string, flags: BackupFlags, command: Command) =>
       context.withClient(command, (client) => backUp(io, client, file, flags)),

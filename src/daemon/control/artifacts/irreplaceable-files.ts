@@ -33,9 +33,7 @@ export async function whyIrreplaceable(
 ): Promise<string | undefined> {
   const artifact = deps.records.get("artifact", template.artifact_id ?? "");
   if (artifact === undefined || !hasFiles(deps, template)) return undefined;
-  const artifacts = new Map([[artifact.artifact_id, artifact]]);
-  if (isIrreplaceable({ ...template, status: "READY" }, { artifact: artifacts }))
-    return "it exists nowhere else";
+  if (isIrreplaceable(template, artifact)) return "it exists nowhere else";
   if (!isHeld(deps, template)) return undefined;
   const failure = await deps.pullChecks.findFailure(artifact, signal);
   return failure && `it cannot be pulled again: ${failure}`;

@@ -6,6 +6,11 @@ export const HEADER = "backup.json";
 /** Any number of members with this name: one record a line, so that `tar -xO | zcat` shows all. */
 export const RECORDS = "records.jsonl.gz";
 export const deflatedChunksName = (file: number): string => `files/${file}/chunks.deflated`;
+/**
+ * Stands in place of any member of a volume's or sandbox's own files, and voids that volume or
+ * sandbox. So a damaged layer or a node that fails does not cost the rest of the backup.
+ */
+export const ABANDONED = "volume.abandoned";
 export const END = "end.json";
 /** SHA-256 of every byte before this member. */
 export const BACKUP_SUM = "backup.sha256";

@@ -13,14 +13,13 @@ import {
   isAppError,
   listDataChunks,
   parseBundleManifest,
+  type BackupGaps,
   type BackupHeader,
   type BackupRecords,
-  type BackupTrouble,
   type BundleFile,
   type BundleManifest,
   type ChunkManifest,
   type TemplateRecord,
-  type VolumeTrouble,
 } from "../../../domain/index.ts";
 import { MANIFEST } from "../bundles/format.ts";
 import { BundleInput } from "../bundles/input.ts";
@@ -49,10 +48,24 @@ import {
   parseJson,
   refusalReason,
 } from "./format.ts";
-import { type OnVolume, readVolume } from "./read-volume.ts";
+import { type OnOwnFile, readOwnFiles } from "./read-own-files.ts";
 import { parseLine } from "./record-lines.ts";
+import {
+  COMMIT,
+  SANDBOX,
+  commitSchema,
+  type SavedSandbox,
+  savedSandboxSchema,
+  toScratchFile,
+} from "./sandbox-format.ts";
 import { isUsageLine, parseUsageLine } from "./usage-lines.ts";
-import { type SavedVolume, VOLUME } from "./volume-format.ts";
+import {
+  type SavedVolume,
+  VOLUME,
+  VOLUME_TEXT_BYTES,
+  listLayerFiles,
+  savedVolumeSchema,
+} from "./volume-format.ts";
 
 export interface Backup {
   readonly header: BackupHeader;
@@ -63,14 +76,16 @@ export interface Backup {
   readonly manifests: readonly BundleManifest[];
   /** Where the chunks are that a file came without. Files count as `OnFile` was called. */
   readonly origins: ChunkOrigins;
-  readonly missing: readonly BackupTrouble[];
   readonly volumes: readonly SavedVolume[];
-  readonly missingVolumes: readonly VolumeTrouble[];
+  readonly sandboxes: readonly SavedSandbox[];
+  /** Ids of the committed templates whose memory the backup has. */
+  readonly commits: ReadonlySet<string>;
+  readonly gaps: BackupGaps;
 }
 
 /**
  * Returns the sink for a file's bytes, which are valid only once the whole backup has been read.
- * @param owner the file's template or snapshot
+ * @param owner the file's template or snapshot; a file that sandboxes share has its digest as the id
  * @param indexes the chunks that the sink gets; the others have occurred before
  */
 export type OnFile = (
@@ -79,6 +94,13 @@ export type OnFile = (
   chunks: ChunkManifest,
   indexes: readonly number[],
 ) => Promise<FileSink>;
+
+interface OnOwnFiles {
+  readonly volume: (saved: SavedVolume) => Promise<OnOwnFile>;
+  readonly sandbox: (saved: SavedSandbox) => Promise<OnOwnFile>;
+}
+
+const passOver = async () => async () => NOWHERE;
 
 const TEXT = { min: 2, max: TEXT_BYTES };
 
@@ -91,10 +113,10 @@ async function readHeader(members: Members): Promise<BackupHeader> {
   }
   const value = parseJson(bytes.toString(), HEADER);
   const { version } = checked(z.object({ version: z.number() }), value, HEADER);
-  if (version <= BACKUP_VERSIONS.sharedChunks) return checked(backupHeaderSchema, value, HEADER);
+  if (version <= BACKUP_VERSIONS.withSandboxes) return checked(backupHeaderSchema, value, HEADER);
   throw new AppError(
     "backup_invalid",
-    `the backup has format ${version}, and this release reads ${BACKUP_VERSIONS.sharedChunks}: install a newer one`,
+    `the backup has format ${version}, and this release reads ${BACKUP_VERSIONS.withSandboxes}: install a newer one`,
   );
 }
 
@@ -131,13 +153,17 @@ async function readMembers(
   input: BundleInput,
   sum: Hash,
   onFile: OnFile,
-  onVolume: OnVolume,
+  onOwn: OnOwnFiles,
 ): Promise<Backup> {
   const members = new Members(input);
   const header = await readHeader(members);
   const records = emptyBackup();
   const usage = { rows: 0, members: [] as Buffer[] };
-  const last = hasVolumes(header) ? [VOLUME, END] : [END];
+  const last = [
+    ...(header.version >= BACKUP_VERSIONS.withSandboxes ? [COMMIT, SANDBOX] : []),
+    ...(hasVolumes(header) ? [VOLUME] : []),
+    END,
+  ];
   const next = () => members.next([RECORDS, MANIFEST, ...last], TEXT);
   let member = await next();
   let total = 0;
@@ -156,22 +182,55 @@ async function readMembers(
   const manifests: BundleManifest[] = [];
   const digests = new Set<string>();
   const origins = new ChunkOrigins();
-  const isShared = header.version === BACKUP_VERSIONS.sharedChunks;
+  const isShared = header.version >= BACKUP_VERSIONS.sharedChunks;
+  const readShared = async (owner: Parameters<OnFile>[0], index: number, file: BundleFile) => {
+    const chunks = await (isShared ? readDeflatedChunks : readChunks)(members, index, file);
+    const indexes = isShared ? origins.add(chunks) : listDataChunks(chunks);
+    const sink = await onFile(owner, file, chunks, indexes);
+    for await (const { position, bytes } of readRuns(members, index, file, chunks, indexes)) {
+      await sink.write(position, bytes);
+    }
+  };
   const readTemplate = async (manifest: BundleManifest) => {
     const { template_id: id } = manifest.template;
     for (const [index, file] of manifest.files.entries()) {
       if (index === 0 && digests.has(file.digest)) continue;
-      const chunks = await (isShared ? readDeflatedChunks : readChunks)(members, index, file);
-      const indexes = isShared ? origins.add(chunks) : listDataChunks(chunks);
-      const sink = await onFile({ id, record: records.template.get(id) }, file, chunks, indexes);
-      for await (const { position, bytes } of readRuns(members, index, file, chunks, indexes)) {
-        await sink.write(position, bytes);
-      }
+      await readShared({ id, record: records.template.get(id) }, index, file);
     }
     digests.add(manifest.artifact.digest);
     manifests.push(manifest);
   };
+  const readByDigest = async (files: readonly BundleFile[]) => {
+    for (const [index, file] of files.entries()) {
+      if (digests.has(file.digest)) continue;
+      await readShared({ id: file.digest, record: undefined }, index, toScratchFile(file));
+      digests.add(file.digest);
+    }
+  };
+  const commits = new Set<string>();
+  const readCommit = async (text: Buffer) => {
+    const { template_id, files } = checked(
+      commitSchema,
+      parseJson(text.toString(), COMMIT),
+      COMMIT,
+    );
+    await readByDigest(files);
+    commits.add(template_id);
+  };
+  const sandboxes: SavedSandbox[] = [];
+  const readSandbox = async (text: Buffer) => {
+    const saved = checked(savedSandboxSchema, parseJson(text.toString(), SANDBOX), SANDBOX);
+    await readByDigest(saved.shared_files);
+    if (!digests.has(saved.artifact.digest)) throw invalid("a sandbox comes without its image");
+    if (await readOwnFiles(input, saved.files, await onOwn.sandbox(saved))) sandboxes.push(saved);
+  };
   const volumes: SavedVolume[] = [];
+  const readVolume = async (text: Buffer) => {
+    if (text.length > VOLUME_TEXT_BYTES) throw invalid(`${VOLUME} has ${text.length} bytes`);
+    const saved = checked(savedVolumeSchema, parseJson(text.toString(), VOLUME), VOLUME);
+    const onLayer = await onOwn.volume(saved);
+    if (await readOwnFiles(input, listLayerFiles(saved), onLayer)) volumes.push(saved);
+  };
   for (; member.name !== END; member = await members.next([MANIFEST, ...last], TEXT)) {
     if (member.name === MANIFEST) {
       await readTemplate(parseBundleManifest(member.bytes));
@@ -179,16 +238,12 @@ async function readMembers(
     }
     total += member.bytes.length;
     if (total > RECORDS_BYTES) throw invalid(`its records exceed ${RECORDS_BYTES} bytes`);
-    const saved = await readVolume(input, member.bytes, onVolume);
-    if (saved !== undefined) volumes.push(saved);
+    if (member.name === COMMIT) await readCommit(member.bytes);
+    else await (member.name === SANDBOX ? readSandbox : readVolume)(member.bytes);
   }
-  const { missing, missing_volumes: missingVolumes = [] } = checked(
-    backupEndSchema,
-    parseJson(member.bytes.toString(), END),
-    END,
-  );
+  const gaps = checked(backupEndSchema, parseJson(member.bytes.toString(), END), END);
   await readEnd(input, BACKUP_SUM, sum);
-  return { header, records, usage, manifests, origins, missing, volumes, missingVolumes };
+  return { header, records, usage, manifests, origins, volumes, sandboxes, commits, gaps };
 }
 
 /**
@@ -198,12 +253,12 @@ async function readMembers(
 export async function readBackup(
   source: AsyncIterable<Uint8Array>,
   onFile: OnFile = async () => NOWHERE,
-  onVolume: OnVolume = async () => async () => NOWHERE,
+  onOwn: OnOwnFiles = { volume: passOver, sandbox: passOver },
 ): Promise<Backup> {
   const sum = createHash("sha256");
   const input = new BundleInput(source, (bytes) => sum.update(bytes));
   try {
-    return await readMembers(input, sum, onFile, onVolume);
+    return await readMembers(input, sum, onFile, onOwn);
   } catch (error) {
     if (!isAppError(error, "bundle_invalid")) throw error;
     throw invalid(refusalReason(error));

@@ -1,5 +1,6 @@
 /** Turns a backup's staged files into artifacts and snapshots of this node. */
 import {
+  AppError,
   ROOTFS_FILE,
   portableArtifact,
   type ArtifactRecord,
@@ -22,7 +23,7 @@ export type FileDeps = StagingDeps &
 export class RestoredFiles {
   readonly #deps: FileDeps;
   readonly #files: StagedFiles;
-  /** Root filesystems by digest, and the other files by the id of their snapshot. */
+  /** Root filesystems and full memories by digest, and the other files by the id of their snapshot. */
   readonly #staged = new Map<string, readonly Staged[]>();
   /** The number of dropped images that the backup has, and that did not fit. */
   passedOver = 0;
@@ -55,6 +56,13 @@ export class RestoredFiles {
     const all = this.#staged.get(key) ?? [];
     for (const staged of all) await this.#files.complete(staged, origins);
     return all;
+  }
+
+  /** Returns the path of a full memory that sandboxes share. @throws as `StagedFiles.complete` */
+  async completeShared(digest: string, origins: ChunkOrigins): Promise<string> {
+    const [staged] = await this.#complete(digest, origins);
+    if (typeof staged?.place === "string") return staged.place;
+    throw new AppError("backup_invalid", `the backup has no memory ${digest}`);
   }
 
   /**

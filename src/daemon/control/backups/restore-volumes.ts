@@ -15,18 +15,14 @@ import {
   volumeKey,
   withoutFields,
 } from "../../../domain/index.ts";
-import { NOWHERE } from "../bundles/read.ts";
-import { ScratchFiles } from "../bundles/scratch.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import type { Reservation, Space } from "../disk/space.ts";
 import type { Inventory } from "../inventory/inventory.ts";
 import type { Volumes } from "../volumes/volume-store.ts";
-import type { OnVolume } from "./read-volume.ts";
-import type { SavedVolume } from "./volume-format.ts";
+import { OwnFiles, type OwnFileDeps } from "./own-files.ts";
+import { listLayerFiles, type SavedVolume } from "./volume-format.ts";
 
-export interface RestoredVolumeDeps extends NodeDeps<"clock" | "random" | "store" | "records"> {
+export interface RestoredVolumeDeps extends OwnFileDeps, NodeDeps<"clock" | "records"> {
   readonly volumes: Volumes;
-  readonly space: Pick<Space, "reserve">;
   readonly inventory: Pick<Inventory, "updateVolume">;
   readonly driver: Pick<RuntimeDriver, "name" | "capabilities">;
   /** Searches all nodes, and the copies of lost volumes. @throws AppError volume_not_found */
@@ -35,60 +31,25 @@ export interface RestoredVolumeDeps extends NodeDeps<"clock" | "random" | "store
   readonly claimVolume: <T>(key: string, work: () => Promise<T>) => Promise<T>;
 }
 
-interface Staged {
-  /** One for each layer, because only one file is open at a time. */
-  readonly scratches: ScratchFiles[];
-  readonly paths: string[];
-  /** Why the layers were not kept. */
-  readonly refusal?: unknown;
-}
-
 export class RestoredVolumes {
   readonly #deps: RestoredVolumeDeps;
-  readonly #staged = new Map<SavedVolume, Staged>();
-  #reservation: Reservation | undefined;
-  #open: { readonly scratch: ScratchFiles; readonly paths: string[] } | undefined;
+  readonly #files: OwnFiles<SavedVolume>;
+  /** By qualified name. Lacks the volumes that the cluster had already. */
+  readonly #outcomes = new Map<string, SavedVolume | "failed">();
+  readonly #releases: (() => void)[] = [];
 
   constructor(deps: RestoredVolumeDeps) {
     this.#deps = deps;
+    this.#files = new OwnFiles(deps);
   }
 
-  /** A volume that does not fit is passed over, so that a restore on another node can take it. */
-  readonly begin: OnVolume = async (saved) => {
-    const { space, store, random, driver } = this.#deps;
-    await this.finish();
-    const staged: Staged = { scratches: [], paths: [] };
-    try {
+  begin = (saved: SavedVolume) =>
+    this.#files.begin(saved, listLayerFiles(saved), async () => {
       await this.#assertAbsent(volumeKey(saved.volume));
-      assertCapability(driver, "volumes");
-      const bytes = saved.layers.reduce((sum, { stored_bytes }) => sum + stored_bytes, 0);
-      this.#reservation = await space.reserve(bytes, "import");
-    } catch (refusal) {
-      if (!isAppError(refusal)) throw refusal;
-      this.#staged.set(saved, { ...staged, refusal });
-      return async () => NOWHERE;
-    }
-    this.#staged.set(saved, staged);
-    return async (file, chunks) => {
-      await this.#closeFile();
-      const scratch = new ScratchFiles(store, random.uuid());
-      staged.scratches.push(scratch);
-      this.#open = { scratch, paths: staged.paths };
-      return scratch.begin(file, chunks, (bytes) => this.#reservation?.wrote(bytes));
-    };
-  };
-
-  async #closeFile(): Promise<void> {
-    const { scratch, paths } = this.#open ?? {};
-    this.#open = undefined;
-    paths?.push(...((await scratch?.finish()) ?? []).map(({ path }) => path));
-  }
-
-  /** Flushes and closes the most recent volume. */
-  async finish(): Promise<void> {
-    await this.#closeFile();
-    this.#reservation?.release();
-  }
+      assertCapability(this.#deps.driver, "volumes");
+    });
+  finish = (): Promise<void> => this.#files.finish();
+  findOutcome = (key: string) => this.#outcomes.get(key);
 
   /** @throws AppError volume_already_exists; peer_unreachable if nothing tells that it still exists */
   async #assertAbsent(key: string): Promise<void> {
@@ -104,7 +65,7 @@ export class RestoredVolumes {
   }
 
   /** Asks for no quota: a project that was over its limit must not lose its data. */
-  async #install(saved: SavedVolume, { paths }: Staged): Promise<void> {
+  async #install(saved: SavedVolume, paths: readonly string[]): Promise<void> {
     const { volumes, inventory, records, claimVolume, clock } = this.#deps;
     // The cluster may remember the owner of the saved volume, which it knows by its creation.
     const volume = {
@@ -125,9 +86,14 @@ export class RestoredVolumes {
     );
     await claimVolume(volumeKey(volume), async () => {
       await volumes.createFromLayers(volume, images);
+      // Nothing may change the volume until the restored sandboxes have their disks again.
+      const release = volumes.hold([volumeKey(volume)], "restored");
+      this.#releases.push(() => {
+        release();
+        volumes.copies.of(volume)?.saveSoon(volume);
+      });
       await inventory.updateVolume(volume, true);
     });
-    volumes.copies.of(volume)?.saveSoon(volume);
   }
 
   /** @param all those that the verified backup has whole */
@@ -138,25 +104,25 @@ export class RestoredVolumes {
     const [kept, failed]: [string[], VolumeTrouble[]] = [[], []];
     for (const saved of all) {
       const name = volumeKey(saved.volume);
-      const staged = this.#staged.get(saved) ?? { scratches: [], paths: [] };
-      const refusal =
-        staged.refusal ?? (await this.#install(saved, staged).catch((error: unknown) => error));
-      if (isAppError(refusal, "volume_already_exists")) kept.push(name);
-      else if (refusal !== undefined)
-        failed.push({ name, node_id: saved.node_id, reason: errorText(refusal) });
-      // On another disk, the volume has got copies of these files.
-      for (const scratch of staged.scratches) await scratch.drop();
+      try {
+        await this.#files.use(saved, (paths) => this.#install(saved, paths));
+        this.#outcomes.set(name, saved);
+      } catch (error) {
+        if (isAppError(error, "volume_already_exists")) kept.push(name);
+        else {
+          failed.push({ name, node_id: saved.node_id, reason: errorText(error) });
+          this.#outcomes.set(name, "failed");
+        }
+      }
     }
     if (kept.length > 0)
       warnings.push(`these volumes exist, and keep their present files: ${kept.join(", ")}`);
     return { volumes: all.length - kept.length - failed.length, failed_volumes: failed };
   }
 
-  /** Removes the files that were not put in place. */
+  /** Lets others use the new volumes, and removes the files that were not put in place. */
   async drop(): Promise<void> {
-    this.#reservation?.release();
-    const all = [...this.#staged.values()].flatMap(({ scratches }) => scratches);
-    // The last file may still be open, and a failing disk ends the loop early.
-    for (const scratch of all.toReversed()) await scratch.drop();
+    for (const release of this.#releases.splice(0)) release();
+    await this.#files.drop();
   }
 }

@@ -1,10 +1,11 @@
-/** Restores a backup: checks it, adds its records, usage, files and volumes, and has the replicas made. */
+/** Restores a backup: checks it, adds its records, usage, files, volumes and sandboxes, and has the replicas made. */
 import {
   AWAITS_RESTORE,
   AppError,
   BUCKET_FOLDER_RECORD,
   awaitsRestore,
   errorText,
+  describeGaps,
   hasVolumes,
   isAppError,
   isOutOfScope,
@@ -17,10 +18,12 @@ import {
 import type { Artifacts } from "../artifacts/artifacts.ts";
 import { listReplicas } from "../records/records.ts";
 import type { UsageReports } from "../usage/usage-reports.ts";
+import { restoreMemory } from "./commit-memory.ts";
 import { readBackup, readUsage, type Backup, type OnFile } from "./read.ts";
 import { restoreAsDropped } from "./restore-dropped.ts";
 import { RestoredFiles, type FileDeps } from "./restore-files.ts";
 import { restoreRecords, type RecordDeps } from "./restore-records.ts";
+import { RestoredSandboxes, type RestoredSandboxDeps } from "./restore-sandboxes.ts";
 import { RestoredVolumes, type RestoredVolumeDeps } from "./restore-volumes.ts";
 import type { Rebuilder } from "./rebuild.ts";
 
@@ -36,6 +39,7 @@ export interface BucketRestore {
 
 export interface RestoreDeps extends FileDeps, Pick<RecordDeps, "catalog"> {
   readonly forVolumes: RestoredVolumeDeps;
+  readonly forSandboxes: RestoredSandboxDeps;
   readonly artifacts: Pick<Artifacts, "isAvailable">;
   readonly rebuilder: Pick<Rebuilder, "begin">;
   readonly bucket: BucketRestore | undefined;
@@ -98,6 +102,7 @@ async function installFiles(
       }
       if (artifact && needsImage(record)) await files.installArtifact(artifact, origins);
       if (artifact !== undefined) await bucket?.image(artifact);
+      if (kind === "template") await restoreMemory(deps, record, backup, files);
       if (kind === "snapshot") {
         await (manifest
           ? files.installSnapshot(record, manifest, origins)
@@ -109,6 +114,24 @@ async function installFiles(
       if (isAppError(error, "no_quorum")) throw error;
       await fail(`its files could not be restored: ${errorText(error)}`);
     }
+  }
+}
+
+/** A template that had failed stays FAILED, but a redo needs its root filesystem. */
+async function installFailed(
+  deps: RestoreDeps,
+  backup: Backup,
+  files: RestoredFiles,
+  warnings: string[],
+) {
+  const { records, artifacts } = deps;
+  for (const saved of backup.records.template.values()) {
+    const artifact = backup.records.artifact.get(saved.artifact_id ?? "");
+    if (needsRebuild(saved) || artifact === undefined) continue;
+    if (artifacts.isAvailable(records.get("artifact", artifact.artifact_id))) continue;
+    await files.installArtifact(artifact, backup.origins).catch((error: unknown) => {
+      warnings.push(`the files of ${saved.template_id} could not be restored: ${errorText(error)}`);
+    });
   }
 }
 
@@ -132,6 +155,11 @@ export async function restoreBackup(
   const isInUse = deps.records.list("template").next().done !== true;
   const files = new RestoredFiles(deps);
   const volumes = new RestoredVolumes(deps.forVolumes);
+  const sandboxes = new RestoredSandboxes(deps.forSandboxes);
+  // Otherwise the reservation of the last file would count against the next one.
+  const finish = async () => {
+    for (const staged of [files, volumes, sandboxes]) await staged.finish();
+  };
   async function* admitted(): AsyncGenerator<Uint8Array> {
     // Leaving the loop closes the source, which lets the sender read the error response.
     for await (const bytes of source) {
@@ -139,15 +167,13 @@ export async function restoreBackup(
       yield bytes;
     }
   }
-  const onFile: OnFile = (...file) => volumes.finish().then(() => files.begin(...file));
+  const onFile: OnFile = (...file) => finish().then(() => files.begin(...file));
   try {
-    const backup = await readBackup(admitted(), onFile, async (saved) => {
-      // Otherwise the last file's reservation would count against the volumes.
-      await files.finish();
-      return volumes.begin(saved);
+    const backup = await readBackup(admitted(), onFile, {
+      volume: (saved) => finish().then(() => volumes.begin(saved)),
+      sandbox: (saved) => finish().then(() => sandboxes.begin(saved)),
     });
-    await files.finish();
-    await volumes.finish();
+    await finish();
     const { warnings, ...counts } = await restoreRecords(deps, backup.records, isInUse);
     await deps.usage.restore(readUsage(backup));
     const lost = await findLost(deps, backup);
@@ -159,6 +185,7 @@ export async function restoreBackup(
       },
     );
     await installFiles({ ...deps, bucket }, backup, files, lost);
+    await installFailed(deps, backup, files, warnings);
     await deps.rebuilder.begin(inOrder(lost, backup));
     if (files.passedOver > 0) {
       warnings.push(
@@ -168,16 +195,23 @@ export async function restoreBackup(
     const folder = backup.records["bucket-folder"].get(BUCKET_FOLDER_RECORD);
     if (bucket && folder) warnings.push(...(await bucket.checkpoints(folder.id)));
     const added = hasVolumes(backup.header) && (await volumes.install(backup.volumes, warnings));
-    for (const { name, node_id, reason } of backup.missingVolumes)
-      warnings.push(`the backup lacks the volume ${name} of ${node_id}: ${reason}`);
+    const arrived =
+      backup.header.has_sandboxes === true &&
+      (await sandboxes.install({ backup, files, volumes, warnings }));
+    // A template without its files is reported as failed, unless it can be made again.
+    for (const gap of describeGaps({ ...backup.gaps, missing: [] }))
+      warnings.push(`the backup lacks the ${gap}`);
     const { created_at, node_id, settings } = backup.header;
     deps.log.info("a backup was restored", { created_at, made_by: node_id, ...counts });
     const keys = deps.differing(settings).join(", ");
     const hint = "`templatecenter restore FILE --settings` prints them";
     if (keys !== "") warnings.push(`${node_id} had other settings (${keys}): ${hint}`);
-    return { ...counts, ...added, warnings };
+    return { ...counts, ...added, ...arrived, warnings };
   } finally {
-    await files.drop().finally(() => volumes.drop());
+    await volumes
+      .drop()
+      .finally(() => sandboxes.drop())
+      .finally(() => files.drop());
   }
 }
 

@@ -16,7 +16,7 @@ import {
   exportIdSchema,
   readPieces,
 } from "../bundles/served-exports.ts";
-import { contentMembers } from "../bundles/write.ts";
+import { contentMembers, type BundleContent } from "../bundles/write.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
 import { withSpace } from "../disk/space.ts";
 import { defineProtocol } from "../rpc/protocol.ts";
@@ -26,7 +26,7 @@ import { type StoredVolume, imageNames } from "../volumes/volume-record.ts";
 import { type SavedVolume, type VolumeExport, savedVolumeSchema } from "./volume-format.ts";
 
 /** Sealing reads all that a guest has written since the last seal. */
-const OPEN_TIMEOUT_MS = 3_600_000;
+export const OPEN_TIMEOUT_MS = 3_600_000;
 
 /** An intact layer has its hashes at its end, so there is no long read to interrupt. */
 const RECORDED = { signal: new AbortController().signal };
@@ -51,12 +51,19 @@ export interface VolumeExportDeps
   readonly checkpointFiles: Pick<CheckpointFiles, "manifest">;
 }
 
+type CopyImage = (to: string) => Promise<void>;
+
 /**
  * Links the layers of each image into a temporary image. The volume is not held meanwhile, so that
  * no start fails because of a backup.
  * @throws AppError volume_busy, volume_damaged, snapshot_failed, disk_space_low
  */
-async function freeze(deps: VolumeExportDeps, volume: StoredVolume, paths: readonly string[]) {
+async function freeze(
+  deps: VolumeExportDeps,
+  volume: StoredVolume,
+  paths: readonly string[],
+  copyOwn?: CopyImage,
+) {
   const { volumes, sandboxes, space } = deps;
   const names = imageNames(volume);
   const [key = ""] = names;
@@ -72,7 +79,8 @@ async function freeze(deps: VolumeExportDeps, volume: StoredVolume, paths: reado
       await volumes.assertIntact(name);
       const copy = () =>
         name === key
-          ? withWriter(sandboxes, key, (writer) => copyImage(deps, volume, writer, to))
+          ? (copyOwn?.(to) ??
+            withWriter(sandboxes, key, (writer) => copyImage(deps, volume, writer, to)))
           : volumes.images.copy(volumes.imagePath(name), to);
       // Only the file of an earlier release is copied, and a full disk must not prevent a backup.
       const bytes = await volumes.measureCopy(name);
@@ -84,6 +92,17 @@ async function freeze(deps: VolumeExportDeps, volume: StoredVolume, paths: reado
   }
 }
 
+/** Writes a file's members for another node. The hashes of a large file exceed a frame. */
+export async function* writePieces(
+  index: number,
+  content: BundleContent,
+): AsyncGenerator<Uint8Array> {
+  for await (const bytes of contentMembers(index, content, undefined)) {
+    for (let at = 0; at < bytes.length; at += PIECE_BYTES)
+      yield bytes.subarray(at, at + PIECE_BYTES);
+  }
+}
+
 async function* writeLayers(
   { checkpointFiles }: VolumeExportDeps,
   layers: readonly StoredFile[],
@@ -92,18 +111,19 @@ async function* writeLayers(
     const { manifest } = await checkpointFiles.manifest(layer, RECORDED);
     const file = await open(layer.path, "r");
     try {
-      for await (const bytes of contentMembers(index, { file, manifest }, undefined)) {
-        // The hashes of a large layer exceed a frame between nodes.
-        for (let at = 0; at < bytes.length; at += PIECE_BYTES)
-          yield bytes.subarray(at, at + PIECE_BYTES);
-      }
+      yield* writePieces(index, { file, manifest });
     } finally {
       await file.close();
     }
   }
 }
 
-async function exportOwn(deps: VolumeExportDeps, key: string): Promise<VolumeExport> {
+/** @param copyOwn copies the volume's own image, for a caller that has the lock of its writer */
+export async function exportVolume(
+  deps: VolumeExportDeps,
+  key: string,
+  copyOwn?: CopyImage,
+): Promise<VolumeExport> {
   const { volumes, random, checkpointFiles } = deps;
   const volume = volumes.require(key);
   // If the daemon dies, its next start removes these.
@@ -112,7 +132,7 @@ async function exportOwn(deps: VolumeExportDeps, key: string): Promise<VolumeExp
     for (const path of paths) await volumes.images.remove(path);
   };
   try {
-    await freeze(deps, volume, paths);
+    await freeze(deps, volume, paths, copyOwn);
     const chains = paths.map((path) => volumes.images.listLayers(path));
     const files = [...new Map(chains.flat().map((file) => [file.digest, file])).values()];
     const layers: SavedVolume["layers"] = [];
@@ -146,12 +166,12 @@ export type OpenVolume = (
 export function createVolumeExports(deps: VolumeExportDeps): OpenVolume {
   const { begin, handlers } = createServedExports(deps);
   serveRpc(deps.transport, volumeExportProtocol, {
-    open: ({ key }, peer) => begin(peer, splitName(key).project, () => exportOwn(deps, key)),
+    open: ({ key }, peer) => begin(peer, splitName(key).project, () => exportVolume(deps, key)),
     ...handlers,
   });
   const client = createRpcClient(deps, volumeExportProtocol);
   return async (nodeId, key, signal) => {
-    if (nodeId === deps.nodeId) return exportOwn(deps, key);
+    if (nodeId === deps.nodeId) return exportVolume(deps, key);
     const { export_id, manifest } = await client.call(nodeId, "open", { key }, { signal });
     return { manifest, body: readPieces(client, nodeId, export_id, signal) };
   };

@@ -8,11 +8,6 @@ import { imageNames, storedVolumeSchema } from "../volumes/volume-record.ts";
 
 export const VOLUME = "volume.json";
 export const VOLUME_TEXT_BYTES = 1024 ** 2;
-/**
- * Stands in place of any member of a volume's layers, and voids that volume. So a damaged layer or
- * a node that fails does not cost the rest of the backup.
- */
-export const ABANDONED = "volume.abandoned";
 
 const MAX_LAYERS = 2_048;
 /** A layer also has its tables, and an image the structures of its file system. */
@@ -24,6 +19,8 @@ const bytes = z
 export const savedVolumeSchema = z
   .object({
     node_id: z.string().max(256),
+    /** The sandbox whose memory was saved at the same moment. */
+    sandbox_id: z.string().max(256).optional(),
     volume: storedVolumeSchema.extend({ size_bytes: bytes }),
     layers: z
       .array(

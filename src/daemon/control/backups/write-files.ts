@@ -1,6 +1,6 @@
-/** Writes the files of a backup's templates and snapshots. */
-import { viewEncodedManifest } from "../../../domain/index.ts";
-import { createStreamedParts } from "../bundles/export-parts.ts";
+/** Writes the files of a backup's templates and snapshots, and those that its sandboxes share. */
+import { viewEncodedManifest, type BundleFile } from "../../../domain/index.ts";
+import { createStreamedParts, type ExportParts } from "../bundles/export-parts.ts";
 import type { Export } from "../bundles/exports.ts";
 import { MANIFEST, chunksName, splitSegments } from "../bundles/format.ts";
 import { deflateChunkManifest, member, segmentMember } from "../bundles/write.ts";
@@ -9,14 +9,15 @@ import { deflatedChunksName, toJson } from "./format.ts";
 
 export class FileWriter {
   readonly #origins: ChunkOrigins | undefined;
-  readonly #images = new Set<string>();
+  /** Of images and full memories. */
+  readonly #digests = new Set<string>();
 
   /** @param isShared each chunk is written once; otherwise files are whole, as 0.4.0 reads them */
   constructor({ isShared }: { readonly isShared: boolean }) {
     this.#origins = isShared ? new ChunkOrigins() : undefined;
   }
 
-  hasImage = (digest: string): boolean => this.#images.has(digest);
+  hasFile = (digest: string): boolean => this.#digests.has(digest);
 
   /** Closes the export. */
   async *write(bundle: Export): AsyncGenerator<Uint8Array> {
@@ -24,20 +25,31 @@ export class FileWriter {
     try {
       yield* member(MANIFEST, toJson(manifest));
       for (const [index, file] of manifest.files.entries()) {
-        if (index === 0 && this.hasImage(file.digest)) continue;
-        const chunks = await parts.readChunkManifest(index);
-        yield* this.#origins === undefined
-          ? member(chunksName(index), viewEncodedManifest(chunks))
-          : member(deflatedChunksName(index), await deflateChunkManifest(chunks));
-        let number = 0;
-        for (const segment of splitSegments(chunks, this.#origins?.add(chunks))) {
-          const encoded = await parts.readSegment(index, segment.chunks);
-          yield* segmentMember(index, number++, segment, encoded);
-        }
+        if (index > 0 || !this.hasFile(file.digest)) yield* this.#writeFile(index, parts);
       }
-      this.#images.add(manifest.artifact.digest);
+      this.#digests.add(manifest.artifact.digest);
     } finally {
       await body.return?.();
+    }
+  }
+
+  /** Leaves out the files that have occurred before. */
+  async *writeShared(files: readonly BundleFile[], parts: ExportParts): AsyncGenerator<Uint8Array> {
+    for (const [index, { digest }] of files.entries()) {
+      if (!this.hasFile(digest)) yield* this.#writeFile(index, parts);
+      this.#digests.add(digest);
+    }
+  }
+
+  async *#writeFile(index: number, parts: ExportParts): AsyncGenerator<Uint8Array> {
+    const chunks = await parts.readChunkManifest(index);
+    yield* this.#origins === undefined
+      ? member(chunksName(index), viewEncodedManifest(chunks))
+      : member(deflatedChunksName(index), await deflateChunkManifest(chunks));
+    let number = 0;
+    for (const segment of splitSegments(chunks, this.#origins?.add(chunks))) {
+      const encoded = await parts.readSegment(index, segment.chunks);
+      yield* segmentMember(index, number++, segment, encoded);
     }
   }
 }

@@ -1,7 +1,6 @@
 /** Adds volumes to a backup. One that cannot be had is named, and the others are still written. */
 import {
   AppError,
-  type Clock,
   type VolumeInfo,
   type VolumeTrouble,
   errorText,
@@ -11,13 +10,14 @@ import {
 import { BundleInput } from "../bundles/input.ts";
 import { Members } from "../bundles/read.ts";
 import { member } from "../bundles/write.ts";
-import { copyFile } from "./copy-file.ts";
+import { copyFiles } from "./copy-file.ts";
+import { openFollowing, type Waiting } from "./follow.ts";
 import { checked } from "./format.ts";
 import type { OpenVolume } from "./volume-exports.ts";
 import {
-  ABANDONED,
   VOLUME,
   VOLUME_TEXT_BYTES,
+  type SavedVolume,
   type VolumeExport,
   listLayerFiles,
   savedVolumeSchema,
@@ -25,80 +25,67 @@ import {
 
 type ListedVolume = Pick<VolumeInfo, "name" | "project" | "node_id" | "unreachable" | "copies">;
 
-export interface VolumeSource {
+export interface VolumeSource extends Waiting {
   readonly items: readonly ListedVolume[];
   readonly open: OpenVolume;
   /** @throws AppError volume_not_found */
   readonly find: (key: string) => Promise<ListedVolume>;
-  readonly clock: Pick<Clock, "sleep">;
-  readonly signal?: AbortSignal | undefined;
 }
 
-/** Outlasts a sandbox's start, a snapshot, and the move of a small volume. */
-const RETRY = { times: 60, pauseMs: 1_000 };
-const PASSING = ["volume_busy", "move_in_progress", "volume_not_found", "sandbox_not_found"];
-
-/** Follows a volume that moves. Undefined if it has been deleted since it was listed. */
-async function openVolume(
-  { open, find, clock, signal }: VolumeSource,
-  listed: ListedVolume,
-): Promise<VolumeExport | undefined> {
+function openVolume(source: VolumeSource, listed: ListedVolume): Promise<VolumeExport | undefined> {
   const key = volumeKey(listed);
-  for (let [volume, attempt] = [listed, 1]; ; attempt++) {
-    if (volume.unreachable === true) {
-      const advice = volume.copies === undefined ? "" : "; `volume recover` takes its copy";
-      throw new AppError("peer_unreachable", `its node does not respond${advice}`);
-    }
-    try {
-      return await open(volume.node_id, key, signal);
-    } catch (error) {
-      if (!isAppError(error) || !PASSING.includes(error.code) || attempt === RETRY.times)
-        throw error;
-    }
-    await clock.sleep(RETRY.pauseMs, signal && { signal });
-    try {
-      volume = await find(key);
-    } catch (error) {
+  const open = async ({ node_id, unreachable, copies }: ListedVolume) => {
+    if (unreachable !== true) return source.open(node_id, key, source.signal);
+    const advice = copies === undefined ? "" : "; `volume recover` takes its copy";
+    throw new AppError("peer_unreachable", `its node does not respond${advice}`);
+  };
+  const find = () =>
+    source.find(key).catch((error: unknown) => {
       if (isAppError(error, "volume_not_found")) return undefined;
       throw error;
-    }
-  }
+    });
+  return openFollowing(source, listed, open, find);
 }
 
-/** Yields only whole members, so that `ABANDONED` can follow at any point. */
-async function* writeVolume({ manifest, body }: VolumeExport): AsyncGenerator<Uint8Array> {
-  const input = new BundleInput(body, () => undefined);
-  const members = new Members(input);
-  let hasBegun = false;
-  try {
-    const text = Buffer.from(`${JSON.stringify(checked(savedVolumeSchema, manifest, VOLUME))}\n`);
-    if (text.length > VOLUME_TEXT_BYTES) throw new Error("its description is too large");
-    yield* member(VOLUME, text);
-    hasBegun = true;
-    for (const [index, file] of listLayerFiles(manifest).entries())
-      yield* copyFile(members, index, file);
-  } catch (error) {
-    if (hasBegun) yield* member(ABANDONED, Buffer.from("\n"));
-    throw error;
-  } finally {
-    await input.close().catch(() => undefined);
-  }
+/** @param layers the members of the volume's layers */
+export async function* writeVolume(
+  saved: SavedVolume,
+  layers: Members,
+): AsyncGenerator<Uint8Array> {
+  const text = Buffer.from(`${JSON.stringify(checked(savedVolumeSchema, saved, VOLUME))}\n`);
+  if (text.length > VOLUME_TEXT_BYTES) throw new Error("its description is too large");
+  yield* member(VOLUME, text);
+  yield* copyFiles(layers, listLayerFiles(saved));
 }
 
-/** @param missing gets each volume that the backup lacks */
+/**
+ * @param withSandboxes the node of each volume that the backup has already, by its qualified name
+ * @param missing gets each volume that the backup lacks
+ */
 export async function* writeVolumes(
   source: VolumeSource,
+  withSandboxes: ReadonlyMap<string, string>,
   missing: VolumeTrouble[],
 ): AsyncGenerator<Uint8Array> {
-  /** The node of each name that the backup has. A split cluster may have given a name twice. */
-  const written = new Map<string, string>();
+  /** A split cluster may have given a name twice. */
+  const written = new Map(withSandboxes);
+  const times = new Map<string, number>();
+  for (const key of source.items.map(volumeKey)) times.set(key, (times.get(key) ?? 0) + 1);
   for (const listed of source.items) {
     const key = volumeKey(listed);
+    // A volume may have moved with its sandbox since it was listed.
+    const node = withSandboxes.get(key);
+    if (node === listed.node_id || (node !== undefined && times.get(key) === 1)) continue;
     try {
       if (written.has(key)) throw new Error(`the backup has the ${key} of ${written.get(key)}`);
       const opened = await openVolume(source, listed);
       if (opened === undefined) continue;
-      yield* writeVolume(opened);
+      const input = new BundleInput(opened.body, () => undefined);
+      try {
+        yield* writeVolume(opened.manifest, new Members(input));
+      } finally {
+        await input.close().catch(() => undefined);
+      }
       written.set(key, opened.manifest.node_id);
     } catch (error) {
       source.signal?.throwIfAborted();

@@ -1,6 +1,6 @@
 /**
- * Writes a backup as a stream: records, usage, and the requested files and volumes. A record or file that a
- * restore would refuse is left out and named in the backup, so that the rest can be restored.
+ * Writes a backup as a stream: records, usage, and the requested files, sandboxes and volumes. A record
+ * or file that a restore would refuse is left out and named in the backup, so that the rest can be restored.
  */
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
@@ -10,25 +10,27 @@ import {
   CONFIG_ID,
   AppError,
   RECORD_KINDS,
+  assertNoGaps,
   chooseBackupVersion,
   errorText,
   isAppError,
-  isInService,
-  isIrreplaceable,
+  originSnapshotId,
   backupHeaderSchema,
   parseBundleManifest,
   slices,
+  type ArtifactRecord,
+  type BackupGaps,
   type BackupHeader,
   type BackupTrouble,
   type Catalog,
   type RecordKind,
   type RecordValues,
   type TemplateRecord,
-  type VolumeTrouble,
 } from "../../../domain/index.ts";
-import type { Export } from "../bundles/exports.ts";
+import type { Export, Opened } from "../bundles/exports.ts";
 import { member, withEnd } from "../bundles/write.ts";
 import type { HourRow } from "../usage/ledger.ts";
+import { hasMemory, writeMemory } from "./commit-memory.ts";
 import {
   BACKUP_SUM,
   BATCH_CHARACTERS,
@@ -44,24 +46,30 @@ import {
 import { formatLine, isBackupKind } from "./record-lines.ts";
 import { USAGE_LINE_ROWS, formatUsageLine } from "./usage-lines.ts";
 import { FileWriter } from "./write-files.ts";
+import { type SandboxSource, writeSandboxes } from "./write-sandboxes.ts";
 import { type VolumeSource, writeVolumes } from "./write-volumes.ts";
 
 /** Records by stored kind and id. */
 type CapturedRecords = { readonly [K in RecordKind]: Map<string, RecordValues[K]> };
 
-const MAX_WARNINGS = 100;
-
 export interface BackupContent {
-  readonly header: Omit<BackupHeader, "version" | "has_volumes">;
+  readonly header: Omit<BackupHeader, "version" | "has_volumes" | "has_sandboxes">;
   /** The newest version of the format that the receiver reads. By default, there is no limit. */
   readonly maxVersion?: number;
   readonly records: CapturedRecords;
   /** Reads the usage of all members. @param warnings gets what may be missing */
   readonly readUsage?: (warnings: string[]) => AsyncIterable<readonly HourRow[]>;
+  /** Reports whether the backup is to have the files. It has those of its sandboxes' templates anyway. */
+  readonly isWanted: (template: TemplateRecord) => Promise<boolean>;
   /** Exports a template or snapshot from any node that has its files. */
   readonly open: (templateId: string) => Promise<Export>;
+  /** Opens a file of a commit's memory. Absent unless the backup is to have those. */
+  readonly openArtifact?: ((artifact: ArtifactRecord) => Promise<Opened>) | undefined;
   /** Absent unless they are requested. */
   readonly volumes?: VolumeSource | undefined;
+  readonly sandboxes?: SandboxSource | undefined;
+  /** Breaks off instead of ending a backup that lacks something. */
+  readonly mustBeComplete?: boolean;
 }
 
 /**
@@ -81,8 +89,8 @@ export function captureRecords(catalog: Pick<Catalog, "list">): CapturedRecords 
   return records;
 }
 
-/** @param warnings gets a line for each record that is left out */
-function* batchRecords(records: CapturedRecords, warnings: string[]): Generator<string> {
+/** @param missing gets the reason for each record that is left out */
+function* batchRecords(records: CapturedRecords, missing: string[]): Generator<string> {
   let text = "";
   for (const kind of RECORD_KINDS) {
     for (const [id, value] of records[kind]) {
@@ -90,7 +98,7 @@ function* batchRecords(records: CapturedRecords, warnings: string[]): Generator<
         text += formatLine({ kind, id, value });
       } catch (error) {
         if (!isAppError(error, "backup_invalid")) throw error;
-        warnings.push(`a record is left out: ${refusalReason(error)}`);
+        missing.push(refusalReason(error));
       }
       if (text.length < BATCH_CHARACTERS) continue;
       yield text;
@@ -106,13 +114,17 @@ async function* batchUsage(content: BackupContent, warnings: string[]): AsyncGen
   }
 }
 
-/** The header names the records that are left out, so all batches are compressed before it. */
-async function* writeRecords(content: BackupContent, version: number): AsyncGenerator<Uint8Array> {
+/** The header says what usage is left out, so all batches are compressed before it. */
+async function* writeRecords(
+  content: BackupContent,
+  version: number,
+  missing: string[],
+): AsyncGenerator<Uint8Array> {
   const { header, records } = content;
   const warnings = [...header.warnings];
   const batches: Buffer[] = [];
   let total = 0;
-  for (const text of batchRecords(records, warnings)) {
+  for (const text of batchRecords(records, missing)) {
     total += Buffer.byteLength(text);
     if (total > RECORDS_BYTES) {
       throw new AppError(
@@ -122,8 +134,6 @@ async function* writeRecords(content: BackupContent, version: number): AsyncGene
     }
     batches.push(await promisify(gzip)(text));
   }
-  const more = warnings.splice(MAX_WARNINGS).length;
-  if (more > 0) warnings.push(`${more} more records are left out`);
   for await (const text of batchUsage(content, warnings)) {
     total += Buffer.byteLength(text);
     if (total > RECORDS_BYTES) {
@@ -135,7 +145,8 @@ async function* writeRecords(content: BackupContent, version: number): AsyncGene
     batches.push(await promisify(gzip)(text));
   }
   const has_volumes = content.volumes !== undefined;
-  const whole = { ...header, version, has_volumes, warnings };
+  const has_sandboxes = content.sandboxes !== undefined;
+  const whole = { ...header, version, has_volumes, has_sandboxes, warnings };
   yield* member(HEADER, toJson(checked(backupHeaderSchema, whole, HEADER)));
   for (const batch of batches) yield* member(RECORDS, batch);
 }
@@ -152,31 +163,40 @@ async function requireRestorable(bundle: Export): Promise<Export> {
 }
 
 /** Shortens the lists if they exceed the limit of a member. */
-function encodeEnd(missing: readonly BackupTrouble[], volumes: readonly VolumeTrouble[]): Buffer {
-  const bytes = toJson({ missing, missing_volumes: volumes.length === 0 ? undefined : volumes });
-  const halve = <T>(list: readonly T[]) => list.slice(0, Math.ceil(list.length / 2));
-  return bytes.length <= TEXT_BYTES ? bytes : encodeEnd(halve(missing), halve(volumes));
+function encodeEnd(gaps: BackupGaps): Buffer {
+  const lists = Object.entries<readonly unknown[]>(gaps).filter(
+    ([key, list]) => key === "missing" || list.length > 0,
+  );
+  for (let kept = Math.max(...lists.map(([, list]) => list.length)); ; kept = Math.ceil(kept / 2)) {
+    const bytes = toJson(
+      Object.fromEntries(lists.map(([key, list]) => [key, list.slice(0, kept)])),
+    );
+    if (bytes.length <= TEXT_BYTES) return bytes;
+  }
 }
 
 /** @param missing gets the templates whose files no node exports */
 async function* writeTemplates(
-  { header, records, open }: BackupContent,
+  { records, isWanted, open, sandboxes }: BackupContent,
   templates: readonly TemplateRecord[],
   files: FileWriter,
   missing: BackupTrouble[],
 ): AsyncGenerator<Uint8Array> {
+  // A sandbox's disk needs exactly these bytes, which a later release may convert differently.
+  const origins = new Set(sandboxes?.items.map(originSnapshotId));
   for (const template of templates) {
-    const { template_id } = template;
-    const isWanted =
-      header.files === "all" ? isInService(template) : isIrreplaceable(template, records);
+    const { template_id, kind } = template;
     const digest = records.artifact.get(template.artifact_id ?? "")?.digest ?? "";
-    if (!isWanted || (template.kind === "template" && files.hasImage(digest))) continue;
+    if (kind === "template" && files.hasFile(digest)) continue;
+    const isRequired = await isWanted(template);
+    if (!isRequired && !origins.has(template_id)) continue;
     const bundle = await open(template_id)
       .then(requireRestorable)
       .catch((error: unknown) => {
         if (!isAppError(error)) throw error;
-        // The files of a template that has been deleted since do not count as missing.
-        if (error.code === "template_not_found") return;
+        // The files of a template that has been deleted since do not count as missing. A sandbox's
+        // export has the image if its template's export has failed.
+        if (!isRequired || error.code === "template_not_found") return;
         missing.push({ template_id, reason: errorText(error).slice(0, 500) });
       });
     if (bundle !== undefined) yield* files.write(bundle);
@@ -184,21 +204,42 @@ async function* writeTemplates(
 }
 
 async function* writeMembers(content: BackupContent): AsyncGenerator<Uint8Array> {
-  const { header, records, volumes, maxVersion = Infinity } = content;
-  const version = chooseBackupVersion(header.files, volumes !== undefined, maxVersion);
-  const isShared = version === BACKUP_VERSIONS.sharedChunks;
-  yield* writeRecords(content, version);
-  const templates = header.files === "none" ? [] : [...records.template.values()];
+  const { header, records, volumes, sandboxes, maxVersion = Infinity } = content;
+  const hasSandboxes = sandboxes !== undefined && sandboxes.items.length > 0;
+  const { openArtifact } = content;
+  const commits: TemplateRecord[] = [];
+  for (const template of openArtifact === undefined ? [] : records.template.values())
+    if (hasMemory(template) && (await content.isWanted(template))) commits.push(template);
+  const hasGuests = hasSandboxes || commits.length > 0;
+  const has = { files: header.files, hasVolumes: volumes !== undefined, hasGuests };
+  const version = chooseBackupVersion(has, maxVersion);
+  const isShared = version >= BACKUP_VERSIONS.sharedChunks;
+  const gaps: BackupGaps = {
+    missing: [],
+    missing_volumes: [],
+    missing_sandboxes: [],
+    missing_records: [],
+  };
+  yield* writeRecords(content, version, gaps.missing_records);
+  const templates = header.files === "none" && !hasSandboxes ? [] : [...records.template.values()];
   const held = templates.filter(({ image_dropped }) => image_dropped !== true);
   const dropped = templates.filter(({ image_dropped }) => image_dropped === true);
   const files = new FileWriter({ isShared });
-  const missing: BackupTrouble[] = [];
-  yield* writeTemplates(content, isShared ? held : [...held, ...dropped], files, missing);
-  const missingVolumes: VolumeTrouble[] = [];
-  if (volumes !== undefined) yield* writeVolumes(volumes, missingVolumes);
+  yield* writeTemplates(content, isShared ? held : [...held, ...dropped], files, gaps.missing);
+  if (openArtifact !== undefined) {
+    const target = { records, openArtifact, files, missing: gaps.missing };
+    for (const template of commits) yield* writeMemory(template, target);
+  }
+  const written = new Map<string, string>();
+  if (hasSandboxes) {
+    const missing = gaps.missing_sandboxes;
+    yield* writeSandboxes(sandboxes, { records, files, volumes: volumes && written, missing });
+  }
+  if (volumes !== undefined) yield* writeVolumes(volumes, written, gaps.missing_volumes);
   // These come last, so that a restore can pass over the images for which it has no room either.
-  if (isShared) yield* writeTemplates(content, dropped, files, missing);
-  yield* member(END, encodeEnd(missing, missingVolumes));
+  if (isShared) yield* writeTemplates(content, dropped, files, gaps.missing);
+  if (content.mustBeComplete === true) assertNoGaps(gaps);
+  yield* member(END, encodeEnd(gaps));
 }
 
 /** @throws errors of a file that has begun; the bytes so far are then no valid backup */

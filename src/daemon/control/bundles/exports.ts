@@ -6,6 +6,7 @@ import {
   BUNDLE_SIGNED_PREFIX,
   BUNDLE_VERSION,
   ROOTFS_FILE,
+  isInService,
   portableArtifact,
   portableTemplate,
   timestampNow,
@@ -51,11 +52,11 @@ export interface Export {
 export const signedBytes = (manifest: Uint8Array): Uint8Array =>
   Buffer.concat([Buffer.from(BUNDLE_SIGNED_PREFIX), manifest]);
 
-interface Opened extends BundleContent {
+export interface Opened extends BundleContent {
   readonly part: BundleFile;
 }
 
-async function openContent(
+export async function openContent(
   name: string,
   source: { path: string; digest: string; manifest: BundleContent["manifest"] },
   openFile = (): Promise<BundleContent["file"]> => open(source.path, "r"),
@@ -76,6 +77,20 @@ function describeContent(name: string, digest: string, { file, manifest }: Bundl
     stored_bytes: storedBytes(manifest),
   };
   return { file, manifest, part };
+}
+
+/** Undefined unless this node has the whole image intact. Pulls a dropped image first. */
+export async function openHeldImage(
+  { store, imageSupply }: Pick<ExportDeps, "store" | "imageSupply">,
+  { artifact_id: id, digest }: ArtifactRecord,
+  signal: AbortSignal | undefined,
+): Promise<Opened | undefined> {
+  await imageSupply.ensure(id, { signal });
+  const held = store.find(id);
+  if (held?.digest !== digest || store.isSuspect(digest)) return undefined;
+  const manifest = await store.manifest(digest);
+  const packed = held.isPacked === true ? store.packed : undefined;
+  return openContent(ROOTFS_FILE, { ...held, manifest }, packed && (() => packed.open(digest)));
 }
 
 /** Closes the files when the reader finishes or gives up, even before its first byte. */
@@ -127,13 +142,8 @@ export function createExports(deps: ExportDeps) {
     signal: AbortSignal | undefined,
   ): Promise<Opened> => {
     const { artifact_id: id, digest } = artifact;
-    await deps.imageSupply.ensure(id, { signal });
-    const held = store.find(id);
-    if (held?.digest === digest && !store.isSuspect(digest)) {
-      const manifest = await store.manifest(digest);
-      const packed = held.isPacked === true ? store.packed : undefined;
-      return openContent(ROOTFS_FILE, { ...held, manifest }, packed && (() => packed.open(digest)));
-    }
+    const held = await openHeldImage(deps, artifact, signal);
+    if (held !== undefined) return held;
     // No holder of the image has the files of a snapshot that was taken on another node.
     const cached = kind === "snapshot" ? await deps.openCached(artifact, signal) : undefined;
     if (cached !== undefined) return describeContent(ROOTFS_FILE, digest, cached);
@@ -141,7 +151,7 @@ export function createExports(deps: ExportDeps) {
       .filter(({ value }) => value?.complete === true)
       .map(({ owner }) => owner)
       .filter((node) => node !== facts.nodeId);
-    const state = held?.digest === digest ? "damaged" : "not";
+    const state = store.find(id)?.digest === digest ? "damaged" : "not";
     throw new AppError(
       "artifact_source_missing",
       `the root filesystem ${id} is ${state} on this node: ${elsewhere(holders)}`,
@@ -183,7 +193,12 @@ export function createExports(deps: ExportDeps) {
      */
     async open(record: TemplateRecord, signal?: AbortSignal): Promise<Export> {
       const { template_id: id, kind, status } = record;
-      if (status !== "READY" && status !== "PARTIALLY_READY") {
+      // The root filesystem of a template that has failed to boot may exist nowhere else.
+      const isRescued =
+        kind === "template" &&
+        status === "FAILED" &&
+        records.get("artifact", record.artifact_id ?? "")?.status === "READY";
+      if (!isInService(record) && !isRescued) {
         throw new AppError("wrong_status", `${kind} ${id} is ${status}, not READY`);
       }
       const artifact = requireArtifact(record);

@@ -1,9 +1,15 @@
 /** Relays bundles between nodes. A node that lacks the files passes on what a holder exports. */
 import { z } from "zod";
-import { AppError, bundleManifestSchema, errorText, isAppError } from "../../../domain/index.ts";
+import {
+  AppError,
+  bundleManifestSchema,
+  errorText,
+  isAppError,
+  type BundleFile,
+} from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
-import { defineProtocol } from "../rpc/protocol.ts";
-import { createRpcClient, serveRpc } from "../rpc/rpc.ts";
+import { defineProtocol, type RpcHandlers } from "../rpc/protocol.ts";
+import { createRpcClient, serveRpc, type RpcClient } from "../rpc/rpc.ts";
 import { noSuchPart, type ExportParts } from "./export-parts.ts";
 import type { Export } from "./exports.ts";
 import { SEGMENT_CHUNKS } from "./format.ts";
@@ -20,6 +26,16 @@ import { deflateChunkManifest } from "./write.ts";
 const index = z.number().int().nonnegative();
 const fileRequest = z.object({ export_id: exportIdSchema, file: index });
 
+/** The methods by which a backup reads chosen chunks of an export. */
+export const PART_METHODS = {
+  chunk_manifest: { request: fileRequest, response: "bytes", timeoutMs: PIECE_TIMEOUT_MS },
+  segment: {
+    request: fileRequest.extend({ chunks: z.array(index).min(1).max(SEGMENT_CHUNKS) }),
+    response: "bytes",
+    timeoutMs: PIECE_TIMEOUT_MS,
+  },
+} as const;
+
 export const bundleProtocol = defineProtocol({
   id: "bundle",
   subject: "a question about a bundle",
@@ -35,12 +51,7 @@ export const bundleProtocol = defineProtocol({
       timeoutMs: PIECE_TIMEOUT_MS,
     },
     ...PIECE_METHODS,
-    chunk_manifest: { request: fileRequest, response: "bytes", timeoutMs: PIECE_TIMEOUT_MS },
-    segment: {
-      request: fileRequest.extend({ chunks: z.array(index).min(1).max(SEGMENT_CHUNKS) }),
-      response: "bytes",
-      timeoutMs: PIECE_TIMEOUT_MS,
-    },
+    ...PART_METHODS,
   },
 });
 
@@ -89,14 +100,40 @@ function serve(deps: RelayDeps): void {
   serveRpc(deps.transport, bundleProtocol, {
     open: ({ template_id: id }, peer) => begin(peer, deps.findProject(id), () => deps.open(id)),
     ...handlers,
-    chunk_manifest: ({ export_id, file }, peer) =>
-      readPart(export_id, peer, (parts) =>
-        parts.readChunkManifest(file).then(deflateChunkManifest),
-      ),
-    segment: ({ export_id, file, chunks }, peer) =>
-      readPart(export_id, peer, (parts) => parts.readSegment(file, chunks)),
+    ...serveParts(readPart),
   });
 }
+
+export const serveParts = (
+  readPart: ReturnType<typeof createServedExports>["readPart"],
+): RpcHandlers<typeof PART_METHODS, [peer: string]> => ({
+  chunk_manifest: ({ export_id, file }, peer) =>
+    readPart(export_id, peer, (parts) => parts.readChunkManifest(file).then(deflateChunkManifest)),
+  segment: ({ export_id, file, chunks }, peer) =>
+    readPart(export_id, peer, (parts) => parts.readSegment(file, chunks)),
+});
+
+interface RemoteExport {
+  readonly client: RpcClient<typeof PART_METHODS>;
+  readonly nodeId: string;
+  readonly export_id: string;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Reads the parts of an export that another node has opened. */
+export const readParts = (
+  { client, nodeId, export_id, signal }: RemoteExport,
+  files: readonly BundleFile[],
+): ExportParts => ({
+  async readChunkManifest(file) {
+    const described = files[file];
+    if (described === undefined) throw noSuchPart();
+    const bytes = await client.call(nodeId, "chunk_manifest", { export_id, file }, { signal });
+    return inflateChunkManifest(bytes, described);
+  },
+  readSegment: (file, chunks) =>
+    client.call(nodeId, "segment", { export_id, file, chunks }, { signal }),
+});
 
 async function openRemote(
   deps: RelayDeps,
@@ -107,16 +144,7 @@ async function openRemote(
   const client = createRpcClient(deps, bundleProtocol);
   const opened = await client.call(nodeId, "open", { template_id: templateId }, { signal });
   const { export_id, manifest, has_parts } = opened;
-  const parts: ExportParts = {
-    async readChunkManifest(file) {
-      const described = manifest.files[file];
-      if (described === undefined) throw noSuchPart();
-      const bytes = await client.call(nodeId, "chunk_manifest", { export_id, file }, { signal });
-      return inflateChunkManifest(bytes, described);
-    },
-    readSegment: (file, chunks) =>
-      client.call(nodeId, "segment", { export_id, file, chunks }, { signal }),
-  };
+  const parts = readParts({ client, nodeId, export_id, signal }, manifest.files);
   const body = readPieces(client, nodeId, export_id, signal);
   return { manifest, body, parts: has_parts === true ? parts : undefined };
 }

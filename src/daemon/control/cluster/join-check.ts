@@ -23,8 +23,8 @@ function refuseLoss(nodeId: string, lost: readonly OwnRecord[], why: string): Ap
     "node_has_templates",
     `${nodeId} has records of its own, which a join would drop (${names}), and ${why}. Delete ` +
       "them, or join with discard to drop them (`templatecenter cluster join TOKEN --discard`; " +
-      "snapshots of sandboxes come along). `templatecenter backup FILE` here and `templatecenter " +
-      "restore FILE --merge` there copy them to the cluster first",
+      "snapshots of sandboxes come along). `templatecenter backup FILE --no-volumes " +
+      "--no-sandboxes` here and `templatecenter restore FILE --merge` there copy them to the cluster first",
   );
 }
 

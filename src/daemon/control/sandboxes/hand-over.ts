@@ -89,6 +89,19 @@ export class SandboxHandOver {
     throw new AppError("sandbox_unavailable", `sandbox ${id} cannot be moved now: ${why}`);
   }
 
+  /**
+   * Unlike `read`, accepts a sandbox with a note, because its disk may still be readable.
+   * @throws AppError sandbox_not_found, wrong_status, sandbox_unavailable
+   */
+  readForBackup(sandboxId: string): MovableRow {
+    const { info, row } = this.#require(sandboxId);
+    const { spec, tokens } = row;
+    if (info.status === "STARTING" || info.status === "DELETED")
+      throw new AppError("wrong_status", `it is ${info.status}`);
+    if (spec !== undefined) return { info, spec, tokens };
+    throw new AppError("sandbox_unavailable", "the request that started it is lost");
+  }
+
   /** Begins the last round of a move. `keep` or `release` must follow, and then `settle`. */
   leave(row: MovableRow, to: string): void {
     const { registry } = this.#context;

@@ -1,6 +1,12 @@
 /** Routes that write a backup and restore one. */
 import { z } from "@hono/zod-openapi";
-import { AppError, BACKUP_FILES, BACKUP_VERSIONS, type Backups } from "../../../domain/index.ts";
+import {
+  ACCEPT_MISSING_HEADER,
+  AppError,
+  BACKUP_FILES,
+  BACKUP_VERSIONS,
+  type Backups,
+} from "../../../domain/index.ts";
 import { API_HEADERS, json } from "../kit/response.ts";
 import { BUNDLE_TYPE, archiveHeaders, bodyStream } from "../kit/bundle-files.ts";
 import type { RouteDeps } from "../kit/ports.ts";
@@ -19,11 +25,18 @@ function requireBackups({ backups }: RouteDeps): Backups {
 /** A header, because 0.4.0 refuses an unknown parameter. */
 const FORMAT_HEADER = "X-Backup-Format";
 
-/** The `backup` command of 0.4.0 sends no header, and refuses a format that it cannot verify. */
-function parseMaxVersion(header = String(BACKUP_VERSIONS.withVolumes)): number {
+function parseMaxVersion(header = String(BACKUP_VERSIONS.withSandboxes)): number {
   if (/^\d+$/.test(header) && Number(header) >= BACKUP_VERSIONS.withVolumes) return Number(header);
   const rule = `must be a whole number of at least ${BACKUP_VERSIONS.withVolumes}`;
   throw new AppError("invalid_request", `the header ${FORMAT_HEADER} ${rule}`);
+}
+
+function parseAccepted(header: string | undefined) {
+  if (header === undefined || header === "secret-keys" || header === "all") return header;
+  throw new AppError(
+    "invalid_request",
+    `the header ${ACCEPT_MISSING_HEADER} must be secret-keys or all`,
+  );
 }
 
 // A POST, so that it needs a token wherever changes do, and has a row in the audit trail.
@@ -35,30 +48,51 @@ const write = route(
     target: "local",
     ownership: "none",
     replayable: false,
-    summary: "Download the cluster's records and this node's settings as one file",
+    summary:
+      "Download everything irreplaceable of the cluster, and this node's settings, as one file",
     tag,
     query: z.strictObject({
       files: z
         .enum(BACKUP_FILES)
         .optional()
         .describe(
-          "which files to include; irreplaceable: the files that cannot be rebuilt from a " +
-            "registry's image",
+          "which files of templates and snapshots to include; irreplaceable, the default: those " +
+            "that no registry can bring back",
         ),
-      volumes: flag.optional().describe("include the volumes of all nodes, with their snapshots"),
+      volumes: flag
+        .optional()
+        .describe(
+          "include the volumes of all nodes, with their snapshots; default: true, unless files is none",
+        ),
+      sandboxes: flag
+        .optional()
+        .describe(
+          "include the sandboxes of all nodes that do not delete themselves; default: true, unless files is none or the format is below 4",
+        ),
     }),
     headers: {
       [FORMAT_HEADER]:
-        "the newest format that the caller can read: 3 stores each chunk once; 2, the " +
-        "default, stores each image whole",
+        "the newest format that the caller can read: 4, the default, can have sandboxes; 3 " +
+        "stores each chunk once; 2 stores each image whole",
+      [ACCEPT_MISSING_HEADER]:
+        "what the backup may lack: secret-keys, which is the default if the request names its " +
+        "files, or all. Any other gap fails the request or breaks the response off",
     },
     responses: { 200: { description: "the backup", contentType: BUNDLE_TYPE } },
   },
-  (deps, c, { query }) => {
+  async (deps, c, { query }) => {
     const context = { ...callContext(c), signal: c.req.raw.signal };
     const maxVersion = parseMaxVersion(c.req.header(FORMAT_HEADER));
-    const wanted = { files: query.files ?? "none", volumes: query.volumes === true, maxVersion };
-    const body = bodyStream(requireBackups(deps).write(wanted, context), (err) => {
+    const fitsSandboxes = maxVersion >= BACKUP_VERSIONS.withSandboxes;
+    const { files = "irreplaceable", volumes = files !== "none" } = query;
+    const { sandboxes = files !== "none" && fitsSandboxes } = query;
+    if (sandboxes && !fitsSandboxes)
+      throw new AppError("invalid_request", `a backup of format ${maxVersion} has no sandboxes`);
+    const acceptsMissing =
+      parseAccepted(c.req.header(ACCEPT_MISSING_HEADER)) ??
+      (query.files === undefined ? "nothing" : "secret-keys");
+    const wanted = { files, volumes, sandboxes, maxVersion, acceptsMissing } as const;
+    const body = bodyStream(await requireBackups(deps).write(wanted, context), (err) => {
       deps.log.error("a backup was aborted", { request_id: context.requestId, err });
       c.env?.outgoing?.destroy();
     });

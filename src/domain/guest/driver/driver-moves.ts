@@ -67,9 +67,14 @@ export interface DriverMoves {
   /**
    * Makes another host's export a paused or stopped sandbox of this host. The files are linked, and
    * must not change afterwards. On failure nothing is left.
+   * @param options.withoutMemory takes only the disk and the log, as those of a stopped sandbox
    * @throws AppError sandbox_already_exists, restore_failed
    */
-  import(sandboxId: string, files: readonly Pick<SandboxFile, "name" | "path">[]): Promise<void>;
+  import(
+    sandboxId: string,
+    files: readonly Pick<SandboxFile, "name" | "path">[],
+    options?: { readonly withoutMemory: boolean },
+  ): Promise<void>;
   /** As `RuntimeDriver.tryLoad`, for the saved memory of an imported sandbox. */
   tryLoad?(sandboxId: string): Promise<void>;
   /**

@@ -6,6 +6,7 @@ import type { Dirent } from "node:fs";
 import { readdir, rename, rm } from "node:fs/promises";
 import { basename, join } from "node:path";
 import {
+  AppError,
   allEnded,
   explainFailure,
   noneIfMissing,
@@ -25,6 +26,7 @@ import {
   FLAT_DISK,
   findSandboxDisk,
   hasSavedMemory,
+  isCommandLog,
   PAUSED,
   readVmRecord,
   tidyPaused,
@@ -42,6 +44,15 @@ import { exportResting, exportRunning } from "./export-sandbox.ts";
 const NO_PROCESS = { pid: 2 ** 31 - 1, startTicks: "0" };
 
 type Files = Parameters<DriverMoves["import"]>[1];
+
+/** @throws AppError restore_failed for a paused sandbox of a release without layers */
+function toStoppedFiles(files: Files): Files {
+  if (!files.some(({ name }) => isLayerName(name)))
+    throw new AppError("restore_failed", "its disk cannot be used without its memory");
+  return files
+    .filter(({ name }) => isLayerName(name) || name === VM_RECORD || isCommandLog(name))
+    .map(({ name, path }) => ({ name: basename(name), path }));
+}
 
 async function fill(
   { format, layeredDisks }: Hypervisor,
@@ -148,8 +159,10 @@ export const createVmMoves = (vms: Supervisor): Required<DriverMoves> => ({
   prepareFullMemory: async (path) => {
     await vms.deps.hypervisor.memoryDigests.digestFile(path);
   },
-  import: (id, files) =>
-    vms.running.withFolderLock(id, vms.closing.signal, () => importFolder(vms, id, files)),
+  import: (id, files, options) =>
+    vms.running.withFolderLock(id, vms.closing.signal, async () =>
+      importFolder(vms, id, options?.withoutMemory === true ? toStoppedFiles(files) : files),
+    ),
   async tryLoad(id) {
     const dir = vms.running.folder(id);
     if (!(await hasSavedMemory(dir))) return;

@@ -131,7 +131,8 @@ function routeMoves(pool: WorkerPool): Required<DriverMoves> {
         .then(withSafeRelease),
     export: (id, options) =>
       assignments.use(id, ({ driver }) => driver.moves.export(id, options)).then(withSafeRelease),
-    import: (id, files) => assignments.use(id, ({ driver }) => driver.moves.import(id, files)),
+    import: (id, files, options) =>
+      assignments.use(id, ({ driver }) => driver.moves.import(id, files, options)),
     tryLoad: (id) => assignments.use(id, ({ driver }) => driver.moves.tryLoad(id)),
     flush: (id) => assignments.use(id, ({ driver }) => driver.moves.flush(id)),
     rename: (id, to, volumes) =>

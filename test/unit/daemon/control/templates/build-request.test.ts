@@ -32,6 +32,7 @@ function createDeps(records: Records, onDemandBuilds = false) {
     clock: { now: () => now++ },
     random: { uuid: randomUUID, bytes: randomBytes },
     jobDeadlineMs: 60_000,
+    catchUp: async () => undefined,
     checkReference: () => undefined,
     normalizeReference: String,
     imageTable: { findGiven: () => undefined },

@@ -107,6 +107,7 @@ export type Host = Awaited<ReturnType<typeof makeHost>>;
 export const backUp = ({ reports }: Host) =>
   readBackup(
     writeBackup({
+      isWanted: async () => false,
       header: { ...HEADER, files: "none" },
       records: captureRecords({ list: () => [] }),
       readUsage: (warnings) => reports.history(warnings),
