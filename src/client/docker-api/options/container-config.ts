@@ -1,4 +1,5 @@
 /** The options of `POST /containers/create`: which are honoured, reported or refused. */
+import { posix } from "node:path";
 import { z } from "zod";
 import { dockerHealthCheckSchema } from "../../../domain/index.ts";
 import { deviceSchema, findRefusedDevice } from "./devices.ts";
@@ -126,7 +127,7 @@ export const MEANINGLESS =
   /^(CapDrop|SecurityOpt|MaskedPaths|ReadonlyPaths|Cgroup\w*|DeviceCgroupRules|UsernsMode|Isolation|Runtime|Oom\w+|\w*Memory\w*|CpuShares|CpuRealtime\w+|Cpuset\w+|BlkioWeight|(Pid|Ipc|UTS)Mode)$/i;
 
 /** Only below these folders does a masked or read-only path protect nothing but the kernel. */
-const isOwnPath = (path: string): boolean => !/^\/(proc|sys)(\/|$)/.test(path);
+const isOwnPath = (path: string): boolean => !/^\/(proc|sys)(\/|$)/.test(posix.normalize(path));
 
 /** Clients send most fields, with values that mean nothing. */
 export const isSet = (value: unknown): boolean =>

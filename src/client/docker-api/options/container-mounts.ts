@@ -73,22 +73,3 @@ export function listMounts(
   const lastByPath = new Map(inherited.map((mount) => [mount.path, mount]));
   return [...own, ...[...lastByPath.values()].filter(({ path }) => !taken.has(path))];
 }
-
-/**
- * `MaskedPaths` and `ReadonlyPaths` have no effect, which is harmless only for the guest's own files.
- * @throws DockerError
- */
-export function assertNoMaskedMount(host: Host, mounts: readonly ContainerMount[]): void {
-  const isWithin = (inner: string, outer: string) => `${inner}/`.startsWith(`${outer}/`);
-  for (const [option, value] of Object.entries(host)) {
-    if (!/^(Masked|Readonly)Paths$/i.test(option)) continue;
-    for (const path of [value].flat().map((text) => posix.resolve("/", String(text)))) {
-      const mount = mounts.find((other) => isWithin(path, other.path));
-      if (mount === undefined || /^\/(proc|sys)(\/|$)/.test(path)) continue;
-      throw new DockerError(
-        400,
-        `${option} cannot protect ${path} in the mount ${mount.path}: in a bind, mount /dev/null, a tmpfs or a read-only bind there; of a volume, mount only subpaths`,
-      );
-    }
-  }
-}

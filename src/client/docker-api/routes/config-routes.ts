@@ -19,11 +19,7 @@ import {
   type ContainerConfig,
 } from "../options/container-config.ts";
 import { assertMayBind } from "../containers/container-policy.ts";
-import {
-  assertNoMaskedMount,
-  listMounts,
-  type ContainerMount,
-} from "../options/container-mounts.ts";
+import { listMounts, type ContainerMount } from "../options/container-mounts.ts";
 import {
   checkClientDataSize,
   clientDataSchema,
@@ -92,7 +88,6 @@ async function resolveMounts(
       throw unsupported(`a bind of docker's socket ${name}`);
   }
   assertCanHide(mounts);
-  assertNoMaskedMount(host, mounts);
   return {
     existing,
     volumes: mounts.filter(({ bind }) => bind === undefined),
