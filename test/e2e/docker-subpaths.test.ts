@@ -48,7 +48,7 @@ test("a subpath is not filled from a link that a container has left", async () =
 test("a mount or option that would only seem to protect a part of a volume is refused", async () => {
   await expectFailure(`create -v all:/all --tmpfs /all/bob:ro ${BOX}`, 1, "only a subpath");
   await expectFailure(`create -v all:/all -v /dev/null:/all/key ${BOX}`, 1, "only a subpath");
-  const HostConfig = { Binds: ["all:/all"], MaskedPaths: ["/proc/kcore", "/all/bob"] };
+  const HostConfig = { Binds: ["all:/all"], MaskedPaths: ["/proc/kcore", "/proc/../all/bob"] };
   const creation = request({
     socketPath: user.socket,
     method: "POST",
@@ -56,7 +56,7 @@ test("a mount or option that would only seem to protect a part of a volume is re
     headers: { "content-type": "application/json" },
   }).end(JSON.stringify({ Image: BOX, HostConfig }));
   const [response] = (await once(creation, "response")) as [IncomingMessage];
-  expect(await text(response)).toContain("MaskedPaths cannot protect /all/bob");
+  expect(await text(response)).toMatch(/the path .*\/all\/bob.* in MaskedPaths is not supported/);
   await expectFailure(
     `create -v all:/all ${mount("bob", "/all/bob")},ro ${BOX}`,
     1,
@@ -77,7 +77,7 @@ async function connect(guard?: SubpathGuard) {
   const [readable] = (await once(writable, "response")) as [IncomingMessage];
   const whole = new VolumeChannel(Duplex.from({ readable, writable }));
   onTestFinished(() => whole.close());
-  const channel = guard?.confine(whole) ?? whole;
+  const channel = guard?.confine(whole, () => undefined) ?? whole;
   const send = async (...fields: Parameters<typeof fuseRequest>) => {
     void channel.send(fuseRequest(...fields));
     return Buffer.from((await channel.messages.next()).value as Uint8Array);
@@ -115,6 +115,18 @@ test("no request of a subpath's guest reaches the rest of the volume", async () 
       await errno("rename", ann, node, "v1", "given"),
     ]).toEqual([ESTALE, ESTALE, ESTALE, ESTALE]);
   expect(await errno("rename", ann, 1n, "v1", "given")).toBe(ESTALE);
+});
+
+test("a search of a subpath has no limit of folders", async () => {
+  await docker(
+    "exec owner sh -c",
+    "busybox mkdir /all/wide; cd /all/wide; busybox mkdir $(busybox seq 3500); busybox mkdir 1/in; : >1/in/file",
+  );
+  const whole = await connect();
+  let file = 1n;
+  for (const name of ["wide", "1", "in", "file"]) file = await whole.lookUp(file, name);
+  const { errno } = await connect(new SubpathGuard("wide"));
+  expect(await errno("getattr", file)).toBe(0);
 });
 
 test("a container keeps its folder and its open file in a subpath through a restart of the daemon", async () => {

@@ -113,6 +113,41 @@ it("continues after a pause of either sandbox, and lets a waiting sandbox stop",
   expect(await stop("served")).toMatchObject({ status: "STOPPED" });
 });
 
+it("keeps deleted open files through pauses and restarts of the daemon, also in a subpath", async () => {
+  const shared = await createShared("scratch");
+  await create("holder", shared);
+  await sh("holder", "mkdir /data/part");
+  const part = { name: "scratch", path: "/part", subpath: "part" };
+  await create("served", { mounts: [...shared.mounts, part] });
+  const restartDaemon = async () => {
+    await a.kill();
+    await a.start();
+  };
+  const pause = async (id: string, meanwhile?: () => Promise<void>) => {
+    await cli("sandbox", "pause", id);
+    await meanwhile?.();
+    await cli("sandbox", "resume", id);
+  };
+  const keepsFilesThrough = async (event: () => Promise<void>) => {
+    const pid = await sh(
+      "served",
+      `exec 3>/data/gone 4>/part/gone; rm /data/gone /part/gone; echo one >&3; echo two >&4
+      sleep 999 >/dev/null 2>&1 & echo $!`,
+    );
+    await event();
+    expect(await sh("served", `cd /proc/${pid.trim()}/fd; cat 3 4`)).toBe("one\ntwo\n");
+  };
+  await keepsFilesThrough(() => pause("holder"));
+  // A temporary guest ends with its last channel.
+  await stop("holder");
+  await keepsFilesThrough(async () => {
+    await pause("served");
+    await pause("served");
+    await restartDaemon();
+    await pause("served", restartDaemon);
+  });
+});
+
 it("gives the disk back to a container that its policy restarts", async () => {
   const shared = await createShared("policy");
   await createContainer("crashing", "policy", { restart: "always" });

@@ -115,6 +115,20 @@ static void close_handle(uint64_t handle) {
   }
 }
 
+static int has_open_files(void) {
+  for (int fd = 0; fd < open_end; fd++) if (open_handles[fd]) return 1;
+  return 0;
+}
+
+static int check_open(int place) {
+  struct stat wanted, found;
+  if (fstat(place, &wanted)) return -1;
+  for (int fd = 0; fd < open_end; fd++) {
+    if (open_handles[fd] && !fstat(fd, &found) && found.st_ino == wanted.st_ino) return 0;
+  }
+  return errno = EBADF;
+}
+
 /* The handle is the request's id, which no other server of the mount has used for another file. */
 static int put_open(uint64_t node, uint32_t how) {
   if (request.is_repeated) close_handle(request.unique);
@@ -270,6 +284,7 @@ static int serve(int fd, int *other, struct reader from) {
   case FUSE_READ: case FUSE_READDIRPLUS: return transfer(fd, other, from);
   case FUSE_FSYNC: case FUSE_FSYNCDIR: return (*other = open_content(fd, O_RDONLY)) < 0 || fsync(*other);
   case FUSE_GETLK: case FUSE_SETLK: case FUSE_SETLKW: return serve_lock(fd, from);
+  case CHECK_OPEN: return check_open(fd);
   case FUSE_STATFS:
     if (fstatvfs(volume, &space)) return -1;
     put64(space.f_blocks), put64(space.f_bfree), put64(space.f_bavail), put64(space.f_files);
@@ -319,7 +334,7 @@ static void run_helper(enum action action, const char *path, const char *device,
   if (own.st_dev == system.st_dev || own.st_ino != EXT4_ROOT) return;
   if (syscall(SYS_name_to_handle_at, volume, "", &root, &volume_mount, AT_EMPTY_PATH)) return;
   read_mount_count(device);
-  server = (struct server){own.st_dev, is_read_only, serve_request};
+  server = (struct server){own.st_dev, is_read_only, serve_request, has_open_files};
   if (action == SERVE) run_session(1);
   else restore_sessions();
 }

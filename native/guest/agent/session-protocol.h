@@ -18,6 +18,9 @@ struct session {
   uint64_t last_unique;         /* reveals a guest that was rolled back */
 };
 
+/* Succeeds if the session has the node open. Only the host asks, and earlier servers respond with ENOSYS. */
+enum { CHECK_OPEN = 4001 };
+
 /* A response with this id ends the connection. Its error, if any, fails the waiting requests. */
 #define CONNECTION_ENDED (~1ULL)
 

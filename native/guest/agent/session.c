@@ -1,5 +1,5 @@
-/* Runs a session. Its locks outlast a connection: the process of the mount's next connection finds
- * this process by an abstract socket, and hands the connection over. */
+/* Runs a session. Its locks and open files outlast a connection: the process of the mount's next
+ * connection finds this process by an abstract socket, and hands the connection over. */
 #define _GNU_SOURCE
 #include "session.h"
 #include <errno.h>
@@ -180,7 +180,8 @@ void run_session(int is_connected) {
     if (is_stored) save_session(1);
     /* Closes the connection, and keeps its number from other files. */
     dup2(PROC, CONNECTION);
-    if (listener < 0 || (!has_locks() && !list_mappings(0, 0))) return;
+    int has_files = server.has_open_files && server.has_open_files();
+    if (listener < 0 || (!has_files && !has_locks() && !list_mappings(0, 0))) return;
     for (long end = now_ms() + GRACE_MS, left; !is_stopping && next_connection < 0 && (left = end - now_ms()) > 0;) {
       await(0, left);
     }
@@ -188,6 +189,11 @@ void run_session(int is_connected) {
     if (is_stopping) for (close(STOP);;) pause();
     if (next_connection >= 0) continue;
     if (is_stored) save_session(0);
-    return;
+    if (!has_files) return;
+    /* Locks would keep others waiting. An open file keeps nobody waiting, and may be deleted. */
+    release_mappings(), release_locks();
+    session.locks_id = 0;
+    while (!is_stopping && next_connection < 0) await(0, -1);
+    if (next_connection < 0) return;
   }
 }

@@ -15,6 +15,8 @@ struct server {
   int is_read_only;
   /* Responds to `request`, by advancing `out`. */
   int (*serve)(struct reader body);
+  /* Null for a host folder, whose client has the open files. */
+  int (*has_open_files)(void);
 };
 extern struct server server;
 extern struct session session;

@@ -46,7 +46,7 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
   // The one recursion: a start mounts a served volume, whose server may start a temporary guest.
   const open = (key: string, endServer?: () => Promise<void>) =>
     openVolume({ ...base, starts }, key, endServer);
-  const volumeServer = new VolumeServer({ clock: state.clock, openVolume: open });
+  const volumeServer = new VolumeServer({ ...base, openVolume: open });
   const servedMounts = new ServedMounts({ ...mountDeps, server: volumeServer });
   const commands = new GuestCommands({ ...base, packets, servedMounts });
   const createdVolumes = new CreatedVolumes(mountDeps);

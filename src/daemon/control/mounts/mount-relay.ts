@@ -16,6 +16,11 @@ import type { VolumeChannel } from "./volume-channel.ts";
 const HEAD = { requestBytes: 40, responseBytes: 16, opcodeAt: 4, errorAt: 4, idAt: 8 };
 /** FORGET, INIT and BATCH_FORGET. The server keeps no state for them. */
 const WITHOUT_RESPONSE = [2, 26, 42];
+/** OPEN and CREATE. The id of such a request becomes the file's handle. */
+const OPENING = [14, 35];
+const RELEASE = 18;
+/** As in a session's server. */
+const MAX_OPEN_FILES = 65_536;
 /** Twice of what an agent has under way. */
 const MAX_REQUESTS = 128;
 const MAX_RESPONSE_BYTES = 65_536;
@@ -25,6 +30,8 @@ const KEEP_ALIVE = { id: 2n ** 64n - 1n, ms: 10_000 };
 /** Requests fail after this time without a response. */
 export const MAX_SILENCE_MS = 120_000;
 const RELEASE_ATTEMPTS = 10;
+/** These last about as long as a temporary guest waits for a channel. */
+const REJOIN_ATTEMPTS = 30;
 export const RECONNECT = { firstMs: 50, maxMs: 1_000 };
 
 export type Channel = Pick<VolumeChannel, "messages" | "send" | "close">;
@@ -34,13 +41,22 @@ interface RelayDeps {
   /** Names the mount's session, so that no guest can name the session of another guest. */
   readonly key: Buffer;
   readonly attach: (onRequest: (request: Uint8Array) => void) => GuestMessages;
-  readonly connect: () => Promise<Channel>;
+  /** @param options.isOptional fails instead of starting a temporary guest */
+  readonly connect: (options?: { readonly isOptional: boolean }) => Promise<Channel>;
   /** A process that waits for a response cannot be killed, so a stop shortens the wait. */
   readonly isStopping: () => boolean;
   readonly isSuspended?: () => boolean;
   /** Called when requests begin to fail. */
   readonly onFailure: (cause: unknown) => void;
 }
+
+/** Without any of these, a relay connects at the guest's first request. */
+export type RelayStart =
+  | { readonly channel: Channel }
+  /** The relay of the guest's earlier link, whose channel keeps the session until this relay has it. */
+  | { readonly previous: MountRelay }
+  /** Another daemon has served the mount, whose session may have open files. */
+  | { readonly isAdopted: true };
 
 const toBuffer = ({ buffer, byteOffset, length }: Uint8Array) =>
   Buffer.from(buffer, byteOffset, length);
@@ -67,26 +83,35 @@ export class MountRelay {
   /** Requests for an ended session were under way when its channel ended. */
   #session: "none" | "open" | "ended" = "none";
   #holdsLocks = false;
+  #openFiles = new Set<bigint>();
+  #hasUnknownFiles = false;
+  #previous: MountRelay | undefined;
   #released: Promise<void> | undefined;
   #silentMs = 0;
   #timer: { cancel(): void } | undefined;
   #lastError: unknown;
 
-  /** @param first without this channel, the relay connects at the guest's first request */
-  constructor(deps: RelayDeps, first?: Channel) {
+  constructor(deps: RelayDeps, start?: RelayStart) {
     this.#deps = deps;
     this.link = deps.attach((request) => this.#take(Buffer.from(request)));
     void this.link.closed.then(() => {
       this.#isClosed = true;
       this.#timer?.cancel();
-      // The channel keeps a session's locks, until `disconnect` or `release`.
-      if (this.#session === "none") this.disconnect();
+      // The channel keeps a session's locks and files, until `disconnect` or `release`.
+      if (this.#session === "none" && !this.needsSession) this.disconnect();
     });
-    if (first !== undefined) this.#running = this.#run(first);
+    if (start === undefined) return;
+    if ("channel" in start) this.#running = this.#run(start.channel);
+    else if ("previous" in start) this.#inherit(start.previous);
+    else {
+      this.#hasUnknownFiles = true;
+      this.#running = this.#rejoin().then((channel) => this.#run(channel));
+    }
   }
 
-  get holdsLocks(): boolean {
-    return this.#holdsLocks;
+  /** Whether the guest may lose something with the session. Any open file may be a deleted file. */
+  get needsSession(): boolean {
+    return this.#holdsLocks || this.#openFiles.size > 0 || this.#hasUnknownFiles;
   }
 
   /** Ends the relay. The server keeps the session's locks for a minute. */
@@ -94,6 +119,43 @@ export class MountRelay {
     this.#isDisconnected = true;
     this.link.close();
     this.#channel?.close();
+    this.#dropPrevious();
+  }
+
+  /** Counts a response that the guest does not get, such as one to a search of its subpath. */
+  noteProgress(): void {
+    if (!this.#deps.isStopping()) this.#silentMs = 0;
+  }
+
+  #inherit(previous: MountRelay): void {
+    this.#holdsLocks = previous.#holdsLocks;
+    this.#openFiles = previous.#openFiles;
+    this.#hasUnknownFiles = previous.#hasUnknownFiles;
+    // A guest may be paused again before its first request.
+    this.#previous = previous.#previous ?? previous;
+    previous.#previous = undefined;
+    if (this.#previous !== previous) previous.disconnect();
+    if (!this.needsSession) this.#dropPrevious();
+  }
+
+  #dropPrevious(): void {
+    this.#previous?.disconnect();
+    this.#previous = undefined;
+  }
+
+  /** Without a channel, a temporary guest would end, and take the session's deleted files with it. */
+  async #rejoin(): Promise<Channel | undefined> {
+    const { clock, connect } = this.#deps;
+    for (let attempt = 1; attempt <= REJOIN_ATTEMPTS; attempt++) {
+      try {
+        return await connect({ isOptional: true });
+      } catch (error) {
+        if (!isAppError(error, "peer_unreachable") || this.#requests.size > 0) break;
+      }
+      await clock.sleep(backoffMs(RECONNECT, attempt));
+      if (this.#isDisconnected || this.#released !== undefined) break;
+    }
+    return undefined;
   }
 
   /** Ends the session of a guest that has ended. Never rejects: the locks would expire by themselves. */
@@ -104,13 +166,16 @@ export class MountRelay {
   async #endSession(): Promise<void> {
     const { clock, connect, key } = this.#deps;
     const timer = clock.after(MAX_SILENCE_MS, () => this.disconnect());
+    this.#dropPrevious();
     void this.#channel?.send(toSessionEnd(key));
     await this.#running;
     // The disk's next guest restores the locks, however much later it starts.
     for (let attempt = 1; attempt <= RELEASE_ATTEMPTS; attempt++) {
-      if (!this.#holdsLocks || this.#isDisconnected) break;
-      this.#channel = await connect().catch(() => undefined);
-      if (this.#isDisconnected) break;
+      if (!this.needsSession || this.#isDisconnected) break;
+      // Open files have ended with the guest that had the disk.
+      const isOptional = !this.#holdsLocks;
+      this.#channel = await connect({ isOptional }).catch(() => undefined);
+      if (this.#isDisconnected || (isOptional && this.#channel === undefined)) break;
       void this.#channel?.send(toSessionEnd(key));
       if ((await this.#channel?.messages.next())?.done === false) break;
       this.#channel?.close();
@@ -141,10 +206,11 @@ export class MountRelay {
 
   async #run(first?: Channel): Promise<void> {
     const { connect, clock } = this.#deps;
-    if (first !== undefined) await this.#use(first);
+    if (first !== undefined)
+      await this.#use(first, this.#isDisconnected || this.#released !== undefined);
     for (let failures = 0; this.#requests.size > 0 && !this.#isClosed;) {
       const hasResponded = await connect().then(
-        (channel) => this.#use(channel),
+        (channel) => this.#use(channel, this.#isClosed),
         (error: unknown) => void (this.#lastError = error),
       );
       failures = hasResponded === true ? 0 : failures + 1;
@@ -156,9 +222,9 @@ export class MountRelay {
   }
 
   /** Resolves at the channel's end, with true if any response has come. */
-  async #use(channel: Channel): Promise<boolean> {
+  async #use(channel: Channel, isTooLate: boolean): Promise<boolean> {
     let hasResponded = false;
-    if (this.#isClosed) channel.close();
+    if (isTooLate) channel.close();
     this.#channel = channel;
     if (isAppError(this.#lastError, "no_capacity")) this.#lastError = undefined;
     for (const request of this.#requests.values()) void channel.send(request);
@@ -166,9 +232,13 @@ export class MountRelay {
       if (response.length < HEAD.responseBytes || response.length > MAX_RESPONSE_BYTES) break;
       const id = toBuffer(response).readBigUInt64LE(HEAD.idAt);
       // This is the response to `toSessionEnd`.
-      if (id === 0n && this.#released !== undefined) this.#holdsLocks = false;
-      if (!this.#requests.delete(id)) break;
+      if (id === 0n && this.#released !== undefined) this.#forgetSession();
+      const request = this.#requests.get(id);
+      if (request === undefined) break;
+      this.#requests.delete(id);
+      this.#dropPrevious();
       if (this.#isClosed) continue;
+      this.#noteFiles(request, toBuffer(response));
       hasResponded = true;
       this.#silentMs = 0;
       this.#lastError = undefined;
@@ -182,6 +252,20 @@ export class MountRelay {
     if (this.#session === "open" && !(this.#requests.size === 1 && oldest && opensSession(oldest)))
       this.#reportEnd(0);
     return hasResponded;
+  }
+
+  #noteFiles(request: Buffer, response: Buffer): void {
+    const opcode = request.readUInt32LE(HEAD.opcodeAt);
+    const hasOpened = OPENING.includes(opcode) && response.readInt32LE(HEAD.errorAt) === 0;
+    if (hasOpened && this.#openFiles.size < MAX_OPEN_FILES)
+      this.#openFiles.add(request.readBigUInt64LE(HEAD.idAt));
+    else if (opcode === RELEASE && request.length >= HEAD.requestBytes + 8)
+      this.#openFiles.delete(request.readBigUInt64LE(HEAD.requestBytes));
+  }
+
+  #forgetSession(): void {
+    this.#holdsLocks = this.#hasUnknownFiles = false;
+    this.#openFiles.clear();
   }
 
   #reportEnd(errno: number): void {

@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { posix } from "node:path";
 import {
   type GuestAccess,
+  type GuestLinks,
   KeyedLock,
   type RuntimeDriver,
   type SandboxInfo,
@@ -19,9 +20,15 @@ import {
 import type { NodeDeps } from "../deps/node-deps.ts";
 import type { Sandboxes } from "../sandboxes/sandboxes.ts";
 import { RETRY, type WorkQueue } from "../../work/work-queue.ts";
-import { MAX_SILENCE_MS, MountRelay, RECONNECT } from "./mount-relay.ts";
+import {
+  type Channel,
+  MAX_SILENCE_MS,
+  MountRelay,
+  RECONNECT,
+  type RelayStart,
+} from "./mount-relay.ts";
 import { SubpathGuard } from "./subpath-guard.ts";
-import type { VolumeChannel } from "./volume-channel.ts";
+import type { OpenRequest, VolumeChannel } from "./volume-channel.ts";
 import { type VolumeClientDeps, openVolumeChannel } from "./volume-client.ts";
 import { mayFill } from "../volumes/assign-disks.ts";
 
@@ -59,11 +66,31 @@ async function findImageFolder(guest: GuestAccess, path: string): Promise<string
   return found?.type === "folder" ? posix.resolve(path, "..", found.target ?? path) : undefined;
 }
 
+const toOpenRequest = ({ project }: SandboxInfo, mount: SandboxMount): OpenRequest => ({
+  key: qualifiedName(project, mount.name),
+  read_only: mount.read_only ?? false,
+});
+
+/** Stands for the guest of a paused or sleeping sandbox. */
+const NO_GUEST: Pick<GuestLinks, "attachFolder"> = {
+  attachFolder: () => ({
+    send: () => undefined,
+    backlog: () => 0,
+    drained: () => Promise.resolve(),
+    closed: Promise.resolve(),
+    close: () => undefined,
+  }),
+};
+
+/** Reports whether the sandbox's programs will continue, with their locks and open files. */
+const keepsPrograms = ({ status, pause_mode }: SandboxInfo): boolean =>
+  status !== "STOPPED" && !(status === "PAUSED" && pause_mode === "filesystem");
+
 export class ServedMounts {
   readonly #deps: ServedMountsDeps;
   /** By sandbox: a relay for each served mount. */
   readonly #relays = new Map<string, MountRelay[]>();
-  /** By sandbox: relays without a link to the guest, which keep the locks of a paused sandbox. */
+  /** By sandbox: relays without a link to the guest, which keep the locks and open files of a paused sandbox. */
   readonly #detached = new Map<string, readonly MountRelay[]>();
   /** By sandbox and path. A guard outlasts a pause, after which it would have to search for nodes. */
   readonly #guards = new Map<string, Map<string, SubpathGuard>>();
@@ -94,6 +121,7 @@ export class ServedMounts {
 
   /** @returns the function that stops all relays; the guests keep their requests for the next daemon */
   start(): () => Promise<void> {
+    for (const info of this.#deps.sandboxes.list()) this.#adoptPaused(info);
     this.#queue.start();
     return async () => {
       void this.#queue.stop();
@@ -133,6 +161,13 @@ export class ServedMounts {
     });
   }
 
+  #adoptPaused(info: SandboxInfo): void {
+    const isSaved = info.status === "PAUSED" || info.asleep_since !== undefined;
+    const mounts = isSaved && keepsPrograms(info) ? listServedMounts(info) : [];
+    const relays = mounts.map((mount) => this.#attach(info, NO_GUEST, mount, { isAdopted: true }));
+    if (relays.length > 0) this.#detached.set(info.sandbox_id, relays);
+  }
+
   #findServed = (id: string): SandboxInfo | undefined =>
     this.#deps.sandboxes
       .list([id])
@@ -148,7 +183,9 @@ export class ServedMounts {
     const mounts = listServedMounts(info);
     const channels: VolumeChannel[] = [];
     const relays: MountRelay[] = [];
-    this.#disconnect(id);
+    const earlier = (isMounted && this.#detached.get(id)) || [];
+    if (isMounted) this.#detached.delete(id);
+    else this.#disconnect(id);
     this.#relays.set(id, relays);
     if (!isMounted) this.#guards.delete(id);
     try {
@@ -156,14 +193,18 @@ export class ServedMounts {
         const fills = mode === "fill" && mayFill(info, mount);
         channels.push(await this.#retry(() => this.#open(info, mount, fills ? guest : undefined)));
       }
-      for (const mount of mounts) {
-        const relay = this.#attach(info, guest, mount, channels[relays.length]);
+      for (const [at, mount] of mounts.entries()) {
+        const [channel, previous] = [channels[at], earlier[at]];
+        const start: RelayStart = (channel && { channel }) ??
+          (previous && { previous }) ?? { isAdopted: true };
+        const relay = this.#attach(info, guest.links, mount, start);
         relays.push(relay);
         void relay.link.closed.then(() => this.#close(id, relays));
         await guest.links.awaitFolders([mount]);
       }
     } catch (error) {
       for (const channel of channels) channel.close();
+      relays.push(...earlier.slice(relays.length));
       this.#close(id, relays);
       throw error;
     }
@@ -188,8 +229,8 @@ export class ServedMounts {
     mount: SandboxMount,
     source?: GuestAccess,
   ): Promise<VolumeChannel> {
-    const { name, path, subpath, read_only = false } = mount;
-    const request = { key: qualifiedName(info.project, name), read_only };
+    const { path, subpath } = mount;
+    const request = toOpenRequest(info, mount);
     const folder = source && (await findImageFolder(source, path));
     if (source === undefined || folder === undefined) return openVolumeChannel(this.#deps, request);
     const skip = this.#listInner(info, path).map((inner) => posix.relative(path, inner));
@@ -198,19 +239,22 @@ export class ServedMounts {
     );
   }
 
-  #attach(info: SandboxInfo, { links }: GuestAccess, mount: SandboxMount, channel?: VolumeChannel) {
+  #attach(info: SandboxInfo, links: typeof NO_GUEST, mount: SandboxMount, start: RelayStart) {
     const { clock, log, sandboxes } = this.#deps;
     const { name, path, subpath, read_only } = mount;
     // The guard resolves the subpath, so the guest needs only a name.
     const folder = { path, subpath: subpath && "subpath", read_only, is_volume: true };
     const guard = this.#findGuard(info.sandbox_id, mount);
-    const confine = (opened: VolumeChannel) => guard?.confine(opened) ?? opened;
-    return new MountRelay(
+    const confine = (opened: Channel) =>
+      guard?.confine(opened, () => relay.noteProgress()) ?? opened;
+    const request = toOpenRequest(info, mount);
+    const relay: MountRelay = new MountRelay(
       {
         clock,
         key: createHash("sha256").update(`${info.sandbox_id} ${info.created_at} ${path}`).digest(),
         attach: (onRequest) => links.attachFolder(folder, this.#listInner(info, path), onRequest),
-        connect: () => this.#open(info, mount).then(confine),
+        connect: ({ isOptional } = { isOptional: false }) =>
+          openVolumeChannel(this.#deps, { ...request, is_optional: isOptional }).then(confine),
         isStopping: () => sandboxes.isStopping(info.sandbox_id),
         isSuspended: () => this.#deps.projectSuspensions?.isSuspended(info) === true,
         onFailure(cause) {
@@ -218,8 +262,9 @@ export class ServedMounts {
           log.warn("a shared volume cannot be reached, so its sandbox gets I/O errors", fields);
         },
       },
-      channel && confine(channel),
+      "channel" in start ? { channel: confine(start.channel) } : start,
     );
+    return relay;
   }
 
   #findGuard(id: string, { path, subpath }: SandboxMount): SubpathGuard | undefined {
@@ -242,13 +287,13 @@ export class ServedMounts {
     const [info] = this.#deps.sandboxes.list([id]);
     if (info === undefined || info.status === "STOPPED") this.#guards.delete(id);
     if (relays === undefined || this.#isStopped) return this.#disconnect(id);
-    if (info === undefined || info.status === "STOPPED" || listServedMounts(info).length === 0) {
+    if (info === undefined || !keepsPrograms(info) || listServedMounts(info).length === 0) {
       void Promise.all(relays.map((relay) => relay.release())).then(() => {
         if (this.#detached.get(id) === relays) this.#detached.delete(id);
       });
     } else if (!hasProcess(info)) {
       // A channel may keep a temporary guest.
-      for (const relay of relays) if (!relay.holdsLocks) relay.disconnect();
+      for (const relay of relays) if (!relay.needsSession) relay.disconnect();
     }
   }
 

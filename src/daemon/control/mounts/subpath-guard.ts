@@ -1,7 +1,7 @@
 /**
  * Confines a served mount to its volume's subpath. A node of a volume is a file handle, which root
  * in the guest could forge, or take from another mount. So a request passes only with nodes that the
- * guest has found below the subpath, or that a search finds there. The volume's root shows only the
+ * guest has found below the subpath, has open, or that a search finds there. The volume's root shows only the
  * subpath, under any name.
  */
 import { constants } from "node:os";
@@ -13,7 +13,7 @@ import {
   FuseError,
   OPCODE,
   ROOT_NODE,
-  isNodeBelow,
+  findParent,
   packName,
   resolveSubpath,
 } from "./volume-paths.ts";
@@ -32,6 +32,7 @@ const FLAGS = { pending: 0x3ff, knowsNode: 0x8000 };
 /** No file has this node, so the server refuses the request in its turn. */
 const NO_NODE = 0n;
 const MAX_NODES = 50_000;
+const MAX_SEARCH_HINTS = 8;
 
 /** Forgets the nodes that were not used for the longest time. */
 class RecentNodes {
@@ -68,13 +69,18 @@ export class SubpathGuard {
   readonly #opened = new Map<bigint, number>();
   /** The mount keeps this node when another sandbox renames the subpath. */
   #top: bigint | undefined;
+  /** The folders in which the last searches have ended. A program's files tend to lie together. */
+  #hints: readonly bigint[] = [];
 
   constructor(subpath: string) {
     this.#subpath = subpath;
   }
 
-  /** Requests keep their order, also behind a search. */
-  confine(channel: Channel): Channel {
+  /**
+   * Requests keep their order, also behind a search.
+   * @param onProgress called at each response to a request of the guard itself
+   */
+  confine(channel: Channel, onProgress: () => void): Channel {
     /** By id. A listener returns the response that the guest gets, if any. */
     const listeners = new Map<bigint, (response: Buffer) => Buffer | undefined>();
     const exchange = (request: Buffer, listener: (response: Buffer) => Buffer | undefined) => {
@@ -86,6 +92,7 @@ export class SubpathGuard {
       const ask: Ask = (...own) =>
         new Promise((resolve, reject) => {
           void exchange(deriveRequest(request, ...own), (response) => {
+            onProgress();
             const errno = -response.readInt32LE(RESPONSE.errorAt);
             if (errno === 0) resolve(response.subarray(RESPONSE.bytes));
             else reject(new FuseError(errno));
@@ -147,12 +154,27 @@ export class SubpathGuard {
   /** A guest has nodes that this guard does not know after a move, or a restart of the daemon. */
   async #assertInside(node: bigint, ask: Ask): Promise<void> {
     if (node === this.#top || this.#opened.has(node) || this.#allowed.has(node)) return;
-    if (!this.#refused.has(node)) {
-      const top = (this.#top ??= (await resolveSubpath(ask, this.#subpath)).node);
-      if (node === top || (await isNodeBelow(ask, top, node))) return this.#allowed.add(node);
-      this.#refused.add(node);
-    }
+    if (!this.#refused.has(node) && (await this.#isInside(node, ask)))
+      return this.#allowed.add(node);
+    this.#refused.add(node);
     throw new FuseError(constants.errno.ESTALE);
+  }
+
+  async #isInside(node: bigint, ask: Ask): Promise<boolean> {
+    try {
+      // An earlier guard has checked each file that the mount's session has opened.
+      await ask(FUSE_SESSION.checkOpenOpcode, node, Buffer.alloc(0));
+      return true;
+    } catch (error) {
+      if (!(error instanceof FuseError)) throw error;
+      if (error.errno === constants.errno.ESTALE) return false;
+    }
+    const top = (this.#top ??= (await resolveSubpath(ask, this.#subpath)).node);
+    if (node === top) return true;
+    const parent = await findParent(ask, node, top, this.#hints);
+    if (parent === undefined) return false;
+    this.#hints = [...new Set([parent, ...this.#hints])].slice(0, MAX_SEARCH_HINTS);
+    return true;
   }
 
   #note(request: Buffer, response: Buffer): Buffer {

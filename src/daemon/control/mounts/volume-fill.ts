@@ -1,7 +1,15 @@
-/** Gives an empty volume the files of a sandbox's image, through the guest that has the disk. */
+/**
+ * Gives an empty volume or subpath the files of a sandbox's image, through the guest that has the
+ * disk. Other sandboxes may write there meanwhile, or replace the subpath by a link. So the files are
+ * unpacked in the volume's root, and moved by nodes instead of paths, without replacing anything.
+ */
+import { constants } from "node:os";
 import { posix } from "node:path";
-import { AppError, isAppError } from "../../../domain/index.ts";
+import { AppError } from "../../../domain/index.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
+import type { OpenRequest } from "./volume-channel.ts";
+import { type Ask, FuseError, ROOT_NODE, listFolder, lookUp } from "./volume-paths.ts";
+import { moveUnlessTaken, setAccess, toAsk } from "./volume-requests.ts";
 
 export const FILL_PREFIX = ".templatecenter-fill-";
 /** The archive is unpacked here, so that a half-filled volume still counts as empty. */
@@ -9,58 +17,85 @@ const PARTIAL = `${FILL_PREFIX}partial`;
 /** Has all the files. native/guest/mount-volumes uses both names too, and finishes the work. */
 const COMPLETE = `${FILL_PREFIX}complete`;
 
-/** Returns the subpath's folder in the guest, unless the folder is missing or behind a link. */
-export async function findFolder(
-  { guest, root }: OpenVolume,
-  subpath?: string,
-): Promise<string | undefined> {
-  let path = root;
-  for (const name of subpath?.split("/") ?? []) {
-    path = posix.join(path, name);
-    const found = await guest.stat(path).catch((error: unknown) => {
-      if (!isAppError(error, "file_not_found")) throw error;
-    });
-    if (found?.type !== "folder" || found.target !== undefined) return undefined;
-  }
-  return path;
-}
+type ReadArchive = () => Promise<AsyncIterable<Uint8Array>>;
 
 /**
  * @param readArchive requests an archive with one folder, if the volume is empty
- * @param skip relative paths whose content belongs to other mounts
+ * @throws AppError file_failed, sandbox_unavailable
  */
 export async function fillIfEmpty(
-  { guest, root }: OpenVolume,
-  readArchive: () => Promise<AsyncIterable<Uint8Array>>,
-  skip: readonly string[],
+  volume: OpenVolume,
+  readArchive: ReadArchive,
+  { skip, subpath }: NonNullable<OpenRequest["fill"]>,
 ): Promise<void> {
-  const { folders } = guest;
-  const [partial, complete] = [posix.join(root, PARTIAL), posix.join(root, COMPLETE)];
-  const names = (await folders.list(root)).map(({ name }) => name);
-  if (!names.includes(COMPLETE)) {
-    if (names.some((name) => name !== PARTIAL && name !== "lost+found")) return;
-    await folders.remove(partial);
-    try {
-      await guest.unpack(partial, await readArchive(), { create: true, keepOwners: true });
-      const [folder] = await folders.list(partial);
-      if (folder?.type !== "folder" || folder.target !== undefined)
-        throw new AppError("file_failed", "the image has no folder that could fill the volume");
-      for (const path of skip) await emptyFolder(guest, folder.path, path.split("/"));
-      await folders.move(folder.path, complete);
-    } finally {
-      await folders.remove(partial);
-    }
+  const connection = await volume.guest.exportVolume(volume.root, false);
+  const ask = toAsk(connection);
+  const partial = posix.join(volume.root, PARTIAL);
+  try {
+    const target = await findFolder(ask, subpath);
+    if (target === undefined) return;
+    const complete = { parent: target, name: COMPLETE };
+    if ((await findFolder(ask, COMPLETE, target)) === undefined) {
+      for await (const { name } of listFolder(ask, target))
+        if (name !== PARTIAL && name !== "lost+found") return;
+      await unpack(volume, partial, readArchive, skip, async (name) => {
+        const { node: parent } = await lookUp(ask, { parent: ROOT_NODE, name: PARTIAL });
+        await moveUnlessTaken(ask, { parent, name: toBytes(name) }, complete);
+      });
+    } else await volume.guest.folders.remove(partial);
+    const { node, access, isFolder } = await lookUp(ask, complete);
+    if (!isFolder) return;
+    const entries = [];
+    for await (const entry of listFolder(ask, node)) entries.push(entry);
+    for (const entry of entries) await moveUnlessTaken(ask, entry, { ...entry, parent: target });
+    await setAccess(ask, target, access);
+    await moveUnlessTaken(ask, complete, { parent: ROOT_NODE, name: PARTIAL });
+    await volume.guest.folders.remove(partial);
+  } catch (error) {
+    if (!(error instanceof FuseError)) throw error;
+    throw new AppError("file_failed", `the volume could not be filled: ${error.message}`);
+  } finally {
+    connection.close();
   }
-  const folder = await guest.stat(complete);
-  // A sandbox's link could lead to another subpath, or to the files of the guest with the disk.
-  if (folder.type !== "folder" || folder.target !== undefined) return;
-  // The sandbox with the disk may have written meanwhile.
-  const written = new Set((await folders.list(root)).map(({ name }) => name));
-  for (const { name, path } of await folders.list(complete))
-    if (!written.has(name)) await folders.move(path, posix.join(root, name));
-  await folders.setOwner(root, folder);
-  await folders.setMode(root, folder.mode);
-  await folders.remove(complete);
+}
+
+const toBytes = (name: string): string => Buffer.from(name).toString("latin1");
+
+/** Returns the folder's node, unless the folder is missing or behind a link. */
+async function findFolder(ask: Ask, path?: string, from = ROOT_NODE): Promise<bigint | undefined> {
+  let parent = from;
+  for (const name of path?.split("/") ?? []) {
+    const found = await lookUp(ask, { parent, name: toBytes(name) }).catch((error: unknown) => {
+      if (!(error instanceof FuseError) || error.errno !== constants.errno.ENOENT) throw error;
+    });
+    if (found?.isFolder !== true) return undefined;
+    parent = found.node;
+  }
+  return parent;
+}
+
+/**
+ * @param skip relative paths whose content belongs to other mounts
+ * @param take moves the archive's folder out of `partial`
+ */
+async function unpack(
+  { guest }: OpenVolume,
+  partial: string,
+  readArchive: ReadArchive,
+  skip: readonly string[],
+  take: (name: string) => Promise<void>,
+): Promise<void> {
+  await guest.folders.remove(partial);
+  try {
+    await guest.unpack(partial, await readArchive(), { create: true, keepOwners: true });
+    const [folder] = await guest.folders.list(partial);
+    if (folder?.type !== "folder" || folder.target !== undefined)
+      throw new AppError("file_failed", "the image has no folder that could fill the volume");
+    for (const path of skip) await emptyFolder(guest, folder.path, path.split("/"));
+    await take(folder.name);
+  } finally {
+    await guest.folders.remove(partial);
+  }
 }
 
 /** Follows no link, which could lead to the files of the guest with the disk. */

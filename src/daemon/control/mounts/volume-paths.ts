@@ -3,14 +3,13 @@ import { constants } from "node:os";
 
 export const ROOT_NODE = 1n;
 export const OPCODE = { lookup: 1, readlink: 5, readdirplus: 44 };
-const ENTRY = { bytes: 128, modeAt: 100 };
+const ENTRY = { bytes: 128, modeAt: 100, uidAt: 108, gidAt: 112 };
 const DIRENT = { inodeAt: 0, nextAt: 8, lengthAt: 16, typeAt: 20, nameAt: 24, folderType: 4 };
-const [TYPE_BITS, LINK_TYPE] = [0o170000, 0o120000];
+const [TYPE_BITS, LINK_TYPE, FOLDER_TYPE] = [0o170000, 0o120000, 0o040000];
 const LISTING_BYTES = 61_440;
 const MAX_LINKS = 40;
-/** The mount's other requests wait for a search, and fail after two minutes. */
-const MAX_SEARCH_REQUESTS = 10_000;
-const MAX_WAITING_FOLDERS = 100_000;
+/** These bound a search's memory: it goes by levels, and enters the further folders of a level at once. */
+const [MAX_WAITING_FOLDERS, MAX_DEPTH] = [100_000, 256];
 
 /** Resolves with the response's body. @throws FuseError */
 export type Ask = (opcode: number, node: bigint, body: Buffer) => Promise<Buffer>;
@@ -24,7 +23,7 @@ export class FuseError extends Error {
   }
 }
 
-interface Place {
+export interface Place {
   readonly parent: bigint;
   /** Has one character for each byte. */
   readonly name: string;
@@ -32,10 +31,17 @@ interface Place {
 
 export const packName = (name: string): Buffer => Buffer.from(`${name}\0`, "latin1");
 
-async function lookUp(ask: Ask, { parent, name }: Place) {
+export async function lookUp(ask: Ask, { parent, name }: Place) {
   const entry = await ask(OPCODE.lookup, parent, packName(name));
-  const isLink = (entry.readUInt32LE(ENTRY.modeAt) & TYPE_BITS) === LINK_TYPE;
-  return { parent, name, node: entry.readBigUInt64LE(), isLink };
+  const mode = entry.readUInt32LE(ENTRY.modeAt);
+  return {
+    parent,
+    name,
+    node: entry.readBigUInt64LE(),
+    isLink: (mode & TYPE_BITS) === LINK_TYPE,
+    isFolder: (mode & TYPE_BITS) === FOLDER_TYPE,
+    access: { mode, uid: entry.readUInt32LE(ENTRY.uidAt), gid: entry.readUInt32LE(ENTRY.gidAt) },
+  };
 }
 
 /**
@@ -67,7 +73,7 @@ export async function resolveSubpath(ask: Ask, subpath: string) {
   return end;
 }
 
-async function* listFolder(ask: Ask, folder: bigint) {
+export async function* listFolder(ask: Ask, folder: bigint) {
   for (let offset = 0n; ;) {
     const body = Buffer.alloc(40);
     body.writeUInt32LE(LISTING_BYTES, body.writeBigUInt64LE(offset, 8));
@@ -86,25 +92,38 @@ async function* listFolder(ask: Ask, folder: bigint) {
   }
 }
 
-/** Reports whether the node lies below the folder. The lower half of a node is its inode. */
-export async function isNodeBelow(askAny: Ask, top: bigint, node: bigint): Promise<boolean> {
-  let left = MAX_SEARCH_REQUESTS;
-  const ask: Ask = (...request) =>
-    --left < 0 ? Promise.reject(new FuseError(constants.errno.E2BIG)) : askAny(...request);
-  const folders: (Place | undefined)[] = [undefined];
-  for (const place of folders) {
+/**
+ * Returns the folder below `top` that has the node. The lower half of a node is its inode.
+ * @param hints folders below `top`, which are listed first
+ */
+export async function findParent(ask: Ask, node: bigint, top: bigint, hints: readonly bigint[]) {
+  let waiting: Place[] = [];
+  /** @param depth the folders that may still be entered at once; below 0, none is entered later either */
+  async function search(place: Place | bigint, depth: number): Promise<bigint | undefined> {
     try {
-      const folder = place === undefined ? top : (await lookUp(ask, place)).node;
+      const folder = typeof place === "bigint" ? place : (await lookUp(ask, place)).node;
       for await (const entry of listFolder(ask, folder)) {
-        if (entry.inode === BigInt.asUintN(32, node))
-          return (await lookUp(ask, entry)).node === node;
-        if (entry.isFolder && folders.length < MAX_WAITING_FOLDERS) folders.push(entry);
+        if (entry.inode === BigInt.asUintN(32, node) && (await lookUp(ask, entry)).node === node)
+          return folder;
+        if (!entry.isFolder || depth < 0) continue;
+        if (waiting.length < MAX_WAITING_FOLDERS) waiting.push(entry);
+        else {
+          const found = await search(entry, depth - 1);
+          if (found !== undefined) return found;
+        }
       }
     } catch (error) {
       // Another sandbox has just removed the folder.
       if (!(error instanceof FuseError)) throw error;
     }
-    if (left < 0) break;
+    return undefined;
   }
-  return false;
+  for (const hint of hints) if ((await search(hint, -1)) !== undefined) return hint;
+  for (let level: (Place | bigint)[] = [top]; level.length > 0; [level, waiting] = [waiting, []]) {
+    for (const place of level) {
+      const found = await search(place, MAX_DEPTH);
+      if (found !== undefined) return found;
+    }
+  }
+  return undefined;
 }

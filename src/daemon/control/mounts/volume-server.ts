@@ -9,8 +9,9 @@ import {
   toErrorCode,
 } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { DiskHolders } from "../leases/disk-holders.ts";
 import { type OpenRequest, VolumeChannel, openRequestSchema } from "./volume-channel.ts";
-import { fillIfEmpty, findFolder } from "./volume-fill.ts";
+import { fillIfEmpty } from "./volume-fill.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 
 /** Time for the requests under way when the disk goes to another guest. */
@@ -19,6 +20,7 @@ const HAND_OVER_MS = 30_000;
 interface ServerDeps extends NodeDeps<"clock"> {
   /** See `DiskHolders.open`. */
   readonly openVolume: (key: string, endServer: () => Promise<void>) => Promise<OpenVolume>;
+  readonly diskHolders: Pick<DiskHolders, "isFree">;
 }
 
 export class VolumeServer {
@@ -39,6 +41,8 @@ export class VolumeServer {
     };
     const serve = async () => {
       const request = await channel.readJson(openRequestSchema);
+      if (request.is_optional === true && this.#deps.diskHolders.isFree(request.key))
+        throw new AppError("wrong_status", `no guest has the volume ${request.key}`);
       const volume = await this.#deps.openVolume(request.key, endServer);
       try {
         await relay(channel, await this.#export(channel, request, volume), handOver.signal);
@@ -64,10 +68,7 @@ export class VolumeServer {
         const parts = (archive = channel.readArchive());
         return { [Symbol.asyncIterator]: () => ({ next: () => parts.next() }) };
       };
-      await this.#filling.run(key, async () => {
-        const root = await findFolder(volume, fill.subpath);
-        if (root !== undefined) await fillIfEmpty({ ...volume, root }, readArchive, fill.skip);
-      });
+      await this.#filling.run(key, () => fillIfEmpty(volume, readArchive, fill));
       // tar may end before the archive's padding, which must not be taken for a FUSE request.
       while ((await archive?.next())?.done === false);
     }

@@ -1,6 +1,7 @@
 /** The host's part of `native/guest/agent/session-protocol.h`. */
 export const FUSE_SESSION = {
   openOpcode: 4000,
+  checkOpenOpcode: 4001,
   destroyOpcode: 38,
   /** Positions in a request. */
   flagsAt: 36,

@@ -3,13 +3,14 @@ import { expect, it, onTestFinished, vi } from "vitest";
 import {
   MAX_SILENCE_MS,
   MountRelay,
+  type RelayStart,
 } from "../../../../../src/daemon/control/mounts/mount-relay.ts";
 import { VolumeChannel } from "../../../../../src/daemon/control/mounts/volume-channel.ts";
 import { AppError, FUSE_SESSION } from "../../../../../src/domain/index.ts";
 import { waitFor } from "../../../../support/daemon.ts";
 import { steppedClock } from "../../../../support/stepped-clock.ts";
 
-const [LOOKUP, FORGET, EIO] = [1, 2, -5];
+const [LOOKUP, FORGET, OPEN, RELEASE, EIO] = [1, 2, 14, 18, -5];
 
 function toMessage(bytes: number, code: number, id: number): Buffer {
   const message = Buffer.alloc(bytes);
@@ -18,7 +19,7 @@ function toMessage(bytes: number, code: number, id: number): Buffer {
   return message;
 }
 
-function startRelay(beforeConnect = (): void => undefined) {
+function startRelay(beforeConnect = (): void => undefined, start?: RelayStart) {
   const clock = steppedClock();
   const servers: VolumeChannel[] = [];
   /** Ids with their errors. The id of a keep-alive is -1. */
@@ -27,24 +28,30 @@ function startRelay(beforeConnect = (): void => undefined) {
   const close = vi.fn<() => void>();
   const closed = new Promise<void>((resolve) => close.mockImplementation(resolve));
   const onFailure = vi.fn();
-  const relay = new MountRelay({
-    clock,
-    key: Buffer.from("own name"),
-    onFailure,
-    isStopping: () => false,
-    attach(onRequest) {
-      take = onRequest;
-      const send = (bytes: Uint8Array) =>
-        void responses.push([Buffer.from(bytes).readInt32LE(8), Buffer.from(bytes).readInt32LE(4)]);
-      return { send, close, closed, backlog: () => 0, drained: async () => undefined };
+  const relay = new MountRelay(
+    {
+      clock,
+      key: Buffer.from("own name"),
+      onFailure,
+      isStopping: () => false,
+      attach(onRequest) {
+        take = onRequest;
+        const send = (bytes: Uint8Array) =>
+          void responses.push([
+            Buffer.from(bytes).readInt32LE(8),
+            Buffer.from(bytes).readInt32LE(4),
+          ]);
+        return { send, close, closed, backlog: () => 0, drained: async () => undefined };
+      },
+      async connect() {
+        beforeConnect();
+        const [own, other] = duplexPair();
+        servers.push(new VolumeChannel(other));
+        return new VolumeChannel(own);
+      },
     },
-    async connect() {
-      beforeConnect();
-      const [own, other] = duplexPair();
-      servers.push(new VolumeChannel(other));
-      return new VolumeChannel(own);
-    },
-  });
+    start,
+  );
   onTestFinished(() => relay.disconnect());
   return {
     clock,
@@ -59,6 +66,11 @@ function startRelay(beforeConnect = (): void => undefined) {
     close,
     onFailure,
     request: (id: number, opcode = LOOKUP) => take(toMessage(40, opcode, id)),
+    closeFile(id: number, handle: number) {
+      const request = toMessage(48, RELEASE, id);
+      request.writeUInt32LE(handle, 40);
+      take(request);
+    },
     awaitServer: (index: number) => waitFor("a connection", async () => servers[index]),
   };
 }
@@ -153,6 +165,24 @@ it("leaves the errors of a lost volume to an agent that has a session", async ()
   await readId(await awaitServer(0));
   clock.advance(MAX_SILENCE_MS);
   expect(responses.at(-1)).toEqual([-2, EIO]);
+});
+
+it("keeps the channel of a guest with an open file until the guest's next link has the session", async () => {
+  const paused = startRelay();
+  paused.request(1, OPEN);
+  const first = await paused.awaitServer(0);
+  await readId(first);
+  await first.send(toMessage(16, 0, 1));
+  await expect.poll(() => paused.relay.needsSession).toBe(true);
+  const disconnect = vi.spyOn(paused.relay, "disconnect");
+  paused.relay.link.close();
+  const resumed = startRelay(undefined, { previous: paused.relay });
+  resumed.closeFile(2, 1);
+  const next = await resumed.awaitServer(0);
+  expect(disconnect).not.toHaveBeenCalled();
+  await next.send(toMessage(16, 0, 2));
+  await expect.poll(() => resumed.relay.needsSession).toBe(false);
+  expect(disconnect).toHaveBeenCalled();
 });
 
 it("connects once more to release the locks of a guest that has ended", async () => {
