@@ -8,6 +8,8 @@
 #define _GNU_SOURCE
 #include "../mounts.h"
 #include "fill.h"
+#include "gate.h"
+#include "users.h"
 #include <dirent.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -120,6 +122,7 @@ static int copy_out(char *path) {
 }
 
 static const struct { const char *name; int (*run)(char *argument); } STEPS[] = {
+  {"unvisited", check_unvisited}, {"unchanged", check_unchanged}, {"unused", check_unused},
   {"open", open_writable}, {"open-read-only", open_read_only}, {"link", link_device},
   {"chown", set_owner}, {"tidy", remove_lost_found}, {"fill", fill_if_empty},
   {"take", take_mount}, {"place", place}, {"protect", protect},
@@ -135,6 +138,7 @@ static int run_step(char **words) {
 }
 
 int main(int count, char **words) {
+  if (count > 1 && !strcmp(words[0], GATE)) return pass_gate(words + 1);
   if (count < 3 || count % 3) return 2;
   unlink(words[0]);
   uid = strtoul(words[1], 0, 10), gid = strtoul(words[2], 0, 10);

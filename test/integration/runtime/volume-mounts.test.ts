@@ -136,7 +136,8 @@ test("an interrupted copy is made again, and an interrupted move into place is c
     cd /a/.t*/files; echo as > note; cd /b/.t*; touch ../moved left; chown 7 .`,
   );
   await on.driver.remove("cut");
-  await start("next", [await volume("copying", "/a", "/srv:fill"), await volume("moving", "/b")]);
+  await stopSandbox(on, await start("next"));
+  await restart("next", [await volume("copying", "/a", "/srv:fill"), await volume("moving", "/b")]);
   expect(await sh("next", "cat /a/note; find /a -name '.t*'; ls -A /b; stat -c %u /b")).toBe(
     "as built\nleft\nmoved\n7\n",
   );
@@ -221,4 +222,17 @@ test("a served volume has permissions, pipes and sockets, whatever its holder ha
   await sh("user", "ln -s /new/shared/log /dev/log; syslogd -O /dev/messages");
   await expect.poll(() => sh("user", "logger hello; cat /dev/messages")).toContain("hello");
   expect(await sh("holder", "stat -c %F /plain/log")).toBe("socket\n");
+});
+
+test("a start command that boots begins after the volumes, in the mounted working folder", async () => {
+  const start = { command: "echo started >> log", ready: "[ -s /work/log ]" };
+  await on.driver.restore({
+    sandboxId: "booted",
+    snapshot: on.template,
+    guest: { ...on.guest, start, workingDir: "/work" },
+    dir: on.sandboxDir("booted"),
+    volumes: [await volume("work", "/work")],
+    from: "disk",
+  });
+  expect(await sh("booted", "cat /work/log")).toBe("started\n");
 });

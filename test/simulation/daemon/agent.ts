@@ -118,6 +118,9 @@ export function simAgent(machine: Machine, worker: SimWorker, vm: Vm): GuestAcce
       async awaitFolders(folders) {
         for (const { path } of folders) await (mounts.get(path) ?? refuse());
       },
+      async completeMounts(folders) {
+        if (!folders.every(({ path }) => memory.servedPaths.includes(path))) refuse();
+      },
     },
     exportVolume: (path) =>
       call("exportVolume", () => {

@@ -142,14 +142,24 @@ function withOptionHint(error: unknown, [program = ""]: readonly string[]): unkn
   return new AppError(error.code, error.message, { meta: { hint } });
 }
 
-/** @param endsHere the sandbox is deleted when this process ends */
+/**
+ * @param endsHere the sandbox is deleted when this process ends
+ * @throws AppError after it has deleted the new sandbox
+ */
 async function serveFolders(
   deps: Omit<LinkDeps, "folders">,
   folders: readonly HostFolder[],
   endsHere: boolean,
 ): Promise<void> {
   if (folders.length === 0) return;
-  if (!endsHere) return mountInBackground(deps.io, deps.client, deps.sandbox.sandbox_id, folders);
+  const { io, client, sandbox, signal } = deps;
+  if (!endsHere)
+    return mountInBackground(io, client, sandbox.sandbox_id, folders, signal).catch(
+      async (error: unknown) => {
+        await finish(io, client, sandbox.sandbox_id, "delete");
+        throw error;
+      },
+    );
   const { serveFolder, warnUnserved } = await import("../../../client/folders/folder-link.ts");
   for (const folder of folders)
     serveFolder({ ...deps, folders }, folder).catch(warnUnserved(deps, folder.path));
@@ -215,10 +225,11 @@ export async function runInSandbox(context: CliContext, client: Client, run: Run
     if (warning !== undefined) io.err(`warning: ${plain(warning)}\n`);
     if (flags.quiet !== true) printPorts(io, sandbox, request);
     await publishClientPorts(io, client, sandboxId, flags);
+    const endsHere = isAttached && flags.rm === true;
     await serveFolders(
-      { io, client, sandbox, signal: ended.signal },
+      { io, client, sandbox, signal: endsHere ? ended.signal : signals.signal },
       run.folders,
-      isAttached && flags.rm === true,
+      endsHere,
     );
     const wanted = { sandboxId, command, flags };
     const code =

@@ -1,4 +1,5 @@
 /** `sandbox mount`, which `run` also starts in the background for a sandbox that outlives it. */
+import { once } from "node:events";
 import type { Command } from "commander";
 import { AppError } from "../../../domain/core.ts";
 import { startInBackground, toClientEnvironment } from "../kit/background.ts";
@@ -39,19 +40,37 @@ export function registerMount(group: Command, context: CliContext): void {
     );
 }
 
-/** The process ends with the sandbox, or with the daemon's data. */
+/**
+ * Resolves when the sandbox has the folders. The process ends with the sandbox, or with the daemon's
+ * data.
+ * @throws AppError if a folder cannot be mounted
+ */
 export async function mountInBackground(
   io: CliIo,
   client: Client,
   sandboxId: string,
   folders: readonly HostFolder[],
+  interrupted: AbortSignal,
 ): Promise<void> {
   const words = folders.map(
     ({ source, path, read_only }) => `${source}:${path}:${read_only ? "ro" : "rw"}`,
   );
-  await startInBackground(
+  const { child, readLog } = await startInBackground(
     ["sandbox", "mount", sandboxId, ...words],
     toStatePath(io, "mounts.log"),
     { env: toClientEnvironment(io, client) },
   );
+  const settled = new AbortController();
+  const signal = AbortSignal.any([settled.signal, interrupted]);
+  const awaitExit = async () => {
+    await once(child, "exit", { signal });
+    const reason = /^error: (.*)/m.exec(await readLog())?.[1];
+    throw new AppError("invalid_request", reason ?? "the process for the host folders has ended");
+  };
+  // The daemon delays each request for a file until the folders are mounted.
+  const request = { params: { id: sandboxId }, query: { path: "/" }, signal, silenceMs: 0 };
+  await Promise.race([
+    client.call("GET /v1/sandboxes/{id}/files/info", request),
+    awaitExit(),
+  ]).finally(() => settled.abort());
 }

@@ -50,7 +50,7 @@ export interface SandboxGuests extends TemporaryGuests {
   readAccess(sandboxId: string): Promise<GuestFiles>;
   /** Holds a connection to one of the sandbox's ports to its project's ceiling for the network. */
   limitRate(sandboxId: string, connection: GuestConnection): GuestConnection;
-  /** Like `access`, and waits for the host folders of a guest whose command is pending. */
+  /** Like `access`, and waits until the guest has its host folders. */
   fileAccess(sandboxId: string): Promise<GuestAccess>;
   /** @throws AppError as `access`, and as `GuestAccess.start` */
   start(
@@ -113,13 +113,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
     releasedContainers,
   } = deps;
   const { access, defaults } = commands;
-  const fileAccess = async (idOrName: string): Promise<GuestAccess> => {
-    const guest = await access(idOrName);
-    const { info, spec } = sandboxes.read(idOrName);
-    // Before that, the path of a host folder leads to the guest's own disk.
-    if (info.main?.pending === true) await guest.links.awaitFolders(spec.guest?.folders ?? []);
-    return guest;
-  };
+  const fileAccess = (idOrName: string) => access(idOrName, { awaitsMounts: true });
   const portRates = new PortRates(
     deps.clock,
     (id) => sandboxes.findRow(id)?.info.project_policy?.max_network_bytes_per_s ?? undefined,

@@ -399,6 +399,9 @@ export class SandboxStarts {
         const step = nextStep(wanted, this.#observe(attempt));
         if (step === "finish" && isStored) await this.#finish(id, wanted);
         if (step === "finish" || step === "wait") return attempt;
+        // The queue continues such a start.
+        if (step === "launch" && options.isRequested && this.#awaitsClient(id, wanted.cause))
+          return attempt;
         // A mount may need the locks of the same volumes.
         if (step !== "stop" && step !== "boot") attempt.unlockDisks?.();
         await this.#steps[step](attempt, wanted, info).catch(async (error: unknown) => {
@@ -464,11 +467,16 @@ export class SandboxStarts {
     },
 
     mount: async ({ id }, { cause, state }, { main }) => {
-      const { servedMounts, sandboxes } = this.#deps;
+      const { servedMounts, sandboxes, commands } = this.#deps;
+      const { guest, main_command } = sandboxes.read(id).spec;
       // A guest whose command waits may yet get the disks, so its image only fills empty volumes.
-      if (state === "command" || main === undefined)
-        await servedMounts.place(id, { isNew: cause !== "rollback" });
-      else if (sandboxes.read(id).spec.guest?.container) await servedMounts.fill(id);
+      if (state !== "command" && main !== undefined)
+        return guest?.container && servedMounts.fill(id);
+      await servedMounts.place(id, { isNew: cause !== "rollback" });
+      // `launch` completes the mounts by itself.
+      const launches = state === "command" && main_command !== undefined;
+      if (launches || !commands.hasServedMounts(id) || this.#awaitsClient(id, cause)) return;
+      await commands.completeMounts(id, await commands.open(id, { resumes: false }));
     },
 
     // The row changes first, so that the command's exit stops the sandbox. After a crash between the
@@ -492,6 +500,10 @@ export class SandboxStarts {
 
     adopt: ({ id }) => this.#markStarted(id),
   };
+
+  /** A client can serve host folders only when the creation has told it the sandbox's id. */
+  #awaitsClient = (id: string, cause: Wanted["cause"]): boolean =>
+    cause === "creation" && this.#deps.commands.listFolders(id).length > 0;
 
   async #join(info: SandboxInfo): Promise<void> {
     const { networkMembers, sandboxes } = this.#deps;

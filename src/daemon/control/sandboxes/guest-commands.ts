@@ -1,6 +1,7 @@
 /** Runs commands in this node's sandboxes, with the template's user, folder and environment. */
 import {
   fromMainCommand,
+  listServedMounts,
   toGuestSpec,
   withNodeCertificates,
   type GuestAccess,
@@ -32,6 +33,8 @@ export function getGuestSpec(request: SandboxRequest): GuestSpec {
 
 export interface AccessOptions {
   readonly resumes?: boolean;
+  /** For commands and files: until a host folder is mounted, its path leads to the guest's own disk. */
+  readonly awaitsMounts?: boolean;
 }
 
 interface CommandDeps extends NodeTrustDeps {
@@ -67,8 +70,21 @@ export class GuestCommands {
     // A guest that has just booted or woken lacks addresses or names. The switch retries a failure.
     await packets.connect(id).catch(() => undefined);
     await servedMounts.place(id);
+    if (options?.awaitsMounts === true) await this.completeMounts(id, guest);
     return guest;
   };
+
+  /** See `GuestLinks.completeMounts`. */
+  async completeMounts(id: string, guest: GuestAccess, { awaitsReady = true } = {}): Promise<void> {
+    if (this.hasServedMounts(id))
+      await guest.links.completeMounts(this.listFolders(id), { awaitsReady });
+  }
+
+  hasServedMounts = (id: string): boolean =>
+    this.listFolders(id).length > 0 ||
+    listServedMounts(this.#deps.sandboxes.read(id).info).length > 0;
+
+  listFolders = (id: string) => this.#deps.sandboxes.read(id).spec.guest?.folders ?? [];
 
   defaults = (id: string): CommandDefaults => {
     const { spec } = this.#deps.sandboxes.running(id);
@@ -87,13 +103,15 @@ export class GuestCommands {
     attachmentKey?: string,
   ): Promise<GuestProcess> => {
     const id = this.#deps.sandboxes.resolveId(idOrName);
-    return this.launch(id, await this.access(id), request, attachmentKey);
+    const guest = await this.access(id, { awaitsMounts: true });
+    return this.launch(id, guest, request, attachmentKey);
   };
 
   /** Waits for the host folders that a main command needs, and creates its working folder. */
   async prepareMain(id: string, guest: GuestAccess, request: StartProcessRequest): Promise<void> {
-    const { folders } = this.#deps.sandboxes.read(id).spec.guest ?? {};
-    if (folders?.length) await guest.links.awaitFolders(folders);
+    const folders = this.listFolders(id);
+    if (folders.length > 0) await guest.links.awaitFolders(folders);
+    await this.completeMounts(id, guest);
     const { working_dir: folder, user = this.defaults(id).user } = request;
     if (folder?.startsWith("/") === true && folder !== "/")
       await guest.folders.make(folder, { user });

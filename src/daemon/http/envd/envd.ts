@@ -150,7 +150,7 @@ async function serveCall(deps: EnvdDeps, call: GuestCall): Promise<void> {
 async function route(deps: EnvdDeps, states: GuestStates, call: EnvdCall): Promise<void> {
   const { guests, clock, random } = deps;
   const { request, response, url, sandbox } = call;
-  const access = await guests.access(sandbox.sandbox_id);
+  const access = await guests.access(sandbox.sandbox_id, { awaitsMounts: true });
   const what = `${request.method ?? ""} ${url.pathname}`;
   if (what === "GET /metrics") return serveMetrics(deps, call);
   if (what === "GET /envs") return serveEnvironment(deps, call);

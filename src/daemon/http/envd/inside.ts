@@ -62,8 +62,8 @@ export function withInsideEnvd(deps: InsideDeps): SandboxGuests {
   const served = new WeakSet<GuestAccess>();
   return {
     ...deps.guests,
-    async access(sandboxId) {
-      const access = await deps.guests.access(sandboxId);
+    async access(sandboxId, options) {
+      const access = await deps.guests.access(sandboxId, options);
       if (served.has(access)) return access;
       served.add(access);
       // Ends with the connection to the agent, or at once if a program of the guest has the port.

@@ -48,7 +48,10 @@ const folder = route(
     await links.awaitFolders(folders.filter((one) => isBelow(path, one.path)));
     const inner = listInnerPaths(sandbox, options, path);
     const mount = { ...wanted, checks_permissions: options?.container !== undefined };
-    return relayFolder(c, (onRequest) => links.attachFolder(mount, inner, onRequest));
+    const response = relayFolder(c, (onRequest) => links.attachFolder(mount, inner, onRequest));
+    // The next command reports a failure, and a later connection of any folder tries again.
+    links.completeMounts(folders, { awaitsReady: false }).catch(() => undefined);
+    return response;
   },
 );
 

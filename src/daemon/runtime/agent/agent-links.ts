@@ -13,6 +13,8 @@ import { describeErrno } from "./errors.ts";
 import { REQUEST, encode } from "./frames.ts";
 import { assertProtocol } from "./guest-options.ts";
 import { GuestError, GuestStream, numberAt } from "./guest-stream.ts";
+import { openGate } from "./mount-gate.ts";
+import { isServedAt } from "./served-paths.ts";
 import { SwitchLink } from "./switch-link.ts";
 
 export const LINKS_PROTOCOL = 3;
@@ -44,12 +46,15 @@ interface AwaitedMount {
   /** Resolves with the guest's error number or 0, or with undefined if the connection ends first. */
   readonly result: Promise<number | undefined>;
   readonly resolve: (error: number | undefined) => void;
+  /** Only `result` then says when the mounts inside are back in place. */
+  isAttached: boolean;
 }
 
 export class AgentLinks implements GuestLinks {
   readonly #connection: AgentConnection;
   /** By path. */
   readonly #mounts = new Map<string, AwaitedMount>();
+  #ready: Promise<void> | undefined;
 
   constructor(connection: AgentConnection) {
     this.#connection = connection;
@@ -103,7 +108,7 @@ export class AgentLinks implements GuestLinks {
     const stream = this.#connection.open(REQUEST.folder, path, flags, ...paths);
     // A subpath that an earlier start has missed may exist now.
     if (subpath !== undefined) this.#mounts.delete(path);
-    const { resolve } = this.#getMount(path);
+    const { resolve } = Object.assign(this.#getMount(path), { isAttached: true });
     stream.started.then(
       () => resolve(0),
       (error: unknown) => {
@@ -131,6 +136,25 @@ export class AgentLinks implements GuestLinks {
     }
   }
 
+  completeMounts: GuestLinks["completeMounts"] = async (folders, { awaitsReady }) => {
+    if (this.#ready === undefined) for (const folder of folders) await this.#awaitMounted(folder);
+    const ready = (this.#ready ??= openGate(this.#connection));
+    if (!awaitsReady) return void ready.catch(() => undefined);
+    // A command that has failed its probe must not keep users from looking for the cause.
+    await ready.finally(() => (this.#ready = Promise.resolve()));
+  };
+
+  /** A mount from before this connection counts too, although its client may be gone. */
+  async #awaitMounted(folder: MountedFolder): Promise<void> {
+    const mount = this.#getMount(folder.path);
+    const attached = this.awaitFolders([folder]);
+    const findEarlier = async () => {
+      const isServed = !mount.isAttached && (await isServedAt(this.#connection, folder.path));
+      if (!isServed || mount.isAttached) await attached;
+    };
+    await Promise.race([attached, findEarlier()]);
+  }
+
   #getMount(path: string): AwaitedMount {
     const known = this.#mounts.get(path);
     if (known !== undefined) return known;
@@ -138,7 +162,7 @@ export class AgentLinks implements GuestLinks {
     const result = new Promise<number | undefined>((done) => (resolve = done));
     // The wait ends with this guest, so that the client can serve the sandbox's next guest.
     void this.#connection.closed.then(() => resolve(undefined));
-    const mount = { result, resolve };
+    const mount = { result, resolve, isAttached: false };
     this.#mounts.set(path, mount);
     return mount;
   }

@@ -85,33 +85,23 @@ async function copyProgram(connection: AgentConnection, name: "grow-volume" | "m
   return path;
 }
 
-function describeFailure(steps: readonly MountStep[], output: string): string {
-  const [, index = -1, errno = 0] = /^(\d+) (\d+)$/.exec(output)?.map(Number) ?? [];
-  const step = steps[index];
-  if (step === undefined) return `the volumes could not be mounted: ${output}`;
-  const { action, subject, path } = step;
-  if (errno === constants.errno.ENOSPC && (action === "fill" || action === "open"))
-    return `${subject} is too small for the files at ${path}: enlarge it with \`templatecenter volume resize\``;
-  const what = action === "fill" ? "filled from" : "mounted at";
-  return `${subject} could not be ${what} ${path}: ${describeErrno(errno)}`;
+/** A mount would hide files that a saved guest's programs use. Nothing was mounted. */
+export class PathInUse extends AppError {
+  /** @param use such as "sh uses /data/rows" */
+  constructor(path: string, use: string) {
+    const what = `a mount at ${path} would hide files from the saved guest's running programs (${use})`;
+    const hint =
+      "start the sandbox with --boot, which keeps the files and starts the programs after the mounts, or mount at another path";
+    super("invalid_request", what, { meta: { hint } });
+  }
 }
 
-/**
- * Mounts each volume at its paths. The guest must have its tmpfs folders already.
- * @param drives the devices' names, in the order of the volumes
- * @param guest.user owns a volume without `mounts`, unless the image's folder fills the volume
- * @throws AppError restore_failed
- */
-export async function mountVolumes(
+/** @throws PathInUse, AppError restore_failed */
+export async function runMountSteps(
   connection: AgentConnection,
-  volumes: readonly DriverVolume[],
-  drives: readonly string[],
-  { user = "", options = {} }: Pick<GuestSpec, "user" | "options">,
+  steps: readonly MountStep[],
+  { uid, gid } = { uid: 0, gid: 0 },
 ): Promise<void> {
-  const { uid, gid } = hasMounts(volumes)
-    ? { uid: 0, gid: 0 }
-    : await resolveUser(connection, user);
-  const steps = planMounts(volumes, drives, options, uid !== 0);
   const words = [
     uid,
     gid,
@@ -122,14 +112,47 @@ export async function mountVolumes(
     .catch((cause: unknown) => {
       throw explainFailure("restore_failed", "the volumes could not be mounted", cause);
     });
-  if (output !== "") throw new AppError("restore_failed", describeFailure(steps, output));
+  if (output === "") return;
+  const [, use = "a program has used the path", index, errno] =
+    /^(?:(.*)\n)?(\d+) (\d+)$/s.exec(output) ?? [];
+  const step = steps[Number(index)];
+  if (step === undefined)
+    throw new AppError("restore_failed", `the volumes could not be mounted: ${output}`);
+  if (["unvisited", "unchanged", "unused"].includes(step.action))
+    throw new PathInUse(step.path, use);
+  throw new AppError("restore_failed", describeFailure(step, Number(errno)));
+}
+
+function describeFailure({ action, subject, path }: MountStep, errno: number): string {
+  if (errno === constants.errno.ENOSPC && (action === "fill" || action === "open"))
+    return `${subject} is too small for the files at ${path}: enlarge it with \`templatecenter volume resize\``;
+  const what = action === "fill" ? "filled from" : "mounted at";
+  return `${subject} could not be ${what} ${path}: ${describeErrno(errno)}`;
+}
+
+/**
+ * Mounts each volume at its paths. The guest must have its tmpfs folders already.
+ * @param drives the devices' names, in the order of the volumes
+ * @param guest.user owns a volume without `mounts`, unless the image's folder fills the volume
+ * @param checks from `planChecks`, which then need no process of their own
+ * @throws as `runMountSteps`
+ */
+export async function mountVolumes(
+  connection: AgentConnection,
+  volumes: readonly DriverVolume[],
+  drives: readonly string[],
+  { user = "", options = {} }: Pick<GuestSpec, "user" | "options">,
+  checks: readonly MountStep[] = [],
+): Promise<void> {
+  const { uid, gid } = volumes.some(({ mounts }) => mounts !== undefined)
+    ? { uid: 0, gid: 0 }
+    : await resolveUser(connection, user);
+  const steps = planMounts(volumes, drives, options, uid !== 0);
+  await runMountSteps(connection, [...checks, ...steps], { uid, gid });
   await Promise.all(
     volumes.map(({ mountPath }) => handOverSessions(connection, "restore", mountPath)),
   );
 }
-
-export const hasMounts = (volumes: readonly DriverVolume[]): boolean =>
-  volumes.some(({ mounts }) => mounts !== undefined);
 
 /** Grows the file system of a mounted volume to that many blocks. @throws Error */
 export async function growFileSystem(

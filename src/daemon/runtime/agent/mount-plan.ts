@@ -5,7 +5,9 @@ import type { DriverVolume, GuestOptions } from "../../../domain/index.ts";
 
 export interface MountStep {
   readonly action:
-    "open" | "open-read-only" | "link" | "chown" | "tidy" | "fill" | "take" | "place" | "protect";
+    | ("unvisited" | "unchanged" | "unused")
+    | ("open" | "open-read-only" | "link" | "chown" | "tidy" | "fill")
+    | ("take" | "place" | "protect");
   readonly slot: number;
   readonly argument: string;
   /** The volume or tmpfs and its path, for the message of a failure. */
@@ -30,6 +32,26 @@ const toStep = (
   { slot, subject, path }: Place,
   argument = path,
 ): MountStep => ({ action, slot, argument, subject, path });
+
+/** The agent looks these folders up in every guest. */
+const ALWAYS_VISITED = ["/tmp", "/dev/shm"];
+
+/**
+ * Returns the steps that fail if mounts at the paths would hide files from running programs.
+ * @param isCautious a look-up of a path also counts, because a new start of the image loses nothing
+ */
+export function planChecks(paths: readonly string[], isCautious: boolean): MountStep[] {
+  const places = [...new Set(paths.map((path) => posix.resolve(path)))].map((path) => ({
+    slot: 0,
+    subject: "a mount",
+    path,
+  }));
+  // These come first, because the other steps look the paths up.
+  const visits = places.map((place) =>
+    toStep(ALWAYS_VISITED.includes(place.path) ? "unchanged" : "unvisited", place),
+  );
+  return [...(isCautious ? visits : []), ...places.map((place) => toStep("unused", place))];
+}
 
 /**
  * Fills all volumes before any gets a mount point, and then places the outer folders first.

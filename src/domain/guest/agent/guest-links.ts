@@ -66,4 +66,10 @@ export interface GuestLinks {
   ): GuestMessages;
   /** @throws AppError sandbox_unavailable if no client comes in time or the guest ends; file_failed */
   awaitFolders(folders: readonly MountedFolder[]): Promise<void>;
+  /**
+   * Waits until the guest has the host folders, with or without a client, and then lets an image's
+   * command begin that has waited for its mounts. The guest must have its served volumes.
+   * @throws AppError as `awaitFolders`; guest_probe_failed, but only once
+   */
+  completeMounts(folders: readonly GuestFolder[], options: { awaitsReady: boolean }): Promise<void>;
 }

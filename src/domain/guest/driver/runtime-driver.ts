@@ -313,7 +313,8 @@ export interface RuntimeDriver {
    *   Without a call, the pool is that of the snapshot and guest
    * @throws AppError restore_failed, sandbox_already_exists, driver_unavailable; with volumes also
    *   template_stale_needs_redo, driver_unsupported; with `sizing` also size_unavailable; where the
-   *   command starts anew also command_not_found, command_not_executable, guest_probe_failed
+   *   command starts anew also command_not_found, command_not_executable, guest_probe_failed;
+   *   invalid_request if a mount would hide files from programs that may not start anew
    */
   restore(
     input: {
@@ -324,10 +325,12 @@ export interface RuntimeDriver {
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
       sizing?: Sizing;
-      /** As in `Sizing`, for a machine that has too few drives for the volumes. */
+      /** As in `Sizing`, for too few drives, or for a mount over files that are in use. */
       mayStartAnew?: boolean;
       /** Other guests may serve volumes to the sandbox. */
       hasMounts?: boolean;
+      /** Of the served volumes. A command that starts anew waits for `GuestLinks.completeMounts`. */
+      servedPaths?: readonly string[];
       /** Those of `guest.options` that the snapshot's memory does not have yet. */
       newOptions?: GuestOptions;
       from?: "disk" | "image";
@@ -448,7 +451,12 @@ export interface RuntimeDriver {
    * @throws AppError sandbox_not_found when it is not paused; restore_failed, and it stays paused
    */
   resume(
-    input: { sandboxId: string; guest: GuestSpec; boots?: boolean },
+    input: {
+      sandboxId: string;
+      guest: GuestSpec;
+      boots?: boolean;
+      servedPaths?: readonly string[];
+    },
     options?: { signal?: AbortSignal; beforeRun?: () => Promise<void>; withSpace?: WithSpace },
   ): Promise<DriverSandbox>;
   /**
@@ -466,6 +474,8 @@ export interface RuntimeDriver {
       guest: GuestSpec;
       volumes?: readonly DriverVolume[];
       isIdle?: boolean;
+      /** As in `restore`. */
+      servedPaths?: readonly string[];
     },
     options?: { awaitTurn?: AwaitTurn; withSpace?: WithSpace | undefined; signal?: AbortSignal },
   ): Promise<DriverSandbox>;

@@ -9,6 +9,7 @@ import {
   originSnapshotId,
   findMainEnd,
   isAppError,
+  listServedMounts,
   mayHaveSucceeded,
   refuseEvent,
   timeoutFields,
@@ -58,6 +59,9 @@ const toStartSpace =
   ({ space }: SandboxContext): WithSpace =>
   (bytes, work) =>
     withSpace(space, bytes, work, "start");
+
+const listServedPaths = ({ info }: Sandbox): string[] =>
+  listServedMounts(info).map(({ path }) => path);
 
 /** @throws AppError sandbox_unavailable */
 function planStart(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
@@ -144,7 +148,10 @@ export async function resumeSandbox(
         replaceStart(info, { state: "command", cause: "resume", resumes: true, timeout_s }),
       );
     const found = await followProject(context, start, (guest, signal) =>
-      driver.resume({ sandboxId, guest, boots }, { signal, withSpace: toStartSpace(context) }),
+      driver.resume(
+        { sandboxId, guest, boots, servedPaths: listServedPaths(sandbox) },
+        { signal, withSpace: toStartSpace(context) },
+      ),
     ).catch(async (error: unknown) => {
       if (isBooting && mayHaveSucceeded(error)) await sandbox.record(NOTE_UNCONFIRMED);
       else if (isBooting) await setWanted(info.wanted);
@@ -237,7 +244,10 @@ export async function bootStopped(
       const found = await followProject(context, start, (guest, signal) => {
         const awaitTurn = () => context.startSlots.take(info.project, signal);
         const options = { signal, awaitTurn, withSpace: toStartSpace(context) };
-        return restart({ sandboxId, guest, volumes, isIdle }, options);
+        return restart(
+          { sandboxId, guest, volumes, isIdle, servedPaths: listServedPaths(sandbox) },
+          options,
+        );
       });
       return sandbox.record(
         { type: "run", found, timeoutS: timeout_s },

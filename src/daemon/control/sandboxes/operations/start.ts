@@ -15,6 +15,7 @@ import {
   hasRestartPolicy,
   inSpan,
   isAppError,
+  listServedMounts,
   needsContainers,
   newSandboxId,
   pickFields,
@@ -273,6 +274,7 @@ export async function startSandbox(context: SandboxContext, input: RunInput): Pr
         newOptions: request.guest,
         mayStartAnew: input.isFrozen !== true,
         hasMounts: request.mounts !== undefined,
+        servedPaths: listServedMounts(sandbox.info).map(({ path }) => path),
       };
       const signal = AbortSignal.any([interrupted, input.signal ?? []].flat());
       // Volumes need a new process, and so does a boot.

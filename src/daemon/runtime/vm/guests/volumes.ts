@@ -8,6 +8,7 @@ import {
   type DriverSandbox,
   type DriverSnapshot,
   type DriverVolume,
+  type GuestSpec,
   type Log,
 } from "../../../../domain/index.ts";
 import type { AgentConnection } from "../../agent/agent-connection.ts";
@@ -116,6 +117,15 @@ export function assertDrives(
         "snapshot again from a new sandbox";
   throw new AppError("template_stale_needs_redo", what);
 }
+
+/** Lists the paths of served volumes and host folders, which are mounted after the driver's start. */
+export const listServedPaths = ({
+  guest,
+  servedPaths = [],
+}: {
+  readonly guest: GuestSpec;
+  readonly servedPaths?: readonly string[] | undefined;
+}): string[] => [...servedPaths, ...(guest.options?.folders ?? []).map(({ path }) => path)];
 
 export type WrittenVolume = WrittenDisk & DriverVolume;
 

@@ -18,20 +18,19 @@ import {
   getArchitecture,
   isAppError,
   toGuestSize,
-  untilAborted,
 } from "../../../../domain/index.ts";
 import { awaitMainExit } from "../../agent/agent-client.ts";
 import { continueCommandLog } from "../../agent/command-log.ts";
 import { readCommandLog } from "../../agent/log-files.ts";
 import { describeEnd, idles } from "../../agent/guest-start.ts";
-import { hasMounts, mountVolumes } from "../../agent/guest-volumes.ts";
+import { hasOwnCommand } from "../../agent/mount-gate.ts";
 import { workFolder } from "../folders/snapshot-folders.ts";
 import { findStoppedDisk, toIdleGuest, type StoppedDisk } from "../folders/stopped-disk.ts";
 import { readVmRecord, type VmRecord } from "../folders/vm-folder.ts";
 import type { Initialization } from "../guests/initialization.ts";
 import { onlineSize, roomToGrow } from "../guests/machine-size.ts";
 import type { ChangeableStart } from "../guests/start-changes.ts";
-import { repairVolumes } from "../guests/volumes.ts";
+import { listServedPaths, repairVolumes } from "../guests/volumes.ts";
 import type { PreparedVm, WatchBoot } from "../hypervisor.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import { bootTemplate } from "../snapshots/template-boot.ts";
@@ -40,7 +39,6 @@ import { isSpaceRefusal, withBootSpace } from "../starts/boot-space.ts";
 import { awaitIdle } from "../supervision/idle.ts";
 import type { Supervisor } from "../supervision/supervisor.ts";
 import { completeStart } from "./complete-start.ts";
-import { growOrWarn } from "./live-volumes.ts";
 import { resumeFrom, type Resume } from "./resume.ts";
 import type { Replacement } from "./rollback.ts";
 
@@ -56,6 +54,7 @@ interface Restart extends Omit<Resume, "record"> {
   readonly watchDisk: WatchBoot;
   readonly changes: ChangeableStart | undefined;
   readonly volumes: NonNullable<VmRecord["sandbox"]["volumes"]>;
+  readonly servedPaths: readonly string[];
 }
 
 /** A VM that has loaded its state, and is not the sandbox's yet. */
@@ -79,7 +78,7 @@ export async function restartSandbox(
   signal: AbortSignal,
   { awaitTurn, withSpace }: Parameters<NonNullable<RuntimeDriver["restart"]>>[1] = {},
 ): Promise<DriverSandbox> {
-  const { sandboxId, guest, volumes = [], isIdle = false } = input;
+  const { sandboxId, guest, volumes = [], isIdle = false, servedPaths = [] } = input;
   const { hypervisor, sandboxesDir } = vms.deps;
   const bootDir = join(sandboxesDir, `.boot-${sandboxId}`);
   const disk = await findStoppedDisk(hypervisor, sandboxId, vms.running.folder(sandboxId));
@@ -99,6 +98,7 @@ export async function restartSandbox(
         guest,
         volumes,
         isIdle,
+        servedPaths,
         bootDir,
         signal,
         watchDisk,
@@ -144,14 +144,11 @@ async function restartGuest(restart: Restart): Promise<Replacement> {
       sandbox: volumes.length === 0 ? rest : { ...rest, volumes },
       origin: { ...machine, ...files, versions: snapshot.versions },
     };
-    // Volumes without `mounts` come after the template's command, as at a start from its snapshot.
-    const mountsFirst = awaitsImage === true && hasMounts(volumes);
     const complete = async (...started: Started) => {
       const [vm, { sandbox }] = started;
       await restart.changes?.attach(vm, sandbox.ports);
-      if (awaitsImage)
-        await startOnBase({ ...restart, volumes: mountsFirst ? volumes : [] }, ...started);
-      if (volumes.length > 0 && !mountsFirst) await mountAfterCommand(restart, ...started);
+      if (awaitsImage) await startOnBase(restart, ...started);
+      else if (hasMounts(restart)) await mountAfterBoot(restart, ...started);
       // The VM's folder is renamed next.
       await restart.changes?.detach();
     };
@@ -207,7 +204,9 @@ async function startOnBase(restart: Restart, ...[vm, record, agent]: Started): P
       guest,
       ports: record.sandbox.ports,
       awaitsImage: true,
+      programs: "none",
       volumes: restart.volumes,
+      servedPaths: restart.servedPaths,
       drives: record.origin.volumeDrives,
       async whileMounting(mounting) {
         timer.cancel();
@@ -238,20 +237,29 @@ async function startOnBase(restart: Restart, ...[vm, record, agent]: Started): P
 }
 
 /** Comes before the swap of the folders, after which a crash leaves the guest running as it is. */
-async function mountAfterCommand(
-  { vms, volumes, guest, isIdle, signal }: Restart,
-  ...[vm, record, agent]: Started
-): Promise<void> {
+async function mountAfterBoot(restart: Restart, ...[vm, record, agent]: Started): Promise<void> {
+  const { vms, volumes, servedPaths, signal, changes } = restart;
   if (agent === undefined) throw new Error("the guest has no agent");
   const connect = () => agent.connection.ready.then(() => agent.connection);
-  const owner = isIdle ? toIdleGuest(guest) : guest;
+  const live = { ...vms.live({ record, vm, agent: undefined, signal }), connect };
   await vm.resume();
-  const mounting = connect().then((connection) =>
-    mountVolumes(connection, volumes, record.origin.volumeDrives, owner),
-  );
-  await untilAborted(mounting, signal);
-  await growOrWarn({ ...vms.live({ record, vm, agent: undefined, signal }), connect });
+  await completeStart(live, {
+    guest: toStartedGuest(restart),
+    ports: record.sandbox.ports,
+    awaitsImage: false,
+    programs: isGatedAtBoot(restart) ? "gated" : "none",
+    volumes,
+    servedPaths,
+    drives: record.origin.volumeDrives,
+    skipReadiness: changes?.skipReadiness,
+  });
 }
+
+const hasMounts = (restart: Restart): boolean =>
+  restart.volumes.length > 0 || listServedPaths(restart).length > 0;
+
+const isGatedAtBoot = (restart: Restart): boolean =>
+  hasMounts(restart) && hasOwnCommand(toStartedGuest(restart));
 
 function toStartedGuest({ guest, disk, isIdle }: Restart): GuestSpec {
   const sized = { ...guest, memoryMib: onlineSize(disk.record.origin).memoryMib };
@@ -280,6 +288,7 @@ async function makeSnapshot(restart: Restart): Promise<DriverSnapshot> {
         ...image,
         sandboxId: sandbox.sandboxId,
         guest,
+        isGated: isGatedAtBoot(restart),
         maxSize,
         volumeCount,
         assets,

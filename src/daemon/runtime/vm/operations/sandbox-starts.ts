@@ -14,6 +14,8 @@ import {
   toGuestSize,
   untilAborted,
 } from "../../../../domain/index.ts";
+import { PathInUse } from "../../agent/guest-volumes.ts";
+import { hasOwnCommand } from "../../agent/mount-gate.ts";
 import { isEarlierAgent } from "../../guest/guest-agent.ts";
 import { markOwnOrigin } from "../folders/earlier-releases.ts";
 import { BASES_FOLDER, POOL_FOLDER, alreadyExists } from "../folders/sandbox-folders.ts";
@@ -25,7 +27,7 @@ import { maxSize, onlineSize } from "../guests/machine-size.ts";
 import { assertDrives, repairVolumes } from "../guests/volumes.ts";
 import { replaceMemory } from "../starts/disk-boot.ts";
 import { toBaseKind, withScratchDisk } from "../starts/warm-bases.ts";
-import { completeStart } from "./complete-start.ts";
+import { type SavedPrograms, completeStart } from "./complete-start.ts";
 import { readSnapshot } from "../folders/snapshot-record.ts";
 import type { LiveSandbox, Supervisor } from "../supervision/supervisor.ts";
 import { BaseSnapshots, findTemplateClass } from "../starts/base-snapshots.ts";
@@ -41,6 +43,14 @@ import { WarmPool } from "../starts/warm-pool.ts";
 
 /** The volumes that a restored guest has yet to mount, and its names for their drives. */
 type Unmounted = Pick<RestoreInput, "volumes"> & { readonly drives: readonly string[] };
+
+type Start = RestoreInput & { readonly programs: SavedPrograms };
+type RestoreOptions = Parameters<RuntimeDriver["restore"]>[1];
+
+function describePrograms({ mayStartAnew, guest }: RestoreInput): SavedPrograms {
+  if (mayStartAnew !== true) return "snapshot";
+  return hasOwnCommand(guest) ? "template" : "none";
+}
 
 export class SandboxStarts {
   readonly pool: WarmPool;
@@ -63,13 +73,22 @@ export class SandboxStarts {
 
   restore: RuntimeDriver["restore"] = async (input, options = {}) => {
     if (input.from !== undefined) return this.#startAnew(input, options);
-    const { snapshot, sizing, volumes = [], hasMounts = false } = input;
+    const { volumes = [], hasMounts = false } = input;
     const needsNewAgent = hasMounts || input.guest.options?.container !== undefined;
     if (
       (needsNewAgent || volumes.length > DEFAULT_DRIVES) &&
       (await this.#needsOtherMachine(input))
     )
       return this.#startAnew({ ...input, from: "image" }, options);
+    const programs = describePrograms(input);
+    return this.#restoreWithSize({ ...input, programs }, options).catch((error: unknown) => {
+      if (!(error instanceof PathInUse) || programs !== "template") throw error;
+      return this.#startAnew({ ...input, from: "image" }, options);
+    });
+  };
+
+  async #restoreWithSize(input: Start, options: RestoreOptions = {}): Promise<DriverSandbox> {
+    const { snapshot, sizing } = input;
     // The restore itself reports a record that cannot be read.
     const record = sizing && (await readSnapshot(snapshot).catch(() => undefined));
     if (sizing === undefined || record === undefined) return this.#restore(input, options);
@@ -90,7 +109,7 @@ export class SandboxStarts {
         restore,
       }),
     );
-  };
+  }
 
   /** Reports whether the image starts anew, because its saved guest lacks drives or features. */
   async #needsOtherMachine(input: RestoreInput): Promise<boolean> {
@@ -112,14 +131,15 @@ export class SandboxStarts {
     const signal = this.#vms.until(options.signal);
     return this.#vms.work.during([dir, workFolder(dir)], async () => {
       try {
-        const snapshot = await replaceMemory(this.#vms, this.bases, input, {
+        const { isGated, ...snapshot } = await replaceMemory(this.#vms, this.bases, input, {
           dir,
           signal,
           withSpace: options.withSpace,
         });
         const guest = this.#vms.startChanges.find(input.sandboxId)?.guest ?? input.guest;
+        const programs = isGated === true ? "gated" : "none";
         const sandbox = await this.#restore(
-          { ...input, guest, snapshot, sizing: undefined, newOptions: undefined },
+          { ...input, guest, snapshot, programs, sizing: undefined, newOptions: undefined },
           options,
         );
         await markOwnOrigin(input.dir);
@@ -131,10 +151,10 @@ export class SandboxStarts {
   };
 
   /** Without `sizing`, a guest that has its image keeps the size of its snapshot. */
-  #restore: RuntimeDriver["restore"] = async (
-    input,
-    { signal, onRefusal, onPoolKind, awaitTurn } = {},
-  ) => {
+  #restore = async (
+    input: Start,
+    { signal, onRefusal, onPoolKind, awaitTurn }: RestoreOptions = {},
+  ): Promise<DriverSandbox> => {
     const { sandboxId, snapshot, guest, dir, volumes = [] } = input;
     signal?.throwIfAborted();
     const began = this.#vms.deps.clock.monotonic();
@@ -217,7 +237,7 @@ export class SandboxStarts {
 
   /** Deletes the sandbox on failure. */
   async #complete(
-    input: RestoreInput & Unmounted,
+    input: Start & Unmounted,
     started: Restored,
     live: LiveSandbox,
     endTurn?: () => void,
@@ -232,6 +252,7 @@ export class SandboxStarts {
         ...started,
         skipReadiness: changes?.skipReadiness,
         onResized: () => this.#vms.memory.follow(sandboxId),
+        onGateOpen: endTurn,
         onMain: () => {
           // A probe may take minutes.
           endTurn?.();

@@ -22,6 +22,7 @@ import { assertOfflineMemory } from "../../agent/guest-machine.ts";
 import { mountTmpfs } from "../../agent/guest-options.ts";
 import { awaitAgent, idles, startGuest } from "../../agent/guest-start.ts";
 import { mountVolumes, parkDrives } from "../../agent/guest-volumes.ts";
+import { closeGate, toGatedGuest } from "../../agent/mount-gate.ts";
 import { probeGuestPort } from "../../agent/probe-port.ts";
 import { awaitReady, describeProbe, probeHttp } from "../../agent/readiness.ts";
 import { findRootfs } from "../../disk/rootfs-file.ts";
@@ -51,6 +52,8 @@ export interface TemplateBoot
   readonly sandboxId?: string;
   /** Volumes of another snapshot. The guest mounts copies, which the new snapshot saves. */
   readonly volumes?: readonly DriverVolume[];
+  /** The command is saved before it begins, because the sandbox gets further mounts. See `openGate`. */
+  readonly isGated?: boolean;
   readonly rootfsPath: string;
   readonly guest: GuestSpec;
   /** Final folder of the snapshot, which is first made under a temporary name. */
@@ -80,7 +83,8 @@ function assertBootable({ installCommand, versions }: GuestAssets): void {
  */
 export function bootTemplate(boot: TemplateBoot): Promise<DriverSnapshot> {
   const diskNote = (pid: number) => boot.hypervisor.diskNote?.(pid);
-  return retryBoot({ ...boot, diskNote }, (attempt) => bootAndSave(boot, attempt));
+  const guest = boot.isGated === true ? toGatedGuest(boot.guest) : boot.guest;
+  return retryBoot({ ...boot, diskNote }, (attempt) => bootAndSave({ ...boot, guest }, attempt));
 }
 
 async function bootAndSave(given: TemplateBoot, attempt: BootAttempt): Promise<DriverSnapshot> {
@@ -248,6 +252,7 @@ function follow(
     // No program of the image has run so far, so the kernel's boot need not be slowed down.
     if (guest.ceilings !== undefined) await vm.limitDisks(guest.ceilings);
     await boot.changes?.attach(vm, await vm.forwardedPorts(probePorts(guest)));
+    if (boot.isGated === true) await closeGate(connection);
     if (volumes.length === 0) return startGuest(connection, guest);
     // A later tmpfs would hide the volumes inside it.
     const { tmpfs, ...options } = guest.options ?? {};

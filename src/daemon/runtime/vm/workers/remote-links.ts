@@ -45,5 +45,6 @@ export function createRemoteLinks(guest: Remote<ServedGuest>, protocol: number):
       };
     },
     awaitFolders: (folders) => guest.client.links.awaitFolders(folders),
+    completeMounts: (folders, options) => guest.client.links.completeMounts(folders, options),
   };
 }
