@@ -1,9 +1,10 @@
 /**
  * Stores each job's log on the nodes that worked on it. The log is limited in size, and readers
  * receive new lines at once. Lines are numbered by their time, so that the lines of several nodes
- * can be merged.
+ * can be merged. They are flushed when their job has ended, because a flush for each line would
+ * slow down builds.
  */
-import { CLUSTER, LIMITS, errorText, timestampNow } from "../../../domain/index.ts";
+import { CLUSTER, LIMITS, errorText, isActiveJob, timestampNow } from "../../../domain/index.ts";
 import type {
   Catalog,
   Clock,
@@ -146,6 +147,17 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
       jobs.delete(jobId);
     });
 
+  const flushIfEnded = (jobId: string): void => {
+    const job = catalog.get(CLUSTER, "job", jobId)?.value;
+    if (job === undefined || isActiveJob(job)) return;
+    enqueue(jobId, async () => void (await catalog.merge([]))).catch((error: unknown) =>
+      log.warn("job log not flushed", { job_id: jobId, err: error }),
+    );
+  };
+  catalog.subscribe(({ kind, id }) => {
+    if (kind === "job" && (jobs.has(id) || writing.has(id))) flushIfEnded(id);
+  });
+
   return {
     append(jobId, level, message, step) {
       const text = cutLine(message.replaceAll(CONTROL, "").trimEnd());
@@ -154,6 +166,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
       enqueue(jobId, () => store(jobId, { at, level, message: text, ...(step && { step }) })).catch(
         (error: unknown) => log.warn("job log line lost", { job_id: jobId, err: error }),
       );
+      flushIfEnded(jobId);
     },
     startAt(jobId, milliseconds) {
       enqueue(jobId, async () => {

@@ -15,10 +15,11 @@ import {
   type Clock,
   type JobRecord,
 } from "../../../../../src/domain/index.ts";
-import type { OpenedCatalog } from "../../../../../src/storage/index.ts";
+import { openCatalog, type OpenedCatalog } from "../../../../../src/storage/index.ts";
 import { aJob } from "../../../../support/fake-http-service.ts";
 import { realClock } from "../../../../support/real-clock.ts";
 import { openMemoryCatalog } from "../../../../support/snapshot-node.ts";
+import { memoryDatabase, recordedLog } from "../../../../support/storage.ts";
 
 const JOB = { job_id: "job-1", submitted_to: "host-1", workers: ["host-2", "host-3"] };
 const quiet = { warn: () => undefined } as never;
@@ -250,4 +251,34 @@ test("a job's line does not wait for the backlog of another job", async () => {
   expect(stored.length).toBeLessThan(10);
   await jobLog.flush();
   expect(stored).toHaveLength(101);
+});
+
+test.each([
+  ["before", ["early"]],
+  ["after", ["early", "late"]],
+])("a line from %s its job's end survives a power cut", async (_when, messages) => {
+  const database = memoryDatabase();
+  const open = () =>
+    openCatalog({
+      dir: "unused",
+      log: recordedLog(),
+      clock,
+      openDatabase: () => Promise.resolve(database),
+    });
+  const catalog = await open();
+  const jobLog = createJobLog(catalog, hub, clock, quiet);
+  jobLog.append("job-1", "info", "early");
+  // Another node has ended the job, so its record arrives without a flush.
+  const value = aJob({ job_id: "job-1", status: "READY" });
+  await catalog.merge([{ owner: CLUSTER, kind: "job", id: "job-1", version: 1, value }], {
+    sync: false,
+  });
+  for (const message of messages.slice(1)) jobLog.append("job-1", "info", message);
+  await jobLog.flush();
+  await catalog.close();
+  await database.crash();
+  const reopened = await open();
+  opened.push(reopened);
+  const items = await createJobLog(reopened, hub, clock, quiet).read("job-1");
+  expect(texts({ items })).toEqual(messages);
 });
