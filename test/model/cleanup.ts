@@ -80,7 +80,7 @@ const TABLES: readonly LocalTableName[] = ["sandbox", "driver-snapshot", "settin
 /** Reads a copy of the catalog, because the daemon has the lock of the original. */
 async function readRows(dataDir: string, dir: string): Promise<string[]> {
   await rm(dir, { recursive: true, force: true });
-  await cp(join(dataDir, "catalog"), dir, { recursive: true });
+  await cp(join(dataDir, "catalog"), dir, { recursive: true, dereference: true });
   const catalog = await openCatalog({ dir, log: recordedLog(), clock: realClock });
   try {
     const entries = [...RECORD_KINDS, ...FACT_KINDS].flatMap((kind) => [...catalog.list(kind)]);

@@ -1,23 +1,29 @@
 /** Three real daemons on loopback, and what can happen to their hosts. */
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { execFileSync } from "node:child_process";
+import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { HOST_ARCHITECTURE } from "../../src/system/architecture.ts";
+import { markNewDataFolder } from "../../src/daemon/host/guest-network.ts";
 import { STORAGE_THRESHOLDS } from "../../src/domain/index.ts";
 import type { TestDaemon } from "../support/daemon.ts";
 import { guestDaemon, skipTrial } from "../support/guest-daemon.ts";
+import { BOOT_ID, bootHost } from "../support/host.ts";
 import { type SecretServer, openSecretServer } from "../support/secret-server.ts";
+import { SmallDisk } from "../support/small-disk.ts";
 import { startReceiver, type Receiver } from "../support/webhook-receiver.ts";
 import { Client, type Api } from "./client.ts";
 import { awaitAgreement } from "./finding.ts";
 import { LIFTED_QUOTA_BYTES, Limits, makeDisks } from "./limits.ts";
-import { NODES, OPERATOR, PROJECTS } from "./model.ts";
+import { NODES, OPERATOR, PROJECTS, remove } from "./model.ts";
 
 const { warn, reject, deleteOnly } = STORAGE_THRESHOLDS;
 const FLAGS = [
   ...["--p2p-listen", "/ip4/127.0.0.1/tcp/0"],
   ...["--storage-thresholds", [warn, reject, deleteOnly].join()],
 ];
+
+const SIDE_DISK_BYTES = 1024 ** 3;
 
 interface ClusterView {
   readonly quorum: { available: boolean; changing: boolean; alive: string[] };
@@ -36,13 +42,19 @@ export class Cluster {
   readonly secretServer: SecretServer;
   /** Ids and digests of the base images of builds, which the nodes keep for later builds. */
   readonly buildBases: string[] = [];
+  /** The disk of the machine on which the operator runs commands. */
+  readonly operatorDisk: SmallDisk;
+  /** On a shared disk, each flush of the catalog would also save what a node has not flushed. */
+  readonly #catalogDisks = new Map<string, SmallDisk>();
 
   private constructor(
     dir: string,
     receiver: Receiver,
     secretServer: SecretServer,
     disks: Limits["disks"],
+    operatorDisk: SmallDisk,
   ) {
+    this.operatorDisk = operatorDisk;
     this.limits = new Limits(disks, (node) => this.api(node));
     this.secretServer = secretServer;
     this.dir = dir;
@@ -55,6 +67,7 @@ export class Cluster {
       await startReceiver(),
       await openSecretServer(),
       await makeDisks(),
+      await SmallDisk.makeForPowerCuts(SIDE_DISK_BYTES),
     );
     await mkdir(cluster.imagesDir);
     const env = {
@@ -79,8 +92,21 @@ export class Cluster {
           env: { ...env, ...workers },
         }),
       );
+      if (node !== NODES[0]) await cluster.#addCatalogDisk(node);
+      cluster.limits.disks.get(node)!.sync();
     }
     return cluster;
+  }
+
+  async #addCatalogDisk(node: string): Promise<void> {
+    const disk = await SmallDisk.makeForPowerCuts(SIDE_DISK_BYTES);
+    this.#catalogDisks.set(node, disk);
+    const { dataDir } = this.daemon(node);
+    // The daemon would take a folder that has a catalog for that of an earlier release.
+    await markNewDataFolder(dataDir);
+    await mkdir(join(disk.path, "catalog"));
+    disk.sync();
+    await symlink(join(disk.path, "catalog"), join(dataDir, "catalog"));
   }
 
   get imagesDir(): string {
@@ -144,14 +170,61 @@ export class Cluster {
     return this.daemon(node).killAll();
   }
 
+  /** The hosts lose their processes and whatever they have not flushed, and boot. */
+  async cutPower(nodes: readonly string[]): Promise<void> {
+    await Promise.all(nodes.map((node) => this.powerOff(node)));
+    const disks = nodes.map((node) => this.limits.disks.get(node)!);
+    const fillers = disks.map(({ fillerBytes }) => fillerBytes);
+    const all = [...disks, ...nodes.flatMap((node) => this.#catalogDisks.get(node) ?? [])];
+    for (const disk of all) disk.fail();
+    for (const disk of all) disk.mountCopy();
+    for (const [index, disk] of disks.entries()) disk.resizeFiller(fillers[index]!);
+    const boot = async (node: string) => {
+      await skipTrial(this.daemon(node).dataDir);
+      await bootHost(this.daemon(node), this.dir, "/healthz");
+      this.#releaseOtherDisks(node);
+    };
+    await Promise.all(nodes.map(boot));
+    if (nodes.length === NODES.length) await this.#reconnect();
+    await this.awaitMembers();
+  }
+
+  /**
+   * A daemon with a new boot id has a mount namespace of its own. A disk that stays mounted there
+   * would have to be copied at each power cut.
+   */
+  #releaseOtherDisks(node: string): void {
+    const { pid, mounts } = this.daemon(node);
+    if (!(BOOT_ID in mounts)) return;
+    const others = [...this.limits.disks, ...this.#catalogDisks].filter(
+      ([owner]) => owner !== node,
+    );
+    const paths = [this.operatorDisk.path, ...others.map(([, { path }]) => path)];
+    execFileSync("nsenter", [`--target=${pid}`, "--mount", "umount", "--lazy", ...paths]);
+  }
+
+  /** Each start takes a new port, so nodes that have all restarted do not find each other. */
+  async #reconnect(): Promise<void> {
+    const { addresses } = await this.api(NODES[0]).get<{ addresses: string[] }>("/v1/cluster");
+    for (const node of NODES.slice(1))
+      await this.api(node).send("POST /v1/cluster/connect", { body: { address: addresses[0] } });
+  }
+
   async loseDisk(node: string): Promise<void> {
     await this.powerOff(node);
-    await rm(this.daemon(node).dataDir, { recursive: true });
-    await skipTrial(this.daemon(node).dataDir);
+    const { dataDir, mounts } = this.daemon(node);
+    await rm(dataDir, { recursive: true });
+    // The trial's result is for the real boot id.
+    remove(mounts, BOOT_ID);
+    await skipTrial(dataDir);
+    await this.#catalogDisks.get(node)?.remove();
+    if (this.#catalogDisks.has(node)) await this.#addCatalogDisk(node);
+    this.limits.disks.get(node)!.sync();
   }
 
   async restart(node: string): Promise<void> {
     await this.daemon(node).start();
+    this.#releaseOtherDisks(node);
     await this.awaitMembers();
   }
 
@@ -160,6 +233,7 @@ export class Cluster {
     await this.client.close();
     this.receiver.close();
     await this.limits.remove();
+    for (const disk of [this.operatorDisk, ...this.#catalogDisks.values()]) await disk.remove();
     await rm(this.dir, { recursive: true, force: true });
   }
 }

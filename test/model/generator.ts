@@ -12,11 +12,13 @@ const toVariant = ({ call }: Planned): string => `${call.operation} ${call.route
 
 export class StepGenerator {
   readonly #dice: Dice;
+  readonly #cutsOneIn: number;
   readonly #weighted: readonly Operation[];
   /** The operations of earlier steps, with their routes and with the limits that they have met. */
   readonly #used = new Set<string>();
 
-  constructor(seed: number, operations: readonly Operation[]) {
+  constructor(seed: number, operations: readonly Operation[], cutsOneIn: number) {
+    this.#cutsOneIn = cutsOneIn;
     this.#dice = new Dice(seed);
     this.#weighted = operations.flatMap((one) => Array.from({ length: one.weight }, () => one));
   }
@@ -43,7 +45,8 @@ export class StepGenerator {
       const owner = (model.sandboxes[subject] ?? model.volumes[subject])?.node ?? first.node;
       return { ...step, kill: dice.pick([owner, owner, ...NODES]) };
     }
-    if (dice.below(3) > 0) return step;
+    if (dice.below(3) > 0)
+      return dice.below(this.#cutsOneIn) === 0 ? { ...step, cutsPower: true } : step;
     // Most races are between operations on the same objects.
     const takesAny = dice.below(4) === 0 || first.operation.isExclusive === true;
     const fits = (other: Planned) =>

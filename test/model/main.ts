@@ -25,6 +25,7 @@ const USAGE = `npm run test:model -- [options]: random operations on three daemo
   --steps N      the length of a sequence (default: 300)
   --only A,B     only the operations of these files, such as starts,sandboxes,volumes
   --platform P   amd64 or arm64: the guests, which are emulated if the host differs
+  --cuts N       cut the power after one in N single operations (default: 12)
   --reach N      fail unless full disks and quotas have each been reached N times (default: 0)
   --shorten N    begin attempts to shorten a failed sequence for N minutes (default: 10)
   --replay FILE  run the steps that a failed run has stored`;
@@ -39,6 +40,7 @@ function readOptions() {
         steps: text(300),
         shorten: text(10),
         reach: text(0),
+        cuts: text(12),
         only: { type: "string", default: Object.keys(GROUPS).join() },
         sequences: { type: "string" },
         replay: { type: "string" },
@@ -63,6 +65,7 @@ function readOptions() {
       length: read("steps", 1),
       operations: values.only.split(",").flatMap(findGroup),
       shortenMinutes: read("shorten", 0),
+      cutsOneIn: read("cuts", 1),
       leastReached: read("reach", 0),
       stored: values.replay === undefined ? undefined : readSteps(values.replay),
     };
@@ -135,7 +138,7 @@ let passed = 0;
 const continues = () => (options.sequences === undefined ? hasTime() : passed < options.sequences);
 do {
   const seed = options.seed + passed;
-  const generator = new StepGenerator(seed, options.operations);
+  const generator = new StepGenerator(seed, options.operations, options.cutsOneIn);
   const name = options.stored ? "replay" : `sequence-${seed}`;
   console.log(`${name}: its history goes to ${join(dir, name)}`);
   const { steps, reached, counts, finding } = await (options.stored
@@ -160,7 +163,9 @@ do {
   for (const route of reached) missed.delete(route);
   const pairs = steps.filter(({ calls }) => calls.length > 1).length;
   const kills = steps.filter(({ kill }) => kill).length;
-  console.log(`${name}: ${steps.length} steps, ${pairs} with two operations, ${kills} with a kill`);
+  const cuts = steps.filter(({ cutsPower }) => cutsPower).length;
+  const faults = `${kills} with a kill, ${cuts} with a power cut`;
+  console.log(`${name}: ${steps.length} steps, ${pairs} with two operations, ${faults}`);
 } while (continues() && !options.stored);
 const count = MODELLED_ROUTES.length;
 console.log(`${count - missed.size} of the model's ${count} routes have succeeded`);

@@ -54,6 +54,8 @@ export interface GuestState extends Holder {
   memory: Checksums;
   disk: Checksums;
   memoryMib: number;
+  /** It has `disk_sync: false`, or may have inherited that. */
+  skipsSync?: boolean;
 }
 
 /** A start takes each of these from its request, else from its template, else from its project. */
@@ -185,6 +187,7 @@ export const copyGuestState = (guest: GuestState): GuestState => ({
   disk: [...guest.disk],
   memoryMib: guest.memoryMib,
   largeFiles: guest.largeFiles,
+  skipsSync: guest.skipsSync,
 });
 
 export const listHolders = ({ sandboxes, sources, volumes }: Model): Holder[] => [

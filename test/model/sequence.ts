@@ -28,10 +28,14 @@ export interface SequenceResult {
 function record(step: Step, calls: readonly Planned[]): RecordedStep {
   const parts = calls.map(describeCall);
   if (step.kill !== undefined) parts.push(`kill the daemon of ${step.kill}`);
+  const cut = step.cutsPower === true ? ", and then a power cut" : "";
   return {
     ...step,
     calls: calls.map(({ call }) => call),
-    text: parts.join(`\n     and ${step.delayMs} ms later: `) + (step.hasLoad ? ", with load" : ""),
+    text:
+      parts.join(`\n     and ${step.delayMs} ms later: `) +
+      (step.hasLoad ? ", with load" : "") +
+      cut,
     changed: calls.flatMap(({ plan }) => listChanged(plan)),
     involved: calls.flatMap(({ plan }) => listInvolved(plan)),
   };

@@ -31,6 +31,7 @@ import {
   listRefusals,
   type Outcome,
 } from "./outcomes.ts";
+import { cutPower, listHosts } from "./power-cuts.ts";
 import { checkSecrets } from "./secrets.ts";
 import { findLimit, listShortages, needs, objectToRefusal, type Need } from "./space.ts";
 import { describeCall, isAction, planCall, type Planned, type Step } from "./steps.ts";
@@ -85,7 +86,7 @@ export class StepRunner implements Runner {
     const sendAll = () => Promise.all(actions.map(send));
     const outcomes = await this.#withLoad(step.hasLoad ? changed : [], sendAll);
     if (step.kill !== undefined) await this.#followTakeovers(step.kill, changed);
-    const isDisturbed = step.kill !== undefined || calls.length > 1;
+    const isDisturbed = step.kill !== undefined || step.cutsPower === true || calls.length > 1;
     const models = explainOutcomes(this.model, outcomes, limits.room);
     for (const { action, error } of outcomes) {
       const limit = findLimit(error?.message ?? "");
@@ -93,6 +94,14 @@ export class StepRunner implements Runner {
       const { need } = action;
       if (!need || !(this.isShort(need) || (need.project ?? "") in limits.room.quotaMib)) continue;
       for (const model of models) await action.follow?.(this.cluster.api(NODES[0]), model);
+    }
+    if (step.cutsPower === true && outcomes.every(({ error }) => error === undefined)) {
+      // A single call has a single order.
+      const after = models[0]!;
+      const nodes = listHosts([this.model, after], changed);
+      this.#log(`  cut the power of ${nodes.join()}`);
+      this.model = after;
+      await cutPower(this, nodes);
     }
     await this.check(models, changed, isDisturbed);
     return outcomes;

@@ -22,6 +22,8 @@ export interface Step {
   readonly delayMs: number;
   /** The node whose daemon is killed during the call. */
   readonly kill?: string;
+  /** The power fails right after the call's success. */
+  readonly cutsPower?: boolean;
 }
 
 export interface Planned<Plan = Action | Procedure> {

@@ -40,6 +40,7 @@ export async function restore(
   const api = cluster.api(node);
   const body = given ?? (await readFile(join(cluster.dir, "backup")));
   copySecretKeys(cluster.dir, cluster.daemon(node).dataDir);
+  cluster.limits.disks.get(node)!.sync();
   await api.send(RESTORE, { query: { merge: "true" }, body, type: "application/x-tar" });
   const readProgress = () => api.get<{ waiting: number; failed: unknown[] }>("/v1/restore");
   // Each template may take the time of a boot.

@@ -19,17 +19,17 @@ import {
   NODES,
   remove,
   SHARED_VOLUME,
-  stopGuest,
   type Sandbox,
   type Volume,
 } from "../model.ts";
 import type { Operation, Runner } from "../operation.ts";
+import { cutPower, exportAcrossPowerCut } from "../power-cuts.ts";
 import { findLimit, needs } from "../space.ts";
 import { backUp, restore } from "./backups.ts";
 import {
+  awaitRestarts,
   awaitSandbox,
   awaitSleep,
-  compareSandbox,
   deleteSandbox,
   pauseSandbox,
   resumeSandbox,
@@ -67,34 +67,18 @@ const define = (name: string, weight: number, alsoSends: string[], work: Work): 
 const listOn = <Item extends Sandbox | Volume>(table: Record<string, Item>, node: string) =>
   Object.values(table).filter((object) => object.node === node);
 
-/** A sleeping sandbox survives its host, so the model has to know whether it sleeps. */
 async function awaitSleepers(runner: Runner, node: string): Promise<void> {
   for (const sandbox of listOn(runner.model.sandboxes, node).filter(fallsAsleep)) {
     await awaitSleep(runner, node, sandbox);
   }
 }
 
-const cutPower: Work = async (runner, node) => {
-  await awaitSleepers(runner, node);
-  await runner.cluster.powerOff(node);
-  for (const sandbox of listOn(runner.model.sandboxes, node)) {
-    if (!isRunning(sandbox) || fallsAsleep(sandbox)) continue;
-    stopGuest(sandbox);
-    if (sandbox.restarts) sandbox.status = "RUNNING";
-  }
-  await runner.cluster.restart(node);
-  await awaitRestarts(runner, node);
+const exportAndCutPower: Work = async (runner, node) => {
+  const source = Object.values(runner.model.sources).findLast(({ needsSize }) => !needsSize);
+  if (source !== undefined && !runner.isShort(needs.template(undefined, source)))
+    await exportAcrossPowerCut(runner.cluster, node, source);
+  await cutPower(runner, [node]);
 };
-
-/** A restart policy boots a guest, which may have to wait for space. */
-async function awaitRestarts(runner: Runner, node: string): Promise<void> {
-  const api = runner.cluster.api(node);
-  for (const sandbox of listOn(runner.model.sandboxes, node)) {
-    if (!sandbox.restarts || !isRunning(sandbox)) continue;
-    const runs = compareSandbox(api, sandbox, ({ status }) => status === "RUNNING");
-    await runner.awaitWithRoom(needs.start(sandbox, runner.model), "restart", runs);
-  }
-}
 
 /** Without space or quota for its memory, a sandbox keeps only its disk, and says so. */
 const reboot: Work = async (runner, node) => {
@@ -278,7 +262,7 @@ export const NODE_OPERATIONS = [
     const { addresses } = await cluster.api(node).get<{ addresses: string[] }>("/v1/cluster");
     await cluster.api(member).send(CONNECT, { body: { address: addresses[0] } });
   }),
-  define("cut the power", 4, [], cutPower),
+  define("cut the power", 4, [], exportAndCutPower),
   define("reboot", 4, [], reboot),
   define("drain", 2, [DRAIN], drain),
   define("leave and join", 1, [LEAVE], leaveAndJoin),

@@ -308,6 +308,16 @@ export async function awaitSleep(runner: Runner, node: string, sandbox: Sandbox)
   await runner.awaitWithRoom(need, "sleep", compareSandbox(api, sandbox, isAsleep));
 }
 
+/** A restart policy boots a guest, which may have to wait for space. */
+export async function awaitRestarts(runner: Runner, node: string): Promise<void> {
+  const api = runner.cluster.api(node);
+  for (const sandbox of Object.values(runner.model.sandboxes)) {
+    if (sandbox.node !== node || !sandbox.restarts || !isRunning(sandbox)) continue;
+    const runs = compareSandbox(api, sandbox, ({ status }) => status === "RUNNING");
+    await runner.awaitWithRoom(needs.start(sandbox, runner.model), "restart", runs);
+  }
+}
+
 const fallAsleep: Operation = {
   name: "fall asleep",
   weight: 8,

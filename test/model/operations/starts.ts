@@ -184,6 +184,7 @@ function planStart(context: Context, shares = false): Action<SandboxInfo[]> | un
         const { sandbox_id: id, node_id, max_memory_mib } = started[index]!;
         now.sandboxes[key] = {
           ...copyGuestState(current),
+          ...(options.disk_sync === false && { skipsSync: true }),
           ...(options.boot && { memory: [EMPTY] }),
           ...(container && { container }),
           ...(current.container &&
