@@ -13,9 +13,11 @@ import {
   promoteTag,
   findDeadline,
   isWorthBackup,
+  restoredNetwork,
   restoredSandbox,
   restoredTag,
   wantsRestart,
+  type NetworkRecord,
   type SandboxInfo,
   toCarrier,
   addCounters,
@@ -201,6 +203,21 @@ it("restores an old sandbox so that nothing starts or deletes it at once", () =>
     expect(findDeadline(info)).toBe("2026-06-01T00:01:00.000Z");
     expect(wantsRestart(info, nowMs)).toBe(false);
   }
+});
+
+it("gives a restored sandbox its address in a network, unless another member has it", () => {
+  const saved = {
+    sandbox_id: "sb-1",
+    created_at: "then",
+    node_id: "old",
+    aliases: ["api"],
+    address: "10.1.0.2",
+  };
+  const info = aSandbox({ sandbox_id: "sb-1", created_at: "now", node_id: "new" });
+  const rejoin = (member: typeof saved) =>
+    restoredNetwork({ members: [member] } as NetworkRecord, saved, info);
+  expect(rejoin(saved)?.members).toEqual([{ ...saved, created_at: "now", node_id: "new" }]);
+  expect(rejoin({ ...saved, sandbox_id: "sb-2" })).toBeUndefined();
 });
 
 it("moves a tag only to where its own history went on", () => {

@@ -8,7 +8,8 @@ import type { Operation, Runner } from "../operation.ts";
 import { needs } from "../space.ts";
 
 const BACKUP = "POST /v1/backup";
-const headers = { "x-backup-format": "3" };
+/** The model has no earlier states of sandboxes, which this format leaves out. */
+const headers = { "x-backup-format": "3", "x-backup-accept-missing": "all" };
 const RESTORE = "POST /v1/restore";
 
 /** The keys of secrets are in no backup, so the operator keeps their files beside it. */
@@ -22,7 +23,9 @@ export async function backUp(runner: Runner, node: string): Promise<void> {
   // Each disk is written to one temporary file.
   const need = needs.all(Object.values(model.sources).map((one) => needs.template(undefined, one)));
   const bytes = await runner.withRoom(need, () =>
-    cluster.api(node).download(BACKUP, { query: { files: "irreplaceable" }, headers }),
+    cluster
+      .api(node)
+      .download(BACKUP, { query: { files: "irreplaceable", volumes: "false" }, headers }),
   );
   await writeFile(join(cluster.dir, "backup"), bytes);
   for (const { dataDir } of cluster.daemons.values()) copySecretKeys(dataDir, cluster.dir);

@@ -1,26 +1,39 @@
 /** Finds out whether the cluster has the only copies of a template's or snapshot's files. */
 import { isInService, isIrreplaceable, type TemplateRecord } from "../../../domain/index.ts";
 import type { NodeDeps } from "../deps/node-deps.ts";
+import type { Nodes } from "../records/nodes.ts";
 import { listReplicas } from "../records/records.ts";
 import type { PullChecks } from "./pull-checks.ts";
 
-type FileDeps = NodeDeps<"catalog" | "records">;
+interface FileDeps extends NodeDeps<"catalog" | "records"> {
+  readonly nodes: Pick<Nodes, "isMember">;
+}
 
 export interface IrreplaceableDeps extends FileDeps {
   readonly pullChecks: Pick<PullChecks, "findFailure">;
 }
 
-/** Nodes that are down count too. */
-function isHeld({ catalog }: FileDeps, template: TemplateRecord): boolean {
+/** Members that are down count too, and so do files that their member cannot use. */
+function isHeld({ catalog, records, nodes }: FileDeps, template: TemplateRecord): boolean {
   const { kind, template_id, artifact_id: id = "" } = template;
-  return kind === "snapshot"
-    ? listReplicas(catalog, template_id).some(({ status }) => status === "READY")
-    : [...catalog.list("holding", { id })].some(({ value }) => value?.complete === true);
+  if (kind === "snapshot") {
+    return listReplicas(catalog, template_id).some(
+      ({ node_id, status, kept }) =>
+        (status === "READY" || kept === true) && nodes.isMember(node_id),
+    );
+  }
+  return (
+    records.get("artifact", id)?.status === "READY" &&
+    [...catalog.list("holding", { id })].some(
+      ({ owner, value }) => value?.complete === true && nodes.isMember(owner),
+    )
+  );
 }
 
-/** A template that has failed to boot, or whose nodes are down, still has its files. */
+/** A template that has not booted, or whose nodes are down, still has its files. */
 export const hasFiles = (deps: FileDeps, template: TemplateRecord): boolean =>
-  isInService(template) || (template.status === "FAILED" && isHeld(deps, template));
+  isInService(template) ||
+  (["PENDING", "FAILED"].includes(template.status) && isHeld(deps, template));
 
 /**
  * Says why no pull would bring the files back. Asks the registry, as before an image is dropped.

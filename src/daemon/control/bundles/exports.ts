@@ -193,10 +193,10 @@ export function createExports(deps: ExportDeps) {
      */
     async open(record: TemplateRecord, signal?: AbortSignal): Promise<Export> {
       const { template_id: id, kind, status } = record;
-      // The root filesystem of a template that has failed to boot may exist nowhere else.
+      // The root filesystem of a template that has not booted may exist nowhere else.
       const isRescued =
         kind === "template" &&
-        status === "FAILED" &&
+        (status === "PENDING" || status === "FAILED") &&
         records.get("artifact", record.artifact_id ?? "")?.status === "READY";
       if (!isInService(record) && !isRescued) {
         throw new AppError("wrong_status", `${kind} ${id} is ${status}, not READY`);
