@@ -96,7 +96,7 @@ async function writeSparse(output: FileHandle, body: AsyncIterable<Uint8Array>):
 /** The user may write to a folder without reading it, and some file systems flush no folders. */
 const UNFLUSHABLE = new Set(["EACCES", "EINVAL"]);
 
-/** Makes the name of a file survive a power cut, or its removal. */
+/** Makes the name of a file survive a power cut. */
 export const flushName = (file: string): Promise<void> =>
   syncFolder(dirname(file)).catch((error: unknown) => {
     if (!UNFLUSHABLE.has((error as NodeJS.ErrnoException).code ?? "")) throw error;
