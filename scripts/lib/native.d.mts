@@ -8,6 +8,7 @@ export interface Binary {
 }
 type Name =
   | "agent"
+  | "copy-files"
   | "grow-volume"
   | "mount-volumes"
   | "run-command"

@@ -40,7 +40,8 @@ const TARGETS = {
   arm64: { cpu: "aarch64", suffix: "arm64", flags: ["-fsigned-char"] },
 };
 const FOLDERS = [
-  ...["guest/agent", "guest/grow-volume", "guest/mount-volumes", "guest/run-command"],
+  ...["guest/agent", "guest/copy-files", "guest/grow-volume", "guest/mount-volumes"],
+  "guest/run-command",
   ...["host/launcher", "host/netfilter", "host/open-shim"],
   ...["host/file-calls", "host/spawner", "host/allocator"],
 ];

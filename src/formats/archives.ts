@@ -1,6 +1,6 @@
 /** Lists tar archives, and changes names and owners of their entries while streaming them. */
 import { createHash } from "node:crypto";
-import { AppError, type ArchiveChange, type ArchiveEntry } from "../domain/index.ts";
+import { AppError, type ArchiveChange, type ArchiveEntry, toByteString } from "../domain/index.ts";
 import { decompress } from "./compression/decompress.ts";
 import { Dropped } from "./tar/dropped.ts";
 import { LAYER_LIMITS } from "./tar/limits.ts";
@@ -47,6 +47,12 @@ function hashData(onEnd: (digest: string) => void): FileSink {
   };
 }
 
+const describeXattrs = ({ xattrs }: TarEntry): string =>
+  [...xattrs]
+    .map(([name, value]) => ` ${name}=${createHash("sha256").update(value).digest("base64")}`)
+    .sort()
+    .join("");
+
 /** @throws AppError invalid_request when the source is not an archive, or is damaged */
 export async function listArchive(
   source: Source,
@@ -55,8 +61,11 @@ export async function listArchive(
   const found: ArchiveEntry[] = [];
   const note = (entry: TarEntry): FileSink | undefined => {
     const { name, kind, linkName, mode, uid, gid, mtimeSeconds } = entry;
-    const add = (digest?: string) =>
-      void found.push({ name, kind, linkName, mode, uid, gid, mtimeSeconds, digest });
+    const xattrs = withDigests ? describeXattrs(entry) : "";
+    const add = (own?: string) => {
+      const digest = own && own + xattrs;
+      found.push({ name, kind, linkName, mode, uid, gid, mtimeSeconds, digest });
+    };
     if (withDigests && kind === "file") return hashData(add);
     add(withDigests ? `${entry.deviceMajor}:${entry.deviceMinor}` : undefined);
     return undefined;
@@ -95,11 +104,22 @@ export async function* changeArchive(
   yield ARCHIVE_END;
 }
 
-const NO_DATA = { sizeBytes: 0, deviceMajor: 0, deviceMinor: 0 };
+/** Gives the file or folder that was packed another name. */
+export function renameTop(name: string): ArchiveChange {
+  const rename = (path: string) => path.replace(/^[^/]+/, () => toByteString(name));
+  return (entry) => ({
+    ...entry,
+    name: rename(entry.name),
+    linkName: entry.kind === "hardlink" ? rename(entry.linkName) : entry.linkName,
+  });
+}
+
+type Unchanged = Pick<TarEntry, "sizeBytes" | "deviceMajor" | "deviceMinor" | "xattrs">;
+const NO_DATA: Unchanged = { sizeBytes: 0, deviceMajor: 0, deviceMinor: 0, xattrs: new Map() };
 
 const toHeaders = (
   { name, kind, linkName, mode, uid, gid, mtimeSeconds }: ArchiveEntry,
-  { sizeBytes, deviceMajor, deviceMinor } = NO_DATA,
+  { sizeBytes, deviceMajor, deviceMinor, xattrs } = NO_DATA,
 ): Buffer[] =>
   tarHeaders({
     name,
@@ -112,6 +132,7 @@ const toHeaders = (
     sizeBytes,
     deviceMajor,
     deviceMinor,
+    xattrs,
   });
 
 /** Yields an archive of entries that have no data. */

@@ -1,6 +1,7 @@
 /** The daemon kills commands and enforces timeouts for the agent of f9e846cc, which cannot. */
 import { expect, it, onTestFinished } from "vitest";
 import { ESCAPES, startTree } from "../support/command-trees.ts";
+import { expectWholeUploads } from "../support/uploads.ts";
 import { scaled } from "../support/time-scale.ts";
 import { startReleasedNode } from "./node-f9e846cc.ts";
 
@@ -28,4 +29,10 @@ it("ends a command's tree and session, also at a timeout after a restart of the 
   await daemon.start();
   await long.awaitCount(0);
   expect([await short.count(), await other.count()]).toEqual([0, 2]);
+});
+
+it("replaces files only when they are whole, which that agent cannot do either", async () => {
+  const node = await startReleasedNode();
+  onTestFinished(node.remove);
+  await expectWholeUploads(node.daemon, await node.run("app"));
 });

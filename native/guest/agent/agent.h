@@ -90,6 +90,7 @@ struct stream {
   size_t waiting_bytes, waiting_from;
   uint8_t *note;                /* the host's own description of a process */
   uint32_t note_bytes;
+  struct replacement *upload;   /* of a WRITE_STREAM that replaces its file at the end */
   int attachment_count;         /* of a process */
   struct attachment *attachment; /* of an ATTACHMENT_STREAM */
 };
@@ -217,6 +218,9 @@ int start_datagram_relay(uint16_t port, const struct inbound_route *routes, int 
 
 /* files.c */
 void open_file(uint32_t id, struct reader);
+/* Returns an error number, or 0. */
+int finish_upload(struct replacement *);
+void close_upload(struct replacement *);
 void file_work(uint32_t id, struct reader);
 void watch(uint32_t id, struct reader);
 

@@ -1,6 +1,7 @@
 /* Files and folders. What may take long runs in a process of its own. */
 #define _GNU_SOURCE
 #include "agent.h"
+#include "../replacement.h"
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -15,13 +16,46 @@
 #include <unistd.h>
 
 /* Flags of OPEN. */
-enum { FOR_WRITING = 1, AT_END = 2, ONLY_NEW = 4 };
+enum { FOR_WRITING = 1, AT_END = 2, ONLY_NEW = 4, WHOLE = 8 };
+
+int finish_upload(struct replacement *file) {
+  return finish_replacement(file, (struct timespec){.tv_nsec = UTIME_NOW});
+}
+
+void close_upload(struct replacement *file) {
+  close_replacement(file);
+  free(file);
+}
+
+/* Refuses with EXDEV what could block the agent: a client's folder, and a copy into the target. The
+ * host then runs copy-files. */
+static void open_upload(uint32_t id, const char *path, int mode, int uid, int gid) {
+  int is_elsewhere = leaves_root_disk(path);
+  struct replacement *file = is_elsewhere ? 0 : malloc(sizeof *file);
+  int error = is_elsewhere ? EXDEV : file ? begin_write(file, path, mode, uid, gid) : ENOMEM;
+  if (!error && file->target >= 0) error = EXDEV;
+  int input = error ? -1 : fcntl(file->content, F_DUPFD_CLOEXEC, 0);
+  struct stream *one = input < 0 ? 0 : add_stream(id, WRITE_STREAM);
+  if (one) {
+    one->input = input;
+    one->upload = file;
+    send_frame(STARTED, id, 0, 0);
+    return;
+  }
+  send_number(DONE, id, error ? error : errno);
+  if (input >= 0) close(input);
+  if (file) close_upload(file);
+}
 
 void open_file(uint32_t id, struct reader from) {
   uint32_t flags = read_u32(&from), mode = read_u32(&from);
   uint32_t uid = read_u32(&from), gid = read_u32(&from);
   uint64_t offset = read_u64(&from);
   char *path = read_text(&from);
+  if (flags & WHOLE) {
+    open_upload(id, path, mode, uid, gid);
+    return;
+  }
   int how = O_RDONLY;
   if (flags & FOR_WRITING) {
     how = O_WRONLY | O_CREAT | (flags & AT_END ? O_APPEND : O_TRUNC);

@@ -24,7 +24,7 @@
 #include <unistd.h>
 
 /* Increases when the host can ask for more. */
-enum { PROTOCOL = 6, MAX_STREAMS = 2000, LAST_WORDS_MS = 3000 };
+enum { PROTOCOL = 7, MAX_STREAMS = 2000, LAST_WORDS_MS = 3000 };
 /* The least share holds a report of inotify(7), and fits into the link for all streams at once. */
 enum { TURN_BYTES = 262144, MIN_SHARE_BYTES = 1024 };
 

@@ -60,6 +60,7 @@ void remove_stream(struct stream *one) {
   shut(&one->output);
   shut(&one->errors);
   shut(&one->report);
+  if (one->upload) close_upload(one->upload);
   free(one->waiting);
   free(one->note);
   free(one);
@@ -88,8 +89,11 @@ static void end_input(struct stream *one) {
     /* Some file systems report a full disk only here. */
     int error = close(one->input) ? errno : 0;
     one->input = -1;
-    send_number(DONE, one->id, error);
+    if (!error && one->upload) error = finish_upload(one->upload);
+    uint32_t id = one->id;
+    /* First, because a program cannot be run while it is open for writing. */
     remove_stream(one);
+    send_number(DONE, id, error);
   } else if (one->kind == SOCKET_STREAM) {
     shutdown(one->input, SHUT_WR);
     one->input_ends = 2;

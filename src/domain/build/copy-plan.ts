@@ -14,7 +14,7 @@ export interface ArchiveEntry {
   readonly uid: number;
   readonly gid: number;
   readonly mtimeSeconds: number;
-  /** Identifies a file's data or a device's numbers. Only in a list `withDigests`. */
+  /** Identifies the data or a device's numbers, and extended attributes. Only `withDigests`. */
   readonly digest?: string | undefined;
 }
 

@@ -48,7 +48,7 @@ function headerBlock(entry: Header, type: string): Buffer {
   block.fill(" ", 148, 156);
   block.write(type, 156, "latin1");
   block.write(entry.linkName.slice(0, NAME_BYTES), 157, "latin1");
-  block.write("ustar  \0", 257, "latin1");
+  block.write(type === "x" ? "ustar\u000000" : "ustar  \0", 257, "latin1");
   if (type === "3" || type === "4") {
     putNumber(block, entry.deviceMajor, 329, 8);
     putNumber(block, entry.deviceMinor, 337, 8);
@@ -68,8 +68,29 @@ function longText(text: string, type: "L" | "K"): Buffer[] {
   return [headerBlock(header, type), content, paddingFor(content.length)];
 }
 
+/** A record begins with its length, which includes the digits of that length. */
+function paxRecord(key: string, value: Uint8Array): Buffer {
+  const rest = key.length + value.length + " =\n".length;
+  let length = rest;
+  while (length !== rest + String(length).length) length++;
+  return Buffer.concat([Buffer.from(`${length} ${key}=`, "latin1"), value, Buffer.from("\n")]);
+}
+
+/** GNU's format has no place for extended attributes, so they get a PAX header, as in docker. */
+function xattrHeader(xattrs: TarEntry["xattrs"] | undefined): Buffer[] {
+  if (xattrs === undefined || xattrs.size === 0) return [];
+  const content = Buffer.concat(
+    [...xattrs].map(([name, value]) => paxRecord(`SCHILY.xattr.${name}`, value)),
+  );
+  const header = { ...NOTHING, name: "././@PaxHeader", linkName: "", sizeBytes: content.length };
+  return [headerBlock(header, "x"), content, paddingFor(content.length)];
+}
+
 /** Returns everything that precedes the entry's data. */
-export const tarHeaders = (entry: Omit<TarEntry, "xattrs" | "mtimeNanoseconds">): Buffer[] => [
+export const tarHeaders = (
+  entry: Header & Pick<TarEntry, "kind"> & Partial<Pick<TarEntry, "xattrs">>,
+): Buffer[] => [
+  ...xattrHeader(entry.xattrs),
   ...longText(entry.linkName, "K"),
   ...longText(entry.name, "L"),
   headerBlock(entry, TYPES[entry.kind]),

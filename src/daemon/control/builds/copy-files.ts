@@ -144,7 +144,7 @@ function createEdit(
   });
 }
 
-/** Adds what busybox's tar leaves out: the owners of links, and the times of filled folders. */
+/** Adds what must follow all passes: hard links, and the times of filled folders. */
 async function finish(
   { access, archives }: CopyInput,
   { entries, folders = [] }: PlannedArchive,
@@ -167,12 +167,6 @@ async function finish(
   for (const some of [links, edited("directory")]) {
     if (some.length > 0) await access.unpack("/", archives.write(some), { keepOwners: true });
   }
-  const owned = edited("symlink").filter(({ uid, gid }) => uid !== 0 || gid !== 0);
-  await inParallel(owned, async (link) => {
-    // The agent takes only paths in UTF-8. Other links stay root's, which changes no access.
-    if (toByteString(fromByteString(link.name)) !== link.name) return;
-    await access.folders.setOwner(toGuestPath(link.name), link);
-  });
 }
 
 export async function unpackPlanned(input: CopyInput, archive: PlannedArchive): Promise<void> {

@@ -5,6 +5,7 @@ import { type GuestFile, isAppError, volumeKey, invalidField } from "../../../do
 import { invalidFields, json } from "../kit/response.ts";
 import type { AppContext } from "../kit/ports.ts";
 import { param } from "../kit/route.ts";
+import { borrowFileBody } from "../kit/upload.ts";
 import { readE2bBody } from "./body.ts";
 import type { E2bDeps, E2bRoute } from "./route.ts";
 import type { OpenVolume } from "../../control/sandboxes/temporary-guests.ts";
@@ -161,7 +162,7 @@ export const volumeContentRoutes: readonly E2bRoute[] = [
     async (target, c) =>
       (await checkNew(target)) ??
       target.guest
-        .write(target.path, c.req.raw.body ?? new Blob([]).stream(), {
+        .write(target.path, borrowFileBody(c), {
           user: "",
           mode: target.mode,
         })

@@ -4,7 +4,7 @@ import { pipeline } from "node:stream/promises";
 import type { Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
 import { attachment, isAppError, type GuestContent } from "../../../domain/index.ts";
-import { freeAfterUse, sendParts } from "../kit/bulk-body.ts";
+import { freeAfterUse, requireWhole, sendParts } from "../kit/bulk-body.ts";
 import { parseRange, type RangeChoice } from "../kit/range.ts";
 import { sendJson, SAFE_HEADERS } from "./responses.ts";
 import { composeFiles } from "./compose.ts";
@@ -180,7 +180,7 @@ async function upload(call: GuestCall): Promise<void> {
     if (type.toLowerCase().startsWith("multipart/form-data")) {
       for await (const file of readFormFiles(body, type))
         await put(requested || file.fileName, file.content);
-    } else await put(requested, freeAfterUse(readChunks(body)));
+    } else await put(requested, requireWhole(freeAfterUse(readChunks(body)), request));
   } finally {
     body.resume();
   }

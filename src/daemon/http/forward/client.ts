@@ -8,6 +8,7 @@ import {
 import type { Duplex, Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { AppError, type Clock, withTimeLimit, INTERRUPTED } from "../../../domain/index.ts";
+import { isCutOff } from "../kit/bulk-body.ts";
 import { CALLER_HEADER, type SandboxRelay } from "../kit/ports.ts";
 import { MAX_MEMBER_HEADER_BYTES } from "../kit/header-limits.ts";
 import { callerHeader, type ForwardedCaller } from "../kit/forwarded-caller.ts";
@@ -60,9 +61,10 @@ export function startRequest(
   // By default, the fields after the first thousand are dropped without an error.
   outgoing.maxHeadersCount = 0;
   if (isInteractive) outgoing.flushHeaders();
+  if (typeof body !== "object") outgoing.end(body);
+  else if (isCutOff(body)) outgoing.destroy(new Error("the request has ended before its body"));
   // The response may come before the end of the request's body.
-  if (typeof body === "object") pipeline(body, outgoing).catch(() => undefined);
-  else outgoing.end(body);
+  else pipeline(body, outgoing).catch(() => undefined);
   return outgoing;
 }
 

@@ -1,8 +1,10 @@
 /** Passes large bodies on, and frees each chunk when it has arrived (see `freeBuffer`). */
-import type { ServerResponse } from "node:http";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import type { Http2ServerRequest } from "node:http2";
 import { Socket } from "node:net";
 import { PassThrough, Readable, finished as onFinished } from "node:stream";
 import { finished } from "node:stream/promises";
+import { AppError } from "../../../domain/index.ts";
 import { freeBuffer } from "../../../system/free-buffer.ts";
 import { limitLength } from "../../../system/limit-length.ts";
 import { isDirect } from "../../../system/threads/lent-connection.ts";
@@ -74,4 +76,23 @@ export async function* freeAfterUse(chunks: AsyncIterable<Uint8Array>): AsyncGen
     yield bytes;
     freeBuffer(bytes);
   }
+}
+
+/**
+ * Whether a request's client has left in the middle of the body. The body's streams end without an
+ * error if that happened before they were first read, for example while a guest booted.
+ */
+export function isCutOff(body: Readable): boolean {
+  const { httpVersionMajor, complete, aborted } = body as Partial<Http2ServerRequest>;
+  return httpVersionMajor === 2 ? aborted === true : body.destroyed && complete === false;
+}
+
+/** Passes a body on, and fails at its end unless the client has sent all of it. */
+export async function* requireWhole(
+  body: AsyncIterable<Uint8Array>,
+  request: IncomingMessage | undefined,
+): AsyncGenerator<Uint8Array> {
+  yield* body;
+  if (request !== undefined && isCutOff(request))
+    throw new AppError("invalid_request", "the request has ended before its body");
 }

@@ -3,7 +3,7 @@
  * idle timeout, not by length or total time.
  */
 import { AppError } from "../../../domain/index.ts";
-import { freeAfterUse, splitChunks } from "./bulk-body.ts";
+import { freeAfterUse, requireWhole, splitChunks } from "./bulk-body.ts";
 import { BUNDLE_TYPE, readOut } from "./bundle-files.ts";
 import type { AppContext } from "./ports.ts";
 
@@ -18,6 +18,10 @@ export async function* borrowBody(c: AppContext): AsyncGenerator<Uint8Array> {
   if (incoming === undefined || incoming.destroyed) yield* streamBody(c);
   else yield* freeAfterUse(readOut(splitChunks(incoming)));
 }
+
+/** Like `borrowBody`, for content of which a part must never pass for the whole. */
+export const borrowFileBody = (c: AppContext): AsyncIterable<Uint8Array> =>
+  requireWhole(borrowBody(c), c.env?.incoming);
 
 /** @throws AppError unsupported_media_type */
 export function streamBundle(c: AppContext): AsyncIterable<Uint8Array> {

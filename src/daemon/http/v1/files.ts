@@ -4,7 +4,7 @@ import { z } from "@hono/zod-openapi";
 import { type GuestFile, invalidField, sandboxFileSchema } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { type Route, flag, route } from "../kit/route.ts";
-import { borrowBody } from "../kit/upload.ts";
+import { borrowFileBody } from "../kit/upload.ts";
 import { unpackArchive } from "./file-archives.ts";
 import { changeFiles, readFiles, streamFiles } from "./file-leases.ts";
 import { pathSchema, resolvePath } from "./file-paths.ts";
@@ -20,7 +20,7 @@ const owner = z
   .string()
   .max(256)
   .optional()
-  .describe("owner of new files and folders; root by default");
+  .describe("owner of new files and folders; root by default. Existing ones keep their owners");
 
 const read = route(
   {
@@ -155,15 +155,20 @@ const write = route(
         ),
     }),
     upload: { type: BYTES },
-    responses: { 204: { description: "everything is written" } },
+    responses: {
+      204: {
+        description:
+          "everything is written; after a failure, each file is either whole or as it was",
+      },
+    },
   },
   async (deps, c, { query }) => {
     const { user = "", create = false } = query;
     const mode = query.mode === undefined ? undefined : Number.parseInt(query.mode, 8);
     await changeFiles(deps, c, query.path, (guest, path) =>
       query.archive === true
-        ? unpackArchive(guest, path, borrowBody(c), { user, create, keepOwners: query.owners })
-        : guest.write(path, borrowBody(c), { user, mode }),
+        ? unpackArchive(guest, path, borrowFileBody(c), { user, create, keepOwners: query.owners })
+        : guest.write(path, borrowFileBody(c), { user, mode }),
     );
     return new Response(null, { status: 204 });
   },

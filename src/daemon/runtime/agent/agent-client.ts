@@ -20,7 +20,6 @@ import {
   isAppError,
   type GuestAttachment,
 } from "../../../domain/index.ts";
-import { joinChunks } from "../../../formats/join-chunks.ts";
 import { installTrust } from "./guest-trust.ts";
 import { AgentLinks, LINKS_PROTOCOL } from "./agent-links.ts";
 import { assertProtocol } from "./guest-options.ts";
@@ -29,27 +28,21 @@ import { listGuestProcesses } from "./guest-processes.ts";
 import { toDeviceLink } from "./mount-plan.ts";
 import { acceptPort, connectPort, toConnection } from "./port-connection.ts";
 import { fileError } from "./errors.ts";
-import { REQUEST, type Part } from "./frames.ts";
+import { REQUEST } from "./frames.ts";
 import { parseAccounts, readAccountFiles, type AccountFiles } from "./guest-accounts.ts";
 import { AgentFolders } from "./guest-files.ts";
-import { OPEN, readEntry, workOn } from "./file-work.ts";
-import { makeFolder, startCommand, resolveUser } from "./guest-commands.ts";
+import { packInGuest, unpackInGuest, writeGuestFile } from "./file-transfers.ts";
+import { readEntry } from "./file-work.ts";
+import { startCommand } from "./guest-commands.ts";
 import { IS_COMMAND, IS_MAIN, type AgentConnection, type Found } from "./agent-connection.ts";
 import { measureGuest } from "./guest-use.ts";
 import { GuestError, toProcessEnd, type StreamEnd, type GuestStream } from "./guest-stream.ts";
 import { killAt, killCommand, killLeftovers } from "./process-kill.ts";
 import { readNote, type Note } from "./process-note.ts";
-import { resolvePath, throughLinks, withLinkTargets } from "./protected-links.ts";
+import { throughLinks, withLinkTargets } from "./protected-links.ts";
 import { SharedOutput } from "./shared-output.ts";
 import { ATTACHMENTS_PROTOCOL, attachProcess, openAttachment } from "./attachments.ts";
 
-const { ENOTDIR, EPERM } = constants.errno;
-const FILE_MODE = 0o644;
-const ROOT = { name: "root", uid: 0, gid: 0, groups: [], home: "/" };
-/** Kept for the message when an archive cannot be unpacked. */
-const ERROR_BYTES = 2_000;
-/** tar writes each header and each small file separately. */
-const ARCHIVE_CHUNK_BYTES = 65_536;
 /** A running command of this age may be a server that does not listen yet. */
 const MAX_SERVER_START_MS = 10_000;
 /** Common HTTP clients give up after 5 s, and those that poll must get a response. */
@@ -284,29 +277,12 @@ export class AgentClient implements GuestAccess {
   async pack(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
     await this.stat(path);
     const clean = posix.normalize(path).replace(/(.)\/$/, "$1");
-    const name = posix.basename(clean) || ".";
-    // Files of the kernel have no true size, and some never end.
-    const excluded =
-      clean === "/" ? ["proc", "sys", "dev"].map((one) => `--exclude=./${one}/*`) : [];
-    const argv = [
-      "tar",
-      "-c",
-      "-f",
-      "-",
-      ...excluded,
-      "-C",
-      inFolder(posix.dirname(clean)),
-      "--",
-      name,
-    ];
-    const stream = await this.#tool(argv);
-    return archiveOf(stream, path);
+    return packInGuest(this.#connection, posix.dirname(clean), [posix.basename(clean) || "."]);
   }
 
-  async packAll(paths: readonly string[]): Promise<AsyncGenerator<Uint8Array, void>> {
+  packAll(paths: readonly string[]): Promise<AsyncGenerator<Uint8Array, void>> {
     const names = paths.map((path) => path.slice(1));
-    const stream = await this.#tool(["tar", "-c", "-f", "-", "-C", "/", "--", ...names]);
-    return archiveOf(stream, paths.length === 1 ? paths.join() : `${paths.length} paths`);
+    return packInGuest(this.#connection, "/", names);
   }
 
   async stat(path: string): Promise<GuestFile> {
@@ -318,21 +294,8 @@ export class AgentClient implements GuestAccess {
     return { ...found, name: posix.basename(path), path };
   }
 
-  async unpack(
-    folder: string,
-    archive: AsyncIterable<Uint8Array>,
-    { create = false, keepOwners = false } = {},
-  ): Promise<void> {
-    if (create) await makeFolder(this.#connection, folder);
-    else if ((await this.stat(folder)).type !== "folder") throw fileError(folder, ENOTDIR);
-    const stream = await this.#tool(
-      ["tar", "-x", ...(keepOwners ? [] : ["-o"]), "-f", "-", "-C", inFolder(folder)],
-      true,
-    );
-    const { end, said: output } = await stream.feed(archive, readResult(stream));
-    if (end.code !== 0) {
-      throw new AppError("file_failed", `the archive was not unpacked in ${folder}: ${output}`);
-    }
+  unpack(...request: Parameters<GuestAccess["unpack"]>): Promise<void> {
+    return unpackInGuest(this.#connection, ...request);
   }
 
   async read(path: string): Promise<AsyncGenerator<Uint8Array, void>> {
@@ -340,38 +303,18 @@ export class AgentClient implements GuestAccess {
   }
 
   async open(path: string, { offset = 0 } = {}): Promise<GuestContent> {
-    const { stream, facts } = await this.#openFile(path, [0, 0, 0, 0, BigInt(offset)]);
+    const { stream, facts } = await this.#openFile(path, offset);
     const number = (at: number) => (facts.length >= at + 8 ? Number(facts.readBigUInt64LE(at)) : 0);
     return { sizeBytes: number(0), modifiedMs: number(8) * 1_000, bytes: outputOf(stream, path) };
   }
 
-  async write(
-    path: string,
-    content: AsyncIterable<Uint8Array>,
-    { user, mode }: { user: string; mode?: number | undefined },
-  ): Promise<void> {
-    const owner = await resolveUser(this.#connection, user);
-    const how = [OPEN.forWriting, mode ?? FILE_MODE, owner.uid, owner.gid, 0n];
-    const { stream } = await this.#openFile(path, how).catch(async (error: unknown) => {
-      if (!isAppError(error, "file_not_found")) throw error;
-      await makeFolder(this.#connection, posix.dirname(path), owner);
-      return this.#openFile(path, how);
-    });
-    try {
-      // Before the content, which may be a secret.
-      if (mode !== undefined) await this.#setMode(path, mode);
-    } catch (error) {
-      stream.drop();
-      throw error;
-    }
-    const { error } = (await stream.feed(content, stream.collect())).end;
-    if (error !== 0) throw fileError(path, error);
+  write(...request: Parameters<GuestAccess["write"]>): Promise<void> {
+    return writeGuestFile(this.#connection, ...request);
   }
 
-  /** @param how flags, mode, uid, gid and offset */
-  #openFile(path: string, how: readonly Part[]): Promise<{ stream: GuestStream; facts: Buffer }> {
+  #openFile(path: string, offset: number): Promise<{ stream: GuestStream; facts: Buffer }> {
     return throughLinks(this.#connection, path, async (resolved) => {
-      const stream = this.#connection.open(REQUEST.open, ...how, resolved);
+      const stream = this.#connection.open(REQUEST.open, 0, 0, 0, 0, BigInt(offset), resolved);
       try {
         return { stream, facts: await stream.started };
       } catch (error) {
@@ -379,43 +322,10 @@ export class AgentClient implements GuestAccess {
       }
     });
   }
-
-  /** Leaves devices alone, and the files of /proc, whose modes are fixed. */
-  async #setMode(path: string, mode: number): Promise<void> {
-    const found = await this.stat(path);
-    if (found.type !== "file" || (found.targetMode ?? found.mode) === mode) return;
-    const file = found.target === undefined ? path : await resolvePath(this.#connection, path);
-    const { error } = await workOn(this.#connection, "c", file, { number: mode });
-    if (error !== 0 && error !== EPERM) throw fileError(path, error);
-  }
-
-  /** Runs a part of busybox, which needs nothing of the image. */
-  async #tool(argv: readonly string[], hasInput = false): Promise<GuestStream> {
-    const command = { argv, env: [], user: "", account: ROOT, workingDir: "/", hasInput };
-    return (await startCommand(this.#connection, command, { tool: true })).stream;
-  }
 }
 
-/** The kernel protects a user's link in /tmp only where it is the last part of a path. */
-const inFolder = (folder: string): string => `${folder}/.`;
-
-/** Collects the end of what a tool reports. */
-async function readResult(stream: GuestStream): Promise<{ end: StreamEnd; said: string }> {
-  let detail = "";
-  const output = stream.output();
-  for (;;) {
-    const next = await output.next();
-    if (next.done === true) return { end: next.value, said: detail.trim() };
-    detail = (detail + next.value.bytes.toString()).slice(-ERROR_BYTES);
-  }
-}
-
-const outputOf = (stream: GuestStream, path: string) => withDrop(stream, readOutput(stream, path));
-
-const archiveOf = (stream: GuestStream, path: string) =>
-  withDrop(stream, joinChunks(readOutput(stream, path), ARCHIVE_CHUNK_BYTES));
-
-function withDrop(stream: GuestStream, bytes: AsyncGenerator<Uint8Array, void>) {
+function outputOf(stream: GuestStream, path: string) {
+  const bytes = readOutput(stream, path);
   const end = bytes.return.bind(bytes);
   // A generator that has not begun, or that waits, would leave the stream open.
   bytes.return = (value) => {
@@ -427,19 +337,10 @@ function withDrop(stream: GuestStream, bytes: AsyncGenerator<Uint8Array, void>) 
 
 async function* readOutput(stream: GuestStream, path: string): AsyncGenerator<Uint8Array, void> {
   const output = stream.output();
-  let detail = "";
   try {
-    for (;;) {
-      const next = await output.next();
-      if (next.done === true) {
-        const { error, code } = next.value;
-        if (error !== 0) throw fileError(path, error);
-        if (code !== 0) throw new AppError("file_failed", `${path} was not read whole: ${detail}`);
-        return;
-      }
-      if (next.value.from === "output") yield next.value.bytes;
-      else detail = (detail + next.value.bytes.toString()).slice(-ERROR_BYTES);
-    }
+    let next = await output.next();
+    for (; next.done !== true; next = await output.next()) yield next.value.bytes;
+    if (next.value.error !== 0) throw fileError(path, next.value.error);
   } finally {
     // The reader may leave before the end.
     stream.drop();

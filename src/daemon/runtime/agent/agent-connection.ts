@@ -45,6 +45,7 @@ const BULK_FRAME_BYTES = 4_096;
 const HOLD_MS = 5_000;
 /** The first wait for the handshake's response before the agent is woken. Later waits double. */
 const WAKE_MS = 500;
+const IS_TOOL = 8;
 /** Flag of the sandbox's own command among the processes that were found. */
 export const IS_MAIN = 4;
 /** Flag of a process that was started with `GuestCommand.isMain`. */
@@ -589,6 +590,8 @@ export class AgentConnection implements Sender {
     else if (type === RESPONSE.listed) {
       this.#advanceHandshake();
       this.#isReady = true;
+      // A tool would wait for the rest of its lost daemon's upload, and hold that upload's space.
+      for (const { stream, flags } of this.#found) if ((flags & IS_TOOL) !== 0) stream.endInput();
       this.#onReady(this.#found);
     } else if (type === RESPONSE.done && id === 0) {
       this.#advanceHandshake();

@@ -9,7 +9,7 @@ import { REQUEST, type Part } from "./frames.ts";
 import { GuestError } from "./guest-stream.ts";
 
 /** Flags with which a file is opened. */
-export const OPEN = { forWriting: 1, onlyNew: 4 } as const;
+export const OPEN = { forWriting: 1, onlyNew: 4, whole: 8 } as const;
 
 /** Runs an operation on files. Returns the guest's error number, 0 for none, and its response. */
 export async function workOn(

@@ -9,7 +9,7 @@ const ARM64_FILE = "/sys/devices/system/cpu/cpu0/regs/identification/midr_el1";
 
 export async function readGuestProgram(
   connection: AgentConnection,
-  name: "grow-volume" | "mount-volumes" | "run-command",
+  name: "copy-files" | "grow-volume" | "mount-volumes" | "run-command",
 ): Promise<Buffer> {
   return readFile(
     findProgram(name, (await tryOpen(connection, ARM64_FILE)) === 0 ? "arm64" : "amd64"),

@@ -291,8 +291,8 @@ export class GuestStream {
     try {
       for await (const part of input) if (!(await this.write(part))) break;
     } catch (error) {
-      // A process would wait for more input for good.
-      this.endInput();
+      // A process would wait for more input for good. A file would take the end for its completion.
+      if (this.isProcess) this.endInput();
       this.drop();
       throw error;
     }

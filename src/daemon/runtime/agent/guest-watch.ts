@@ -28,6 +28,8 @@ const MASK = {
   isFolder: 0x40000000,
 } as const;
 const HEAD_BYTES = 16;
+/** An upload has these names before it is whole (native/guest/replacement.h). */
+const UPLOAD = { unnamed: /^#\d+$/, temporary: /^\.templatecenter-upload-[0-9a-f]{16}$/ };
 
 /** Folders of one watch, and changes that may wait for its reader. */
 const MAX_FOLDERS = 10_000;
@@ -42,6 +44,8 @@ const WINDOW_BYTES = 8 * 1_048_576;
 interface Report {
   readonly folder: number;
   readonly mask: number;
+  /** The same in both reports of a rename, and otherwise 0. */
+  readonly cookie: number;
   readonly name: string;
 }
 
@@ -50,7 +54,8 @@ function* reportsIn(bytes: Buffer): Generator<Report> {
     const end = at + HEAD_BYTES + bytes.readUInt32LE(at + 12);
     if (end > bytes.length) return;
     const [name = ""] = bytes.toString("utf8", at + HEAD_BYTES, end).split("\0");
-    yield { folder: bytes.readInt32LE(at), mask: bytes.readUInt32LE(at + 4), name };
+    const [mask, cookie] = [bytes.readUInt32LE(at + 4), bytes.readUInt32LE(at + 8)];
+    yield { folder: bytes.readInt32LE(at), mask, cookie, name };
     at = end;
   }
 }
@@ -72,6 +77,8 @@ class AgentWatch implements FolderWatch {
   /** Paths relative to the root, by the kernel's numbers. */
   readonly #folders = new Map<number, string>();
   readonly #waiting: FolderChange[] = [];
+  /** The cookie of the latest rename of an upload over an existing file. */
+  #replacement: number | undefined;
   #isOver = false;
   #failure: unknown;
   #wake: () => void = () => undefined;
@@ -142,7 +149,7 @@ class AgentWatch implements FolderWatch {
     this.close();
   }
 
-  async #take({ folder, mask, name }: Report): Promise<void> {
+  async #take({ folder, mask, cookie, name }: Report): Promise<void> {
     if ((mask & MASK.overflow) !== 0) this.#noteLoss();
     const parent = this.#folders.get(folder);
     if (parent === undefined) return;
@@ -154,6 +161,13 @@ class AgentWatch implements FolderWatch {
     const type = parseType(mask);
     // The folder's own attributes are reported where it lies.
     if (type === undefined || name === "") return;
+    // An upload appears as a write of its target, and the kernel reports that write last.
+    if (UPLOAD.temporary.test(name)) {
+      if (type === "moved_away") this.#replacement = cookie;
+      return;
+    }
+    if (cookie === this.#replacement) return;
+    if (UPLOAD.unnamed.test(name) && (type === "written" || type === "changed")) return;
     const path = posix.join(parent, name);
     this.#publish({ type, path });
     if (!this.#isRecursive || (mask & MASK.isFolder) === 0) return;

@@ -305,7 +305,8 @@ export interface GuestAccess {
   /** Lists every process of the sandbox, without those that only keep it running. */
   listAllProcesses(): Promise<ProcessRow[]>;
   /**
-   * Writes a tar archive with the file or folder. Its entries begin with the last part of the path.
+   * Writes a tar archive with the file or folder. Its entries begin with the last part of the path,
+   * and have their extended attributes. Folders of the kernel, such as /proc, are empty.
    * @throws AppError file_not_found
    */
   pack(path: string): Promise<AsyncGenerator<Uint8Array, void>>;
@@ -315,15 +316,17 @@ export interface GuestAccess {
    */
   packAll(paths: readonly string[]): Promise<AsyncGenerator<Uint8Array, void>>;
   /**
-   * Unpacks a tar archive into a folder. Files that exist are replaced. All belong to root.
+   * Unpacks a tar archive into a folder. Each entry replaces what has its name, a file only when it
+   * is whole, and takes over that owner. An existing target folder keeps its owner and mode.
    * @param options.create creates the folder if it does not exist
-   * @param options.keepOwners they belong to the numbers in the archive instead
-   * @throws AppError file_not_found when the folder does not exist; file_failed
+   * @param options.user owns what is new; root by default
+   * @param options.keepOwners all entries belong to the numbers in the archive instead
+   * @throws AppError file_not_found when the folder does not exist; invalid_request; file_failed
    */
   unpack(
     folder: string,
     archive: AsyncIterable<Uint8Array>,
-    options?: { create?: boolean; keepOwners?: boolean },
+    options?: { create?: boolean; user?: string; keepOwners?: boolean },
   ): Promise<void>;
   /** @throws AppError file_not_found */
   stat(path: string): Promise<GuestFile>;
@@ -335,7 +338,8 @@ export interface GuestAccess {
   /** Reads a file from a position on, and reports its whole size. @throws as `read` */
   open(path: string, options?: { offset?: number }): Promise<GuestContent>;
   /**
-   * Writes a file and creates its folders. Replaces the content of an existing file.
+   * Writes a file and creates its folders. An existing file changes only when the content has ended
+   * without an error, and keeps its owner and its links.
    * @param options.mode permission bits; by default 644 for a new file, and others keep theirs
    * @throws AppError file_failed
    */

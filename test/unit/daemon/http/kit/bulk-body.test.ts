@@ -3,12 +3,13 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { createServer, request, type IncomingMessage, type ServerResponse } from "node:http";
 import { connect, createServer as createHttp2Server } from "node:http2";
-import type { AddressInfo } from "node:net";
+import { type AddressInfo, connect as connectSocket } from "node:net";
 import { Duplex, PassThrough, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
 import {
   freeAfterUse,
+  requireWhole,
   sendBody,
   splitChunks,
 } from "../../../../../src/daemon/http/kit/bulk-body.ts";
@@ -113,4 +114,23 @@ test("the chunks of an upload are valid until the next one, and a cut is an erro
   };
   await expect(read()).rejects.toThrow("aborted");
   expect(received.equals(sent)).toBe(true);
+});
+
+test("a client that has left before its body is read has not sent a whole body", async () => {
+  const { client, incoming } = await startExchange("PUT");
+  client.write("part", () => client.destroy());
+  await new Promise((resolve) => incoming.once("close", resolve));
+  await expect(buffer(requireWhole(Readable.toWeb(incoming), incoming))).rejects.toThrow();
+
+  const server = createHttp2Server().listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const socket = connectSocket((server.address() as AddressInfo).port, "127.0.0.1");
+  const session = connect("http://localhost", { createConnection: () => socket });
+  const upload = session.on("error", () => undefined).request({ ":method": "PUT" });
+  upload.on("error", () => undefined).write("part");
+  const [second] = (await once(server, "request")) as [IncomingMessage];
+  socket.destroy();
+  await once(second, "end");
+  await expect(buffer(requireWhole(second, second))).rejects.toThrow("ended before its body");
 });
