@@ -1,6 +1,6 @@
 /** An MCP server whose calls overlap or are cancelled, and whose sandbox stops or moves. */
 import { once } from "node:events";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { type Socket, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -123,61 +123,34 @@ test("commands and the folder continue through a restart of the daemon", async (
   expect(readNote()).toBe("restarted\n");
 });
 
-test("a write that the daemon's death interrupts leaves a copy of the user's file", async () => {
-  writeFileSync(join(dir, "note"), "precious");
-  const { call } = await connect(...VOLUME);
-  const box = await call("create_sandbox");
-  const writing = call("write_file", { ...box, path: "/work/note", content: "x".repeat(4e6) }).then(
-    () => "written",
-    String,
-  );
-  await expect.poll(readNote, { interval: 1, timeout: scaled(60_000) }).not.toBe("precious");
-  await daemon.kill();
-  const message = await writing;
-  await expect(call("list_sandboxes")).rejects.toThrow("for the user: start it with");
-  await daemon.start();
-  const [, copy = message] = /earlier content is in (\S+)/.exec(message) ?? [];
-  expect(readFileSync(copy, "utf8")).toBe("precious");
-  expect(await call("read_file", { ...box, path: "/work/note" })).toMatchObject({
-    content: "precious",
-  });
-});
-
-test.each([
-  ["is undone by the next server", undefined, "as before that write"],
-  ["leaves a later change of the user alone", "by hand", "it was changed since"],
-])("a write that the server's death interrupts %s", async (_, change, text) => {
-  writeFileSync(join(dir, "note"), "precious");
-  const first = await connect(...VOLUME);
-  const old = await first.call("create_sandbox");
-  const input = { ...old, path: "/work/note", content: "x".repeat(4e6) };
-  const writing = first.call("write_file", input).catch(() => "interrupted");
-  await expect.poll(readNote, { interval: 1, timeout: scaled(60_000) }).not.toBe("precious");
-  process.kill(first.transport.pid!, "SIGKILL");
-  expect(await writing).toBe("interrupted");
-  await daemon.request("DELETE", toPath(old));
-  if (change !== undefined) writeFileSync(join(dir, "note"), change);
-
-  const { call, callTool } = await connect(...VOLUME);
-  const read = { ...(await call("create_sandbox")), path: "/work/note" };
-  const result = JSON.stringify(await callTool("read_file", read));
-  expect(result).toContain(text);
-  expect(readNote()).toBe(change ?? "precious");
-  const [, copy] = /earlier content is in (\S+)/.exec(result) ?? [];
-  expect(copy && readFileSync(copy, "utf8")).toBe(change && "precious");
-  expect(JSON.stringify(await callTool("read_file", read))).not.toContain("interrupted");
-});
-
-test("a file that cannot be read is not replaced", async () => {
-  const { call, sh } = await connect();
-  const box = await call("create_sandbox");
-  // Not even root can read this file, and a write would be accepted.
-  const path = "/sys/bus/virtio/uevent";
-  await sh(box, `echo change >${path}`);
-  await expect(call("write_file", { ...box, path, content: "change" })).rejects.toThrow(
-    "was not written: it cannot be read",
-  );
-});
+test.each(["daemon", "server"])(
+  "a write that the %s's death interrupts leaves the user's file as it was",
+  async (victim) => {
+    writeFileSync(join(dir, "note"), "precious");
+    const { call, transport } = await connect(...VOLUME);
+    const box = await call("create_sandbox");
+    const input = { ...box, path: "/work/note", content: "x".repeat(8e6) };
+    const writing = call("write_file", input).catch(() => "interrupted");
+    // The server has the new content in a file without a name.
+    const descriptors = `/proc/${transport.pid}/fd`;
+    const isWriting = () =>
+      readdirSync(descriptors).some((fd) => {
+        const found = statSync(join(descriptors, fd), { throwIfNoEntry: false });
+        return found?.isFile() === true && found.nlink === 0 && found.size > 0;
+      });
+    await expect.poll(isWriting, { interval: 1, timeout: scaled(60_000) }).toBe(true);
+    if (victim === "server") process.kill(transport.pid!, "SIGKILL");
+    else await daemon.kill();
+    expect(await writing).toBe("interrupted");
+    if (victim === "daemon") {
+      await expect(call("list_sandboxes")).rejects.toThrow("for the user: start it with");
+      await daemon.start();
+      const read = await call("read_file", { ...box, path: "/work/note" });
+      expect(read).toMatchObject({ content: "precious" });
+    } else await daemon.request("DELETE", toPath(box));
+    expect([readdirSync(dir), readNote()]).toEqual([["note"], "precious"]);
+  },
+);
 
 test.each([
   ["closes each connection", (socket: Socket) => socket.destroy()],

@@ -40,10 +40,10 @@ test("edits keep a file's bytes, mode, owner and links, also at once and on a fu
   );
 
   await sh(box, "busybox mount -t tmpfs -o size=8k small /tmp; echo precious >/tmp/file");
-  await expect(edit("/tmp/file", "precious", "x".repeat(20_000))).rejects.toThrow("as before");
+  await expect(edit("/tmp/file", "precious", "x".repeat(20_000))).rejects.toThrow("disk is full");
   expect(await sh(box, "cat /tmp/file")).toBe("precious\n");
   const whole = { ...box, path: "/tmp/file", content: "x".repeat(20_000) };
-  await expect(call("write_file", whole)).rejects.toThrow("as before");
+  await expect(call("write_file", whole)).rejects.toThrow("disk is full");
   expect(await sh(box, "cat /tmp/file")).toBe("precious\n");
 });
 

@@ -17,7 +17,6 @@ export async function serveMcp(
   const offer = await readOffer(client, options);
   const instructions = formatInstructions(offer, options);
   const session = new McpSession(io, client, options, offer);
-  await session.files.warnOfUnfinished();
   const ended = new Promise((resolve) => {
     process.stdin.once("end", resolve).once("close", resolve);
     io.catchSignals?.(resolve);

@@ -86,7 +86,7 @@ export class McpSession {
     this.#offer = offer;
     this.#identity = createIdentity(options.name);
     this.commands = new AgentCommands(io.clock, client, (id) => this.open(id));
-    this.files = new AgentFiles(io, client);
+    this.files = new AgentFiles(client);
     this.ports = new ForwardedPorts(io, client);
     this.#folders = new SharedFolders(io, client, options.folders);
     this.#timeouts = new SandboxTimeouts(io.clock, client, options);
@@ -95,7 +95,7 @@ export class McpSession {
 
   /**
    * Makes a sandbox ready for work: resumes or boots it, and serves its folders.
-   * @param call learns of a boot, and of repaired files
+   * @param call learns of a boot
    * @throws AppError sandbox_not_found, forbidden
    */
   async open(idOrName: string, call?: ToolCall): Promise<Workspace> {
@@ -110,7 +110,6 @@ export class McpSession {
       this.#workspaces.get(id) ??
       new Workspace(this.#io.clock, this.#client, id, this.#folders.list(sandbox));
     this.#workspaces.set(id, workspace);
-    if (call !== undefined) await this.files.repair(workspace, call);
     return workspace;
   }
 
