@@ -321,7 +321,14 @@
     };
     request.onerror = () => fail("The connection was lost. Files that were sent whole are there.");
     request.open("POST", form.action);
-    request.send(new FormData(form));
+    // Browsers send the names `"` and `%22` alike, and change line breaks in fields.
+    const data = new FormData(form);
+    const files = data.getAll("file");
+    data.delete("file");
+    data.set("path", encodeURIComponent(form.elements.path.value));
+    data.set("names", "encoded");
+    for (const file of files) data.append("file", file, encodeURIComponent(file.name));
+    request.send(data);
   };
 
   if ($("#console")) showLog();

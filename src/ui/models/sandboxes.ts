@@ -215,7 +215,7 @@ export const within = (folder: string, name: string): string =>
 /** An absolute path without `.`, `..` and repeated slashes. */
 export function cleanPath(text: string | undefined): string {
   const parts: string[] = [];
-  for (const part of (text ?? "").trim().split("/")) {
+  for (const part of (text ?? "").split("/")) {
     if (part === "..") parts.pop();
     else if (part !== "" && part !== ".") parts.push(part);
   }

@@ -60,11 +60,14 @@ const row = (
   const path = within(folder, file.name);
   const isFolder = file.type === "folder";
   const href = isFolder ? filesPath(id, path) : filesPath(id, path, "/view");
+  // The API's paths are UTF-8, so a link would lead to no file, or to another file.
+  const isReachable = !file.name.includes("\uFFFD");
+  const isOpenable = isReachable && file.type !== "other";
   const link = file.target === undefined ? "" : ` → ${file.target}`;
   return html`<tr>
     <th scope="row">
       ${
-        file.type === "other"
+        !isOpenable
           ? html`${file.name}`
           : html`<a class="row" href="${href}">${file.name}${isFolder ? "/" : ""}</a>`
       }<span class="dim">${link}</span>
@@ -74,13 +77,14 @@ const row = (
     <td class="num">${timeAgo(file.modified_at, now)}</td>
     <td class="act">
       ${
-        file.type === "other"
+        !isOpenable
           ? nothing
           : html`<a class="btn small" href="${filesPath(id, path, "/download")}" download
               >Download<span class="vh"> ${file.name}</span></a
             >`
       }
-      ${isStopped ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
+      ${isReachable ? nothing : html`<span class="dim">Not UTF-8: use the terminal</span>`}
+      ${isStopped || !isReachable ? nothing : confirmLink(filesPath(id, path, "/remove"), "Remove", "danger small")}
     </td>
   </tr>`;
 };

@@ -1,6 +1,6 @@
 /** Pages that show, download and upload the files of a sandbox. */
 import type { Hono } from "hono";
-import { AppError, attachment } from "../../domain/index.ts";
+import { AppError, attachment, createLinkResolver } from "../../domain/index.ts";
 import { commandLines } from "../models/command-lines.ts";
 import { cleanPath, parentPath, decodeText, within } from "../models/sandboxes.ts";
 import {
@@ -69,11 +69,15 @@ export function registerSandboxFiles(app: Hono<UiEnv>, ui: Ui): void {
   });
   app.get("/sandboxes/:id/files/download", async (c) => {
     const path = pathIn(c);
-    const isFolder = (await fetchFileInfo(ui, c, path)).type === "folder";
+    const { type, target } = await fetchFileInfo(ui, c, path);
+    const isFolder = type === "folder";
+    // The archive of a link would have only the link.
+    const follow = createLinkResolver((part) => fetchFileInfo(ui, c, part));
+    const source = isFolder && target !== undefined ? await follow(path) : path;
     const more: Record<string, string> = isFolder ? { archive: "true" } : {};
     const { signal } = c.req.raw;
     const response = await callApi(ui, c, sandboxIdParam(c), {
-      path: `/files${query(path, more)}`,
+      path: `/files${query(source, more)}`,
       signal,
     });
     const name = path.slice(path.lastIndexOf("/") + 1) || sandboxIdParam(c);
@@ -115,16 +119,25 @@ const baseName = (name: string): string => {
   throw new AppError("invalid_request", `${JSON.stringify(name)} is not the name of a file`);
 };
 
+function decodeName(name: string): string {
+  try {
+    return decodeURIComponent(name);
+  } catch {
+    throw new AppError("invalid_request", `${JSON.stringify(name)} is not an encoded name`);
+  }
+}
+
 /** Writes each file while it arrives. */
 async function takeFiles(ui: Ui, c: UiContext): Promise<Response> {
   const id = sandboxIdParam(c);
   const form = await ui.bundleFiles.openForm(c.req.raw);
   try {
     assertToken(c, form.fields["csrf_token"]);
-    const folder = cleanPath(form.fields["path"]);
+    const decode = form.fields["names"] === "encoded" ? decodeName : String;
+    const folder = cleanPath(decode(form.fields["path"] ?? ""));
     let number = 0;
     for await (const { name, content } of form.files()) {
-      const path = `/files${query(within(folder, baseName(name)))}`;
+      const path = `/files${query(within(folder, baseName(decode(name))))}`;
       const stream = ReadableStream.from<Uint8Array>(content);
       await callApi(ui, c, id, { method: "PUT", path, body: stream, contentType: BYTES });
       number += 1;
@@ -140,11 +153,15 @@ function registerRemoval(app: Hono<UiEnv>, ui: Ui): void {
   const submissions = createSubmissions<string>();
   app.get("/sandboxes/:id/files/remove", async (c) => {
     const [id, path] = [sandboxIdParam(c), pathIn(c)];
-    const isFolder = (await fetchFileInfo(ui, c, path)).type === "folder";
+    const { type, target } = await fetchFileInfo(ui, c, path);
     return showConfirmation(ui, c, "sandboxes", {
       title: `Remove ${path}?`,
       effects: [
-        isFolder ? "The folder is removed with everything in it." : "The file is removed.",
+        target !== undefined
+          ? `The link is removed, and ${target} stays.`
+          : type === "folder"
+            ? "The folder is removed with everything in it."
+            : "The file is removed.",
         "This cannot be undone.",
       ],
       action: filesPath(id, path, "/remove"),

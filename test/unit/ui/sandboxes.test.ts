@@ -107,6 +107,7 @@ test("paths are cleaned, and rights and texts are shown as people know them", ()
   expect(["", "srv//a/", "/a/./b/../c", "/../.."].map(cleanPath)).toEqual([
     ...["/", "/srv/a", "/a/c", "/"],
   ]);
+  expect(cleanPath("/tmp/report ")).toBe("/tmp/report ");
   expect(["/", "/a", "/a/b"].map(parentPath)).toEqual([undefined, "/", "/a"]);
   expect(modeText(0o640, false)).toBe("-rw-r-----");
   expect(modeText(0o5, true)).toBe("d------r-x");
