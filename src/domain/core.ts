@@ -73,3 +73,4 @@ export * from "./sandbox/container-volumes.ts";
 export * from "./sandbox/main-state.ts";
 export * from "./access/owner-labels.ts";
 export * from "./sandbox/memory-wait.ts";
+export * from "./guest/agent/links.ts";

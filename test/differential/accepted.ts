@@ -162,6 +162,22 @@ export const isAcceptedRefusal = (step: string, message: string): boolean =>
 /** Differences in values that the test does not compare. */
 export const UNCOMPARED: readonly Difference[] = [
   {
+    subject: "`templatecenter cp` of a symbolic link, and into a sandbox's missing parent folder",
+    reference: "copies the link itself without `-L`, and refuses the folder",
+    product: "follows the link, and creates the folder",
+  },
+  {
+    subject: "`templatecenter cp` of a folder with links that lead out of it, to this machine",
+    reference: "copies absolute links, and fails at other links",
+    product: "leaves these links out, and lists them",
+  },
+  {
+    subject: "the owners after `templatecenter cp`",
+    reference: "are the source's in a container, and the user's on this machine, also with `-a`",
+    product:
+      "are the source's with `-a`; otherwise a replaced file keeps its owner, and a new file in a sandbox is root's",
+  },
+  {
     subject: "`MacAddress` in a container's first network",
     reference: "differs between containers",
     product: "is the same for all containers that choose no address",

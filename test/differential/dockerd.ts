@@ -17,6 +17,7 @@ export class Dockerd extends Engine {
       // Debian 12's runc ignores the `mode` of a tmpfs whose mount point exists.
       preferredDirs: [join(CURRENT_RUNC.dir, "bin")],
     });
+    this.defineOwnCommand(["docker"]);
     await this.awaitSocket();
     await this.loadImage();
   }

@@ -1,5 +1,5 @@
 /** Docker's clients on the socket of one engine, with a working folder for binds. */
-import { mkdirSync, rmSync, symlinkSync } from "node:fs";
+import { mkdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { execa } from "execa";
 import { Agent, request } from "undici";
@@ -28,7 +28,7 @@ export class Engine {
     this.socket = join(this.dir, "docker.sock");
     this.#agent = new Agent({ connect: { socketPath: this.socket }, pipelining: 0 });
     this.#env = {
-      PATH: `${root}:${CLIENTS}:/usr/bin:/bin`,
+      PATH: `${root}:${this.dir}/bin:${CLIENTS}:/usr/bin:/bin`,
       HOME: this.dir,
       DOCKER_HOST: `unix://${this.socket}`,
       DOCKER_CONFIG: this.dir,
@@ -38,6 +38,13 @@ export class Engine {
     mkdirSync(this.workDir, { recursive: true });
     mkdirSync(join(this.dir, "cli-plugins"));
     symlinkSync(join(CLIENTS, "docker-compose"), join(this.dir, "cli-plugins/docker-compose"));
+  }
+
+  /** Defines the command `own`, with which steps compare the product's command line with docker's. */
+  protected defineOwnCommand(words: readonly string[]): void {
+    mkdirSync(join(this.dir, "bin"));
+    const script = `#!/bin/sh\nexec ${words.map((word) => `'${word}'`).join(" ")} "$@"\n`;
+    writeFileSync(join(this.dir, "bin/own"), script, { mode: 0o755 });
   }
 
   setRegistry(host: string): void {

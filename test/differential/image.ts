@@ -1,5 +1,5 @@
 /** The image of both parts: busybox, the programs of ./image, and files for volumes to copy. */
-import { writeFile } from "node:fs/promises";
+import { copyFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { execa } from "execa";
 import { findStaticBusybox } from "../../scripts/lib/busybox.mjs";
@@ -26,10 +26,11 @@ const toProgram = (name: string, sourceFile: string): LayerEntry => ({
   sourceFile,
 });
 
-/** Writes the image `box` to `box.tar`, and the program `probe` beside it. Returns its layer. */
+/** Writes the image `box` to `box.tar`, and `probe` and `copy-rules` beside it. Returns its layer. */
 export async function writeImage(dir: string): Promise<Buffer> {
   const probe = join(dir, "probe");
   await execa("musl-gcc", ["-static", "-O2", "-Wall", "-o", probe, join(SOURCES, "probe.c")]);
+  await copyFile(join(SOURCES, "copy-rules.sh"), join(dir, "copy-rules"));
   const layer = await makeTar([
     ...["bin", "etc", "own", "root"].map((path): LayerEntry => ({ path, type: "directory" })),
     { path: "data", type: "directory", uid: 70, gid: 71, mode: 0o775 },

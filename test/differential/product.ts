@@ -18,6 +18,7 @@ export class Product extends Engine {
     const flags = ["--p2p-listen", "/ip4/127.0.0.1/tcp/0"];
     this.#daemon = await guestDaemon(flags, { dataDir: this.#dataDir });
     await this.#daemon.start();
+    this.defineOwnCommand([process.execPath, await buildExecutable(), "--data-dir", this.#dataDir]);
     await this.restartApi("SIGTERM");
     await this.loadImage();
   }

@@ -50,25 +50,27 @@ it("cp keeps the mode of a single file in both directions, but not that of a lin
   }
 });
 
-it("cp of a folder keeps links, modes and times, but no set-user-ID bits or devices", async () => {
+it("cp of a folder keeps modes and times, but no set-user-ID bits, devices or outward links", async () => {
   const made =
     await inOne(`set -e; busybox mkdir -p /tmp/tree/sub; cd /tmp/tree; echo x > sub/program
     busybox chown 7:8 sub/program; busybox chmod 6700 sub/program; busybox ln sub/program second
     busybox mknod device c 1 3; busybox ln -s /bin/python absolute; busybox ln -s tree /tmp/to-tree
+    busybox ln -s ../beside up; busybox ln -s sub/program inner
     busybox chmod 700 sub; busybox touch -t 200001010000 sub`);
   expect(made).toMatchObject({ code: 0 });
   for (const [source, target, result] of [
     ["/tmp/tree", "renamed", "renamed"],
-    ["/tmp/tree/.", "into/", "into/tree"],
+    ["/tmp/tree", "renamed", "renamed/tree"],
+    ["/tmp/tree/.", "into/", "into"],
     ["/tmp/to-tree", "followed", "followed"],
   ] as const) {
-    expect(await cli(a, ["cp", `one:${source}`, join(dir, target)])).toMatchObject({
+    expect(await cli(a, ["cp", "-a", `one:${source}`, join(dir, target)])).toMatchObject({
       code: 0,
-      stderr: expect.stringContaining('device" was not copied'),
+      stderr: expect.stringMatching(/absolute" was not.*device" was not.*up" was not/s),
     });
     const at = (path: string) => join(dir, result, path);
-    expect(readdirSync(at(".")).sort()).toEqual(["absolute", "second", "sub"]);
-    expect(readlinkSync(at("absolute"))).toBe("/bin/python");
+    expect(readdirSync(at(".")).sort()).toEqual(["inner", "second", "sub"]);
+    expect(readlinkSync(at("inner"))).toBe("sub/program");
     expect(statSync(at("sub"))).toMatchObject({ mode: 0o40700, mtimeMs: Date.UTC(2000, 0) });
     const uid = process.getuid?.() || 7;
     expect(statSync(at("second"))).toMatchObject({ mode: 0o100700, nlink: 2, uid });

@@ -1,6 +1,7 @@
 /**
  * Unpacks a guest's archive on this machine. The guest chooses every byte, so nothing is written
- * through a link, and set-user-ID bits and devices are left out. Names are byte strings.
+ * through a link, and set-user-ID bits, devices and links that lead out of the folder are left out.
+ * Names are byte strings.
  */
 import { randomUUID } from "node:crypto";
 import * as fs from "node:fs";
@@ -19,10 +20,15 @@ interface UnpackOptions {
   readonly filter?: ((path: string) => boolean) | undefined;
   readonly maxBytes?: number | undefined;
   /**
-   * Keeps what tar keeps: all symbolic links, the modes and times of folders, and for root the
-   * owners and the modes without the umask. A folder replaces a file or link of its name.
+   * Keeps what `docker cp` keeps: the modes and times of folders, and for root the modes without
+   * the umask. A folder replaces a link of its name.
    */
-  readonly isLikeTar?: boolean;
+  readonly likeDocker?: {
+    /** Otherwise the target keeps its mode. */
+    readonly isTargetNew: boolean;
+    /** Only root can give files away. */
+    readonly keepsOwners: boolean;
+  };
 }
 
 type Attributes = Pick<TarEntry, "kind" | "mode" | "uid" | "gid" | "mtimeSeconds">;
@@ -32,6 +38,8 @@ const MAX_BYTES = 4 * 2 ** 30;
 const ENTRY_BYTES = 4_096;
 /** For the names that are held in memory. */
 const MAX_NAME_BYTES = 256 * 2 ** 20;
+
+const PARALLEL_FLUSHES = 16;
 
 const toPath = (path: string): Buffer => Buffer.from(path, "latin1");
 const splitPath = (path: string) => path.split("/").filter((part) => part !== "" && part !== ".");
@@ -64,7 +72,11 @@ function ignoreUnsupported(change: () => void): void {
   }
 }
 
-function setAttributes(path: Buffer, { kind, mode, uid, gid, mtimeSeconds }: Attributes): void {
+function setAttributes(
+  path: Buffer,
+  { kind, mode, uid, gid, mtimeSeconds }: Attributes,
+  keepsOwner: boolean,
+): void {
   const isRoot = process.geteuid?.() === 0;
   if (kind !== "file") ignoreUnsupported(() => fs.lutimesSync(path, mtimeSeconds, mtimeSeconds));
   if (kind === "directory") {
@@ -72,7 +84,7 @@ function setAttributes(path: Buffer, { kind, mode, uid, gid, mtimeSeconds }: Att
     const kept = isRoot ? mode & 0o3777 : fs.lstatSync(path).mode & (mode | 0o3000);
     ignoreUnsupported(() => fs.chmodSync(path, kept));
   } else if (kind === "file" && isRoot) ignoreUnsupported(() => fs.chmodSync(path, mode & 0o777));
-  if (isRoot) ignoreUnsupported(() => fs.lchownSync(path, uid, gid));
+  if (keepsOwner) ignoreUnsupported(() => fs.lchownSync(path, uid, gid));
 }
 
 class Unpacker {
@@ -98,7 +110,7 @@ class Unpacker {
 
   entry(entry: TarEntry): FileSink | undefined {
     const { kind, name, linkName } = entry;
-    const { isFolder, isLikeTar = false } = this.#options;
+    const { isFolder } = this.#options;
     const parts = [...this.#prefix, ...parseName(name)];
     const isTarget = parts.length === 0;
     if (isTarget ? kind !== (isFolder ? "directory" : "file") : !isFolder)
@@ -110,7 +122,7 @@ class Unpacker {
     if (kind === "directory") this.#addFolder(path, parts, entry);
     else if (findFile(path)?.isDirectory()) throw refusal(path, "a folder has its name");
     else if (kind === "file") return this.#openFile(path, entry);
-    else if (kind === "symlink" && (isLikeTar || staysInside(linkName, parts.length - 1))) {
+    else if (kind === "symlink" && staysInside(linkName, parts.length - this.#prefix.length - 1)) {
       fs.symlinkSync(toPath(linkName), this.#beginReplacement(path));
       this.#replace(path, entry);
     } else if (kind !== "hardlink" || !this.#link(path, linkName))
@@ -121,7 +133,20 @@ class Unpacker {
   /** Comes last, and for inner folders first, because a folder's mode may keep this user out. */
   finishFolders(): void {
     const folders = [...this.#folderAttributes].sort(([a], [b]) => b.length - a.length);
-    for (const [path, attributes] of folders) setAttributes(toPath(path), attributes);
+    for (const [path, attributes] of folders) this.#setAttributes(toPath(path), attributes);
+  }
+
+  /** The files and folders that have changed. */
+  listChanged = (): string[] => [
+    ...this.#files,
+    ...this.#folders,
+    ...(this.#options.isFolder ? [this.#target] : []),
+    posix.dirname(this.#target),
+  ];
+
+  #setAttributes(path: Buffer, attributes: Attributes): void {
+    const { likeDocker } = this.#options;
+    if (likeDocker !== undefined) setAttributes(path, attributes, likeDocker.keepsOwners);
   }
 
   /** Removes the temporary file. */
@@ -159,8 +184,9 @@ class Unpacker {
     parts: readonly string[],
     { kind, mode, uid, gid, mtimeSeconds }: TarEntry,
   ): void {
-    if (this.#options.isLikeTar === true && parts.length > 0) {
-      if (findFile(path)?.isDirectory() === false) fs.unlinkSync(toPath(path));
+    const { likeDocker } = this.#options;
+    if (likeDocker !== undefined && (parts.length > 0 || likeDocker.isTargetNew)) {
+      if (parts.length > 0 && findFile(path)?.isSymbolicLink()) fs.unlinkSync(toPath(path));
       this.#folderAttributes.set(path, { kind, mode, uid, gid, mtimeSeconds });
     }
     this.#makeFolders(parts, mode);
@@ -217,13 +243,32 @@ class Unpacker {
   /** A rename follows no link, and keeps the earlier file until the new file is whole. */
   #replace(path: string, attributes?: Attributes): void {
     const temporary = this.#temporary as Buffer;
-    if (attributes && this.#options.isLikeTar === true) setAttributes(temporary, attributes);
+    if (attributes) this.#setAttributes(temporary, attributes);
     fs.renameSync(temporary, toPath(path));
     this.cleanUp();
   }
 }
 
+/** The user may be unable to read a file, and some file systems flush no folders. */
+const UNFLUSHABLE = ["EACCES", "EINVAL", "ENOENT"];
+
+/** Several at once, so that the file system commits its journal once for all of them. */
+async function flushAll(paths: string[]): Promise<void> {
+  const flush = async (path: string) => {
+    const file = await fs.promises.open(toPath(path), fs.constants.O_NONBLOCK);
+    await file.sync().finally(() => file.close());
+  };
+  const flushRest = async () => {
+    for (let path = paths.pop(); path !== undefined; path = paths.pop())
+      await flush(path).catch((error: unknown) => {
+        if (!UNFLUSHABLE.includes((error as NodeJS.ErrnoException).code ?? "")) throw error;
+      });
+  };
+  await Promise.all(Array.from({ length: PARALLEL_FLUSHES }, flushRest));
+}
+
 /**
+ * Resolves when the files are on the disk.
  * @param target the absolute path that the packed file or folder gets
  * @throws AppError file_failed, payload_too_large; errors of the file system
  */
@@ -246,5 +291,6 @@ export async function unpackDownload(
   } finally {
     unpacker.cleanUp();
   }
+  await flushAll(unpacker.listChanged());
   return { skipped: unpacker.skipped };
 }

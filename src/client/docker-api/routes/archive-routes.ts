@@ -2,8 +2,9 @@
 import { posix } from "node:path";
 import { Readable } from "node:stream";
 import { type ArchiveChange, findUser, isAppError } from "../../../domain/index.ts";
-import { changeArchive } from "../../../formats/archives.ts";
+import { changeArchive, renameTop } from "../../../formats/archives.ts";
 import { joinChunks } from "../../../formats/join-chunks.ts";
+import { fetchFileInfo, followLinks, meansContent } from "../../sandboxes/file-paths.ts";
 import type { Container } from "../containers/containers.ts";
 import type { Engine, EngineRoutes } from "../engine.ts";
 import { DockerError, ignoreErrors, replaceError } from "../protocol/errors.ts";
@@ -39,39 +40,34 @@ async function findFile(
     404,
     `Could not find the file ${call.text("path")} in container ${name}`,
   );
-  const file = await client
-    .call("GET /v1/sandboxes/{id}/files/info", {
-      params: container.params,
-      query: { path },
-      silenceMs: 0,
-    })
-    .catch(missing);
+  const { id } = container.params;
+  const typed = call.text("path");
+  const own = await fetchFileInfo(client, { id, path }).catch(missing);
+  const linkTarget = own.target === undefined ? "" : await followLinks(client, { id, path });
+  // A final slash or dot asks for a folder, and leads through a link.
+  const wantsFolder = /\/\.?$/.test(typed);
+  const isFollowed = wantsFolder && linkTarget !== "";
+  const file = isFollowed
+    ? await fetchFileInfo(client, { id, path: linkTarget }).catch(missing)
+    : own;
+  if (wantsFolder && file.type !== "folder") throw new DockerError(400, "not a directory");
   const type = file.target !== undefined ? MODE.link : file.type === "folder" ? MODE.folder : 0;
-  const linkTarget = file.target === undefined ? "" : posix.resolve(path, "..", file.target);
   const described = {
-    name: file.name,
+    name: own.name,
     size: file.size_bytes,
     mode: type + (file.mode & 0o777),
     mtime: file.modified_at,
-    linkTarget,
+    linkTarget: isFollowed ? "" : linkTarget,
   };
   return {
-    path,
+    path: isFollowed ? linkTarget : path,
+    /** With which the names in its archive must begin, if that is not the last part of the path. */
+    top: meansContent(typed) ? "." : isFollowed ? own.name : undefined,
     headers: {
       "X-Docker-Container-Path-Stat": Buffer.from(JSON.stringify(described)).toString("base64"),
     },
   };
 }
-
-/** For `FOLDER/.`, clients expect names that begin with a dot. */
-const withoutFolder: ArchiveChange = (entry) => {
-  const rename = (name: string) => name.replace(/^[^/]+/, ".");
-  return {
-    ...entry,
-    name: rename(entry.name),
-    linkName: entry.kind === "hardlink" ? rename(entry.linkName) : entry.linkName,
-  };
-};
 
 /** The folder that receives an archive keeps its owner and mode. */
 const withoutTarget: ArchiveChange = (entry) =>
@@ -138,7 +134,7 @@ export const archiveRoutes: EngineRoutes = {
   },
   async "GET /containers/*/archive"(engine, call, name) {
     const container = await findContainer(engine, call, name);
-    const { path, headers } = await findFile(engine, call, container, name);
+    const { path, top, headers } = await findFile(engine, call, container, name);
     const archive = await engine.client.stream("GET /v1/sandboxes/{id}/files", {
       params: container.params,
       query: { path, archive: true },
@@ -147,9 +143,7 @@ export const archiveRoutes: EngineRoutes = {
     });
     engine.events.publishContainer("archive-path", container);
     call.begin("application/x-tar", headers);
-    for await (const bytes of call.text("path").endsWith("/.")
-      ? changeArchive(archive, withoutFolder)
-      : archive)
+    for await (const bytes of top === undefined ? archive : changeArchive(archive, renameTop(top)))
       await call.write(bytes as Uint8Array);
   },
   async "PUT /containers/*/archive"(engine, call, name) {

@@ -12,7 +12,7 @@ const MAX_LINKS = 40;
  * @param known entries that need not be read again
  */
 export function createLinkResolver(
-  stat: (path: string) => Promise<GuestFile>,
+  stat: (path: string) => Promise<{ readonly target?: string | undefined }>,
   known: readonly GuestFile[] = [],
 ): (path: string) => Promise<string> {
   const targets = new Map(known.map(({ path, target }) => [path, target]));

@@ -83,11 +83,12 @@ test("folders count towards the limit, and a single file brings no others", asyn
   await expect(unpack([entry("file", "w/e")], { isFolder: false })).rejects.toThrow("its type");
 });
 
-test("a copy like tar's keeps links to the outside, but writes through none", async () => {
-  const options = { isLikeTar: true, name: "asked" };
-  const link = entry("symlink", "w/a", dir);
-  await expect(unpack([link, entry("file", "w/a/outside")], options)).rejects.toThrow("link has");
-  expect(fs.readlinkSync(join(target, "asked/a"))).toBe(dir);
+test("a copy like docker's brings no link out of its folder, and writes through none", async () => {
+  const options = { likeDocker: { isTargetNew: false, keepsOwners: false }, name: "asked" };
+  const links = [entry("symlink", "w/a", dir), entry("symlink", "w/b", "../beside")];
+  expect(await unpack(links, options)).toEqual({ skipped: ["asked/a", "asked/b"] });
+  fs.symlinkSync(dir, join(target, "asked/a"));
+  await expect(unpack([entry("file", "w/a/outside")], options)).rejects.toThrow("link has");
   await unpack([entry("directory", "w/a"), entry("file", "other/a/outside")], options);
   expect(fs.readdirSync(target, { recursive: true })).toEqual([
     "asked",
