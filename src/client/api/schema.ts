@@ -1140,7 +1140,7 @@ export interface Routes {
         create?: boolean | undefined;
         /** keeps the owners that the archive has, whatever `user` says */
         owners?: boolean | undefined;
-        /** owner of new files and folders; root by default */
+        /** owner of new files and folders; root by default. Existing ones keep their owners */
         user?: string | undefined;
         /** octal mode of a single file; by default a new file gets 644, and an existing file keeps its mode */
         mode?: string | undefined;
@@ -5348,7 +5348,7 @@ export type LossReport = {
 export type MakeFolderRequest = {
   /** absolute, or relative to the working folder of commands; ~ is the home of their user */
   path: string;
-  /** owner of new files and folders; root by default */
+  /** owner of new files and folders; root by default. Existing ones keep their owners */
   user?: string | undefined;
 };
 
@@ -6113,7 +6113,7 @@ export type RenameFileRequest = {
   from: string;
   /** absolute, or relative to the working folder of commands; ~ is the home of their user */
   to: string;
-  /** owner of new files and folders; root by default */
+  /** owner of new files and folders; root by default. Existing ones keep their owners */
   user?: string | undefined;
 };
 
