@@ -2,10 +2,11 @@
 import * as fs from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { PassThrough } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { gzipSync } from "node:zlib";
 import { execa } from "execa";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { Client, type Process, type Sandbox } from "../../src/client/library/index.ts";
 import { waitFor } from "../support/daemon.ts";
 import { daemon, useCliNode } from "./setup/cli-node.ts";
@@ -73,6 +74,31 @@ test("another client finds a command by its pid, and continues with it", async (
   await second.write("two\n");
   expect(await second.wait()).toMatchObject({ exitCode: 4, stdout: "one two\n" });
   await expect(same.attach(30_000)).rejects.toMatchObject({ code: "not_found" });
+});
+
+test("disconnect delivers the rest of the input, and rejects if the input stalls", async () => {
+  const [flowing, stalling] = [new PassThrough(), new PassThrough()];
+  const whole = await sandbox.spawn("cat >/tmp/got; echo end >>/tmp/got", { input: flowing });
+  const disconnecting = whole.disconnect();
+  await sandbox.exec("true");
+  flowing.end("late\n");
+  await disconnecting;
+  await expect.poll(async () => (await sandbox.exec("cat /tmp/got")).stdout).toBe("late\nend\n");
+  const cut = await sandbox.spawn("cat", { input: stalling });
+  await expect(cut.disconnect()).rejects.toThrow("has not got all of its input");
+  await cut.kill();
+});
+
+test("an abort whose kill does not arrive says that the command may still run", async () => {
+  const stop = new AbortController();
+  const command = await sandbox.spawn("sleep 1000", { signal: stop.signal });
+  daemon.signal("SIGSTOP");
+  onTestFinished(() => void daemon.signal("SIGCONT"));
+  stop.abort("enough");
+  await expect(command.wait()).rejects.toMatchObject({
+    code: "sandbox_unavailable",
+    cause: "enough",
+  });
 });
 
 test("a background command keeps the end of long output, and takes signals", async () => {

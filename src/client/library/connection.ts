@@ -24,7 +24,9 @@ export const SILENT_IO: CliIo = {
 export const preferAbortReason =
   (signal: AbortSignal | undefined) =>
   (error: unknown): never => {
-    signal?.throwIfAborted();
+    // An abort that has failed to end the work must not pass for a success.
+    const hasFailed = isAppError(error, "sandbox_unavailable") && error.cause === signal?.reason;
+    if (!hasFailed) signal?.throwIfAborted();
     throw error;
   };
 

@@ -1,6 +1,12 @@
 /** The calls on a running command. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { AppError, findSignalNumber, invalidField, withTimeLimit } from "../../domain/core.ts";
+import {
+  AppError,
+  errorText,
+  findSignalNumber,
+  invalidField,
+  withTimeLimit,
+} from "../../domain/core.ts";
 import { realClock as clock } from "../../system/clock.ts";
 import type { ProcessOptions, RemoteProcess } from "../sandboxes/processes/remote-process.ts";
 import { onAbort } from "./connection.ts";
@@ -25,10 +31,11 @@ interface Following {
 function createInputQueue(remote: RemoteProcess) {
   let last: Promise<unknown> = Promise.resolve();
   let isOver = false;
+  let isWhole = true;
   void remote.ended.catch(() => undefined).then(() => (isOver = true));
   const add = (step: () => Promise<void> | void): Promise<void> => {
     const done = last.then(step);
-    last = done.catch(() => undefined);
+    last = done.catch(() => (isWhole = false));
     return done;
   };
   const send = async (input: Input): Promise<void> => {
@@ -40,7 +47,22 @@ function createInputQueue(remote: RemoteProcess) {
   return {
     write: (input: Input) => add(() => send(input)),
     end: () => add(() => remote.endInput()),
+    /** Resolves when the writes so far are over, with whether all of them have succeeded. */
+    settle: () => last.then(() => isWhole),
   };
+}
+
+/** @throws AppError if the command may still run */
+async function killAfterFailure(opening: Promise<RemoteProcess>, cause: unknown): Promise<void> {
+  const kill = (remote: RemoteProcess) =>
+    remote.kill().finally(() => void remote.disconnect().catch(() => undefined));
+  // A command whose start has failed needs no kill.
+  const killing = opening.then(kill, () => undefined);
+  const toError = () => new Error(`no response within ${KILL_WAIT_MS / 1_000} s`);
+  await withTimeLimit(killing, { clock, ms: KILL_WAIT_MS, toError }).catch((error: unknown) => {
+    const text = `the command may still run, because it could not be killed: ${errorText(error)}`;
+    throw new AppError("sandbox_unavailable", text, { cause });
+  });
 }
 
 /** An abort, or a failure of a listener or of the input's source, kills the command. */
@@ -64,8 +86,7 @@ export async function followProcess(
     },
   });
   const failed = new Promise<void>((resolve) => onAbort(failure.signal, resolve)).then(async () => {
-    const killing = opening.then((remote) => remote.kill().finally(() => remote.disconnect()));
-    await withTimeLimit(killing, { clock, ms: KILL_WAIT_MS }).catch(() => undefined);
+    await killAfterFailure(opening, failure.signal.reason);
     throw failure.signal.reason;
   });
   const unlessFailed = <T>(work: Promise<T>): Promise<T> =>
@@ -89,9 +110,10 @@ export async function followProcess(
   const remote = await unlessFailed(opening);
   const queue = createInputQueue(remote);
   let isDisconnected = false;
+  let feeding: Promise<unknown> = Promise.resolve();
   if (input !== undefined) {
     // After a failure the input stays open, or the command would take a part of it for the whole.
-    queue
+    feeding = queue
       .write(input)
       .then(() => (takesInput ? undefined : queue.end()))
       .catch((error: unknown) => isDisconnected || fail(error));
@@ -124,10 +146,10 @@ export async function followProcess(
     kill: () => remote.kill(),
     async disconnect() {
       isDisconnected = true;
-      // Writes that the program has not awaited come first.
-      await nextTurn();
       await remote.disconnect(
         new AppError("wrong_status", `process ${remote.pid} was disconnected: attach to it again`),
+        // `input`, and writes that the program has not awaited, come first.
+        feeding.then(queue.settle),
       );
     },
   };

@@ -1,5 +1,5 @@
 /** Starts a sandbox and its command, by the steps of `templatecenter run -d`. */
-import { AppError, toContainerRequest } from "../../domain/core.ts";
+import { AppError, errorText, toContainerRequest } from "../../domain/core.ts";
 import { type Client, withCallOptions } from "../api/client.ts";
 import { createMissingVolumes } from "../sandboxes/creation.ts";
 import { deleteSandbox } from "../sandboxes/deletion.ts";
@@ -68,7 +68,11 @@ export async function runSandbox(
     });
     return sandboxId;
   } catch (error) {
-    await deleteSandbox(client, sandboxId).catch(() => undefined);
+    await deleteSandbox(client, sandboxId, true).catch((failure: unknown) => {
+      if (!signal.aborted) return;
+      const text = `sandbox ${sandboxId} may still run, because it could not be deleted: ${errorText(failure)}`;
+      throw new AppError("sandbox_unavailable", text, { cause: signal.reason });
+    });
     throw error;
   }
 }

@@ -39,9 +39,15 @@ export class KeptInput {
     this.#send();
   }
 
-  /** Resolves when the process has all input, or cannot get more. */
-  flushed(): Promise<void> {
-    return this.#awaitTaken(this.#bytes.written);
+  get takenBytes(): number {
+    return this.#bytes.taken;
+  }
+
+  /** Resolves with true when the process has all input, and with false if it cannot get more. */
+  async flushed(): Promise<boolean> {
+    const { written } = this.#bytes;
+    await this.#awaitTaken(written);
+    return this.#bytes.taken >= written;
   }
 
   /** @returns false if the process reports a position that it cannot have */

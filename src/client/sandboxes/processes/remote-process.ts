@@ -28,7 +28,7 @@ const SIGKILL = 9;
 export const { signal: NEVER_ABORTED } = new AbortController();
 /** Without the client's last message, the guest only keeps the attachment for a while. */
 const LEAVE_MS = 2_000;
-/** A command need not read its input. */
+/** Longest wait for input to make progress: a command need not read its input. */
 const FLUSH_MS = 5_000;
 
 export interface ProcessOptions {
@@ -92,6 +92,7 @@ export class RemoteProcess {
   #unconfirmed = { bytes: 0, events: 0 };
   #hasEnded = false;
   #takesInput = true;
+  #hasStartedMain = false;
 
   private constructor(deps: ProcessDeps, sandboxId: string, key: string, options: ProcessOptions) {
     this.#deps = deps;
@@ -114,6 +115,7 @@ export class RemoteProcess {
     process.pid = first.started.pid;
     process.config = first.config;
     process.#takesInput = first.started.stdin !== false;
+    process.#hasStartedMain = request.to === "command" && request.main === true;
     const ends = [process.#follow(first)];
     if (request.to === "command" && request.timeout_s !== undefined)
       ends.push(process.#endAtTimeout(request.timeout_s));
@@ -166,17 +168,23 @@ export class RemoteProcess {
   };
 
   /**
-   * Stops following the process, which continues.
-   * @throws AppError if the process does not take the input that was written before
+   * Stops following the process, which continues. Delivers the input first, as long as it flows.
+   * @param writing resolves with true when the caller has written all that it means to write
+   * @throws AppError if the process has not got all of its input
    */
   async disconnect(
     reason: unknown = new Error("the process is no longer followed"),
+    writing = Promise.resolve(true),
   ): Promise<void> {
-    const flushed = this.#input.flushed().then(() => true);
-    const isFlushed = await withTimeLimit(flushed, { clock: this.#deps.clock, ms: FLUSH_MS });
+    const flushed = writing.then(async (isWritten) => (await this.#input.flushed()) && isWritten);
+    let isFlushed: boolean | undefined;
+    for (let taken = -1; isFlushed === undefined && taken < this.#input.takenBytes;) {
+      taken = this.#input.takenBytes;
+      isFlushed = await withTimeLimit(flushed, { clock: this.#deps.clock, ms: FLUSH_MS });
+    }
     await this.#leave(reason);
-    if (isFlushed !== true)
-      throw new AppError("sandbox_unavailable", "the command has not taken all of its input");
+    if (isFlushed !== true && !this.#hasEnded)
+      throw new AppError("sandbox_unavailable", "the command has not got all of its input");
   }
 
   get #params() {
@@ -279,8 +287,13 @@ export class RemoteProcess {
 
   #reportLoss(why: string): void {
     const error = this.#connector.toLossError(why);
-    if (this.#options.onLoss === undefined) throw error;
-    this.#options.onLoss(error);
+    if (this.#options.onLoss !== undefined) return this.#options.onLoss(error);
+    if (this.#hasStartedMain) {
+      // A client that says that it leaves would end the sandbox of `run --rm` before its command.
+      this.#connection?.close();
+      this.#connection = undefined;
+    }
+    throw error;
   }
 
   #leave(reason: unknown): Promise<void> {
