@@ -1,5 +1,6 @@
 /** Routes that start, stop and remove containers, and wait for them. */
 import {
+  ATTACHMENT,
   type SandboxInfo,
   type StopSandboxRequest,
   errorText,
@@ -23,8 +24,9 @@ import { startMainProcess } from "../../sandboxes/processes/remote-process.ts";
 
 const SIGKILL = 9;
 const SIGTERM = 15;
-/** A wait outlasts a move, and a restart of a daemon. */
-const WAIT_RETRY = { times: 60, pauseMs: 500 };
+const WAIT_PAUSE_MS = 500;
+/** A container that moves may not be found for a while. */
+const MOVE_MS = 30_000;
 
 /** @throws DockerError if the container would lack a port or a bind */
 function assertStartable({ containers, signatures }: Engine, container: Container): void {
@@ -182,18 +184,21 @@ async function wait(
   } catch {
     // The requests below continue the wait.
   }
-  for (let failures = 0; !isOver();) {
+  // A wait outlasts a move, a restart of a daemon, and any outage that an attachment outlasts.
+  for (let failingSince: number | undefined; !isOver();) {
     try {
       sandbox = await client.call("GET /v1/sandboxes/{id}/wait", {
         params: container.params,
         query,
         signal: call.signal,
       });
-      failures = 0;
+      failingSince = undefined;
     } catch (error) {
-      if (++failures > WAIT_RETRY.times)
+      failingSince ??= io.clock.monotonic();
+      const isGone = isAppError(error, "sandbox_not_found");
+      if (io.clock.monotonic() - failingSince > (isGone ? MOVE_MS : ATTACHMENT.reconnectMs))
         return call.line({ StatusCode: -1, Error: { Message: errorText(error) } });
-      await io.clock.sleep(WAIT_RETRY.pauseMs, { signal: call.signal });
+      await io.clock.sleep(WAIT_PAUSE_MS, { signal: call.signal });
     }
   }
   await watch.noteEnd(sandbox);
@@ -206,8 +211,6 @@ async function wait(
   });
 }
 
-const COMPOSE_LABEL = "com.docker.compose.project";
-
 export const lifecycleRoutes: EngineRoutes = {
   "POST /containers/*/wait": wait,
   async "POST /containers/*/start"(engine, call, name) {
@@ -219,11 +222,12 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "POST /containers/*/stop"(engine, call, name) {
     const container = await engine.containers.getLastKnown(name);
-    // Compose removes a container only after a successful stop.
-    if (container.sandbox.unreachable === true && COMPOSE_LABEL in container.labels)
-      return call.send(304);
     if (!toContainerState(container, engine.io.clock.now()).Running) return call.send(304);
-    await stop(engine, container, readStop(call));
+    await stop(engine, container, readStop(call)).catch((error: unknown) => {
+      if (!isAppError(error, "peer_unreachable")) throw error;
+      const advice = `to delete the container without its node: docker rm -f ${container.name}`;
+      throw new DockerError(503, `${error.message}; ${advice}`);
+    });
     engine.events.publishContainer("stop", container);
   },
   async "POST /containers/*/restart"(engine, call, name) {
