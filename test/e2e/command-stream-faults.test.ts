@@ -1,8 +1,10 @@
 /** A command's client at single, chosen faults: what still arrives, and what it says otherwise. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
+import { connect } from "node:net";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { Client } from "../../src/client/library/index.ts";
+import type { SandboxInfo } from "../../src/domain/index.ts";
 import { type TestDaemon, waitFor } from "../support/daemon.ts";
 import { scaled } from "../support/time-scale.ts";
 import { type FaultyProxy, REFUSALS, startFaultyProxy } from "./setup/faulty-proxy.ts";
@@ -142,6 +144,42 @@ test("the refused start of a main command is repeated", async () => {
     "exit 3",
   );
   expect([(await ended).code, proxy.refusals]).toEqual([3, []]);
+});
+
+test("the command of a remote run --rm may finish without its client, once it has its input", async () => {
+  const words = ["--server", proxy.url, "run", "-q", "--rm", "-i", "--name", "lost", "web"];
+  const { child } = await startClient(words, "cat; sleep 1000");
+  onTestFinished(async () => void (await a.request("DELETE", "/v1/sandboxes/lost")));
+  const readMain = async () => (await a.get("/v1/sandboxes/lost"))["main"];
+  expect(await readMain()).not.toHaveProperty("runs_unattended");
+  child.stdin.end();
+  await expect.poll(readMain).toMatchObject({ runs_unattended: true });
+});
+
+test("connections to an exposed port hold back the idle timeout", async () => {
+  const idleS = Math.ceil(scaled(1_000) / 1_000);
+  const body = { template_id: "web", sandbox_id: "served", idle_timeout_s: 3_600 };
+  const { ports } = (await a.request("POST", "/v1/sandboxes", body)).body as SandboxInfo;
+  const { host, port } = Object.values(ports)[0]!;
+  const open = connect(port, host).on("error", () => undefined);
+  await once(open, "connect");
+  const visit = async () =>
+    (await fetch(`http://${host}:${port}`, { headers: { connection: "close" } })).text();
+  await visit();
+  await a.request("PUT", "/v1/sandboxes/served/timeout", { timeout_s: idleS, idle: true });
+  const readEnd = async () =>
+    Date.parse(String((await a.get("/v1/sandboxes/served"))["idle_end_at"]));
+  const awaitRenewals = async (use: () => Promise<unknown>) => {
+    const later = (await readEnd()) + 1_500 * idleS;
+    await waitFor("a later end", async () => (await use().then(readEnd)) > later);
+  };
+  await awaitRenewals(async () => undefined);
+  open.destroy();
+  await awaitRenewals(visit);
+  await waitFor(
+    "the end",
+    async () => (await a.request("GET", "/v1/sandboxes/served")).status === 404,
+  );
 });
 
 test("a timeout ends the wait while the sandbox is paused, and the command at the resume", async () => {

@@ -5,7 +5,8 @@
  *   rate BYTES        bytes a second in each direction; 0 for no limit
  *   port PORT         a forwarded port that may have connections already
  *   proxy PORT TOKEN  for proxy.c, until this connection ends; the filter asks with "proxy"
- *   sync [VERSION]    asks for "done SENT RECEIVED [VERSION]", the bytes that have passed
+ *   sync [VERSION]    asks for "done SENT RECEIVED [VERSION [UNUSED]]": the bytes that have passed, and
+ *                     from version 3 the milliseconds since a forwarded port was used, if one was
  *   subnet ADDRESS    at the start: the guest's range, unless that is 10.0.2.0/24
  *   server ADDRESS    at the start: a name server
  *
@@ -26,7 +27,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { VERSION = 2, RESOLVERS_MS = 1000 };
+enum { VERSION = 3, RESOLVERS_MS = 1000 };
 enum { MALFORMED = -1, MORE, STARTED };
 
 int control_fd = -1;
@@ -116,7 +117,8 @@ void write_control(void) {
   if (needs_resolvers() && (wants_resolvers = !send_text("resolvers\n", 10))) return;
   for (; responses_due; responses_due--) {
     int bytes = sprintf(line, "done %" PRIu64 " %" PRIu64, passed_bytes[GUEST], passed_bytes[HOST]);
-    if (daemon_version >= 2) bytes += sprintf(line + bytes, " %d", VERSION);
+    if (daemon_version >= 2) bytes += sprintf(line + bytes, " %d", daemon_version < VERSION ? daemon_version : VERSION);
+    if (daemon_version >= 3 && forward_used_ms) bytes += sprintf(line + bytes, " %" PRId64, now_ms() - forward_used_ms);
     line[bytes++] = '\n';
     if (!send_text(line, bytes)) return;
   }

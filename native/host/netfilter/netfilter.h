@@ -111,6 +111,8 @@ size_t from_guest(uint8_t *frame, size_t bytes);
 size_t to_guest(uint8_t *frame, size_t bytes);
 /* A filter that comes to a running guest has not seen how the connections to this port began. */
 void expect_forward(uint16_t port);
+/* When the guest has last sent a packet of a connection to a forwarded port; 0 for never. */
+extern int64_t forward_used_ms;
 
 /* refusal.c */
 enum failure { PROHIBITED, NO_ROUTE, NO_HOST, NO_PORT, NO_HOPS };

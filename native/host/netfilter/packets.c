@@ -11,6 +11,7 @@ enum { MAX_FORWARDS = 256 };
  * rules say: a bit for each port of the host. */
 static struct { uint16_t port; uint8_t peers[8192]; } forwards[MAX_FORWARDS];
 static int forward_count;
+int64_t forward_used_ms;
 
 static uint8_t *peers_of(uint16_t port, int make) {
   for (int at = 0; at < forward_count; at++)
@@ -45,6 +46,7 @@ static int needs_newer_qemu(struct route route) {
 static int passes_segment(struct packet *one) {
   if (is_fragment(one) || !make_segment_ordinary(one)) return 0;
   if (is_forward(one)) {
+    forward_used_ms = now_ms();
     follow_handshake(GUEST, one);
     return 1;
   }

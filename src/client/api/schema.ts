@@ -3376,6 +3376,8 @@ export type ChangedEgress = {
     pending?: boolean;
     /** when the main command was last started */
     started_at?: string;
+    /** with delete_when: detached, the command awaits no input, and so may finish without a client that has lost its connection */
+    runs_unattended?: boolean;
     /** how the main command ended before the sandbox's last boot */
     earlier_end?: {
       reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";
@@ -7401,7 +7403,7 @@ export type RunBatchRequest = {
   timeout_pause_mode?: "full" | "filesystem" | undefined;
   /** the sandbox is deleted when it has been paused or stopped for this many seconds */
   delete_after_s?: number | undefined;
-  /** stopped: the sandbox is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
+  /** stopped: the sandbox is deleted when it stops. detached: also when the client that started its main command leaves. After a lost connection the command may finish, unless it awaits input or has not started: the sandbox is then deleted after four minutes */
   delete_when?: "stopped" | "detached" | undefined;
   /** restart policy for a sandbox that has stopped, as in docker; default: no */
   restart?: string | undefined;
@@ -7674,7 +7676,7 @@ export type RunSandboxRequest = {
   timeout_pause_mode?: "full" | "filesystem" | undefined;
   /** the sandbox is deleted when it has been paused or stopped for this many seconds */
   delete_after_s?: number | undefined;
-  /** stopped: the sandbox is deleted when it stops. detached: also when the client that started its main command disconnects, or when it has had no such client for a minute */
+  /** stopped: the sandbox is deleted when it stops. detached: also when the client that started its main command leaves. After a lost connection the command may finish, unless it awaits input or has not started: the sandbox is then deleted after four minutes */
   delete_when?: "stopped" | "detached" | undefined;
   /** restart policy for a sandbox that has stopped, as in docker; default: no */
   restart?: string | undefined;
@@ -7862,6 +7864,8 @@ export type Sandbox = {
     pending?: boolean;
     /** when the main command was last started */
     started_at?: string;
+    /** with delete_when: detached, the command awaits no input, and so may finish without a client that has lost its connection */
+    runs_unattended?: boolean;
     /** how the main command ended before the sandbox's last boot */
     earlier_end?: {
       reason: "exited" | "out_of_memory" | "powered_off" | "timed_out" | "killed" | "node_lost" | "unknown";

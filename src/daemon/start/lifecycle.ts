@@ -73,7 +73,11 @@ export function createLifecycle(state: State, runtime: Runtime, given: Lifecycle
       // Another node may have cut the client off, for a suspension that this node has yet to learn.
       if (status !== "STOPPED") await state.catchUp();
     },
-    sandboxes: { list: (ids) => sandboxes.list(ids), remove: releasedContainers.remove },
+    sandboxes: {
+      list: (ids) => sandboxes.list(ids),
+      update: (id, change) => sandboxes.update(id, change),
+      remove: releasedContainers.remove,
+    },
   });
   const autoStarts = new AutoStarts({
     ...deps,

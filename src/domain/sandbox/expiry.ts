@@ -1,5 +1,7 @@
 /** Tells other members when a sandbox's node would delete the sandbox, in case that node is down. */
 import { z } from "zod";
+import { CLIENT_GONE_MS } from "../guest/commands/attachment-limits.ts";
+import { needsClient } from "./main-state.ts";
 import type { Quota } from "../access/quota.ts";
 import { withoutUndefined } from "../base/fields.ts";
 import { findDeadline, findDeletionAt } from "./lifetime.ts";
@@ -67,7 +69,7 @@ export function describeExpiry(
   published?: Expiry,
 ): Expiry | undefined {
   const deletion = findDeletion(info, limits);
-  const unusedS = info.delete_when === "detached" ? 0 : deletion.unusedS;
+  const unusedS = Math.min(deletion.unusedS, needsClient(info) ? CLIENT_GONE_MS / 1_000 : Infinity);
   if (deletion.atMs === Infinity && unusedS === Infinity) return undefined;
   const minS = info.shutdown_pause === undefined ? MIN_UNUSED_S.restart : MIN_UNUSED_S.reboot;
   const { at, renewed_s } = describeDeadline(deletion.atMs, nowMs, published);

@@ -3,6 +3,7 @@ import { AppError } from "../base/errors.ts";
 import { withoutUndefined } from "../base/fields.ts";
 import type { SandboxEnd } from "../guest/commands/end-reason.ts";
 import type { MainRequest, MainState } from "../guest/commands/main-command.ts";
+import { isPrompt } from "../guest/commands/prompt.ts";
 import type { SandboxInfo } from "./sandbox.ts";
 
 type WithMain = Pick<SandboxInfo, "status" | "main" | "end">;
@@ -11,19 +12,28 @@ type WithMain = Pick<SandboxInfo, "status" | "main" | "end">;
 export const isMainRunning = ({ status, main }: WithMain): boolean =>
   main?.pending !== true && (status === "RUNNING" || status === "PAUSED");
 
+/** A terminal never reports the end of its input, so a shell on a terminal waits for ever. */
+const awaitsInput = ({ stdin, terminal, command }: MainRequest): boolean =>
+  stdin === true || (terminal !== undefined && isPrompt(command));
+
+/** Whether the sandbox is deleted when its client has lost its connection, and does not return. */
+export const needsClient = ({ delete_when, main }: Pick<SandboxInfo, "main" | "delete_when">) =>
+  delete_when === "detached" && (main?.runs_unattended !== true || main.pending === true);
+
 /** Returns how the command has last ended, also if it runs again by now. */
 export const findMainEnd = ({ main, end }: WithMain): SandboxEnd | undefined =>
   (main?.pending === true ? undefined : end) ?? main?.earlier_end;
 
 export const toStartedMain = (
-  before: MainState | undefined,
-  { health_check }: Pick<MainRequest, "command" | "health_check">,
+  { main: before, delete_when }: Pick<SandboxInfo, "main" | "delete_when">,
+  request: MainRequest,
   started_at: string,
 ): MainState =>
   withoutUndefined({
     started_at,
     earlier_end: before?.earlier_end,
-    health: health_check && ("starting" as const),
+    runs_unattended: (delete_when === "detached" && !awaitsInput(request)) || undefined,
+    health: request.health_check && ("starting" as const),
   });
 
 /** @throws AppError wrong_status unless the sandbox is stopped, or its main command is pending */

@@ -67,7 +67,8 @@ export const sandboxLifecycleFields = {
     .optional()
     .describe(
       "stopped: the sandbox is deleted when it stops. detached: also when the client that " +
-        "started its main command disconnects, or when it has had no such client for a minute",
+        "started its main command leaves. After a lost connection the command may finish, unless " +
+        "it awaits input or has not started: the sandbox is then deleted after four minutes",
     ),
   restart: z
     .string()

@@ -126,8 +126,11 @@ async function runMainCommand(
   } catch (error) {
     const isLost = state.hasStarted && !signal.aborted && isAppError(error, "sandbox_unavailable");
     const end = isLost ? await findEnd(client, sandboxId) : undefined;
+    // After an outage the command may finish, and the node then deletes the sandbox of --rm.
+    const mayRun = isLost && end === undefined;
     // A sandbox whose command never ran has nothing to keep.
-    if (flags.rm === true || !state.hasStarted) await finish(io, client, sandboxId, "delete");
+    if ((flags.rm === true && !mayRun) || !state.hasStarted)
+      await finish(io, client, sandboxId, "delete");
     else if (end === undefined)
       io.err(`the command continues: templatecenter logs -f ${sandboxId}\n`);
     if (end === undefined) throw withOptionHint(error, command);

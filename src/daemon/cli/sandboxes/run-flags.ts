@@ -42,7 +42,10 @@ export const listClientPorts = ({ publish = [], publishHere = [] }: CommandFlags
 export const addCommandFlags = (command: Command): Command =>
   addProcessFlags(command)
     .option("-d, --detach", "print the sandbox's id, and leave the command running")
-    .option("--rm", "delete the sandbox when its command ends, or when this client is killed")
+    .option(
+      "--rm",
+      "delete the sandbox when its command ends, or when this client is killed on the sandbox's node",
+    )
     .option(
       "-p, --publish <[host-port:]port>",
       "forward a port from 127.0.0.1 of the sandbox's node; PORT/udp from this machine (repeat)",

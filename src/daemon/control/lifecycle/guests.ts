@@ -18,6 +18,7 @@ import {
   type GuestConnection,
 } from "../../../domain/index.ts";
 import type { PacketSwitch } from "../networks/packet-switch.ts";
+import { LostClients } from "./lost-clients.ts";
 import type { AutoDelete } from "../sandboxes/background/auto-delete.ts";
 import type { HealthChecks } from "../sandboxes/background/health-checks.ts";
 import {
@@ -72,6 +73,8 @@ export interface SandboxGuests extends TemporaryGuests {
   noteUse(idOrName: string, client?: OpenRequest): void;
   /** See `AutoDelete.attach`. */
   readonly attach: AutoDelete["attach"];
+  /** See `LostClients.connect`. */
+  readonly noteAttachment: LostClients["connect"];
   /** @throws AppError as `access` */
   listProcesses(sandboxId: string): Promise<ProcessInfo[]>;
   /** @throws AppError as `access`; not_found when no such process was started here */
@@ -114,6 +117,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
   } = deps;
   const { access, defaults } = commands;
   const fileAccess = (idOrName: string) => access(idOrName, { awaitsMounts: true });
+  const lostClients = new LostClients(deps.clock, sandboxes);
   const portRates = new PortRates(
     deps.clock,
     (id) => sandboxes.findRow(id)?.info.project_policy?.max_network_bytes_per_s ?? undefined,
@@ -171,6 +175,7 @@ export function createGuests(deps: GuestsDeps): SandboxGuests {
       else client.once("close", endUse);
     },
     attach: (idOrName) => autoDelete.attach(sandboxes.resolveId(idOrName)),
+    noteAttachment: (sandboxId, key) => lostClients.connect(sandboxId, key),
     async listProcesses(idOrName) {
       const guest = await access(idOrName);
       const { stdin = false, terminal } =

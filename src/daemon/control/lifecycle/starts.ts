@@ -346,7 +346,7 @@ export class SandboxStarts {
         isDeepStrictEqual(spec.main_command, main_command) && info.main?.started_at !== undefined;
       if (isRepeated && guest.mainProcess() !== undefined)
         throw new AppError("wrong_status", `sandbox ${id} runs this main command already`);
-      const main = toStartedMain(info.main, request, timestampNow(clock));
+      const main = toStartedMain(info, request, timestampNow(clock));
       return {
         spec: { ...withEnvironment(spec, request.env), main_command },
         // Neither the end of a lease nor the stop before that lease may hold the command back.
@@ -532,7 +532,7 @@ export class SandboxStarts {
     assert(main_command !== undefined, "only a stored command is started");
     await sandboxes.update(id, () => {
       const { info } = this.#requireLaunchable(id);
-      const main = toStartedMain(info.main, main_command, timestampNow(clock));
+      const main = toStartedMain(info, fromMainCommand(main_command), timestampNow(clock));
       // In the guest of a lease, the last stop still holds back the restart policy.
       return { fields: { main, stop_requested: undefined } };
     });

@@ -65,13 +65,20 @@ async function attach(guests: Guests, id: string, request: AttachmentRequest) {
 }
 
 /** @returns whether the client has said that it leaves */
-async function passMessages(body: AttachmentBody, attachment: GuestAttachment): Promise<boolean> {
+async function passMessages(
+  body: AttachmentBody,
+  attachment: GuestAttachment,
+  onInputEnd: () => void,
+): Promise<boolean> {
   for (;;) {
     const message = await body.readLine(attachmentMessageSchema, MAX_MESSAGE_BYTES);
     if (message === undefined) return false;
     if (message.received !== undefined) attachment.confirm(message.received);
     for await (const part of body.readBytes(message.stdin ?? 0)) await attachment.write(part);
-    if (message.stdin_end) attachment.endInput();
+    if (message.stdin_end) {
+      attachment.endInput();
+      onInputEnd();
+    }
     if (message.leave) return true;
   }
 }
@@ -81,16 +88,16 @@ function watchClient(
   deps: RouteDeps,
   c: AppContext,
   attachment: GuestAttachment,
-  detach: ReturnType<Guests["attach"]> | undefined,
+  detach: (how: { readonly mayReturn: boolean }) => void,
 ) {
   let hasLeft = false;
   const onClose = async (): Promise<void> => {
     attachment.events.leave();
-    if (hasLeft || attachment.position === undefined) return detach?.();
+    if (hasLeft) return detach({ mayReturn: false });
     // Nothing cuts a Unix socket. Its client has ended, unless the daemon stops or has lost the guest.
     const isLocal = listenerKind(c) === "unix" && !deps.streams.closing.aborted;
     const isReleased = isLocal && (await attachment.release());
-    detach?.({ mayReturn: !isReleased });
+    detach({ mayReturn: !isReleased });
   };
   onResponseEnd(c, () => void onClose());
   return (): void => {
@@ -135,12 +142,12 @@ export const attachmentRoute = route(
     const { sandbox_id } = deps.services.sandboxes.get(param(c));
     const attachment = await attach(guests, sandbox_id, request);
     const isMain = attachment.hasStartedMain ?? (request.to === "command" && request.main === true);
-    const noteLeave = watchClient(
-      deps,
-      c,
-      attachment,
-      isMain ? guests.attach(sandbox_id) : undefined,
-    );
+    const mainClient = isMain ? guests.attach(sandbox_id) : undefined;
+    const endConnection = guests.noteAttachment(sandbox_id, request.key);
+    const noteLeave = watchClient(deps, c, attachment, (how) => {
+      mainClient?.detach(how);
+      endConnection(how);
+    });
     const { pid, position, inputTaken, takesInput: stdin, events } = attachment;
     const config =
       request.to === "main"
@@ -156,7 +163,7 @@ export const attachmentRoute = route(
       const sending = sendEvents(deps, response, first, events);
       let last = "";
       try {
-        if (await passMessages(body, attachment)) noteLeave();
+        if (await passMessages(body, attachment, () => mainClient?.endInput())) noteLeave();
         else await sending.done;
       } catch (error) {
         last = toLine(toErrorEvent(error));

@@ -14,7 +14,7 @@ import {
 } from "../../../domain/index.ts";
 import { json } from "../kit/response.ts";
 import { BYTES, LINES, guestRoute, onResponseEnd, requireGuests } from "./guest-routes.ts";
-import type { AppContext } from "../kit/ports.ts";
+import { type AppContext, listenerKind } from "../kit/ports.ts";
 import { type Route, flag, param, route } from "../kit/route.ts";
 import { listSchema, named } from "./schemas.ts";
 import { borrowBody } from "../kit/upload.ts";
@@ -56,8 +56,10 @@ const start = route(
     // Only the program: its arguments may be secrets.
     c.set("object", body.command[0] ?? "");
     const guests = requireGuests(deps);
-    const detach = body.main === true ? guests.attach(param(c)) : undefined;
-    if (detach !== undefined) onResponseEnd(c, () => detach());
+    const client = body.main === true ? guests.attach(param(c)) : undefined;
+    // Nothing cuts a Unix socket, unless the daemon stops.
+    const mayReturn = () => listenerKind(c) !== "unix" || deps.streams.closing.aborted;
+    if (client !== undefined) onResponseEnd(c, () => client.detach({ mayReturn: mayReturn() }));
     return outputResponse(deps, c, await guests.start(param(c), body));
   },
 );

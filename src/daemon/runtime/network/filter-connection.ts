@@ -8,9 +8,9 @@ import { formatListeners } from "./filter-rules.ts";
 /** The filter does nothing that takes long, but a busy host may not run it at once. */
 const RESPONSE_MS = 10_000;
 /** Filters of earlier releases name no version, and disconnect at a command that they do not know. */
-const VERSION = 2;
+const VERSION = 3;
 const MAX_LINE = 384;
-const DONE = /^done (\d+) (\d+)(?: (\d+))?$/;
+const DONE = /^done (\d+) (\d+)(?: (\d+)(?: (\d{1,15}))?)?$/;
 const REFUSED = /^refused (-?\d+) (\d+) ([0-9a-f]{32}) (\d+)(?: ([\w.:?-]{1,255}))?$/;
 
 export class FilterConnection {
@@ -20,6 +20,8 @@ export class FilterConnection {
   onProxyNeeded: (() => void) | undefined;
   /** Called while the guest uses its name servers, because the filter cannot read files. */
   onResolversNeeded: (() => void) | undefined;
+  /** Monotonic time of the last use of an exposed port, as of the last response. */
+  portsUsedAt = -Infinity;
   readonly subnets: Subnets;
   readonly #socket: Duplex;
   readonly #clock: Clock;
@@ -97,9 +99,10 @@ export class FilterConnection {
       this.onResolversNeeded?.();
       return true;
     }
-    const [, sent, received, version = "1"] = DONE.exec(line) ?? [];
+    const [, sent, received, version = "1", unusedMs] = DONE.exec(line) ?? [];
     if (sent !== undefined) {
       this.#version = Number(version);
+      if (unusedMs !== undefined) this.portsUsedAt = this.#clock.monotonic() - Number(unusedMs);
       this.#waiting.shift()?.({ sentBytes: Number(sent), receivedBytes: Number(received) });
       return true;
     }

@@ -43,6 +43,7 @@ import {
   claimForwards,
   forwardedPorts,
   listsConnections,
+  listsForwardedConnections,
   removeForwards,
 } from "./network/forwards.ts";
 
@@ -160,6 +161,12 @@ export class QemuVm implements Vm {
 
   hasConnections = async (): Promise<boolean> =>
     listsConnections(await this.qmp.monitor("info usernet"));
+
+  async readPortsUnusedMs(): Promise<number> {
+    if (listsForwardedConnections(await this.qmp.monitor("info usernet"))) return 0;
+    await this.filter.traffic();
+    return this.clock.monotonic() - this.filter.portsUsedAt;
+  }
 
   setNetwork(network: NetworkPolicy, ports: PortMap): Promise<void> {
     return this.filter.change(this.dir, network, Object.keys(ports));

@@ -324,6 +324,8 @@ export interface Vm {
   removePorts(ports: PortMap): Promise<void>;
   /** Whether the guest has an open TCP connection with anything outside it. */
   hasConnections(): Promise<boolean>;
+  /** Time since the last connection to an exposed port; 0 during one, and Infinity before the first. */
+  readPortsUnusedMs(): Promise<number>;
   /**
    * Changes what the guest may reach. Connections that the new rules deny end at once.
    * @throws AppError driver_unsupported when the VM was started by a release without rules

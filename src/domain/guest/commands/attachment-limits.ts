@@ -6,9 +6,15 @@ export const ATTACHMENT = {
   /** A client confirms output at least this often, because the guest keeps only so much. */
   confirmBytes: 131_072,
   confirmEvents: 256,
-  /** A process waits this long for a client that has lost its connection (attachments.c). */
+  /**
+   * A client that has lost its connection tries this long, so whatever waits for that client must
+   * wait as long. The agent's copy is RECONNECT_MS in agent.h.
+   */
   reconnectMs: 120_000,
 } as const;
+
+/** After this time no client returns, even if it has noticed the loss long after the node. */
+export const CLIENT_GONE_MS = 2 * ATTACHMENT.reconnectMs;
 
 /** The `reason` of an error that says nothing about the command, which may run. */
 export const INTERRUPTED = "interrupted";

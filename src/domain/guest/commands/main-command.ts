@@ -36,6 +36,13 @@ export const mainStateSchema = z.looseObject({
     .optional()
     .describe("the main command has not been started since the sandbox's last boot"),
   started_at: z.string().optional().describe("when the main command was last started"),
+  runs_unattended: z
+    .boolean()
+    .optional()
+    .describe(
+      "with delete_when: detached, the command awaits no input, and so may finish without a " +
+        "client that has lost its connection",
+    ),
   earlier_end: sandboxEndSchema
     .optional()
     .describe("how the main command ended before the sandbox's last boot"),

@@ -21,6 +21,8 @@ export interface DriverSleep {
    * sandboxes: several drivers each get their own ids, and their maps are joined.
    */
   readActivities(sandboxIds: readonly string[]): Promise<ReadonlyMap<string, GuestActivity>>;
+  /** Time since the last connection to an exposed port; 0 during one, and Infinity if none is known. */
+  readPortsUnusedMs?(sandboxId: string): Promise<number>;
   /**
    * Pauses a sandbox so that its users do not notice: its processes keep their handles, and its
    * host ports stay open.

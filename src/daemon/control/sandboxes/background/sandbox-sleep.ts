@@ -4,6 +4,7 @@ import type { Claim } from "../../quotas/claims.ts";
 import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { SandboxContext } from "../context.ts";
 import { IdleWatch, MIN_IDLE_MS } from "./idle-watch.ts";
+import { notePortUse } from "./timeouts.ts";
 import type { Reclaimer } from "../admission/memory-admission.ts";
 import { measureSave, withSaveSpace } from "../operations/pause.ts";
 import type { Sandbox } from "../state/sandbox.ts";
@@ -82,6 +83,8 @@ export class SandboxSleep implements Reclaimer {
         });
         return sandbox.readings.idle?.idleness.noteUse(clock.monotonic());
       }
+      // The process that knows of the last connection ends now.
+      await notePortUse(this.#context, sandbox);
       const save = async () => {
         signal.throwIfAborted();
         await sandbox.commit({ type: "fall_asleep" });

@@ -42,6 +42,17 @@ export function withIdleEnd(
   return { ...info, idle_end_at: endAfter(clock.now(), idleLeftMs / 1_000) };
 }
 
+/** Connections to exposed ports do not pass the daemon, which has to ask for them. */
+export async function notePortUse(
+  { driver }: Pick<SandboxContext, "driver">,
+  { id, info, idleTimer }: Sandbox,
+): Promise<void> {
+  if (info.idle_timeout_s === undefined || Object.keys(info.ports).length === 0) return;
+  // A guest that does not respond serves nobody.
+  const unusedMs = await driver.sleep?.readPortsUnusedMs?.(id).catch(() => undefined);
+  idleTimer.noteEarlierUse(unusedMs ?? Infinity);
+}
+
 export async function changeTimeout(
   context: SandboxContext,
   sandbox: Sandbox,
@@ -103,6 +114,7 @@ export function watchDeadlines(context: SandboxContext): WorkQueue {
       if (sandbox === undefined) return;
       // The project may have been suspended while this node was away.
       if (sandbox.info.project !== undefined) await context.awaitChanges?.();
+      if (sandbox.idleLeftMs <= 0) await notePortUse(context, sandbox);
       // This check needs no lock. With the lock held, requests would assume that a pause is under
       // way.
       if (leftMs(sandbox) > 0) return plan(sandbox);

@@ -24,6 +24,11 @@ export class IdleTimer {
     this.#since = this.#clock.monotonic();
   }
 
+  /** Notes a use that has ended that long ago. */
+  noteEarlierUse(agoMs: number): void {
+    this.#since = Math.max(this.#since, this.#clock.monotonic() - agoMs);
+  }
+
   /** @returns the function that ends the use; it may be called twice */
   beginUse(): () => void {
     let isOpen = true;

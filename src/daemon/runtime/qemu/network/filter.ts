@@ -79,6 +79,11 @@ export class VmFilter {
     await this.#connection?.allowListeners(hostPorts).catch(() => undefined);
   }
 
+  /** Monotonic time of the last use of an exposed port, as of the last call of `traffic`. */
+  get portsUsedAt(): number {
+    return this.#connection?.portsUsedAt ?? -Infinity;
+  }
+
   async traffic(): Promise<GuestTraffic | undefined> {
     return this.#connection?.send("").catch(() => undefined);
   }

@@ -21,6 +21,15 @@ export function readForwards(usernet: string): PortMap {
 export const listsConnections = (usernet: string): boolean =>
   /TCP\[(?!HOST_FORWARD|TIME_WAIT|CLOSED|CLOSING|LAST_ACK)\w+\]/.test(usernet);
 
+/** Like `listsConnections`, for connections to forwarded ports, whose source is the host's port. */
+export function listsForwardedConnections(usernet: string): boolean {
+  const sources = Object.values(readForwards(usernet)).map(({ host, port }) => `${host} ${port}`);
+  return usernet.split("\n").some((line) => {
+    const [, , host, port] = line.trim().split(/\s+/);
+    return listsConnections(line) && sources.includes(`${host} ${port}`);
+  });
+}
+
 /** Returns the monitor's output, which is empty unless the port could not be opened. */
 async function forward(
   qmp: Qmp,

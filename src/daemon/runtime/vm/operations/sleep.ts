@@ -47,6 +47,11 @@ export class SleepingSandboxes implements DriverSleep {
     return found;
   }
 
+  async readPortsUnusedMs(sandboxId: string): Promise<number> {
+    const { own, adopted } = this.#vms.running.get(sandboxId) ?? {};
+    return (own ?? adopted)?.readPortsUnusedMs() ?? Infinity;
+  }
+
   async #readActivity(sandboxId: string): Promise<GuestActivity | undefined> {
     const { running, agents, caches } = this.#vms;
     const { pid, own, adopted } = running.get(sandboxId) ?? {};

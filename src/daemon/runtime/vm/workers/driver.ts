@@ -105,6 +105,8 @@ const routeSleep = ({ assignments, workers, listeners }: WorkerPool): DriverSlee
     };
     return new Map((await Promise.all(workers.map(read))).flat());
   },
+  readPortsUnusedMs: (id) =>
+    assignments.use(id, ({ driver }) => driver.sleep.readPortsUnusedMs(id)),
   begin: routeSleepBegin(assignments),
   adopt: (sandbox) =>
     assignments.use(sandbox.sandboxId, ({ driver }, assignment) => {

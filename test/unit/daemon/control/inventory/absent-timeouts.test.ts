@@ -69,7 +69,7 @@ test.each<[string, number, Partial<SandboxInfo>]>([
   ["a timeout at a shutdown", 80, { ...PAUSED, shutdown_pause: { end_at: at(80) } }],
   ["an idle timeout at a shutdown", 600, { ...PAUSED, shutdown_pause: {}, idle_timeout_s: 5 }],
   ["a timeout that has not begun", 120, { status: "STARTING", timeout_s: 120 }],
-  ["an attached client", 60, { delete_when: "detached" }],
+  ["an attached client", 240, { delete_when: "detached" }],
 ])("a sandbox with %s ends %i s after its node's failure", async (_what, seconds, fields) => {
   const { b, setDown, listAt } = await open();
   b.put({ sandbox_id: "box", ...fields });

@@ -9,6 +9,7 @@ import {
   type DriverSnapshot,
   type RunSandboxRequest,
 } from "../../../../../../src/domain/index.ts";
+import { LostClients } from "../../../../../../src/daemon/control/lifecycle/lost-clients.ts";
 import { FakeDriver, openMemoryCatalog, startNode } from "../../../../../support/snapshot-node.ts";
 import { steppedClock } from "../../../../../support/stepped-clock.ts";
 import { templateValue } from "../../../../../support/storage.ts";
@@ -148,4 +149,19 @@ it("delete_after_s also ends a sandbox whose pause at the timeout keeps failing"
   expect(get()?.status).toBe("RUNNING");
   await expect.poll(() => pass(10).then(() => get()), { interval: 2 }).toBeUndefined();
   expect(sandboxes.ended()[0]?.end?.detail).toContain("could not be paused");
+});
+
+it("a client that has lost its connection keeps the sandbox until it returns or gives up", async () => {
+  await run({ idle_timeout_s: 10 });
+  const clients = new LostClients(clock, sandboxes);
+  clients.connect("one", "returns")({ mayReturn: true });
+  await pass(200);
+  clients.connect("one", "returns")({ mayReturn: false });
+  await pass(9);
+  expect(secondsLeft()).toBe(1);
+  clients.connect("one", "gives up")({ mayReturn: true });
+  await pass(249);
+  expect(secondsLeft()).toBe(1);
+  await pass(1);
+  await until(undefined);
 });
