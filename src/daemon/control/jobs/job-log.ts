@@ -150,7 +150,7 @@ export function createJobLog(catalog: Catalog, hub: EventHub, clock: Clock, log:
   const flushIfEnded = (jobId: string): void => {
     const job = catalog.get(CLUSTER, "job", jobId)?.value;
     if (job === undefined || isActiveJob(job)) return;
-    enqueue(jobId, async () => void (await catalog.merge([]))).catch((error: unknown) =>
+    enqueue(jobId, () => catalog.merge([]).then(() => undefined)).catch((error: unknown) =>
       log.warn("job log not flushed", { job_id: jobId, err: error }),
     );
   };
