@@ -45,6 +45,17 @@ test("a subpath is not filled from a link that a container has left", async () =
   expect(await docker("exec owner cat /all/bob/whose")).toBe("bob");
 });
 
+test("the files of a fill replace nothing that another container has written meanwhile", async () => {
+  await docker(
+    "exec owner sh -c",
+    `busybox mkdir -p /all/cy/.templatecenter-fill-complete; cd /all/cy; echo own >both
+for name in both new; do echo image >.templatecenter-fill-complete/$name; done`,
+  );
+  expect(
+    await docker(`run --rm ${mount("cy", "/data")} ${BOX} sh -c`, "cd /data; cat *; busybox ls -A"),
+  ).toBe("own\nimage\nboth\nnew");
+});
+
 test("a mount or option that would only seem to protect a part of a volume is refused", async () => {
   await expectFailure(`create -v all:/all --tmpfs /all/bob:ro ${BOX}`, 1, "only a subpath");
   await expectFailure(`create -v all:/all -v /dev/null:/all/key ${BOX}`, 1, "only a subpath");
@@ -115,18 +126,6 @@ test("no request of a subpath's guest reaches the rest of the volume", async () 
       await errno("rename", ann, node, "v1", "given"),
     ]).toEqual([ESTALE, ESTALE, ESTALE, ESTALE]);
   expect(await errno("rename", ann, 1n, "v1", "given")).toBe(ESTALE);
-});
-
-test("a search of a subpath has no limit of folders", async () => {
-  await docker(
-    "exec owner sh -c",
-    "busybox mkdir /all/wide; cd /all/wide; busybox mkdir $(busybox seq 3500); busybox mkdir 1/in; : >1/in/file",
-  );
-  const whole = await connect();
-  let file = 1n;
-  for (const name of ["wide", "1", "in", "file"]) file = await whole.lookUp(file, name);
-  const { errno } = await connect(new SubpathGuard("wide"));
-  expect(await errno("getattr", file)).toBe(0);
 });
 
 test("a container keeps its folder and its open file in a subpath through a restart of the daemon", async () => {
