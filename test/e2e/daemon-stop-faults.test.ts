@@ -52,11 +52,15 @@ test.each(["times out", "loses its daemon"])(
   },
 );
 
-test("it fails once, and names the sandbox, if only the disk could be kept", async () => {
-  await run();
+test("it fails, and leaves the guest running, if the memory cannot be saved", async () => {
+  const pid = await run();
+  await daemon.cli(["exec", "box", "sh", "-c", "echo kept >/dev/shm/note"]);
   await rm(join(daemon.dataDir, "sandboxes/box/origin-state"));
-  await expectFailure(/not save the memory.*\(box\).*only their disks[^]*sandbox resume box/);
-  expect(await listVms()).toEqual([]);
+  await expectFailure(/still run \(box\).*not save their memory[^]*pause --no-memory box/);
+  expect(await listVms()).toMatchObject([{ id: { pid } }]);
+  await daemon.start();
+  expect((await daemon.cli(["exec", "box", "cat", "/dev/shm/note"])).stdout).toBe("kept\n");
+  expect(await daemon.cli(["pause", "--no-memory", "box"])).toMatchObject({ code: 0 });
   expect(await stop()).toMatchObject({ code: 0, stderr: "" });
 });
 

@@ -104,21 +104,52 @@ test("a build fails beyond the quota, and its cache gives way", async () => {
   expect([volume.status, (await quota()).disk.builds]).toEqual([201, 0]);
 });
 
-test("a guest without a project is stopped in the reserve, and the others run on", async () => {
+/** Starts a writer that closes the file `note`, and then fills the reserve until it has to wait. */
+async function writeUntilWaiting(id: string) {
+  const parts = `for n in 1 2 3 4 5 6; do ${write("/data/$n", 6)}; busybox sleep 0.3; done`;
+  await disk.fill(110 * MIB);
+  const writing = exec(
+    id,
+    `echo kept >/dev/shm/note; echo closed >/data/note; ${parts}; echo done`,
+  );
+  await expect
+    .poll(async () => (await get(id)).note, SLOW)
+    .toContain("disk of node a is nearly full");
+  return { writing };
+}
+
+test("a guest waits in the reserve while the others run on, and continues with space", async () => {
   await operate(daemon, "volume create fill");
   await operate(daemon, "sandbox run web --name big -v fill:/data");
   await operate(daemon, "sandbox run web --name calm");
-  await disk.fill(110 * MIB);
   try {
-    const written = await exec("big", writeAndWait("/data/big", 500));
-    expect(written.stderr).toContain("the disk of node a is nearly full");
-    await untilStopped("big");
-    expect((await get("big")).end).toMatchObject({ exceeded: "disk_reserve" });
+    const { writing } = await writeUntilWaiting("big");
+    expect((await exec("big", "true")).stderr).toMatch(/waits for space[^]*hint: free space/);
     expect(await exec("calm", `${write("/small", 2)} && echo done`)).toMatchObject({ code: 0 });
+    await disk.free();
+    expect(await writing).toMatchObject({ code: 0, stdout: "done\n" });
   } finally {
     await disk.free();
   }
+  expect(await exec("big", "cat /dev/shm/note")).toMatchObject({ stdout: "kept\n" });
+  await expect.poll(() => get("big")).not.toHaveProperty("note");
   await operate(daemon, "rm -f big calm");
+  await operate(daemon, "volume delete fill");
+});
+
+test.each(["stop", "rm -f", "pause"])("`%s` of a waiting guest keeps its files", async (verb) => {
+  await operate(daemon, "volume create fill");
+  await operate(daemon, "sandbox run web --name big -v fill:/data");
+  try {
+    await writeUntilWaiting("big");
+    await operate(daemon, `${verb} big`);
+  } finally {
+    await disk.free();
+  }
+  if (verb !== "rm -f") await operate(daemon, "rm -f big");
+  await operate(daemon, "sandbox run web --name reader -v fill:/data");
+  expect(await exec("reader", "cat /data/note")).toMatchObject({ stdout: "closed\n" });
+  await operate(daemon, "rm -f reader");
   await operate(daemon, "volume delete fill");
 });
 

@@ -49,13 +49,18 @@ function toExpected(name: string, offset: number, length: number): string {
   return toChecksum(Buffer.alloc(length, rotated));
 }
 
-/** Adds what the guest has synced to the model. @returns the error that has ended the writer */
+/**
+ * Adds what the guest has synced to the model.
+ * @param findStopReason returns why the caller has stopped the guest, if it has
+ * @returns the error that has ended the writer
+ */
 export async function writeLargeFile(
   api: Api,
   { id }: Sandbox,
   { holder, dir }: Place,
   name: string,
   mib: number,
+  findStopReason?: () => RequestError | undefined,
 ): Promise<RequestError | undefined> {
   await api.send("PUT /v1/sandboxes/{id}/files", {
     params: [id],
@@ -78,7 +83,8 @@ done; busybox rm ${PERIOD_FILE}`;
   const error = await finishProcess(watch()).then(
     () => undefined,
     (error: unknown) => {
-      if (isRequestError(error)) return error;
+      const reason = findStopReason?.() ?? error;
+      if (isRequestError(reason)) return reason;
       throw error;
     },
   );

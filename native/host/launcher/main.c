@@ -18,6 +18,7 @@
  *   scratch=DIR    creates the folder; may create, read and write regular files in it
  *   listen=SOCKET  passes a listener, as descriptor 7; the second as 8
  *   disk=SOCKET    passes a listener for the disk server, which the shim hands to QEMU
+ *   monitor=FD     passes a socket as this descriptor, whose other end the shim gets
  *   shim=FILE      preloads the library of native/host/open-shim
  *   private=FILE   may read, and the shim turns requests to write into requests to read
  *   layer=FILE     passes the plan of a memory layer to the shim; each further one is a pack
@@ -34,6 +35,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -74,6 +76,15 @@ static void preload(const char *path) {
   snprintf(list, sizeof list, "/proc/self/fd/%d %s", SHIM_FD, others ? others : "");
   setenv("LD_PRELOAD", list, 1);
   allow_path(path, READ);
+}
+
+static void connect_monitor(int fd) {
+  int pair[2];
+  if (socketpair(AF_UNIX, SOCK_STREAM, 0, pair)) fail("socketpair");
+  int own = spare(pair[1]);
+  inherit(pair[0], fd);
+  inherit(own, OWN_MONITOR_FD);
+  setenv(MONITOR_VARIABLE, "1", 1);
 }
 
 static int is_denied(const char *path, int flags) {
@@ -123,6 +134,7 @@ static void confine(char **options, int count) {
     else if ((value = value_of(option, "read-in"))) allow_path(value, READ_FOLDER);
     else if ((value = value_of(option, "write-in"))) allow_path(value, WRITE_FOLDER);
     else if ((value = value_of(option, "shim"))) preload(value);
+    else if ((value = value_of(option, "monitor"))) connect_monitor(atoi(value));
     else if ((value = value_of(option, "private"))) {
       allow_path(value, READ);
       setenv(PRIVATE_FILE_VARIABLE, value, 1);

@@ -70,6 +70,8 @@ static void raise_file_limit(void) {
 }
 
 static void run(int listener) {
+  /* When the host shuts down, the guest keeps its network until it is paused or has flushed. */
+  signal(SIGTERM, SIG_IGN), signal(SIGINT, SIG_IGN), signal(SIGHUP, SIG_IGN);
   leave_folder();
   raise_file_limit();
   open_host_ports();

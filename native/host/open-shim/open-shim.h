@@ -11,5 +11,9 @@
 #define DISK_FD (PLAN_FD + 1 + MAX_PACKS)
 #define DISK_ADDRESS "/dev/null/disk"
 
+/* Set when OWN_MONITOR_FD is connected to one of QEMU's monitors. */
+#define MONITOR_VARIABLE "TEMPLATECENTER_MONITOR"
+#define OWN_MONITOR_FD (DISK_FD + 1)
+
 /* The folder with the MACs of disk layers. */
 #define MACS_VARIABLE "TEMPLATECENTER_LAYER_MACS"

@@ -128,6 +128,8 @@ static int reset_signals(void) {
     syscall(SYS_rt_sigaction, number, default_action, 0, KERNEL_SIGNALS / 8);
   sigset_t set;
   sigemptyset(&set);
+  /* A daemon that pauses its guests for the host's shutdown still needs its spawners. */
+  sigaddset(&set, SIGTERM), sigaddset(&set, SIGINT), sigaddset(&set, SIGHUP);
   sigaddset(&set, SIGCHLD);
   sigprocmask(SIG_SETMASK, &set, 0);
   return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);

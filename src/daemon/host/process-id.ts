@@ -77,23 +77,17 @@ export function isAliveSync({ pid, startTicks: ticks }: ProcessId): boolean {
 /** How long a killed process may take to disappear. */
 const KILL_TIMEOUT_MS = 5_000;
 
-/**
- * Ends a process, unless its pid now belongs to another one. Sends SIGTERM first if `graceMs` is
- * above 0, then SIGKILL.
- */
-export async function endProcess(id: ProcessId, clock: Clock, graceMs = 0): Promise<void> {
-  const signals = graceMs > 0 ? (["SIGTERM", "SIGKILL"] as const) : (["SIGKILL"] as const);
-  for (const signal of signals) {
-    if (!(await isAlive(id))) return;
-    try {
-      process.kill(id.pid, signal);
-    } catch {
-      // It has ended in the meantime.
-      return;
-    }
-    const until = clock.monotonic() + (signal === "SIGTERM" ? graceMs : KILL_TIMEOUT_MS);
-    while ((await isAlive(id)) && clock.monotonic() < until) await clock.sleep(2);
+/** Kills a process, unless its pid now belongs to another one. */
+export async function endProcess(id: ProcessId, clock: Clock): Promise<void> {
+  if (!(await isAlive(id))) return;
+  try {
+    process.kill(id.pid, "SIGKILL");
+  } catch {
+    // It has ended in the meantime.
+    return;
   }
+  const until = clock.monotonic() + KILL_TIMEOUT_MS;
+  while ((await isAlive(id)) && clock.monotonic() < until) await clock.sleep(2);
 }
 
 /** Error codes for a process that is gone or belongs to another user. */

@@ -52,7 +52,7 @@ export interface Core extends Control, Pick<UpperLayers, "findHoldings"> {
   /** Starts the reconcilers, and timers for whatever no event triggers. */
   work(opened: Closers): Promise<void>;
   /** Pauses the running sandboxes until the next daemon starts. The host must be draining. */
-  pauseForShutdown(onProgress: () => void): Promise<void>;
+  pauseForShutdown(onProgress: () => void, options?: { hostStays: boolean }): Promise<void>;
   /** False when the heartbeat has not finished for several periods. */
   readonly alive: () => boolean;
 }

@@ -64,7 +64,7 @@ export interface Daemon {
    */
   reloadApiToken(config: Config): Promise<boolean>;
   /** Refuses new sandboxes, and pauses the running sandboxes until the next daemon starts. */
-  pauseForShutdown(onProgress: () => void): Promise<void>;
+  pauseForShutdown: Core["pauseForShutdown"];
   /** Parks jobs between two steps, and closes listeners and catalog. Sandboxes keep running. */
   stop(): Promise<void>;
 }
@@ -286,10 +286,10 @@ async function start(deps: DaemonDeps, opened: Closers): Promise<Daemon> {
       await apiTokens.reload(next);
       return apiTokens.takeChange();
     },
-    pauseForShutdown(onProgress) {
+    pauseForShutdown(...args) {
       draining = true;
       health.drain();
-      return core.pauseForShutdown(onProgress);
+      return core.pauseForShutdown(...args);
     },
     async stop() {
       draining = true;

@@ -15,7 +15,7 @@ import { createBulk } from "../host/bulk/bulk.ts";
 import { skipHoles } from "../host/bulk/skip-holes.ts";
 import type { Config, LoadedConfig } from "../host/config.ts";
 import { createDataFolder } from "../host/create-data-folder.ts";
-import { watchProcess, HOST_SHUTDOWN } from "../host/lifecycle.ts";
+import { watchProcess } from "../host/lifecycle.ts";
 import { chooseFormat, createLog, type LevelledLog } from "../host/log.ts";
 import { createLogOutput, standardSink } from "../host/log-output.ts";
 import { createMetrics } from "../host/metrics.ts";
@@ -27,6 +27,7 @@ import { listExtents } from "../host/effects/file-extents.ts";
 import { unusableFiles } from "./check.ts";
 import { startDaemon, type Daemon } from "./daemon.ts";
 import { watchLoopLag } from "./health.ts";
+import { pauseBeforeExit } from "./host-shutdown.ts";
 import { openTracer } from "./tracing.ts";
 
 const STATUS_MS = 30_000;
@@ -130,10 +131,9 @@ export async function serve(
     if ("signal" in ended) {
       log.info("stopping", { signal: ended.signal, status: text });
       await notifier.stopping();
-      if (ended.signal === HOST_SHUTDOWN) {
-        await notifier.extendStop();
-        await daemon.pauseForShutdown(() => void notifier.extendStop());
-      }
+      const onProgress = () => notifier.extendStop();
+      const { data_dir: dataDir } = config;
+      await pauseBeforeExit(ended.signal, { daemon, dataDir, clock, log, onProgress });
       return end(daemon, log, clock).finally(() => tracer?.close());
     }
     if ("error" in ended) {

@@ -1,7 +1,10 @@
 /** Operations that make disks and quotas tight, fill them from guests, and free them again. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { guestReserveBytes } from "../../../src/daemon/control/disk/space.ts";
 import type { SandboxInfo } from "../../../src/domain/index.ts";
+import { isRequestError, type Api, type RequestError } from "../client.ts";
 import { Finding } from "../finding.ts";
+import { runScript } from "../guests.ts";
 import { listPlaces, listUndeleted, PART_MIB, writeLargeFile, type Place } from "../large-files.ts";
 import {
   isRunning,
@@ -35,6 +38,7 @@ const ENDLESS_MIB = 512;
 const MAX_STORED_MIB = 160;
 /** What other guests may save while a file is written. */
 const MARGIN_MIB = 128;
+const NOTE_POLL_MS = 500;
 
 const measureReserve = ({ cluster }: Runner, node: string): number =>
   guestReserveBytes(cluster.limits.measure(node).totalMib * MIB) / MIB;
@@ -104,7 +108,27 @@ function choosePlace({ model, dice }: Context, sandbox: Sandbox, mib: number): P
   return (dice.below(2) === 0 && fits ? onVolume : undefined) ?? disk!;
 }
 
-/** The guest must be stopped for a limit that it has reached, and keep what it has synced. */
+/** Writes until the quota stops the guest, or stops a guest that waits for space, as a user would. */
+async function writeEndlessly(api: Api, sandbox: Sandbox, place: Place, name: string) {
+  const { id, key } = sandbox;
+  let refusal: RequestError | undefined;
+  const writing = writeLargeFile(api, sandbox, place, name, ENDLESS_MIB, () => refusal);
+  const ended = Promise.allSettled([writing]).then(() => true);
+  while (!(await Promise.race([ended, sleep(NOTE_POLL_MS, false)]))) {
+    const { note = "" } = await api.get<SandboxInfo>("/v1/sandboxes/{id}", id);
+    if (!note.includes("waits for space")) continue;
+    const result = await runScript(api, id, "true").catch((error: unknown) => error);
+    // The node may have freed space by itself.
+    if (typeof result === "string") continue;
+    if (!isRequestError(result)) throw new Finding("stop", `${key} waits, but has no refusal`);
+    refusal = result;
+    await api.send("POST /v1/sandboxes/{id}/stop", { params: [id], body: { grace_s: 0 } });
+    break;
+  }
+  return writing;
+}
+
+/** The guest must reach a limit that ends its writes, and keep what it has synced. */
 async function writeUntilStopped(
   runner: Runner,
   { node, newKey }: Context,
@@ -118,19 +142,20 @@ async function writeUntilStopped(
   const before = cluster.limits.measure(sandbox.node);
   const lackingMib = Math.max(0, measureReserve(runner, sandbox.node) - before.freeMib);
   cluster.limits.setFiller(sandbox.node, before.fillerMib - lackingMib);
-  const error = await writeLargeFile(api, sandbox, place, newKey, ENDLESS_MIB);
+  const error = await writeEndlessly(api, sandbox, place, newKey);
   if (error === undefined) throw new Finding("stop", `no limit has stopped ${key}`);
   const { freeMib, quotaMib } = cluster.limits.room;
   const isReached = {
     disk_space_low: freeMib[sandbox.node]! < measureReserve(runner, sandbox.node),
     quota_exceeded: estimateTotal(model, project, "most") > (quotaMib[project] ?? Infinity),
   }[error.code];
-  if (isReached !== true || !error.message.includes("the guest was stopped"))
+  const limit = error.code === "quota_exceeded" ? "quota" : "disk";
+  const effect = { quota: "the guest was stopped", disk: "waits for space" }[limit];
+  if (isReached !== true || !error.message.includes(effect))
     throw new Finding("stop", `${error.message}, with ${JSON.stringify({ freeMib, quotaMib })}`);
   await awaitSandbox(api, sandbox, "stop", ({ status }) => status === "STOPPED");
-  const limit = error.code === "quota_exceeded" ? "quota" : "disk";
   const { end, note } = await api.get<SandboxInfo>("/v1/sandboxes/{id}", id);
-  if (end?.exceeded !== { quota: "disk_quota", disk: "disk_reserve" }[limit] || !note)
+  if (limit === "quota" ? end?.exceeded !== "disk_quota" || !note : end?.exceeded !== undefined)
     throw new Finding("stop", `${key} has ${JSON.stringify({ end, note })} after ${error.message}`);
   stopGuest(sandbox);
   cluster.limits.counts[limit]["stopped guests"]++;

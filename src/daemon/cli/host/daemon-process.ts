@@ -1,12 +1,12 @@
 /** Finds and ends the process of a data folder's daemon on this host. */
-import { readFile, readdir, stat } from "node:fs/promises";
+import { readFile, readdir, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { createClient, findTarget, type Client } from "../../../client/api/client.ts";
 import type { CliIo } from "../../../client/api/io.ts";
 import { createOverloadRetry } from "../../../client/api/retry.ts";
 import { AppError, isAppError, shellWord } from "../../../domain/core.ts";
 import { commandDataDir } from "../../../system/data-folder.ts";
-import { HOST_SHUTDOWN } from "../../host/lifecycle.ts";
+import { HOST_SHUTDOWN, toPauseRequest } from "../../host/lifecycle.ts";
 import { startTicks } from "../../host/process-id.ts";
 import { withWaitNotice, withWaitNotices } from "../kit/wait-notice.ts";
 
@@ -113,6 +113,8 @@ export async function endDaemon(
     });
   }
   const started = await startTicks(pid);
+  const request = toPauseRequest(data_dir, pid);
+  if (pause) await writeFile(request, "", { mode: 0o600 });
   process.kill(pid, pause ? HOST_SHUTDOWN : "SIGTERM");
   const awaitEnd = async () => {
     while (started !== undefined && (await startTicks(pid)) === started)
@@ -123,4 +125,6 @@ export async function endDaemon(
     () => `the daemon to ${pause ? "pause its sandboxes" : "finish its requests"}`,
     awaitEnd(),
   );
+  // A daemon that was killed has not removed the file.
+  if (pause) await rm(request, { force: true });
 }

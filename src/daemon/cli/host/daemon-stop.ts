@@ -83,7 +83,7 @@ async function explainSurvivors(
 ): Promise<AppError> {
   const quote = (words: string) => `\`${formatCommand(io, dataDir, words)}\``;
   const pids = guests.flatMap((guest) => guest.process?.pid ?? []);
-  const kill = pids.length > 0 ? [`\`kill ${pids.join(" ")}\` ends them as a power cut would`] : [];
+  const kill = pids.length > 0 ? [`\`kill ${pids.join(" ")}\` ends them without their memory`] : [];
   const fail = (reason: string, ...ways: string[]) =>
     new AppError("driver_failed", `sandboxes still run (${listNames(guests)}): ${reason}`, {
       meta: { hint: [...ways, ...kill].join("; ") },
@@ -95,13 +95,16 @@ async function explainSurvivors(
       ? `start the daemon as before (by default: \`${startCommand(dataDir)}\`)`
       : `run ${quote("daemon restart")}`;
   if (obstacle !== undefined) return fail(obstacle, `${start}, and then run ${quote(PAUSE)}`);
+  const names = listNames(guests);
+  const discard = `${quote(`pause --no-memory ${names}`)} or ${quote(`rm -f ${names}`)}`;
   return fail(
-    "the daemon has stopped without pausing them, and its log says why",
-    `${start}, repair the cause or run ${quote(`rm -f ${listNames(guests)}`)}, and then run ${quote(PAUSE)}`,
+    "the daemon has stopped, but could not save their memory, as on a full disk; its log says why",
+    `${start}, repair the cause or run ${discard}, and then run ${quote(PAUSE)}`,
   );
 }
 
 /**
+ * A daemon of 0.5.0, or a daemon that was already stopping for the host's shutdown, discards memory.
  * Reads the sandboxes' folders, because on a full disk the daemon could not write a report.
  * @param earlier the sandboxes that had no memory before this command
  */

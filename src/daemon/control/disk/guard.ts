@@ -1,5 +1,6 @@
 /**
- * Stops the guests that write beyond their project's disk quota, or into the node's reserve. Only a
+ * Suspends the sandboxes that write into the node's reserve, until there is space again. Stops the
+ * builds and boots that do so, and the guests that write beyond their project's disk quota. Only a
  * guest's own growth counts against it, so the guests that write little keep running. An idle node
  * only reads its free space, once a second.
  */
@@ -7,6 +8,7 @@ import {
   AppError,
   ChangeMirror,
   formatBytes,
+  isBuildGuest,
   type DriverDisks,
   type WritingGuest,
 } from "../../../domain/index.ts";
@@ -28,6 +30,8 @@ const CHANGE_BYTES = MIB;
 const MAX_AGE_MS = 10_000;
 /** In the reserve a guest may write this part of what is still free, and at least the minimum. */
 const RESERVE_ALLOWANCE = { share: 1 / 8, minBytes: 4 * MIB } as const;
+/** A waiting guest that its user stops may write as much as it leaves free, and then waits again. */
+const STOPPING_SHARE = 1;
 /** A guest that is being stopped may flush this part of the free space, and at most the maximum. */
 const FLUSH_ALLOWANCE = { share: 1 / 2, maxBytes: 256 * MIB } as const;
 const RELIEF_PERIOD_MS = 5_000;
@@ -42,7 +46,7 @@ export interface GuestFileSystem {
 
 export interface GuardDeps
   extends NodeDeps<"nodeId" | "clock" | "log" | "queues">, QuotaExcessDeps {
-  readonly disks: Pick<DriverDisks, "takeGuestChanges" | "stop">;
+  readonly disks: Pick<DriverDisks, "takeGuestChanges" | "stop" | "suspend" | "resume">;
   /** Reads the file systems, always in the same order. */
   readonly readFileSystems: () => Promise<readonly GuestFileSystem[]>;
   /** Removes caches and unneeded files, if the disk is nearly full. */
@@ -53,6 +57,10 @@ interface Followed {
   guest: WritingGuest;
   /** For each file system, what the guest has written since its reserve was reached. */
   readonly inReserve: number[];
+  /** The part of the free space that the guest may write there. */
+  share: number;
+  /** The driver is suspending or resuming the guest. */
+  isChanging?: boolean;
   /** Present from the moment when the guest is being stopped. */
   flush?: { readonly abort: AbortController; leftBytes: number };
 }
@@ -104,6 +112,7 @@ export class DiskGuard {
     let writtenBytes = 0;
     for (const guest of guests) writtenBytes += this.#follow(guest, before.get(guest.key));
     const quotaLeft = this.#quotaExcess.check(guests);
+    if (guests.some(({ isWaiting }) => isWaiting === true)) this.#relieve();
     if (writtenBytes < CHANGE_BYTES) return;
     const spaceLeft = Math.min(...fileSystems.map(aboveReserve));
     if (Math.min(quotaLeft, spaceLeft) < NEAR_BYTES)
@@ -114,10 +123,15 @@ export class DiskGuard {
   /** @returns the bytes that the guest has written since the last check */
   #follow(guest: WritingGuest, known: Followed | undefined): number {
     const earlier = known?.guest;
-    const followed = known ?? { guest, inReserve: [] };
+    const followed = known ?? { guest, inReserve: [], share: RESERVE_ALLOWANCE.share };
     const { inReserve, flush } = followed;
     followed.guest = guest;
     this.#followed.set(guest.key, followed);
+    // Only a stop resumes a guest before there is space.
+    if (earlier?.isWaiting === true && guest.isWaiting !== true && inReserve.some(Boolean)) {
+      inReserve.fill(0);
+      followed.share = STOPPING_SHARE;
+    }
     let writtenBytes = 0;
     for (const [index, fileSystem] of this.#last.fileSystems.entries()) {
       const growth = bytesOn(fileSystem, guest) - bytesOn(fileSystem, earlier);
@@ -126,22 +140,58 @@ export class DiskGuard {
       inReserve[index] = bytes;
       if (growth <= 0) continue;
       writtenBytes += growth;
-      const { share, minBytes } = RESERVE_ALLOWANCE;
-      if (bytes > Math.max(minBytes, fileSystem.freeBytes * share)) {
-        this.#stop(guest.key, this.#reserveError(bytes, fileSystem));
-      }
+      if (bytes > Math.max(RESERVE_ALLOWANCE.minBytes, fileSystem.freeBytes * followed.share))
+        this.#keepFromReserve(followed, bytes, fileSystem);
+    }
+    const { sandboxId, isWaiting = false } = guest;
+    if (isWaiting && sandboxId !== undefined && !inReserve.some(Boolean)) {
+      followed.share = RESERVE_ALLOWANCE.share;
+      this.#change(followed, "a guest continues, because the disk has space again", () =>
+        this.#deps.disks.resume(sandboxId),
+      );
     }
     if (flush !== undefined && (flush.leftBytes -= writtenBytes) < 0) flush.abort.abort();
     return writtenBytes;
   }
 
-  #reserveError(bytes: number, { freeBytes }: GuestFileSystem): AppError {
-    const { nodeId } = this.#deps;
-    const message =
-      `the guest was stopped because the disk of node ${nodeId} is nearly full: ` +
-      `it wrote ${formatBytes(bytes)} into the reserve, and ${formatBytes(freeBytes)} are free`;
-    const hint = "free space on the node; `templatecenter storage` names its largest users";
-    return new AppError("disk_space_low", message, { meta: { node_id: nodeId, hint } });
+  #keepFromReserve(followed: Followed, bytes: number, { freeBytes }: GuestFileSystem): void {
+    const { nodeId, disks } = this.#deps;
+    const { key, sandboxId, isBoot, isSuspended, isWaiting = false } = followed.guest;
+    const toError = (effect: string, remedy = "") => {
+      const message =
+        `${effect} because the disk of node ${nodeId} is nearly full: ` +
+        `it wrote ${formatBytes(bytes)} into the reserve, and ${formatBytes(freeBytes)} are free`;
+      const hint = `free space on the node; \`templatecenter storage\` names its largest users${remedy}`;
+      return new AppError("disk_space_low", message, { meta: { node_id: nodeId, hint } });
+    };
+    // A build or a boot can be repeated, and its failure frees what it has written.
+    if (isBoot || sandboxId === undefined || isBuildGuest(sandboxId))
+      return this.#stop(key, toError("the guest was stopped"));
+    if (isSuspended || isWaiting || followed.flush !== undefined) return;
+    const reason = toError(
+      "its guest waits for space",
+      ". To delete the sandbox's own files, stop it, and start it with --idle",
+    );
+    this.#change(followed, "a guest writes into the reserve, and waits for space", () =>
+      disks.suspend(key, reason),
+    );
+  }
+
+  /** The next check sees the result, and repeats a change that has failed. */
+  #change(followed: Followed, message: string, change: () => Promise<void>): void {
+    const { log } = this.#deps;
+    const fields = { sandbox_id: followed.guest.sandboxId };
+    if (followed.isChanging === true) return;
+    followed.isChanging = true;
+    void change()
+      .then(
+        () => log.warn(message, fields),
+        (err: unknown) => log.warn("a guest could not be suspended or resumed", { ...fields, err }),
+      )
+      .finally(() => {
+        followed.isChanging = false;
+        this.#last.at = -Infinity;
+      });
   }
 
   #stop(key: string, reason: AppError): void {

@@ -208,7 +208,8 @@ export class Sandboxes {
 
   isHostStopping = (): boolean => this.#context.isHostStopping === true;
 
-  pauseForShutdown = (onProgress: () => void) => pauseForShutdown(this.#context, onProgress);
+  pauseForShutdown = (onProgress: () => void, options?: { hostStays: boolean }) =>
+    pauseForShutdown(this.#context, onProgress, options);
 
   /**
    * Ends the work on sandboxes. A pause that is under way is aborted, and its sandbox keeps

@@ -53,6 +53,7 @@ export class NbdServer {
   #daemon: { socket: Socket; send: (message: FromServer) => void } | undefined;
   #usedAt = clock.monotonic();
   #reportedWaiting = "";
+  #isEnding = false;
   #onUnused: () => void = () => undefined;
 
   /** @param dir the chunk store's folder */
@@ -72,6 +73,11 @@ export class NbdServer {
     onListening();
     this.#tick();
     await unused;
+  }
+
+  endWhenUnused(): void {
+    this.#isEnding = true;
+    if (this.#guests.size === 0) this.#onUnused();
   }
 
   #report = (message: FromServer): void => this.#daemon?.send(message);
@@ -165,7 +171,7 @@ export class NbdServer {
     const now = clock.monotonic();
     if (this.#guests.size > 0) this.#usedAt = now;
     const idleMs = this.#daemon === undefined ? ALONE_MS : IDLE_MS;
-    if (now - this.#usedAt > idleMs) return this.#onUnused();
+    if (now - this.#usedAt > (this.#isEnding ? 0 : idleMs)) return this.#onUnused();
     const guests = this.#threads.poll();
     const pids = guests.map(({ pid }) => pid).join();
     if (pids !== this.#reportedWaiting) this.#report({ kind: "waiting", guests });

@@ -48,7 +48,14 @@ export const BACKING_FILES = {
 } as const;
 
 /** File descriptors that QEMU inherits, after the three standard ones. */
-export const VM_FDS = { state: 3, qmp: 4, console: 5, qmpListener: 7, agentListener: 8 } as const;
+export const VM_FDS = {
+  state: 3,
+  qmp: 4,
+  console: 5,
+  qmpListener: 7,
+  agentListener: 8,
+  ownMonitor: 9,
+} as const;
 
 export const toMachineConfig = (
   guest: GuestSpec,
@@ -196,6 +203,8 @@ export function vmArguments(vm: VmOptions): string[] {
     ...["-chardev", `socket,id=qmp,fd=${VM_FDS.qmp}`, "-qmp", "chardev:qmp"],
     ...["-chardev", `socket,id=next,fd=${VM_FDS.qmpListener},server=on,wait=off`],
     ...["-qmp", "chardev:next"],
+    // The third one lets the VM flush its guest without a daemon: see open-shim/shutdown.c.
+    ...["-chardev", `socket,id=own,fd=${VM_FDS.ownMonitor}`, "-qmp", "chardev:own"],
     ...["-device", `virtio-blk-device,drive=${disk["node-name"]}`],
     ...networkArguments(vm),
     ...["-device", "virtio-rng-device"],

@@ -169,12 +169,17 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       await vms.remove(id, options);
     },
 
-    guest: (id) => agents.guest(id),
+    async guest(id) {
+      const wait = running.health.findWait(id);
+      if (wait !== undefined) throw wait;
+      return agents.guest(id);
+    },
     commandLog: (id, options) => agents.commandLog(id, options),
     stoppedFiles: (id, options = {}) => readers.files(id, options),
     clockOffset: vms.clocks.offset,
     watchExits(listener) {
       exits.listener = (id, pid) => {
+        if (running.get(id)?.pid === pid) running.health.endWait(id);
         listener(id, pid);
         const dir = running.folder(id);
         void readVmRecord(dir).then(async (record) => {

@@ -15,6 +15,8 @@ export interface WritingGuest {
   readonly isBoot: boolean;
   /** A full disk has suspended the guest, which continues when there is space. */
   readonly isSuspended: boolean;
+  /** The guest is suspended by `suspend`. */
+  readonly isWaiting?: boolean;
   /** By how much its disk has grown since the driver has started or found the VM. */
   readonly diskBytes: number;
   /** Like `diskBytes`, for its volumes. Negative if it has freed space. */
@@ -37,6 +39,18 @@ export interface DriverDisks {
    * Covers all sandboxes, as `takeSizeChanges` does.
    */
   readonly takeGuestChanges: TakeChanges<WritingGuest>;
+  /**
+   * Keeps a sandbox's guest from running until `resume`, or until the next daemon starts. The reason
+   * is its `note`, and the error of new requests. Requests that are under way wait. `pause` and
+   * `remove` still work.
+   */
+  suspend(key: string, reason: AppError): Promise<void>;
+  /** Undoes `suspend`. Does nothing for another sandbox. */
+  resume(sandboxId: string): Promise<void>;
+  /** Has a running guest flush its file systems. A suspended or silent guest is no error. */
+  flush(sandboxId: string): Promise<void>;
+  /** Whether the saved memory of a paused sandbox may have writes that its volumes lack. */
+  hasUnflushedVolumes(sandboxId: string): Promise<boolean>;
   /**
    * Ends the guest's programs, and lets it flush its file systems and power off. The sandbox keeps
    * its disk. Commands and boots that are under way fail with the reason.

@@ -28,9 +28,11 @@ describe("signals", () => {
     expect(exits).toEqual([]);
   });
 
-  test("a second signal of either kind ends the process at once", () => {
+  test("a further SIGINT ends the process at once, but a relayed SIGTERM does not", () => {
     const { exits, emit } = watched();
     emit("SIGTERM");
+    emit("SIGTERM");
+    expect(exits).toEqual([]);
     emit("SIGINT");
     expect(exits).toEqual([1]);
   });

@@ -3,7 +3,13 @@
  * a full disk. From then on the sandbox is deleted, even if its row cannot be removed yet: a daemon
  * that finds a row without files removes the row.
  */
-import type { SandboxEnd, SandboxInfo } from "../../../../domain/index.ts";
+import {
+  errorText,
+  hasProcess,
+  type SandboxEnd,
+  type SandboxInfo,
+} from "../../../../domain/index.ts";
+import { toNodeGuest } from "../../deps/node-guest.ts";
 import type { SandboxContext } from "../context.ts";
 import type { Sandbox } from "../state/sandbox.ts";
 
@@ -15,6 +21,25 @@ function withOnlyCopies({ row: { info, spec } }: Sandbox): SandboxInfo {
   return { ...info, mounts, deferred_mounts: undefined };
 }
 
+/**
+ * A guest that was saved for lack of memory or space could not flush first, so its volumes may lack
+ * files that it had closed. The driver's removal flushes a guest that runs. That takes too little
+ * time and memory for an admission.
+ */
+async function resumeForVolumes(context: SandboxContext, sandbox: Sandbox): Promise<void> {
+  const { id: sandboxId, info } = sandbox;
+  const { driver, log } = context;
+  if (hasProcess(info) || (info.volumes ?? []).length === 0) return;
+  try {
+    if ((await driver.disks?.hasUnflushedVolumes(sandboxId)) !== true) return;
+    const guest = { ...toNodeGuest(context, sandbox.requireSpec(), info), exposedPorts: [] };
+    await driver.resume({ sandboxId, guest });
+  } catch (error) {
+    const fields = { sandbox_id: sandboxId, reason: errorText(error) };
+    log.warn("a sandbox's volumes may lack its last writes", fields);
+  }
+}
+
 /** Also removes the checkpoints of a durable sandbox. @throws AppError fenced, no_quorum */
 export async function deleteSandbox(
   context: SandboxContext,
@@ -24,7 +49,10 @@ export async function deleteSandbox(
 ): Promise<void> {
   const { info } = sandbox;
   if (info.status !== "STARTING") await context.durability.of(info)?.beforeDelete(info);
-  const remove = () => deleteLocally(context, sandbox, end);
+  const remove = async () => {
+    await resumeForVolumes(context, sandbox);
+    await deleteLocally(context, sandbox, end);
+  };
   if (withVolumes || info.delete_when !== undefined)
     await context.cleanupPlans.withAnonymousVolumes(info, remove);
   else await context.cleanupPlans.withAnonymousVolumes(withOnlyCopies(sandbox), remove);

@@ -9,6 +9,7 @@ import {
   withoutUndefined,
   isAppError,
   replaceStart,
+  withTimeLimit,
   type SandboxEvent,
   type SandboxInfo,
 } from "../../../../domain/index.ts";
@@ -19,6 +20,8 @@ import type { Sandbox } from "../state/sandbox.ts";
 
 /** Time for all copies of durable sandboxes. Their holders may be shutting down too. */
 const COPY_MS = 30_000;
+/** A pause waits no longer for the first flush, because it flushes the guest again. */
+const FLUSH_MS = 5_000;
 /** Time for the stops that are under way. A longer stop continues after the boot. */
 const STOP = { waitMs: 30_000, pollMs: 100 };
 
@@ -45,7 +48,12 @@ export function markForStop(
 const isMoving = ({ state }: Sandbox): boolean =>
   state.kind === "arriving" || state.kind === "leaving";
 
-async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal: AbortSignal) {
+async function pauseUntilBoot(
+  context: SandboxContext,
+  sandbox: Sandbox,
+  hostStays: boolean,
+  signal: AbortSignal,
+) {
   if (isMoving(sandbox)) {
     // The move's row says that the guest ran, so the end of the move resumes the guest.
     const sighting = (await surveyHost(context)).get(sandbox.id);
@@ -61,6 +69,10 @@ async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal:
     await pauseLocally(context, sandbox, "full", signal);
   } catch (error) {
     signal.throwIfAborted();
+    if (hostStays) {
+      await sandbox.record({ type: "update", fields: { shutdown_pause: undefined } });
+      throw error;
+    }
     const restart_error = `its memory was not saved when its host shut down: ${isAppError(error) ? error.message : "internal error"}`;
     context.log.warn("only the sandbox's disk is kept", {
       sandbox_id: sandbox.id,
@@ -69,6 +81,12 @@ async function pauseUntilBoot(context: SandboxContext, sandbox: Sandbox, signal:
     await pauseLocally(context, sandbox, "filesystem", signal);
     await sandbox.record({ type: "update", fields: { restart_error } });
   }
+}
+
+/** Init may kill the VMs before their turn to be paused, so all guests flush at once. */
+async function flushEarly({ driver, clock }: SandboxContext, { id, info }: Sandbox): Promise<void> {
+  if (driver.disks === undefined || !hasProcess(info)) return;
+  await withTimeLimit(driver.disks.flush(id), { clock, ms: FLUSH_MS }).catch(() => undefined);
 }
 
 /** Runs work under the sandbox's lock. A stop goes first, because a client waits for its end. */
@@ -90,10 +108,13 @@ export async function lockAfterStop(
 /**
  * From this call on, `assertHostStays` refuses new processes. A failure affects only its own sandbox.
  * @param onProgress called after each sandbox
+ * @param options.hostStays a guest whose memory cannot be saved keeps running. Otherwise it is about
+ *   to end anyway, and is paused without its memory
  */
 export async function pauseForShutdown(
   context: SandboxContext,
   onProgress: () => void,
+  { hostStays } = { hostStays: false },
 ): Promise<void> {
   const { registry, driver, durability, clock, log } = context;
   context.isHostStopping = true;
@@ -103,11 +124,15 @@ export async function pauseForShutdown(
     sandboxes: readonly Sandbox[],
     failure: string,
     work: (sandbox: Sandbox, signal: AbortSignal) => Promise<void>,
+    prepare?: (sandbox: Sandbox) => Promise<void>,
   ) => {
     const queue = new PQueue({ concurrency: findConcurrency(context.cpuCount).shutdownPauses });
     // The lock comes first, so that a sandbox with a long operation delays no other.
     const run = (sandbox: Sandbox) =>
-      lockAfterStop(context, sandbox, (signal) => queue.add(() => work(sandbox, signal)))
+      lockAfterStop(context, sandbox, async (signal) => {
+        await prepare?.(sandbox);
+        await queue.add(() => work(sandbox, signal));
+      })
         .catch((error: unknown) =>
           log.warn(failure, { sandbox_id: sandbox.id, reason: errorText(error) }),
         )
@@ -120,8 +145,11 @@ export async function pauseForShutdown(
     .filter(
       (sandbox) => hasProcess(sandbox.info) || sandbox.operation !== undefined || isMoving(sandbox),
     );
-  await forEach(active, "the sandbox was not paused", (sandbox, signal) =>
-    pauseUntilBoot(context, sandbox, signal),
+  await forEach(
+    active,
+    "the sandbox was not paused",
+    (sandbox, signal) => pauseUntilBoot(context, sandbox, hostStays, signal),
+    (sandbox) => flushEarly(context, sandbox),
   );
 
   const late = new AbortController();

@@ -66,7 +66,7 @@ export async function stopSandbox(
     return info;
   });
   try {
-    await endGuest(context, sandbox, order, openGuest);
+    await endGuest(context, sandbox, order, () => openToStop(context, sandbox, openGuest));
   } catch (error) {
     const fields = { stop_requested: undefined, wanted: before.wanted };
     const isLeftToNextDaemon = context.isHostStopping && before.status === "RUNNING";
@@ -89,6 +89,21 @@ async function flushIfKept({ driver }: SandboxContext, sandbox: Sandbox): Promis
   await sandbox.lock("update", async () => {
     if (sandbox.state.kind === "stopped") await driver.moves?.flush(sandbox.id);
   });
+}
+
+/** A guest that waits for disk space has to run, so that it can end its programs and flush. */
+async function openToStop(
+  { driver }: SandboxContext,
+  { id }: Sandbox,
+  openGuest: () => Promise<GuestAccess>,
+): Promise<GuestAccess> {
+  try {
+    return await openGuest();
+  } catch (error) {
+    if (!isAppError(error, "disk_space_low")) throw error;
+    await driver.disks?.resume(id);
+    return openGuest();
+  }
 }
 
 async function endGuest(
@@ -122,5 +137,7 @@ async function endGuest(
   // The main process may also be missing because it has just ended.
   const waitMs = (await guest.killMain()) ? POWER_OFF_MS : grace_s * 1_000;
   if (await awaitEnd(context, sandbox, waitMs)) return;
-  throw new AppError("sandbox_unavailable", `sandbox ${id} did not power off`, { meta: { hint } });
+  const { note } = sandbox.info;
+  const what = `sandbox ${id} did not power off${note === undefined ? "" : `: ${note}`}`;
+  throw new AppError("sandbox_unavailable", what, { meta: { hint } });
 }

@@ -6,7 +6,7 @@ import { DISK_SOCKET } from "../../nbd/messages.ts";
 import type { VmResources } from "../../vm/cgroups/cgroup-settings.ts";
 import type { MachineConfig } from "../../vm/hypervisor.ts";
 import { onlineSize } from "../../vm/guests/machine-size.ts";
-import { CODE_CACHE_MIB, VM_FILES, type VmOptions } from "../command.ts";
+import { CODE_CACHE_MIB, VM_FDS, VM_FILES, type VmOptions } from "../command.ts";
 import type { Access } from "./launcher.ts";
 import type { Accelerator } from "../machines/machine-type.ts";
 
@@ -40,6 +40,7 @@ export function toAccess(vm: VmOptions, statePath: string | undefined): Access {
     ...(packs.length === 0 ? {} : { layer: [VM_FILES.plan, ...packs] }),
     listen: [VM_FILES.qmp, VM_FILES.agent],
     ...(rootfs?.onDemand === undefined && vm.changesRootfs !== true ? {} : { disk: DISK_SOCKET }),
+    monitorFd: VM_FDS.ownMonitor,
     usesKvm: vm.accelerator === "kvm",
   };
 }

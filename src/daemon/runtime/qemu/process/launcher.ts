@@ -37,6 +37,8 @@ export interface Access {
   readonly listen?: readonly string[];
   /** A Unix socket at which it accepts the disk server's connection. */
   readonly disk?: string;
+  /** The descriptor of a monitor to which the shim is connected. */
+  readonly monitorFd?: number;
   readonly usesKvm?: boolean;
 }
 
@@ -95,6 +97,7 @@ export async function withConfinement(
     ...option("scratch", access.scratch),
     ...option("listen", ...listen),
     ...option("disk", access.disk),
+    ...option("monitor", access.monitorFd?.toString()),
     ...option("refusals", refusalsFd?.toString()),
   ];
   return [LAUNCHER, ["confine", ...options, "--", program, ...args]];

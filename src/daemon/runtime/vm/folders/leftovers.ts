@@ -10,8 +10,6 @@ import { endProcess } from "../../../host/process-id.ts";
 import { BASES_FOLDER, POOL_FOLDER, foldersIn, isLeftover } from "./sandbox-folders.ts";
 import { isWorkFolder } from "./snapshot-folders.ts";
 
-const TERMINATE_GRACE_MS = 1_000;
-
 export interface LeftoverDeps {
   readonly hypervisor: Pick<Hypervisor, "find" | "format">;
   readonly clock: Clock;
@@ -37,7 +35,7 @@ export async function endLeftovers(deps: LeftoverDeps): Promise<readonly number[
   for (const { id, dir } of await hypervisor.find([sandboxesDir, ...made, scratchDir])) {
     const [top = ""] = relative(sandboxesDir, dir).split(sep);
     if ((top !== ".." && isSandbox(top)) || (await isInUse(dir, id.pid))) continue;
-    await endProcess(id, clock, TERMINATE_GRACE_MS);
+    await endProcess(id, clock);
     reaped.push(id.pid);
   }
   for (const name of await foldersIn(sandboxesDir)) {

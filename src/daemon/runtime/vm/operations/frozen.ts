@@ -32,11 +32,11 @@ export function setFrozen(
   });
 }
 
-/** Returns what makes an operation accept a frozen guest, and leave it suspended. */
+/** Returns what makes an operation accept a frozen or waiting guest, and leave it suspended. */
 export const thawIfFrozen = ({ running }: Supervisor, sandboxId: string): Thaw | undefined =>
-  running.health.isFrozen(sandboxId) ? () => Promise.resolve() : undefined;
+  running.health.isKeptSuspended(sandboxId) ? () => Promise.resolve() : undefined;
 
-/** A failed pause resumes its guest, which must not end a freeze. */
+/** A failed pause resumes its guest, which must end neither a freeze nor a wait for space. */
 export async function keepFrozen(
   vms: Supervisor,
   sandboxId: string,
@@ -47,6 +47,8 @@ export async function keepFrozen(
   } catch (error) {
     if (vms.running.health.isFrozen(sandboxId))
       await setFrozen(vms, sandboxId, true).catch(() => undefined);
+    else if (vms.running.health.findWait(sandboxId) !== undefined)
+      await vms.disks.applyWait(sandboxId).catch(() => undefined);
     throw error;
   }
 }

@@ -11,6 +11,7 @@ import { checkSandboxDisk } from "../folders/stopped-disk.ts";
 import {
   PAUSED,
   PAUSED_DISK,
+  UNFLUSHED_VOLUMES,
   findSandboxDisk,
   flushVmRecord,
   tidyPaused,
@@ -80,6 +81,11 @@ const holdSuspended = (
   end: () => programs.end(),
 });
 
+async function markUnflushed({ vm, record }: LiveSandbox): Promise<void> {
+  if (listWrittenVolumes(vm.dir, record.sandbox).length > 0)
+    await writeFile(join(vm.dir, UNFLUSHED_VOLUMES), "", { mode: 0o600 });
+}
+
 /**
  * When this resolves, the state is complete and the guest is suspended. After a failure it runs on.
  * @param hold called just before the guest is suspended; its result is called after a failure
@@ -119,7 +125,7 @@ export async function pauseGuest(
     volumes = listWrittenVolumes(vm.dir, record.sandbox).filter((one) =>
       readDisk(one).files.some(isOverlay),
     );
-    await saveVm(live, backing, {
+    const { unsynced } = await saveVm(live, backing, {
       to: work,
       volumes,
       staySuspended: true,
@@ -129,6 +135,7 @@ export async function pauseGuest(
         ? { sync: false, hold: programs, saveHold: holdSuspended(live, programs, beforeSuspend) }
         : { sync, hold: programs, beforeSuspend }),
     });
+    if (isSuspended || unsynced !== "") await markUnflushed(live);
     await completeSnapshot(live.hypervisor, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
     await beforeCommit?.();

@@ -124,7 +124,8 @@ export class CacheWatch implements DriverCaches {
   #find(id: string): Watched | undefined {
     const { running, clock } = this.#deps;
     const [vm, pid] = [running.connectedVm(id), running.get(id)?.pid];
-    if (vm === undefined || pid === undefined || running.health.isFrozen(id)) return undefined;
+    if (vm === undefined || pid === undefined || running.health.isKeptSuspended(id))
+      return undefined;
     const at = clock.monotonic();
     const guest = this.#watched.get(vm) ?? {
       id,

@@ -1,5 +1,6 @@
-/** Follows what running and booting guests write to the host's disk, and stops them on request. */
+/** Follows what running and booting guests write to the host's disk, and suspends or stops them on request. */
 import { realpath } from "node:fs/promises";
+import { join } from "node:path";
 import {
   ChangeSource,
   untilAborted,
@@ -18,12 +19,21 @@ import {
   measureFolder,
   type DiskSize,
 } from "../folders/disk-size.ts";
-import { readVmRecord, requireVmRecord, vmDisk } from "../folders/vm-folder.ts";
+import { exists } from "../folders/sandbox-folders.ts";
+import {
+  UNFLUSHED_VOLUMES,
+  hasSavedMemory,
+  readVmRecord,
+  requireVmRecord,
+  vmDisk,
+} from "../folders/vm-folder.ts";
 import type { AgentConnections } from "../guests/agent-connections.ts";
-import type { VmDeps, WatchBoot } from "../hypervisor.ts";
+import type { GuestClocks } from "../guests/guest-clocks.ts";
+import { syncGuest } from "../guests/guest-sync.ts";
+import type { Vm, VmDeps, WatchBoot } from "../hypervisor.ts";
 import { endProcess, isAlive, type ProcessId } from "../../../host/process-id.ts";
 import type { SandboxExits } from "./exits.ts";
-import { RESPONSE_MS } from "./health.ts";
+import { OPERATION_RESPONSE_MS, RESPONSE_MS } from "./health.ts";
 import type { RunningSandboxes } from "./running.ts";
 import type { WorkQueue } from "../../../work/work-queue.ts";
 import type { WorkQueues } from "../../../work/work-queues.ts";
@@ -41,6 +51,9 @@ export interface GuestDiskDeps extends VmDeps {
   readonly running: RunningSandboxes;
   readonly agents: AgentConnections;
   readonly exits: SandboxExits;
+  readonly clocks: GuestClocks;
+  readonly closing: AbortSignal;
+  readonly isRemoving: (sandboxId: string) => boolean;
 }
 
 /** What is known about the present VM of a sandbox. */
@@ -156,6 +169,7 @@ export class GuestDisks implements DriverDisks {
         sandboxId,
         isBoot: false,
         isSuspended: this.#deps.running.connectedVm(sandboxId)?.isDiskFull === true,
+        isWaiting: this.#deps.running.health.findWait(sandboxId) !== undefined,
         diskBytes: measureGrowth(),
         volumeBytes: volumes?.reduce((sum, one) => sum + one.measureGrowth(), 0) ?? 0,
       });
@@ -165,6 +179,54 @@ export class GuestDisks implements DriverDisks {
       guests.push({ key, ...owner, isBoot: true, isSuspended: false, ...sizes });
     }
     return guests;
+  }
+
+  async suspend(key: string, reason: AppError): Promise<void> {
+    const { running, isRemoving } = this.#deps;
+    const [sandboxId, disk] = [...this.#running].find(([, other]) => other.key === key) ?? [];
+    if (sandboxId === undefined || disk === undefined) return;
+    await this.applyWait(sandboxId, async () => {
+      // A guest that is being removed flushes its volumes, and would never be resumed.
+      if (!isRemoving(sandboxId)) running.health.beginWait(sandboxId, disk.pid, reason);
+    });
+  }
+
+  async resume(sandboxId: string): Promise<void> {
+    const { running, clocks } = this.#deps;
+    if (running.health.findWait(sandboxId) === undefined) return;
+    await this.applyWait(sandboxId, async (vm) => {
+      if (!running.health.isFrozen(sandboxId)) await vm.resume(OPERATION_RESPONSE_MS);
+      running.health.endWait(sandboxId);
+      clocks.soon(sandboxId);
+    });
+  }
+
+  /** Suspends the guest if it has to wait after `change`, and updates its note. */
+  applyWait(sandboxId: string, change?: (vm: Vm) => Promise<void>): Promise<void> {
+    const { running, closing } = this.#deps;
+    const { health } = running;
+    return running.withFolderLock(sandboxId, closing, async () => {
+      await health.pending(sandboxId);
+      // An operation that had the lock may have paused the sandbox.
+      if (running.get(sandboxId) === undefined) return;
+      const record = await requireVmRecord(sandboxId, running.folder(sandboxId));
+      await running.withVm(sandboxId, async (vm) => {
+        await change?.(vm);
+        health.record(sandboxId, await health.examine(record, vm, OPERATION_RESPONSE_MS));
+      });
+    });
+  }
+
+  async flush(sandboxId: string): Promise<void> {
+    const { running, agents, clock, closing } = this.#deps;
+    if (running.health.isKeptSuspended(sandboxId)) return;
+    const connect = async () => (await agents.getResponsive(sandboxId)).connection;
+    await syncGuest({ connect, clock, signal: closing });
+  }
+
+  async hasUnflushedVolumes(sandboxId: string): Promise<boolean> {
+    const dir = this.#deps.running.folder(sandboxId);
+    return (await exists(join(dir, UNFLUSHED_VOLUMES))) && hasSavedMemory(dir);
   }
 
   async stop(key: string, reason: AppError, { signal }: { signal: AbortSignal }): Promise<void> {
@@ -193,6 +255,7 @@ export class GuestDisks implements DriverDisks {
     const until = clock.monotonic() + POWER_OFF_MS;
     const allow = agents.refuse(sandboxId, reason);
     try {
+      await untilAborted(this.resume(sandboxId), signal).catch(ignore);
       const mayPowerOff = await untilAborted(agents.killMain(sandboxId), signal).catch(() => false);
       while (mayPowerOff && !signal.aborted && clock.monotonic() < until && (await isAlive(id))) {
         await clock.sleep(POLL_MS);

@@ -8,10 +8,12 @@ import {
   findFileProblem,
   withTimeLimit,
   FROZEN_NOTE,
+  type AppError,
 } from "../../../../domain/index.ts";
 import type { Living } from "../folders/sandbox-index.ts";
 import type { VmRecord } from "../folders/vm-folder.ts";
 import { DISK_FULL_NOTE, type PortMap, type Vm, type VmDeps } from "../hypervisor.ts";
+import { hasEndSignal } from "../../../host/end-signals.ts";
 import { isAlive } from "../../../host/process-id.ts";
 import { FrozenMarks } from "../folders/frozen-mark.ts";
 
@@ -77,6 +79,7 @@ interface Check extends Health {
 
 interface Checked {
   folder(sandboxId: string): string;
+  get(sandboxId: string): { readonly pid: number } | undefined;
   isBusy(sandboxId: string): boolean;
   withVm<T>(sandboxId: string, use: (vm: Vm) => Promise<T>): Promise<T>;
 }
@@ -85,6 +88,8 @@ interface Checked {
 export class HealthChecks {
   readonly frozenMarks = new FrozenMarks();
   readonly #frozenIds = new Set<string>();
+  /** The guests that wait for disk space. */
+  readonly #waits = new Map<string, { readonly pid: number; readonly reason: AppError }>();
   readonly #deps: VmDeps;
   readonly #sandboxes: Checked;
   /** Result of the latest check of each sandbox. */
@@ -115,6 +120,23 @@ export class HealthChecks {
   /** As of the last check. */
   isFrozen = (sandboxId: string): boolean => this.#frozenIds.has(sandboxId);
 
+  /** Why the guest waits for disk space, if it does. */
+  findWait(sandboxId: string): AppError | undefined {
+    const wait = this.#waits.get(sandboxId);
+    return wait?.pid === this.#sandboxes.get(sandboxId)?.pid ? wait?.reason : undefined;
+  }
+
+  /** The checks keep the guest suspended until `endWait`. */
+  beginWait(sandboxId: string, pid: number, reason: AppError): void {
+    this.#waits.set(sandboxId, { pid, reason });
+  }
+
+  endWait = (sandboxId: string): void => void this.#waits.delete(sandboxId);
+
+  /** Whether the guest is frozen, or waits for disk space. */
+  isKeptSuspended = (sandboxId: string): boolean =>
+    this.isFrozen(sandboxId) || this.findWait(sandboxId) !== undefined;
+
   /** Forces a new check at the next list. */
   expire = (sandboxId: string): void => void this.#checks.delete(sandboxId);
 
@@ -122,6 +144,7 @@ export class HealthChecks {
   beginOperation = (sandboxId: string): void => void this.#settledIds.delete(sandboxId);
 
   forget(sandboxId: string): void {
+    this.#waits.delete(sandboxId);
     this.#frozenIds.delete(sandboxId);
     this.#checks.delete(sandboxId);
     this.#settledIds.delete(sandboxId);
@@ -190,15 +213,22 @@ export class HealthChecks {
 
   async examine({ sandbox, process }: VmRecord, vm: Vm, responseMs = RESPONSE_MS): Promise<Health> {
     const { sandboxId, ports } = sandbox;
-    if (await this.frozenMarks.has(this.#sandboxes.folder(sandboxId), process)) {
-      if ((await vm.status(responseMs)).state === "running" || !this.isFrozen(sandboxId)) {
+    const isFrozen = await this.frozenMarks.has(this.#sandboxes.folder(sandboxId), process);
+    const note = isFrozen ? FROZEN_NOTE : this.findWait(sandboxId)?.message;
+    if (!isFrozen) this.#frozenIds.delete(sandboxId);
+    if (note !== undefined) {
+      // The VM is about to end, and only a running guest can flush.
+      if (await hasEndSignal(process)) await vm.resume(responseMs);
+      else if (
+        (await vm.status(responseMs)).state === "running" ||
+        (isFrozen && !this.isFrozen(sandboxId))
+      ) {
         await vm.suspend();
-        await vm.removePorts(ports);
+        if (isFrozen) await vm.removePorts(ports);
       }
-      this.#frozenIds.add(sandboxId);
-      return { note: FROZEN_NOTE };
+      if (isFrozen) this.#frozenIds.add(sandboxId);
+      return { note };
     }
-    this.#frozenIds.delete(sandboxId);
     const mayBeInterrupted = !this.#settledIds.has(sandboxId);
     const health = await checkHealth(
       vm,

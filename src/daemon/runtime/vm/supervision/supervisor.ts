@@ -136,7 +136,7 @@ export class Supervisor {
       random,
       log,
       queues,
-      isBusy: (id) => this.running.isBusy(id) || this.running.health.isFrozen(id),
+      isBusy: (id) => this.running.isBusy(id) || this.running.health.isKeptSuspended(id),
       isDiskFull: (id) => this.running.connectedVm(id)?.isDiskFull === true,
       diskNote: this.running.diskNote,
       openChannel: (id) => this.running.withVm(id, (vm) => vm.connectAgent()),
@@ -146,12 +146,21 @@ export class Supervisor {
       queues,
       log,
       ids: () => this.running.known(),
-      isRunning: (id) => this.running.get(id) !== undefined && !this.running.health.isFrozen(id),
+      isRunning: (id) =>
+        this.running.get(id) !== undefined && !this.running.health.isKeptSuspended(id),
       connect: (id) => this.connect(id),
       onResponse: (id) => this.running.health.confirmRunning(id),
     });
     const { running, agents, exits } = this;
-    this.disks = new GuestDisks({ ...deps, running, agents, exits });
+    this.disks = new GuestDisks({
+      ...deps,
+      running,
+      agents,
+      exits,
+      clocks: this.clocks,
+      closing: this.closing.signal,
+      isRemoving: (id) => [...this.removing].some(({ sandboxId }) => sandboxId === id),
+    });
     this.caches = new CacheWatch({ ...deps, running, agents });
     this.memory = new MemoryWatch({
       ...deps,
@@ -267,6 +276,8 @@ export class Supervisor {
     // The recovery may bring the folder back. Its failure must not prevent a deletion.
     await this.running.folders.recover().catch(ignore);
     await this.readers.close(sandboxId);
+    // Only a running guest can flush its volumes.
+    await this.disks.resume(sandboxId).catch(ignore);
     const running = this.running.get(sandboxId);
     const guest = {
       connect: () => this.connect(sandboxId),

@@ -156,6 +156,13 @@ const routeDisks = (pool: WorkerPool): DriverDisks => ({
     pool.useAll(({ driver }) => driver.disks.takeSizeChanges(options)).then(joinChanges),
   takeGuestChanges: (options) =>
     pool.useAll(({ driver }) => driver.disks.takeGuestChanges(options)).then(joinChanges),
+  async suspend(...args) {
+    await pool.useAll(({ driver }) => driver.disks.suspend(...args));
+  },
+  resume: (id) => pool.assignments.use(id, ({ driver }) => driver.disks.resume(id)),
+  flush: (id) => pool.assignments.use(id, ({ driver }) => driver.disks.flush(id)),
+  hasUnflushedVolumes: (id) =>
+    pool.assignments.use(id, ({ driver }) => driver.disks.hasUnflushedVolumes(id)),
   async stop(...args) {
     await pool.useAll(({ driver }) => driver.disks.stop(...args));
   },

@@ -1,4 +1,4 @@
-/** Tests which guests the node stops, with a disk and a clock that the test moves. */
+/** Tests which guests the node suspends or stops, with a disk and a clock that the test moves. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, test } from "vitest";
 import { DiskGuard } from "../../../../../src/daemon/control/disk/guard.ts";
@@ -16,6 +16,11 @@ function startNode(freeMib: number, limitMib?: number) {
   const guests = new Map<string, WritingGuest>();
   const source = new ChangeSource<WritingGuest>();
   const stopped = new Map<string, { reason: AppError; signal: AbortSignal }>();
+  const waiting = new Map<string, AppError>();
+  const resume = async (key: string) => {
+    waiting.delete(key);
+    guests.set(key, { ...guests.get(key)!, isWaiting: false });
+  };
   const projectOf = ({ key }: WritingGuest) => (key.includes("/") ? key.split("/")[0] : undefined);
   const { queue } = new DiskGuard({
     nodeId: "a",
@@ -24,6 +29,11 @@ function startNode(freeMib: number, limitMib?: number) {
     queues: new WorkQueues({ clock, log }),
     disks: {
       takeGuestChanges: async ({ isFull }) => (world.scans++, source.take(guests, isFull)),
+      async suspend(key, reason) {
+        waiting.set(key, reason);
+        guests.set(key, { ...guests.get(key)!, isWaiting: true });
+      },
+      resume,
       stop: async (key, reason, { signal }) => void stopped.set(key, { reason, signal }),
     },
     readFileSystems: async () => [
@@ -52,11 +62,11 @@ function startNode(freeMib: number, limitMib?: number) {
   const write = async (key: string, mib: number, more: Partial<WritingGuest> = {}) => {
     const known = guests.get(key);
     const sizes = { diskBytes: (known?.diskBytes ?? 0) + mib * MIB, volumeBytes: 0 };
-    guests.set(key, { key, isBoot: false, isSuspended: false, ...sizes, ...more });
+    guests.set(key, { key, sandboxId: key, isBoot: false, isSuspended: false, ...sizes, ...more });
     world.freeMib -= mib + (more.volumeBytes ?? 0) / MIB;
     await pass(2);
   };
-  return { world, write, pass, stopped, stoppedKeys: () => [...stopped.keys()] };
+  return { world, write, pass, waiting, resume, stopped, stoppedKeys: () => [...stopped.keys()] };
 }
 
 test("only the guest that writes on beyond the quota is stopped", async () => {
@@ -101,31 +111,48 @@ test("the boot of a template counts for its project", async () => {
   expect(stoppedKeys()).toEqual(["acme/boot"]);
 });
 
-test("only the guest that writes into the reserve is stopped, also through a volume", async () => {
-  const { write, stopped, stoppedKeys } = startNode(900);
+test("only the guest that writes into the reserve waits, also through a volume", async () => {
+  const { world, write, pass, waiting, stoppedKeys } = startNode(900);
   await write("early", 790);
   await write("late", 0, { volumeBytes: 40 * MIB });
   await write("early", 3);
-  expect(stoppedKeys()).toEqual(["late"]);
-  expect(stopped.get("late")?.reason).toMatchObject({
+  expect([...waiting.keys()]).toEqual(["late"]);
+  expect(waiting.get("late")).toMatchObject({
     code: "disk_space_low",
     message: expect.stringContaining("it wrote 30.0 MiB into the reserve, and 70.0 MiB are free"),
   });
+  world.freeMib = 99;
+  await pass(20);
+  expect([...waiting.keys()]).toEqual(["late"]);
+  world.freeMib = 101;
+  await pass(2);
+  expect([waiting.size, stoppedKeys()]).toEqual([0, []]);
 });
 
-test("a guest that writes on while it is being stopped is ended at once", async () => {
-  const { write, stopped } = startNode(100);
+test("a waiting guest that its user stops may flush, and waits again before the disk is full", async () => {
+  const { write, pass, waiting, resume, stoppedKeys } = startNode(100);
   await write("deaf", 20);
-  await write("deaf", 30);
+  await resume("deaf");
+  await pass(2);
+  await write("deaf", 35);
+  expect(waiting.size).toBe(0);
+  await write("deaf", 10);
+  expect([[...waiting.keys()], stoppedKeys()]).toEqual([["deaf"], []]);
+});
+
+test("a boot in the reserve is stopped, and ended at once if it writes on", async () => {
+  const { write, stopped } = startNode(100);
+  await write("deaf", 20, { isBoot: true });
+  await write("deaf", 30, { isBoot: true });
   expect(stopped.get("deaf")?.signal.aborted).toBe(false);
-  await write("deaf", 15);
+  await write("deaf", 15, { isBoot: true });
   expect(stopped.get("deaf")?.signal.aborted).toBe(true);
 });
 
-test("a guest that a full disk has suspended is not stopped", async () => {
-  const { write, stoppedKeys } = startNode(50);
+test("a guest that a full disk has suspended is left alone", async () => {
+  const { write, waiting, stoppedKeys } = startNode(50);
   await write("held", 50, { isSuspended: true });
-  expect(stoppedKeys()).toEqual([]);
+  expect([waiting.size, stoppedKeys()]).toEqual([0, []]);
 });
 
 test("an idle node measures its guests rarely, and asks no other node", async () => {

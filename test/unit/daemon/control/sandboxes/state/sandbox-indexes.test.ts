@@ -26,6 +26,10 @@ class MeasuringDriver extends FakeDriver {
       measure: async () => diskBytes,
       takeSizeChanges: unchanged,
       takeGuestChanges: unchanged,
+      suspend: async () => undefined,
+      resume: async () => undefined,
+      flush: async () => undefined,
+      hasUnflushedVolumes: async () => false,
       stop: async () => undefined,
       stopProcess: async () => undefined,
     };
