@@ -130,7 +130,10 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
       return keepFrozen(vms, sandboxId, pausing);
     },
     setFrozen: (id, isFrozen) => setFrozen(vms, id, isFrozen),
-    resume: ({ sandboxId, guest, boots = false }, { signal: until, beforeRun, withSpace } = {}) =>
+    resume: (
+      { sandboxId, guest, boots = false, servedPaths = [] },
+      { signal: until, beforeRun, withSpace } = {},
+    ) =>
       withStartLock(sandboxId, until, async (signal) => {
         const dir = running.folder(sandboxId);
         if (!(await isPaused(dir))) {
@@ -139,7 +142,7 @@ export function createVmDriver(deps: VmDriverDeps, hypervisor: Hypervisor): VmDr
         const record = await requireVmRecord(sandboxId, dir);
         if (boots || !(await hasSavedMemory(dir))) {
           const volumes = volumesFrom(dir, record.sandbox.volumes);
-          const input = { sandboxId, guest, volumes };
+          const input = { sandboxId, guest, volumes, servedPaths };
           return restartSandbox(vms, starts.bases, input, signal, { withSpace });
         }
         return sleep.resume(sandboxId, (wake) =>
