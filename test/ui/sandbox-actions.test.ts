@@ -206,6 +206,40 @@ test("a shell whose connection was cut is found again, and a closed page ends it
   cable.close();
 });
 
+test("a terminal's loop outlasts a visit to the files, and its shell a pause", async () => {
+  const page = await site.browser.newPage();
+  await page.goto(`${a.url}/ui/sandboxes/one`);
+  await openTerminal(page);
+  await page.keyboard.type("own=kept; while sleep 0.2; do echo tick; done\n");
+  const tick = () =>
+    screen(page)
+      .getByText(/^tick$/)
+      .first()
+      .waitFor();
+  await tick();
+  await followLink(page, "Files");
+  await followLink(page, "Terminal");
+  await tick();
+  // The page's own buttons for the pause and the resume load the page again, too.
+  await followLink(page, "Files");
+  await a.request("POST", "/v1/sandboxes/one/pause", {});
+  await page.goto(`${a.url}/ui/sandboxes/one`);
+  await page.getByText("Connect again").waitFor({ state: "attached" });
+  await a.request("POST", "/v1/sandboxes/one/resume", {});
+  await page.reload();
+  await followLink(page, "Terminal");
+  await page.getByText("Connected again.").waitFor();
+  await screen(page).click();
+  await page.keyboard.press("Control+c");
+  await screen(page).getByText("#").last().waitFor();
+  await page.keyboard.type("echo $own\n");
+  await screen(page)
+    .getByText(/^kept$/)
+    .waitFor();
+  await page.close();
+  await expect.poll(() => a.items("/v1/sandboxes/one/processes")).toEqual([]);
+});
+
 test("the list has the sandboxes of all nodes, with addresses that work, and filters them", async () => {
   const page = await site.browser.newPage({ viewport: WIDE });
   await page.goto(`${b.url}/ui/sandboxes`);

@@ -8,6 +8,15 @@
   const wait = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
   const MAX_RETRY_DELAY_MS = 15_000;
 
+  /** The daemon ends the shell of a closed page, and keeps that of a visitor who may return. */
+  const CLOSE_CODE = { gone: 1000, mayReturn: 4000 };
+  let staysOnSite = false;
+  document.addEventListener("submit", () => (staysOnSite = true));
+  document.addEventListener("click", ({ target }) => {
+    const link = target.closest("a[href]");
+    staysOnSite = link?.origin === location.origin && link.pathname !== location.pathname;
+  });
+
   /** Reads the reason from an error response. */
   const readReason = (text, status) => {
     try {
@@ -35,7 +44,9 @@
       socket.onerror = () =>
         reject(new Error("The connection to this node does not support WebSockets."));
     });
-    window.addEventListener("pagehide", () => socket.close(1000));
+    window.addEventListener("pagehide", () =>
+      socket.close(staysOnSite ? CLOSE_CODE.mayReturn : CLOSE_CODE.gone),
+    );
     return socket;
   };
 
@@ -184,7 +195,13 @@
     const encoder = new TextEncoder();
     let terminal;
     let socket;
-    let pid;
+    const { connect: path, status } = $("#terminal").dataset;
+    // The entry exists only between pages, so that a copy of this tab does not take its shell.
+    let pid = Number(sessionStorage.getItem(path)) || undefined;
+    sessionStorage.removeItem(path);
+    window.addEventListener("pagehide", () => {
+      if (pid !== undefined) sessionStorage.setItem(path, pid);
+    });
     let isControl = false;
 
     const isOpen = () => socket?.readyState === WebSocket.OPEN;
@@ -225,12 +242,12 @@
       terminal.attachCustomKeyEventHandler(copyOrPaste);
       keys.hidden = false;
     };
-    const end = (text) => {
-      pid = undefined;
+    const end = (text, keptPid) => {
+      pid = keptPid;
       socket = undefined;
       terminal.options.disableStdin = true;
       put(statusLine, text);
-      put(button, "Open another terminal");
+      put(button, pid === undefined ? "Open another terminal" : "Connect again");
       button.hidden = false;
     };
     const endText = ({ code, signal }) =>
@@ -242,9 +259,9 @@
       button.hidden = true;
       put(statusLine, "Connecting.");
       if (terminal === undefined) create();
-      else terminal.reset();
+      else if (pid === undefined) terminal.reset();
       void keepOpen({
-        path: button.closest("section").querySelector("[data-connect]").dataset.connect,
+        path,
         plan: () => ({ terminal: { columns: terminal.cols, rows: terminal.rows }, pid }),
         opened(next) {
           socket = next;
@@ -268,6 +285,8 @@
           }
           if (exited) end(endText(exited));
           else if (error?.code === "sandbox_unavailable") return false;
+          // The shell of a paused sandbox continues with the resume.
+          else if (error?.code === "wrong_status") end(error.detail, pid);
           else if (error) end(pid === undefined ? error.detail : "The shell has ended.");
           return true;
         },
@@ -280,6 +299,9 @@
 
     button.hidden = false;
     button.addEventListener("click", start);
+    // A connection could resume a paused sandbox.
+    if (pid !== undefined && status === "RUNNING") start();
+    else if (pid !== undefined) put(button, "Connect again");
     // The text field keeps the focus, so that the on-screen keyboard stays open.
     keys.addEventListener("pointerdown", (event) => event.preventDefault());
     keys.addEventListener("click", async ({ target }) => {

@@ -97,7 +97,12 @@ const terminal = ({ box, denial }: SandboxModel): Html => {
           <span id="terminal-said" class="dim" role="status"></span>
           <noscript>A terminal on the page needs JavaScript.</noscript>
         </div>
-        <div id="terminal" data-connect="${sandboxPath(box.sandbox_id, "/connect")}" hidden></div>
+        <div
+          id="terminal"
+          data-connect="${sandboxPath(box.sandbox_id, "/connect")}"
+          data-status="${box.status}"
+          hidden
+        ></div>
         ${keyBar}`
     }
     ${commandBox(commandLines.shell(box.sandbox_id), "Same as")}

@@ -28,8 +28,8 @@ interface TerminalDeps {
   readonly readers: Map<string, TerminalSocket>;
 }
 
-/** A shell whose connection was lost waits this long for its reader. */
-const LEFT_MS = 10 * 60_000;
+/** A shell waits this long for a reader who has lost the connection, or looks at other pages. */
+const LEFT_MS = 60 * 60_000;
 /** Codes of connections that the page has closed itself. */
 const CLOSED = new Set([1_000, 1_001, 1_005]);
 const SIGHUP = 1;
@@ -113,6 +113,9 @@ export class TerminalSocket {
         const { started, stdout, stderr, exited, error } = event;
         if (started !== undefined) {
           this.#pid = started.pid;
+          // After a restart of the sandbox, a shell may get the id of a shell that still waits here.
+          const earlier = readers.get(this.#key());
+          if (earlier !== undefined) earlier.#forget();
           readers.set(this.#key(), this);
         }
         const text = stdout ?? stderr;
