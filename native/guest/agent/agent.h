@@ -10,6 +10,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* How long a client tries to replace a lost connection (`reconnectMs` in attachment-limits.ts). */
+enum { RECONNECT_MS = 120000 };
+
 /* The first bytes of a new host, before its first frame. They never occur within a frame, so that
  * they end one that its predecessor has left unfinished. */
 #define MARK "\x9c\x1b\xe4""agent\x8f\x02\xd7""link\xf3"

@@ -12,9 +12,9 @@
 /* Unconfirmed output. The first attachments get more, for clients that are far away. */
 enum { RING_BYTES = 262144, WIDE_RING_BYTES = 1048576, MAX_WIDE_RINGS = 16 };
 enum { MAX_CHANGES = 1024, MAX_ATTACHMENTS = 2000, MAX_USED_KEYS = 1024 };
-/* A process waits for an absent client only so long, and the attachment is kept a while longer.
+/* A process waits for an absent client for RECONNECT_MS, and the attachment is kept a while longer.
  * A client that was sent the exit has less time, because the end of the sandbox may wait. */
-enum { WAIT_MS = 120000, KEEP_MS = 900000, CONFIRM_EXIT_MS = 10000 };
+enum { KEEP_MS = 900000, CONFIRM_EXIT_MS = 10000 };
 enum { HAS_STARTED_MAIN = 1, TAKES_INPUT = 2 };
 
 struct attachment {
@@ -187,7 +187,7 @@ void count_input(const struct stream *stream, size_t bytes) {
 
 /* How much longer the process waits for a client without a connection. */
 static long wait_left_ms(const struct attachment *one) {
-  return one->left_at + (one->is_exit_sent ? CONFIRM_EXIT_MS : WAIT_MS) - now_ms();
+  return one->left_at + (one->is_exit_sent ? CONFIRM_EXIT_MS : RECONNECT_MS) - now_ms();
 }
 
 static int is_awaited(const struct attachment *one) { return one->stream || wait_left_ms(one) > 0; }

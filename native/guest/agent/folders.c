@@ -13,8 +13,9 @@
 #include <unistd.h>
 
 enum { MAX_REQUESTS = 64, NOTICES_BYTES = 1048576, HOLD_MS = 10 };
-/* Requests fail after this silence. The first time lets a daemon restart. */
-enum { DETACHED_MS = 30000, ATTACHED_MS = 60000 };
+/* Requests fail after a silence of RECONNECT_MS. In a sandbox that ends they fail after this time,
+ * because a process that waits for a response cannot be killed. */
+enum { ENDING_MS = 30000 };
 /* ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, DO_READDIRPLUS and PARALLEL_DIROPS. */
 enum { FEATURES = 1 << 0 | 1 << 5 | 1 << 12 | 1 << 13 | 1 << 18 };
 /* The client clears set-ID bits itself, so the kernel need not read the mode before each chown. */
@@ -242,7 +243,7 @@ void serve_folders(const struct pollfd *polled) {
       add_request(folder, due);
     }
     if (!folder->count) continue;
-    long limit = is_attached(folder) ? ATTACHED_MS : DETACHED_MS;
+    long limit = main_process && main_process->sent_signal == SIGKILL ? ENDING_MS : RECONNECT_MS;
     if ((folder->is_lost |= now_ms() - folder->silent_since > limit)) fail_requests(folder);
     while (can_send(folder)) {
       struct fuse_request *request = folder->requests[folder->sent++];

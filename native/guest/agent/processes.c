@@ -333,7 +333,7 @@ static void keep_command_status(const struct stream *one) {
 }
 
 static void end_with_command(void) {
-  if (main_process && !main_process->exited) kill(main_process->pid, SIGKILL);
+  if (main_process && !main_process->exited) kill(main_process->pid, main_process->sent_signal = SIGKILL);
 }
 
 /* A process is over when it has exited and its output is on its way to the host. Programs that it

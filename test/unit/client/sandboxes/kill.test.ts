@@ -1,7 +1,8 @@
+import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import type { Client } from "../../../../src/client/api/client.ts";
 import { killProcess } from "../../../../src/client/sandboxes/processes/kill.ts";
-import { AppError, type ErrorCode } from "../../../../src/domain/index.ts";
+import { ATTACHMENT, AppError, type ErrorCode } from "../../../../src/domain/index.ts";
 import { realClock } from "../../../support/real-clock.ts";
 
 /** Returns the methods of the requests, which get these responses or errors. */
@@ -30,4 +31,9 @@ test("a daemon of 0.4.0 gets a signal, whose refusal in a paused sandbox is repo
   await expect(killWith(...refusals, { status: "PAUSED" })).rejects.toMatchObject({
     code: "wrong_status",
   });
+});
+
+test("the agent waits as long as a client reconnects", () => {
+  const header = readFileSync(new URL("../../../../native/guest/agent/agent.h", import.meta.url));
+  expect(String(header)).toContain(`RECONNECT_MS = ${ATTACHMENT.reconnectMs} `);
 });
