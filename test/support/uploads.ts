@@ -1,6 +1,8 @@
 /** Uploads that stop halfway, and what every guest must make of them. */
 import { once } from "node:events";
-import { type ClientRequest, request } from "node:http";
+import { type ClientRequest, type IncomingMessage, type RequestOptions, request } from "node:http";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import { expect } from "vitest";
 import { ARCHIVE_END, paddingFor, tarHeaders } from "../../src/formats/tar/tar-writer.ts";
 import { type TestDaemon, waitFor } from "./daemon.ts";
@@ -30,8 +32,8 @@ export async function runScript(daemon: TestDaemon, id: string, script: string):
 }
 
 /** Sends the first half of a body, whose length it does not announce. */
-export function sendHalf(url: string, body: Buffer, method = "PUT", headers = {}): ClientRequest {
-  const upload = request(url, { method, headers }).on("error", () => undefined);
+export function sendHalf(options: RequestOptions, body: Buffer): ClientRequest {
+  const upload = request(options).on("error", () => undefined);
   upload.write(body.subarray(0, body.length / 2));
   return upload;
 }
@@ -46,9 +48,20 @@ export const awaitPart = (daemon: TestDaemon, id: string, folder: string, isTher
 
 export async function expectWholeUploads(daemon: TestDaemon, id: string): Promise<void> {
   const sh = (script: string) => runScript(daemon, id, script);
-  const toUrl = (query: string) => `${daemon.url}/v1/sandboxes/${id}/files?path=/up${query}`;
-  const put = (query: string, body: Buffer | string) =>
-    fetch(toUrl(query), { method: "PUT", body });
+  // The daemon's port may be in a network namespace of its own.
+  const toRequest = (query: string): RequestOptions => ({
+    socketPath: join(daemon.dataDir, "templatecenter.sock"),
+    method: "PUT",
+    path: `/v1/sandboxes/${id}/files?path=/up${query}`,
+    agent: false,
+    headers: { connection: "keep-alive" },
+  });
+  /** Returns the response's body, which is blank after a success. */
+  const put = async (query: string, body: Buffer | string) => {
+    const upload = request(toRequest(query)).on("error", () => undefined);
+    const [response] = (await once(upload.end(body), "response")) as [IncomingMessage];
+    return text(response).finally(() => upload.destroy());
+  };
   await sh(`mkdir /up; mount -t tmpfs -o size=1500k up /up; cd /up
     for name in plain linked; do echo old >$name; chown 7:8 $name; chmod 4750 $name; done
     ln linked second; ln -s plain pointer`);
@@ -63,23 +76,23 @@ export async function expectWholeUploads(daemon: TestDaemon, id: string): Promis
   ] as const;
 
   for (const [query, body] of uploads) {
-    expect(await (await put(query, body)).text()).toContain("disk is full");
-    const upload = sendHalf(toUrl(query), body);
+    expect(await put(query, body)).toContain("disk is full");
+    const upload = sendHalf(toRequest(query), body);
     await awaitPart(daemon, id, "/up", true);
     upload.destroy();
     await awaitPart(daemon, id, "/up", false);
   }
   // The new content fits once, but not also in the file that must keep its inode.
-  expect(await (await put("/linked", LARGE.subarray(1e6))).text()).toContain("disk is full");
+  expect(await put("/linked", LARGE.subarray(1e6))).toContain("disk is full");
   expect(await describe()).toBe(before);
 
-  const cut = uploads.map(([query, body]) => sendHalf(toUrl(query), body.subarray(0, 500_000)));
+  const cut = uploads.map(([query, body]) => sendHalf(toRequest(query), body.subarray(0, 500_000)));
   await waitFor("all parts", async () => Number(await sh("stat -f -c %f /up")) < 150);
   await Promise.all([daemon.kill(), ...cut.map((upload) => once(upload, "error"))]);
   await daemon.start();
   await awaitPart(daemon, id, "/up", false);
   expect(await describe()).toBe(before);
 
-  for (const name of ["pointer", "linked"]) expect((await put(`/${name}`, "new\n")).ok).toBe(true);
+  for (const name of ["pointer", "linked"]) expect(await put(`/${name}`, "new\n")).toBe("");
   expect(await describe()).toBe(before.replaceAll("old", "new"));
 }
