@@ -56,10 +56,12 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
     const large = randomBytes(9_000_000);
     await writeFile(join(dir, "large ä.bin"), large);
     await writeFile(join(dir, 'a "note".txt'), "a <b>note</b>\n");
+    const odd = ["100%22.txt", "a\\\\b", "report", "report "];
+    for (const name of odd) await writeFile(join(dir, name), name);
     await followLink(page, "Files");
     await page.getByLabel("Folder", { exact: true }).fill("/tmp");
     await page.getByRole("button", { name: "Go" }).click();
-    const files = ["large ä.bin", 'a "note".txt'].map((name) => join(dir, name));
+    const files = ["large ä.bin", 'a "note".txt', ...odd].map((name) => join(dir, name));
     await page.getByLabel("Upload files to this folder").setInputFiles(files);
     await page.getByRole("button", { name: "Upload", exact: true }).click();
     await page.getByText("The upload is complete.").waitFor();
@@ -75,6 +77,11 @@ describe.each(["its own node", "another node"])("a sandbox's page on %s", (which
     await page.getByRole("dialog").getByRole("button", { name: "Remove" }).click();
     await page.getByText("It was removed.").waitFor();
     expect(await row.count()).toBe(0);
+    for (const name of odd) {
+      const query = new URLSearchParams({ path: `/tmp/${name}` }).toString();
+      const back = await page.request.get(`${node().url}/ui/sandboxes/one/files/download?${query}`);
+      expect(await back.text()).toBe(name);
+    }
     await page.getByRole("link", { name: 'a "note".txt', exact: true }).click();
     await page.getByText("a <b>note</b>").waitFor();
     expect(problems).toEqual([]);
