@@ -149,7 +149,9 @@ test("the refused start of a main command is repeated", async () => {
 test("the command of a remote run --rm may finish without its client, once it has its input", async () => {
   const words = ["--server", proxy.url, "run", "-q", "--rm", "-i", "--name", "lost", "web"];
   const { child } = await startClient(words, "cat; sleep 1000");
-  onTestFinished(async () => void (await a.request("DELETE", "/v1/sandboxes/lost")));
+  onTestFinished(async () => {
+    await a.request("DELETE", "/v1/sandboxes/lost");
+  });
   const readMain = async () => (await a.get("/v1/sandboxes/lost"))["main"];
   expect(await readMain()).not.toHaveProperty("runs_unattended");
   child.stdin.end();

@@ -93,7 +93,7 @@ test("an abort whose kill does not arrive says that the command may still run", 
   const stop = new AbortController();
   const command = await sandbox.spawn("sleep 1000", { signal: stop.signal });
   daemon.signal("SIGSTOP");
-  onTestFinished(() => void daemon.signal("SIGCONT"));
+  onTestFinished(() => daemon.signal("SIGCONT"));
   stop.abort("enough");
   await expect(command.wait()).rejects.toMatchObject({
     code: "sandbox_unavailable",

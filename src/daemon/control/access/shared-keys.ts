@@ -76,9 +76,10 @@ export function shareIdempotencyKeys(
       if (failures.length === 0) return own;
       const mayPass = (error: unknown) =>
         isAppError(error, "idempotency_in_progress") || isAppError(error, "peer_unreachable");
-      if (failures.every(mayPass)) throw failures[0];
+      const [cause] = failures;
+      if (isAppError(cause) && failures.every(mayPass)) throw cause;
       // A member of an earlier release cannot tell either.
-      throw new AppError("idempotency_outcome_unknown", undefined, { cause: failures[0] });
+      throw new AppError("idempotency_outcome_unknown", undefined, { cause });
     },
     async begin(key, body_hash, address) {
       // The key is taken here first, so of two simultaneous requests at most one runs.

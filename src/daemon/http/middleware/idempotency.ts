@@ -136,7 +136,10 @@ export async function serveOnce(
     await port.abandon(key);
     throw error;
   }
-  if (c.res.status >= 400) return void (await port.abandon(key));
+  if (c.res.status >= 400) {
+    await port.abandon(key);
+    return;
+  }
   const [response, { project }] = [await captureResponse(c), c.get("caller")];
   if (c.req.method !== "DELETE" && upload === undefined) return port.finish(key, response, project);
   // Clients send these keys unasked, so the keys cost no flush, and fail no request on a full disk.
