@@ -176,9 +176,6 @@ it("docker rm -f and compose down -v remove what prune leaves alone", async () =
   await user.expectFailure("stop job", 1, "does not respond");
   await user.expectFailure("rm job", 1, "force remove");
   await docker("rm -f job");
-  for (const line of ["compose stop", "compose down -v"])
-    await user.expectFailure(line, 1, "docker rm -f stack-db-1");
-  await docker("rm -f -v stack-db-1");
   await docker("compose down -v");
   expect(await docker("ps -aq")).toBe("");
   expect(await docker("volume ls -q")).toBe("spare");

@@ -211,6 +211,8 @@ async function wait(
   });
 }
 
+const COMPOSE_LABEL = "com.docker.compose.project";
+
 export const lifecycleRoutes: EngineRoutes = {
   "POST /containers/*/wait": wait,
   async "POST /containers/*/start"(engine, call, name) {
@@ -222,6 +224,9 @@ export const lifecycleRoutes: EngineRoutes = {
   },
   async "POST /containers/*/stop"(engine, call, name) {
     const container = await engine.containers.getLastKnown(name);
+    // Compose removes a container only after a successful stop.
+    if (container.sandbox.unreachable === true && COMPOSE_LABEL in container.labels)
+      return call.send(304);
     if (!toContainerState(container, engine.io.clock.now()).Running) return call.send(304);
     await stop(engine, container, readStop(call)).catch((error: unknown) => {
       if (!isAppError(error, "peer_unreachable")) throw error;
