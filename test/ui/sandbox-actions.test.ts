@@ -236,7 +236,7 @@ test("a terminal's loop outlasts a visit to the files, and its shell a pause", a
   await page.reload();
   await followLink(page, "Terminal");
   await page.getByText("Connected again.").waitFor();
-  await screen(page).click();
+  await page.locator("#terminal").click();
   await page.keyboard.press("Control+c");
   await screen(page).getByText("#").last().waitFor();
   await page.keyboard.type("echo $own\n");
