@@ -17,6 +17,16 @@ useVolumeBackups();
 const MIB = 1024 ** 2;
 const restore = (name: string, daemon = fresh) =>
   tryCli(daemon, "restore", toFile(name), "--merge", "--detach");
+const createToken = async (daemon: TestDaemon) =>
+  (JSON.parse(await cli(daemon, "token create --role admin --json")) as Row)["token"];
+/** Returns the API's refusal of a backup with its defaults. */
+async function requestBackup(daemon: TestDaemon, token: unknown): Promise<string> {
+  const headers = { authorization: `Bearer ${String(token)}` };
+  const response = await daemon.fetch(daemon.url, "/v1/backup", { method: "POST", headers });
+  expect(response.status).toBe(409);
+  const { detail, hint } = (await response.json()) as Row;
+  return `${String(detail)} ${String(hint)}`;
+}
 const listFiles = ({ dataDir }: TestDaemon) => readdirSync(join(dataDir, "volumes")).sort();
 const listNames = async (daemon: TestDaemon) =>
   (JSON.parse(await cli(daemon, "volume list --json")) as { items: Row[] }).items.map(
@@ -109,9 +119,9 @@ test("backup names the key of secrets, and doctor repairs or reports its missing
     new RegExp(`missing: secret-keys/${keyId}[^]*--without-secret-keys`),
   );
   expect([refused.code, existsSync(toFile("plain"))]).toEqual([3, false]);
-  expect((await fresh.request("POST", "/v1/backup")).body).toMatchObject({
-    code: "data_would_be_lost",
-  });
+  expect(await requestBackup(fresh, await createToken(fresh))).toMatch(
+    /would lack secret-keys.*Missing: secret-keys/,
+  );
   await cli(fresh, `backup ${toFile("plain")} --without-secret-keys`);
   const { stdout, stderr } = await tryCli(
     fresh,
@@ -140,6 +150,7 @@ test("backup names the key of secrets, and doctor repairs or reports its missing
 test("a backup names each volume and sandbox that is damaged or whose node is down, and has the others", async () => {
   await cli(a, "volume create sound --size 16MiB");
   await cli(b, "volume create remote --size 16MiB");
+  await cli(a, "tpl redo web --node b --wait");
   await cli(b, "sandbox run web --id far --node b");
   await waitFor("the inventory", async () =>
     (await tryCli(a, "backup", toFile("plain"), "--records-only")).stderr.includes(
@@ -153,6 +164,7 @@ test("a backup names each volume and sandbox that is damaged or whose node is do
     .filter((path) => readFileSync(path).length > 3_000_000);
   const file = await open(largest, "r+");
   await file.write("damage", 2_900_000).finally(() => file.close());
+  const token = await createToken(a);
   await b.kill();
 
   const earlier = readFileSync(toFile("whole"));
@@ -162,7 +174,7 @@ test("a backup names each volume and sandbox that is damaged or whose node is do
   expect(stderr).toMatch(/missing: volume notes of \S+: chunk \d+ .* is damaged/);
   expect(stderr).toContain("missing: volume remote of b: its node does not respond");
   expect(stderr).toMatch(/missing: sandbox far of b: .*does not respond[^]*--allow-incomplete/);
-  expect(JSON.stringify((await a.request("POST", "/v1/backup")).body)).toMatch(
+  expect(await requestBackup(a, token)).toMatch(
     /would lack volume remote of b.*sandbox far of b.*X-Backup-Accept-Missing: all/,
   );
   expect(readFileSync(toFile("whole")).equals(earlier)).toBe(true);
