@@ -98,7 +98,7 @@ it("admits the host of a newer image once its further template is merged into th
   await builder.start();
   const added = await site.build(builder, { writable_layer_size: "48Mi" });
   const file = join(site.dir, "backup");
-  await cli(builder, "backup", file);
+  await cli(builder, "backup", file, "--without-secret-keys");
   await builder.stop();
   const node = await clone(4);
   await waitsFor(node, `which a join would drop (template ${added})`);

@@ -77,7 +77,8 @@ describe("members that join and leave", () => {
     await rename(file, `${file}.old`);
     await node(2).start();
     expect((await resolve(2, template)).body).toMatchObject({ node_id: "node-2" });
-    expect((await node(0).cli(["cluster", "remove", "node-2"])).code).toBe(0);
+    // The template that is limited to node 2 has no registry, and returns with that node.
+    expect((await node(0).cli(["cluster", "remove", "node-2", "--accept-data-loss"])).code).toBe(0);
     await cluster.join(2);
     await cluster.inSync([0, 1, 2], WAIT_MS);
     await waitFor("the template to be there", async () => {

@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { afterEach, expect, test } from "vitest";
 import { listPages, testPages } from "./pages.ts";
 
 // This guide runs last, because it leaves the hosts as a cluster with HTTPS.
@@ -11,6 +11,13 @@ const getHosts = testPages(3, [
   ),
   PRODUCTION,
 ]);
+
+// The guide to production begins without secrets, whose key its backup would lack.
+afterEach(async () => {
+  const command = "templatecenter secret list -q | xargs -r templatecenter secret delete";
+  const { exitCode, output } = await getHosts().run(command);
+  expect(exitCode, output).toBe(0);
+});
 
 test("the agent's requests have reached the server with the first key, and then with the second", () => {
   const requests = getHosts().web.seen.filter(({ url }) => url === "/v1/models");

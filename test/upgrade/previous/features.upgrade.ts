@@ -82,7 +82,9 @@ it("serves requests about nodes of the other version, and allows a downgrade", a
     await must(entry, "POST", "/v1/compat/rescan", { all_nodes: true });
 
     const backup = join(fleet.dir, `${node_id}.backup`);
-    await succeeds(entry, "backup", backup, "--artifacts");
+    // The previous release exports no sandboxes, and does not know the option.
+    const parts = entry === upgraded ? ["--artifacts", "--no-sandboxes"] : ["--artifacts"];
+    await succeeds(entry, "backup", backup, ...parts);
     for (const node of [old, upgraded]) await succeeds(node, "restore", backup, "--check");
     await must(entry, "DELETE", path);
     await receiver.until(sandbox_id, "sandbox.deleted");
