@@ -31,8 +31,8 @@ export function agentVersion(architecture = HOST_ARCHITECTURE): string {
 
 /** The agents of release 0.2.0, and of 0.3.0 for amd64 and arm64. */
 const EARLIER_AGENTS = ["1.2.0+4619582a", "1.2.0+1c47565d", "1.2.0+63bbaa78"];
-/** For amd64 and arm64. */
-const AGENTS_OF_0_4_0 = ["1.2.0+74a0bba8", "1.2.0+84d599c3"];
+/** The agents of the releases 0.4.0 and 0.5.0, each for amd64 and arm64. */
+const RECENT_AGENTS = ["1.2.0+74a0bba8", "1.2.0+84d599c3", "1.2.0+19cc7b97", "1.2.0+aee99087"];
 
 /** Whether the agent is too early for containers, and for holding programs. */
 export const isEarlierAgent = (version: string): boolean => EARLIER_AGENTS.includes(version);
@@ -43,7 +43,7 @@ export const isEarlierAgent = (version: string): boolean => EARLIER_AGENTS.inclu
  */
 export const canBootBase = (version: string, architecture?: string): boolean =>
   version === agentVersion(architecture) ||
-  AGENTS_OF_0_4_0.includes(version) ||
+  RECENT_AGENTS.includes(version) ||
   isEarlierAgent(version);
 
 function isSince(version: string, wanted: number): boolean {

@@ -103,6 +103,16 @@ test("guest files of another release make no base, and the error names the remed
   });
 });
 
+test.each([
+  ["amd64", "1.2.0+19cc7b97"],
+  ["arm64", "1.2.0+aee99087"],
+])("guest files of 0.5.0 for %s still boot a base", async (_, agent) => {
+  const { host, link } = await withBase();
+  Object.assign(host, { agent, guest: "1.0.0+b" });
+  await expect(link("a")).rejects.toMatchObject({ code: "snapshot_failed" });
+  expect(host.boots).toHaveLength(2);
+});
+
 test("a base stays while a snapshot links it, and for an hour after that", async () => {
   const { clock, bases, link, dir } = await withBase();
   const isKeptAfter = async (ms: number) => {
