@@ -76,6 +76,8 @@ export function bareQemu(pid, work, rootfs) {
     .replace("hubid=1,netdev=net", "hubid=0,netdev=net")
     // The bench connects to the agent before QEMU starts, in place of the daemon.
     .replace(/id=agent,[^\0]*/, `id=agent,fd=${AGENT_FD}`)
+    // Only the preloaded library uses this monitor, whose socket comes from the launcher.
+    .replace(/-chardev\0socket,id=own,[^\0]*\0-qmp\0chardev:own\0/, "")
     // Without the launcher, QEMU creates its listeners itself.
     .replace(/,fd=(\d+),server=on/g, ",path=$1.sock,server=on")
     // The snapshot was made on this host, so the host's firmware has the right size.

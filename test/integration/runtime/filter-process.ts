@@ -39,7 +39,8 @@ export const nodeRules = (node: Partial<NodeNetwork> = {}): string =>
 export async function startFilter(rules?: GuestNetwork, commands = nodeRules()) {
   createFolder();
   const filter = spawn(NETFILTER, [], { cwd: dir, stdio: ["pipe", "pipe", "inherit"] });
-  onTestFinished(() => void filter.kill());
+  // The filter ignores SIGTERM.
+  onTestFinished(() => void filter.kill("SIGKILL"));
   filter.stdin.write(`${commands}${formatGuestRules(rules)}start\n`);
   await Promise.race([once(filter.stdout, "data"), once(filter, "exit")]);
   if (filter.exitCode !== null) return { filter, exitCode: filter.exitCode };
