@@ -25,7 +25,7 @@ const MAX_OPEN_FILES = 65_536;
 const MAX_REQUESTS = 128;
 const MAX_RESPONSE_BYTES = 65_536;
 const EIO = 5;
-/** The agent fails its requests after a minute without any message. No request has this id. */
+/** Agents fail their requests after one or two minutes without any message. No request has this id. */
 const KEEP_ALIVE = { id: 2n ** 64n - 1n, ms: 10_000 };
 /** Requests fail after this time without a response. */
 export const MAX_SILENCE_MS = 120_000;
