@@ -88,9 +88,9 @@ describe("a node with templates of its own", () => {
     expect((await join()).stderr).toContain("join with discard to drop them");
     const refused = await join("--discard");
     expect(refused.code).toBe(4);
-    expect(refused.stderr).toContain(
-      `only node-3 has ${committed.template_id} (own), which cannot be rebuilt`,
-    );
+    // The other template is from a file, which no registry delivers.
+    expect(refused.stderr).toMatch(/only node-3 has tpl-[^,]+, tpl-[^,]+, which cannot be rebuilt/);
+    expect(refused.stderr).toContain(`${committed.template_id} (own)`);
     expect(refused.stderr).not.toContain(id);
     expect(await join("--discard", "--accept-data-loss")).toMatchObject({ code: 0 });
     await cluster.until(index, "it to be a member", ({ clustered }) => clustered, WAIT_MS);

@@ -41,7 +41,7 @@ export interface ClusterServiceDeps extends NodeDeps<
   "nodeId" | "clock" | "random" | "log" | "catalog" | "records"
 > {
   readonly clusterFile: ClusterFileStore;
-  readonly nodeLosses: Pick<NodeLosses, "list" | "listOnlyCopies">;
+  readonly nodeLosses: Pick<NodeLosses, "listOnlyCopies">;
   /** @throws AppError node_not_found */
   readonly contents: (nodeId: string) => Promise<NodeContents>;
   readonly removals: Pick<MemberRemovals, "remove" | "replace">;
@@ -148,11 +148,9 @@ export function createClusterService(
     const known = await leftBehind(deps.catalog, token, nodeId);
     if (request.discard === true) {
       if (request.accept_data_loss === true) return;
-      // Snapshots move to the new cluster, and `discard` names the templates that an image gives.
-      const dropped = deps.nodeLosses
-        .list(nodeId)
-        .filter(({ kind, id }) => kind === "template" && !known.has(id))
-        .filter(({ source, isReadOnDemand }) => source === undefined || isReadOnDemand === true);
+      // Snapshots of sandboxes move to the new cluster. Only the records of templates are dropped.
+      const copies = await deps.nodeLosses.listOnlyCopies(nodeId);
+      const dropped = copies.filter(({ kind, id }) => kind === "template" && !known.has(id));
       return assertNoOnlyCopies(nodeId, dropped);
     }
     await assertJoinLosesNothing({

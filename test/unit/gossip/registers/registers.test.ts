@@ -37,7 +37,7 @@ test("a tag that is put back stays, although one voter had accepted a failed mov
     const tags = createTagService({
       catalog,
       // Lets a node that is cut off get as far as the tag.
-      records: { ...records, read: async () => undefined },
+      records: { ...records, read: async () => ({ status: "READY" }) as never },
       templates: { get: () => ({ template_id, status: "READY" }) } as never,
       clock,
       random: realRandom,

@@ -86,9 +86,16 @@ const records: [string, RecordKind, string, (id: string, index: number) => objec
   ],
 ];
 
+/** Lists leave out a tag whose template is gone. */
+const putTaggedTemplate = () => node.records.update("template", "t", () => templateValue("t"));
+
 describe.each(records)("%s", (path, kind, id, make) => {
   const put = (key: string, value: object | null) =>
     node.records.update(kind, key, () => value as never);
+
+  beforeEach(async () => {
+    if (kind === "tag") await putTaggedTemplate();
+  });
 
   it("shows every item once, though each one changes between two pages", async () => {
     for (const [index, key] of IDS.entries()) await put(key, make(key, index));
@@ -188,6 +195,7 @@ describe("tokens of the released version", () => {
   });
 
   it.each(["/v1/jobs", "/v1/tags"])("still work for %s", async (path) => {
+    await putTaggedTemplate();
     for (const [index, key] of IDS.entries()) {
       const times = { created_at: at(index), updated_at: at(index) };
       await node.records.update("job", key, () => jobRecord(key, times));
