@@ -82,7 +82,7 @@ async function watch(readMib: number) {
     connectedVm: () => guest,
     folder: () => dir,
     isBusy: () => false,
-    health: { isFrozen: () => false },
+    health: { isKeptSuspended: () => false },
   };
   const agents = { findReady: async () => guest };
   const deps = { running, agents, clock, log: recordingLog(), queues: createQueues(clock) };
