@@ -65,20 +65,18 @@ describe("the file of a command", () => {
       .update(await readFile(path))
       .digest("hex");
 
-  it.each([
-    "tpl export web -o",
-    "artifact download ARTIFACT --output",
-    "backup",
-    "debug bundle",
-  ])("`%s` is whole under its name", async (line) => {
-    const [artifact] = await daemon.items("/v1/artifacts");
-    const path = join(disk.path, line.split(" ")[0]!);
-    await cli(daemon, line.replace("ARTIFACT", String(artifact?.["artifact_id"])), path);
-    const written = await hashFile(path);
-    disk.cutPower();
-    expect(await hashFile(path)).toBe(written);
-    expect((await readdir(disk.path)).filter((name) => name.endsWith(".part"))).toEqual([]);
-  });
+  it.each(["tpl export web -o", "artifact download ARTIFACT --output", "backup", "debug bundle"])(
+    "`%s` is whole under its name",
+    async (line) => {
+      const [artifact] = await daemon.items("/v1/artifacts");
+      const path = join(disk.path, line.split(" ")[0]!);
+      await cli(daemon, line.replace("ARTIFACT", String(artifact?.["artifact_id"])), path);
+      const written = await hashFile(path);
+      disk.cutPower();
+      expect(await hashFile(path)).toBe(written);
+      expect((await readdir(disk.path)).filter((name) => name.endsWith(".part"))).toEqual([]);
+    },
+  );
 
   it("neither needs nor touches the name FILE.part", async () => {
     const path = join(disk.path, "again");
