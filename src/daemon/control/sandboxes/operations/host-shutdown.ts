@@ -133,9 +133,11 @@ export async function pauseForShutdown(
         await prepare?.(sandbox);
         await queue.add(() => work(sandbox, signal));
       })
-        .catch((error: unknown) =>
-          log.warn(failure, { sandbox_id: sandbox.id, reason: errorText(error) }),
-        )
+        .catch(async (error: unknown) => {
+          log.warn(failure, { sandbox_id: sandbox.id, reason: errorText(error) });
+          // A deletion that has aborted the work still has to flush the guest's volumes.
+          await sandbox.lock("update", () => Promise.resolve());
+        })
         .finally(onProgress);
     return Promise.all(sandboxes.map(run));
   };
