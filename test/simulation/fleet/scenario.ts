@@ -188,15 +188,31 @@ class Replacements {
     for (const [node, due] of this.#returns) {
       if (due > day) continue;
       this.#returns.delete(node);
-      if (this.#isExcluded(node)) {
+      if (!(await this.#reconnect(node))) {
         await this.#checkStaysOut(node);
         continue;
       }
-      await fleet.bringBack(node);
       await fleet.waitFor(60_000, () => client.findUndeleted());
       await client.awaitReplicas();
       await client.check();
       await this.#awaitRepairs();
+    }
+  }
+
+  /** @returns whether the host is a member again. An overdue host may be excluded while it connects */
+  async #reconnect(node: FleetNode): Promise<boolean> {
+    const fleet = this.#fleet;
+    if (this.#isExcluded(node)) {
+      fleet.reconnect(node);
+      return false;
+    }
+    try {
+      await fleet.bringBack(node);
+      return true;
+    } catch (error) {
+      if (!this.#isExcluded(node)) throw error;
+      fleet.working = fleet.working.filter((other) => other !== node);
+      return false;
     }
   }
 
@@ -215,7 +231,6 @@ class Replacements {
 
   async #checkStaysOut(node: FleetNode): Promise<void> {
     const fleet = this.#fleet;
-    fleet.reconnect(node);
     await fleet.waitFor(120_000, () =>
       node.daemon?.state.cluster.warnings.list().some(({ code }) => code === "node_removed")
         ? undefined
