@@ -45,8 +45,8 @@ describe("files", () => {
       const { files, commands } = sandbox;
       await commands.run("busybox dd if=/dev/zero of=/fill bs=1M; true");
       const full = await files.write("/more", new Blob([new Uint8Array(4_000_000)])).catch((e) => e);
-      await commands.run("busybox rm /fill /more");
-      return [full.name, (await files.write("/more", "fits")).path];`);
-    expect(found).toEqual(["NotEnoughSpaceError", "/more"]);
+      await commands.run("busybox rm /fill");
+      return [full.name, await files.exists("/more"), (await files.write("/more", "fits")).path];`);
+    expect(found).toEqual(["NotEnoughSpaceError", false, "/more"]);
   });
 });
