@@ -127,10 +127,19 @@ export function simAgent(machine: Machine, worker: SimWorker, vm: Vm): GuestAcce
         if (!vm.sandbox.volumes?.some(({ mountPath }) => mountPath === path))
           throw new AppError("file_not_found", `the guest has no disk at ${path}`);
         const { closed, close } = openLink();
+        let write = (): void => undefined;
+        const written = new Promise<true>((resolve) => (write = () => resolve(true)));
+        // Guests have no files, so the only request is the end of a session, which has the id 0.
         const output = async function* () {
-          yield* await closed.then((): Uint8Array[] => []);
+          if ((await Promise.race([written, closed])) === true)
+            yield Uint8Array.of(16, ...new Uint8Array(15));
+          await closed;
         };
-        return { output, write: async () => true, endInput: close, close };
+        const accept = async () => {
+          write();
+          return true;
+        };
+        return { output, write: accept, endInput: close, close };
       }),
     read: (path) =>
       call("read", async function* () {
