@@ -244,7 +244,8 @@ export class SandboxStarts {
       return sandboxes.lifecycle.resume(id, request);
     return this.#exclusively(id, async () => {
       const { sandbox, resumed } = await sandboxes.lifecycle.resume(id, request);
-      if (resumed) leaveOutput(await this.#run(id, { isRequested: true }));
+      // A second resume would find the sandbox running, so the queue must retry a failed step.
+      if (resumed) leaveOutput(await this.#run(id, { isRequested: false }));
       return { sandbox: withoutFields(sandbox, "wanted"), resumed };
     });
   }
