@@ -100,7 +100,7 @@ export class Volumes {
     for (const file of copies) {
       const name = toName(file);
       // Without its volume a snapshot may be all that is left, for example of a disk that is not
-      // mounted. It goes when a volume of that name is created.
+      // mounted.
       const isKept = listed.has(name) || !this.#known.has(name.replace(/:.*/, ""));
       if (!file.endsWith(IMAGE) || !isKept)
         await this.#removeFile(join(dirs["volume-snapshots"], file));
@@ -220,24 +220,23 @@ export class Volumes {
   ): Promise<StoredVolume> {
     const { clock } = this.#deps;
     const images = this.images;
+    const record = {
+      size_bytes: sizeBytes,
+      created_at: timestampNow(clock),
+      created_by: by,
+      ...completeOwner(withoutUndefined(fields)),
+    };
+    const made = withCopies({ ...splitName(name), ...record }, copies);
     this.#reserveName(name);
     try {
-      const created_at = timestampNow(clock);
-      const record = {
-        size_bytes: sizeBytes,
-        created_at,
-        created_by: by,
-        ...completeOwner(withoutUndefined(fields)),
-      };
-      const made = withCopies({ ...splitName(name), ...record }, copies);
-      await this.#removeSnapshots(name);
+      await this.#assertNoOtherSnapshots(made);
       await this.#writeRecord(made);
       if (from === undefined) await images.make(this.imagePath(name), sizeBytes);
       else await this.#fill(made, from);
       this.#known.set(name, made);
       return made;
     } catch (error) {
-      await this.discard(name).catch(() => undefined);
+      await this.discard(made).catch(() => undefined);
       throw error;
     } finally {
       this.#making.delete(name);
@@ -257,7 +256,7 @@ export class Volumes {
     const key = volumeKey(volume);
     this.#reserveName(key);
     try {
-      await this.#removeSnapshots(key);
+      await this.#clearFor(volume);
       await this.#writeRecord(volume);
       // The volume exists from its own image on, so that image is the last.
       for (const [index, name] of [...imageNames(volume).entries()].reverse()) {
@@ -268,7 +267,7 @@ export class Volumes {
       await images.grow(this.imagePath(key), volume.size_bytes);
       this.#known.set(key, volume);
     } catch (error) {
-      await this.discard(key).catch(() => undefined);
+      await this.discard(volume).catch(() => undefined);
       throw error;
     } finally {
       this.#making.delete(key);
@@ -352,7 +351,7 @@ export class Volumes {
     try {
       // Snapshots go first: those without a volume would be kept.
       if (gone.snapshots !== undefined) await this.#writeRecord((left = withSnapshots(gone, [])));
-      await this.#removeSnapshots(name);
+      for (const path of await this.#listSnapshotFiles(name)) await this.#removeFile(path);
       await this.#removeFile(this.imagePath(name));
     } catch (error) {
       this.#known.set(name, left);
@@ -419,7 +418,7 @@ export class Volumes {
     const images = groupImageFiles(files);
     if (volumes.flatMap(imageNames).join() !== [...images.keys()].join())
       throw new AppError("wire_invalid", "the checkpoint has images of other volumes");
-    for (const volume of volumes) await this.discard(volumeKey(volume));
+    for (const volume of volumes) await this.#clearFor(volume);
     await allEnded(
       [...images].map(([name, parts]) => this.images.import(this.imagePath(name), parts)),
     );
@@ -441,11 +440,35 @@ export class Volumes {
     }
   }
 
-  /** Removes what a failed move has written. */
-  async discard(name: string): Promise<void> {
-    if (this.#known.has(name)) return;
-    await this.#removeSnapshots(name);
-    for (const end of [IMAGE, RECORD]) await this.#removeFile(this.#file(name, end));
+  /** Removes what a failed creation, restore or move has written. */
+  async discard(volume: StoredVolume): Promise<void> {
+    const key = volumeKey(volume);
+    if (this.#known.has(key)) return;
+    for (const name of imageNames(volume).reverse()) await this.#removeFile(this.imagePath(name));
+    await this.#removeFile(this.#file(key, RECORD));
+  }
+
+  /** Removes what an interrupted arrival of the same volume has left. */
+  async #clearFor(volume: StoredVolume): Promise<void> {
+    await this.#assertNoOtherSnapshots(volume);
+    await this.discard(volume);
+  }
+
+  /**
+   * The next start would remove the snapshots that a new volume of their name does not list.
+   * @throws AppError volume_damaged
+   */
+  async #assertNoOtherSnapshots(volume: StoredVolume): Promise<void> {
+    const key = volumeKey(volume);
+    const own = imageNames(volume).map(this.imagePath);
+    const files = await this.#listSnapshotFiles(key);
+    const [other] = files.filter((path) => path.endsWith(IMAGE) && !own.includes(path));
+    if (other === undefined) return;
+    const what = `volume ${key} has lost its image, and its snapshots may be all that is left of its files`;
+    const hint =
+      `move the image, or a snapshot such as ${other}${LAYERS_SUFFIX}, to ` +
+      `${this.imagePath(key)}${LAYERS_SUFFIX} and restart the daemon; or delete the snapshots' folders`;
+    throw new AppError("volume_damaged", what, { meta: { hint } });
   }
 
   #writeRecord(volume: StoredVolume): Promise<void> {
@@ -454,13 +477,12 @@ export class Volumes {
     return this.#deps.folders.write(this.#file(volumeKey(volume), RECORD), text);
   }
 
-  async #removeSnapshots(name: string): Promise<void> {
+  async #listSnapshotFiles(name: string): Promise<string[]> {
     const { folders, dirs } = this.#deps;
     const prefix = this.#file(snapshotImageName(name, ""), "");
-    for (const file of toImageFiles(await folders.names(dirs["volume-snapshots"]))) {
-      const path = join(dirs["volume-snapshots"], file);
-      if (path.startsWith(prefix)) await this.#removeFile(path);
-    }
+    return toImageFiles(await folders.names(dirs["volume-snapshots"]))
+      .map((file) => join(dirs["volume-snapshots"], file))
+      .filter((path) => path.startsWith(prefix));
   }
 
   /** @throws AppError driver_unsupported */

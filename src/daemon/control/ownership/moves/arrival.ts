@@ -91,7 +91,7 @@ export class Arrival {
     const { driver, volumes, catalog } = this.#deps;
     const { sandbox, volumes: arrived } = this.row.subject;
     if (sandbox !== undefined) await driver.remove(sandbox.info.sandbox_id);
-    for (const volume of arrived) await volumes.discard(volumeKey(volume));
+    for (const volume of arrived) await volumes.discard(volume);
     await deleteRow(catalog, this.row);
   }
 

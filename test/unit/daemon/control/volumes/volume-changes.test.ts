@@ -1,6 +1,6 @@
 /** Snapshots and resizing of volumes that no guest writes to, with real images. */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { readdir, rm, writeFile, readlink } from "node:fs/promises";
+import { readdir, rename, rm, writeFile, readlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test, describe } from "vitest";
@@ -236,6 +236,23 @@ test("snapshots outlive the loss of their volume's record", async () => {
   await rm(join(dir, "volumes/data.json"));
   const { service } = await start();
   expect(await service.get("data")).toMatchObject({ snapshots: [{ name: "kept" }] });
+});
+
+test("snapshots outlive the loss of their volume's image, and can take its place", async () => {
+  const { service: first } = await start();
+  await first.create({ name: "own", size_bytes: 16 * MIB }, context);
+  await mark("own", "old");
+  await first.createSnapshot("own", { name: "kept" }, context);
+  await realImages.remove(image("own"));
+  const [from, to] = [join(dir, "snapshots/own:kept.ext4.layers"), `${image("own")}.layers`];
+  const { service } = await start();
+  await expect(service.create({ name: "own" }, context)).rejects.toMatchObject({
+    code: "volume_damaged",
+    meta: { hint: expect.stringContaining(`${from}, to ${to}`) as string },
+  });
+  await rename(from, to);
+  const { volumes } = await start();
+  expect([volumes.has("own"), await mark("own")]).toEqual([true, "old"]);
 });
 
 test("a start does not change the image of a volume that was never resized", async () => {
