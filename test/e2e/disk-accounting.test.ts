@@ -1,4 +1,6 @@
 /** What counts for a project's disk quota and a node's reserve, with real guests. */
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { assembleDemoImage } from "../../scripts/lib/demo-image.mjs";
 import type { StorageList } from "../../src/domain/index.ts";
@@ -147,6 +149,33 @@ test.each(["stop", "rm -f", "pause"])("`%s` of a waiting guest keeps its files",
     await disk.free();
   }
   if (verb !== "rm -f") await operate(daemon, "rm -f big");
+  await operate(daemon, "sandbox run web --name reader -v fill:/data");
+  expect(await exec("reader", "cat /data/note")).toMatchObject({ stdout: "closed\n" });
+  await operate(daemon, "rm -f reader");
+  await operate(daemon, "volume delete fill");
+});
+
+test("writes that only a saved memory has follow a backup, and go only when the user says so", async () => {
+  const file = join(daemon.dataDir, "backup");
+  await operate(daemon, "volume create fill");
+  await operate(daemon, "sandbox run web --name big -v fill:/data");
+  try {
+    await writeUntilWaiting("big");
+    await operate(daemon, "pause big");
+  } finally {
+    await disk.free();
+  }
+  await operate(daemon, `backup ${file}`);
+  await rm(
+    join(daemon.dataDir, "sandboxes", (await get("big")).sandbox_id, "paused/snapshot.json"),
+  );
+  expect((await daemon.cli(["rm", "-f", "big"])).stderr).toMatch(/only in its saved[^]*--boot/);
+  for (const line of ["sandbox resume --boot big", "rm -f big", "volume delete fill"])
+    await operate(daemon, line);
+
+  await operate(daemon, `restore ${file}`);
+  await rm(file);
+  await operate(daemon, "rm -f big");
   await operate(daemon, "sandbox run web --name reader -v fill:/data");
   expect(await exec("reader", "cat /data/note")).toMatchObject({ stdout: "closed\n" });
   await operate(daemon, "rm -f reader");

@@ -4,6 +4,7 @@
  * that finds a row without files removes the row.
  */
 import {
+  AppError,
   errorText,
   hasProcess,
   type SandboxEnd,
@@ -25,19 +26,19 @@ function withOnlyCopies({ row: { info, spec } }: Sandbox): SandboxInfo {
  * A guest that was saved for lack of memory or space could not flush first, so its volumes may lack
  * files that it had closed. The driver's removal flushes a guest that runs. That takes too little
  * time and memory for an admission.
+ * @throws AppError data_would_be_lost
  */
 async function resumeForVolumes(context: SandboxContext, sandbox: Sandbox): Promise<void> {
   const { id: sandboxId, info } = sandbox;
-  const { driver, log } = context;
+  const { driver } = context;
   if (hasProcess(info) || (info.volumes ?? []).length === 0) return;
-  try {
-    if ((await driver.disks?.hasUnflushedVolumes(sandboxId)) !== true) return;
-    const guest = { ...toNodeGuest(context, sandbox.requireSpec(), info), exposedPorts: [] };
-    await driver.resume({ sandboxId, guest });
-  } catch (error) {
-    const fields = { sandbox_id: sandboxId, reason: errorText(error) };
-    log.warn("a sandbox's volumes may lack its last writes", fields);
-  }
+  if ((await driver.disks?.hasUnflushedVolumes(sandboxId)) !== true) return;
+  const guest = { ...toNodeGuest(context, sandbox.requireSpec(), info), exposedPorts: [] };
+  await driver.resume({ sandboxId, guest }).catch((cause: unknown) => {
+    const what = `the last writes of sandbox ${sandboxId} to its volumes are only in its saved memory, which cannot run: ${errorText(cause)}`;
+    const hint = `try again, or give these writes up first: templatecenter sandbox resume --boot ${sandboxId}`;
+    throw new AppError("data_would_be_lost", what, { cause, meta: { hint } });
+  });
 }
 
 /** Also removes the checkpoints of a durable sandbox. @throws AppError fenced, no_quorum */

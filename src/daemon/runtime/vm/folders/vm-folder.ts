@@ -30,7 +30,7 @@ export const VM_RECORD = "vm.json";
 export const PAUSED = "paused";
 /** Marks a sandbox that is paused without its memory. Its other files are as after an exit. */
 export const PAUSED_DISK = "paused-disk";
-/** Marks a sandbox whose guest was saved without a flush of its volumes. */
+/** In `PAUSED`, marks a guest that was saved without a flush of its volumes. */
 export const UNFLUSHED_VOLUMES = "unflushed-volumes";
 
 /**
@@ -183,7 +183,7 @@ export const isPausedDiskOnly = async (vmDir: string): Promise<boolean> =>
 /** Removes what only the ended process of a paused sandbox needed. */
 export async function tidyPaused({ logFile }: VmFormat, vmDir: string): Promise<void> {
   if (!(await hasSavedMemory(vmDir))) return removeFrozenMarks(vmDir);
-  const kept = [PAUSED, VM_RECORD, DRIVER_FILE, SHARED_MEMORY, UNFLUSHED_VOLUMES, logFile];
+  const kept = [PAUSED, VM_RECORD, DRIVER_FILE, SHARED_MEMORY, logFile];
   const spent = (await readdir(vmDir)).filter(
     (name) => !kept.includes(name) && !isCommandLog(name),
   );

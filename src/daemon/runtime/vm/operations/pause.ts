@@ -81,9 +81,10 @@ const holdSuspended = (
   end: () => programs.end(),
 });
 
-async function markUnflushed({ vm, record }: LiveSandbox): Promise<void> {
+/** The mark is a part of the saved state, so that it follows a move or a backup. */
+async function markUnflushed({ vm, record }: LiveSandbox, stateDir: string): Promise<void> {
   if (listWrittenVolumes(vm.dir, record.sandbox).length > 0)
-    await writeFile(join(vm.dir, UNFLUSHED_VOLUMES), "", { mode: 0o600 });
+    await writeFile(join(stateDir, UNFLUSHED_VOLUMES), "", { mode: 0o600 });
 }
 
 /**
@@ -135,7 +136,7 @@ export async function pauseGuest(
         ? { sync: false, hold: programs, saveHold: holdSuspended(live, programs, beforeSuspend) }
         : { sync, hold: programs, beforeSuspend }),
     });
-    if (isSuspended || unsynced !== "") await markUnflushed(live);
+    if (isSuspended || unsynced !== "") await markUnflushed(live, work);
     await completeSnapshot(live.hypervisor, work, toSnapshotRecord(backing));
     signal.throwIfAborted();
     await beforeCommit?.();

@@ -21,8 +21,8 @@ import {
 } from "../folders/disk-size.ts";
 import { exists } from "../folders/sandbox-folders.ts";
 import {
+  PAUSED,
   UNFLUSHED_VOLUMES,
-  hasSavedMemory,
   readVmRecord,
   requireVmRecord,
   vmDisk,
@@ -224,9 +224,8 @@ export class GuestDisks implements DriverDisks {
     await syncGuest({ connect, clock, signal: closing });
   }
 
-  async hasUnflushedVolumes(sandboxId: string): Promise<boolean> {
-    const dir = this.#deps.running.folder(sandboxId);
-    return (await exists(join(dir, UNFLUSHED_VOLUMES))) && hasSavedMemory(dir);
+  hasUnflushedVolumes(sandboxId: string): Promise<boolean> {
+    return exists(join(this.#deps.running.folder(sandboxId), PAUSED, UNFLUSHED_VOLUMES));
   }
 
   async stop(key: string, reason: AppError, { signal }: { signal: AbortSignal }): Promise<void> {
