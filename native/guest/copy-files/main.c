@@ -4,6 +4,7 @@
  *
  *   write PATH MODE UID GID          replaces one file with the content on its input
  *   unpack FOLDER KEEPS UID GID      creates the entries on its input
+ *   unpack ... ROOT                  does so with ROOT as its root folder, which no link can leave
  *   pack FOLDER NAME...              writes a tar archive
  *
  * The first byte of the output says that the transfer can begin. After a failure, the errors have
@@ -61,6 +62,7 @@ static void write_file(const char *path, int mode, int uid, int gid) {
 int main(int count, char **words) {
   /* The reader of a named pipe may leave. */
   signal(SIGPIPE, SIG_IGN);
+  if (count == 7 && !strcmp(words[1], "unpack") && (chroot(words[--count]) || chdir("/"))) fail(errno, "");
   if (count > 3 && !strcmp(words[1], "pack")) pack(words[2], words + 3);
   else if (count != 6) fail(EINVAL, "");
   else if (!strcmp(words[1], "write")) write_file(words[2], atoi(words[3]), atoll(words[4]), atoll(words[5]));

@@ -3365,7 +3365,7 @@ export type ChangedEgress = {
     /** the signal that killed the sandbox's command */
     signal?: number;
     detail?: string;
-    /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
+    /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
     exceeded?: string;
     at: string;
     [field: string]: unknown;
@@ -3385,7 +3385,7 @@ export type ChangedEgress = {
       /** the signal that killed the sandbox's command */
       signal?: number;
       detail?: string;
-      /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
+      /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
       exceeded?: string;
       at: string;
       [field: string]: unknown;
@@ -7853,7 +7853,7 @@ export type Sandbox = {
     /** the signal that killed the sandbox's command */
     signal?: number;
     detail?: string;
-    /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
+    /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
     exceeded?: string;
     at: string;
     [field: string]: unknown;
@@ -7873,7 +7873,7 @@ export type Sandbox = {
       /** the signal that killed the sandbox's command */
       signal?: number;
       detail?: string;
-      /** present if the node stopped the sandbox for writing too much: `disk_quota` is the project's quota, and `disk_reserve` is the node's last free space */
+      /** present if the node stopped the guest for writing too much: `disk_quota` is the project's quota, and `disk_reserve`, for a build's guest, is the node's last free space */
       exceeded?: string;
       at: string;
       [field: string]: unknown;

@@ -124,6 +124,21 @@ async function join(content: AsyncIterable<Uint8Array>): Promise<Buffer> {
 }
 
 describe("files of a sandbox", () => {
+  test("stay below the root of an upload, whatever links the guest has there", async () => {
+    await on.restore("rooted");
+    const guest = await on.driver.guest("rooted");
+    await guest.write("/source/file", parts(Buffer.from("new")), { user: "" });
+    for (const path of ["/outside", "/volume/outside"])
+      await guest.folders.make(path, { user: "" });
+    await run(guest, "/bin/busybox ln -s /outside /volume/link");
+    await guest.unpack("/link", parts(await join(await guest.pack("/source"))), {
+      root: "/volume",
+    });
+    expect(await guest.folders.list("/outside")).toEqual([]);
+    expect(String(await join(await guest.read("/volume/outside/source/file")))).toBe("new");
+    await on.driver.remove("rooted");
+  });
+
   test("are written and read with the same bytes, also as an archive", async () => {
     await on.restore("files");
     const guest = await on.driver.guest("files");

@@ -1,14 +1,15 @@
 /**
  * Gives an empty volume or subpath the files of a sandbox's image, through the guest that has the
- * disk. Other sandboxes may write there meanwhile, or replace the subpath by a link. So the files are
- * unpacked in the volume's root, and moved by nodes instead of paths, without replacing anything.
+ * disk. Other sandboxes may write there meanwhile, or replace any folder by a link. So the files are
+ * unpacked in the volume's root, which no link can leave, and moved by nodes instead of paths,
+ * without replacing anything.
  */
 import { constants } from "node:os";
 import { posix } from "node:path";
 import { AppError } from "../../../domain/index.ts";
 import type { OpenVolume } from "../sandboxes/temporary-guests.ts";
 import type { OpenRequest } from "./volume-channel.ts";
-import { type Ask, FuseError, ROOT_NODE, listFolder, lookUp } from "./volume-paths.ts";
+import { type Ask, FuseError, type Place, ROOT_NODE, listFolder, lookUp } from "./volume-paths.ts";
 import { moveUnlessTaken, setAccess, toAsk } from "./volume-requests.ts";
 
 export const FILL_PREFIX = ".templatecenter-fill-";
@@ -35,19 +36,22 @@ export async function fillIfEmpty(
     const target = await findFolder(ask, subpath);
     if (target === undefined) return;
     const complete = { parent: target, name: COMPLETE };
-    if ((await findFolder(ask, COMPLETE, target)) === undefined) {
-      for await (const { name } of listFolder(ask, target))
-        if (name !== PARTIAL && name !== "lost+found") return;
-      await unpack(volume, partial, readArchive, skip, async (name) => {
-        const { node: parent } = await lookUp(ask, { parent: ROOT_NODE, name: PARTIAL });
-        await moveUnlessTaken(ask, { parent, name: toBytes(name) }, complete);
-      });
-    } else await volume.guest.folders.remove(partial);
+    const isUnpacked = (await findFolder(ask, COMPLETE, target)) !== undefined;
+    if (!isUnpacked && !(await isEmpty(ask, target))) return;
+    await volume.guest.folders.remove(partial);
+    if (!isUnpacked) {
+      try {
+        const options = { root: volume.root, create: true, keepOwners: true };
+        await volume.guest.unpack(`/${PARTIAL}`, await readArchive(), options);
+        await moveUnlessTaken(ask, await findUnpacked(ask, skip), complete);
+      } finally {
+        await volume.guest.folders.remove(partial);
+      }
+    }
     const { node, access, isFolder } = await lookUp(ask, complete);
     if (!isFolder) return;
-    const entries = [];
-    for await (const entry of listFolder(ask, node)) entries.push(entry);
-    for (const entry of entries) await moveUnlessTaken(ask, entry, { ...entry, parent: target });
+    for (const entry of await listAll(ask, node))
+      await moveUnlessTaken(ask, entry, { ...entry, parent: target });
     await setAccess(ask, target, access);
     await moveUnlessTaken(ask, complete, { parent: ROOT_NODE, name: PARTIAL });
     await volume.guest.folders.remove(partial);
@@ -74,39 +78,33 @@ async function findFolder(ask: Ask, path?: string, from = ROOT_NODE): Promise<bi
   return parent;
 }
 
-/**
- * @param skip relative paths whose content belongs to other mounts
- * @param take moves the archive's folder out of `partial`
- */
-async function unpack(
-  { guest }: OpenVolume,
-  partial: string,
-  readArchive: ReadArchive,
-  skip: readonly string[],
-  take: (name: string) => Promise<void>,
-): Promise<void> {
-  await guest.folders.remove(partial);
-  try {
-    await guest.unpack(partial, await readArchive(), { create: true, keepOwners: true });
-    const [folder] = await guest.folders.list(partial);
-    if (folder?.type !== "folder" || folder.target !== undefined)
-      throw new AppError("file_failed", "the image has no folder that could fill the volume");
-    for (const path of skip) await emptyFolder(guest, folder.path, path.split("/"));
-    await take(folder.name);
-  } finally {
-    await guest.folders.remove(partial);
-  }
+async function isEmpty(ask: Ask, folder: bigint): Promise<boolean> {
+  for await (const { name } of listFolder(ask, folder))
+    if (name !== PARTIAL && name !== "lost+found") return false;
+  return true;
 }
 
-/** Follows no link, which could lead to the files of the guest with the disk. */
-async function emptyFolder(
-  guest: OpenVolume["guest"],
-  parent: string,
-  [next, ...rest]: readonly string[],
-): Promise<void> {
-  for (const { name, path, type, target } of await guest.folders.list(parent)) {
-    if (next === undefined) await guest.folders.remove(path);
-    else if (name === next && type === "folder" && target === undefined)
-      await emptyFolder(guest, path, rest);
+async function listAll(ask: Ask, folder: bigint) {
+  const entries = [];
+  for await (const entry of listFolder(ask, folder)) entries.push(entry);
+  return entries;
+}
+
+/**
+ * Returns the archive's folder in `PARTIAL`.
+ * @param skip relative paths whose content belongs to other mounts. That content stays in `PARTIAL`.
+ */
+async function findUnpacked(ask: Ask, skip: readonly string[]): Promise<Place> {
+  const { node: partial } = await lookUp(ask, { parent: ROOT_NODE, name: PARTIAL });
+  const [folder] = await listAll(ask, partial);
+  if (folder?.isFolder !== true)
+    throw new AppError("file_failed", "the image has no folder that could fill the volume");
+  const { node } = await lookUp(ask, folder);
+  let skipped = 0;
+  for (const path of skip) {
+    const inner = await findFolder(ask, path, node);
+    for (const entry of inner === undefined ? [] : await listAll(ask, inner))
+      await moveUnlessTaken(ask, entry, { parent: partial, name: `${FILL_PREFIX}${skipped++}` });
   }
+  return folder;
 }

@@ -94,13 +94,14 @@ export async function unpackInGuest(
   connection: AgentConnection,
   folder: string,
   archive: Bytes,
-  { create = false, keepOwners = false, user = "" } = {},
+  { create = false, keepOwners = false, user = "", root = "" } = {},
 ): Promise<void> {
   const owner = await resolveUser(connection, keepOwners || user === "" ? "0:0" : user);
   // With a final slash, the agent would report a new folder as existing.
   const isFolderNew =
-    create && (await makeFolder(connection, folder.replace(/(?<=.)(\/\.?)+$/, ""), owner));
+    create && (await makeFolder(connection, root + folder.replace(/(?<=.)(\/\.?)+$/, ""), owner));
   const args = ["unpack", folder, Number(!keepOwners), owner.uid, owner.gid].map(String);
+  if (root !== "") args.push(root);
   const run = await runCopyProgram(connection, args, (errno, entry) => {
     if (entry === "") return fileError(folder, errno);
     const why =

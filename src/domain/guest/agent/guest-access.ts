@@ -321,12 +321,13 @@ export interface GuestAccess {
    * @param options.create creates the folder if it does not exist
    * @param options.user owns what is new; root by default
    * @param options.keepOwners all entries belong to the numbers in the archive instead
+   * @param options.root `folder` and the targets of links are paths below this folder
    * @throws AppError file_not_found when the folder does not exist; invalid_request; file_failed
    */
   unpack(
     folder: string,
     archive: AsyncIterable<Uint8Array>,
-    options?: { create?: boolean; user?: string; keepOwners?: boolean },
+    options?: { create?: boolean; user?: string; keepOwners?: boolean; root?: string },
   ): Promise<void>;
   /** @throws AppError file_not_found */
   stat(path: string): Promise<GuestFile>;

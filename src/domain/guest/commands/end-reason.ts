@@ -27,8 +27,8 @@ export const sandboxEndSchema = z.looseObject({
     .string()
     .optional()
     .describe(
-      "present if the node stopped the sandbox for writing too much: `disk_quota` is the " +
-        "project's quota, and `disk_reserve` is the node's last free space",
+      "present if the node stopped the guest for writing too much: `disk_quota` is the " +
+        "project's quota, and `disk_reserve`, for a build's guest, is the node's last free space",
     ),
   at: z.string(),
 });
